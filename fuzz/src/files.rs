@@ -61,7 +61,7 @@ pub fn backups(bytes: &[u8]) {
     };
     let mut state = State::open(std::sync::Arc::new(MemoryBackend::default()), Default::default());
     let _ = reader.rows(|table, key, row| {
-        if let Ok((row, _)) = machine::refound(table, &key, row, (ClusterId(1), false), &founder) {
+        if let Ok((row, _)) = machine::restore_row(table, &key, row, (ClusterId(1), false), &founder) {
             state.put(table, &key, row);
         }
         Ok::<(), snapshot::Error>(())
@@ -72,12 +72,12 @@ pub fn backups(bytes: &[u8]) {
 fn with_checksums(snapshot: &[u8]) -> Vec<u8> {
     let mut bytes = snapshot.to_vec();
     let mut rest = bytes.get_mut(Format::PREFIX_BYTES..).unwrap_or_default();
-    while let Some((length, behind)) = rest.split_first_chunk_mut()
-        && let Some((checksum, behind)) = behind.split_first_chunk_mut()
-        && let Some((block, behind)) = behind.split_at_mut_checked(u32::from_le_bytes(*length) as usize)
+    while let Some((length, tail)) = rest.split_first_chunk_mut()
+        && let Some((checksum, tail)) = tail.split_first_chunk_mut()
+        && let Some((block, tail)) = tail.split_at_mut_checked(u32::from_le_bytes(*length) as usize)
     {
         *checksum = crc32c::crc32c(block).to_le_bytes();
-        rest = behind;
+        rest = tail;
     }
     bytes
 }

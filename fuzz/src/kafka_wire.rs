@@ -20,10 +20,10 @@ pub fn kafka(bytes: &[u8]) {
         && let Ok(latest) = taken.check()
     {
         // An accepted batch that the store cannot read would stop every node.
-        let mut kept = taken.stamped(latest.unwrap_or_default(), latest.is_none()).to_vec();
-        kept[..8].fill(0);
+        let mut stored = taken.stamped(latest.unwrap_or_default(), latest.is_none()).to_vec();
+        stored[..8].fill(0);
         assert_eq!(
-            store::streams::batch::check(&kept).map(|header| header.count),
+            store::streams::batch::check(&stored).map(|header| header.count),
             Ok(taken.count())
         );
         if let Ok(records) = taken.records() {

@@ -18,7 +18,7 @@ use tokio::sync::mpsc;
 use crate::fake::Fake;
 
 /// The time to wait for a response. A timeout is needed because a response that follows a stream never ends.
-const ANSWER_TIME_MAX: Duration = Duration::from_millis(5);
+const RESPONSE_TIMEOUT: Duration = Duration::from_millis(5);
 
 static RUNTIME: LazyLock<Runtime> =
     LazyLock::new(|| Builder::new_current_thread().enable_all().build().expect("a runtime"));
@@ -45,19 +45,19 @@ pub fn http(bytes: &[u8]) {
         " HTTP/1.1\nhost: localhost\nconnection: close\ncontent-length: {}",
         body.len()
     );
-    say(&[line, own.as_bytes(), headers, b"\n\n", body].concat(), false);
+    send(&[line, own.as_bytes(), headers, b"\n\n", body].concat(), false);
 }
 
 /// Parses client protocol frames, both as a node and as a client.
 pub fn client_frames(bytes: &[u8]) {
-    say(&[frames::MAGIC, bytes].concat(), true);
+    send(&[frames::MAGIC, bytes].concat(), true);
     let mut buffer = bytes.into();
     while let Ok(Some(frame)) = frames::decode(&mut buffer) {
         let _ = FromServer::decode(&frame);
     }
 }
 
-fn say(bytes: &[u8], then_hang_up: bool) {
+fn send(bytes: &[u8], then_hang_up: bool) {
     static PORT: LazyLock<Mutex<Port>> = LazyLock::new(|| Mutex::new(Port::open()));
     let port = PORT.lock();
     std::mem::swap(&mut *port.cluster.state.lock(), &mut *Fake::leading().state.lock());
@@ -70,7 +70,7 @@ fn say(bytes: &[u8], then_hang_up: bool) {
         }
         ours.read_to_end(&mut Vec::new()).await
     };
-    let _ = RUNTIME.block_on(async { timeout(&ENVIRONMENT, ANSWER_TIME_MAX, exchange).await });
+    let _ = RUNTIME.block_on(async { timeout(&ENVIRONMENT, RESPONSE_TIMEOUT, exchange).await });
     assert!(!PANICKED.swap(false, Ordering::Relaxed), "a task has panicked");
 }
 
@@ -87,8 +87,8 @@ impl Port {
             before(panic);
         }));
         let _within = RUNTIME.enter();
-        let (connections, coming) = mpsc::unbounded_channel();
-        let (cluster, listener) = (Fake::leading(), Box::new(InMemory(coming.into())));
+        let (connections, incoming) = mpsc::unbounded_channel();
+        let (cluster, listener) = (Fake::leading(), Box::new(InMemory(incoming.into())));
         Edge::serve(ENVIRONMENT.clone(), listener, cluster.clone(), EdgeOptions::default());
         Port { cluster, connections }
     }

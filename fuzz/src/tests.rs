@@ -2,9 +2,9 @@
 
 use std::io::Read;
 
-fn run_kept(name: &str, target: fn(&[u8])) {
-    let packed = std::fs::File::open(format!("{}/inputs/{name}.tar.zst", env!("CARGO_MANIFEST_DIR"))).unwrap();
-    let mut archive = tar::Archive::new(ruzstd::decoding::StreamingDecoder::new(packed).unwrap());
+fn run_saved_inputs(name: &str, target: fn(&[u8])) {
+    let compressed = std::fs::File::open(format!("{}/inputs/{name}.tar.zst", env!("CARGO_MANIFEST_DIR"))).unwrap();
+    let mut archive = tar::Archive::new(ruzstd::decoding::StreamingDecoder::new(compressed).unwrap());
     let mut count = 0;
     for input in archive.entries().unwrap() {
         let (mut input, mut bytes) = (input.unwrap(), Vec::new());
@@ -20,7 +20,7 @@ macro_rules! kept {
     ($($target:ident),*) => {$(
         #[test]
         fn $target() {
-            run_kept(stringify!($target), crate::$target);
+            run_saved_inputs(stringify!($target), crate::$target);
         }
     )*};
 }

@@ -16,16 +16,16 @@ const TESTS: &str = "testing/alerts.yml";
 pub fn run(root: &Path) -> anyhow::Result<()> {
     let untested = untested(&repository::read(root, RULES)?, &repository::read(root, TESTS)?);
     ensure!(untested.is_empty(), "{TESTS} has no test for {}", untested.join(", "));
-    let tried = Command::new("promtool")
+    let result = Command::new("promtool")
         .args(["test", "rules", TESTS])
         .current_dir(root)
         .status();
-    match tried {
+    match result {
         Err(error) if error.kind() == ErrorKind::NotFound => {
             skip("alerts", "promtool was not found. Debian's package prometheus has it.")
         }
-        tried => {
-            let status = tried.context("cannot run promtool")?;
+        result => {
+            let status = result.context("cannot run promtool")?;
             ensure!(
                 status.success(),
                 "the alert rules failed the tests in {TESTS} ({status})"

@@ -7,7 +7,7 @@ use std::time::Instant;
 
 use anyhow::Context;
 
-use crate::peers::{cargo, done};
+use crate::peers::{cargo, run_checked};
 use crate::{alerts, arrows, clients, counts, dependencies, guests, kafka, mutants, releases, repository, tidy};
 
 /// A step's name and its function.
@@ -89,9 +89,9 @@ fn test(root: &Path) -> anyhow::Result<()> {
     let threads = std::thread::available_parallelism().map_or(2, |processors| processors.get() * 2);
     let mut command = cargo(root);
     command.args(["test", "--workspace"]);
-    done(command.env("RUST_TEST_THREADS", threads.to_string()), "the tests")
+    run_checked(command.env("RUST_TEST_THREADS", threads.to_string()), "the tests")
 }
 
 fn run_cargo(root: &Path, arguments: &[&str]) -> anyhow::Result<()> {
-    done(cargo(root).args(arguments), &format!("cargo {}", arguments.join(" ")))
+    run_checked(cargo(root).args(arguments), &format!("cargo {}", arguments.join(" ")))
 }

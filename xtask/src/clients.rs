@@ -8,22 +8,22 @@ use anyhow::{Context, ensure};
 use crate::prerequisites::skip;
 
 /// The directory for the generator and its output.
-const PLACE: &str = "target/clients";
-const WANTED: &str = "testing/clients/requirements.txt";
+const WORK_DIR: &str = "target/clients";
+const REQUIREMENTS: &str = "testing/clients/requirements.txt";
 
 /// Generates a client, and uses it to send commands and read a stream. Reports a skip if the generator cannot be
 /// installed.
 pub fn run(root: &Path) -> anyhow::Result<()> {
-    let place = root.join(PLACE);
-    let python = place.join("python");
-    if let Err(why) = bring(&root.join(WANTED), &place, &python) {
+    let work_dir = root.join(WORK_DIR);
+    let python = work_dir.join("python");
+    if let Err(why) = pip_install(&root.join(REQUIREMENTS), &work_dir, &python) {
         return skip("clients", format!("pip cannot install openapi-python-client: {why:#}"));
     }
     let status = Command::new("python3")
         .arg(root.join("testing/clients/ledger.py"))
         .arg(root.join("target/debug/seachange"))
         .arg(root.join("apps"))
-        .arg(place.join("ledger"))
+        .arg(work_dir.join("ledger"))
         .env("PYTHONPATH", &python)
         .status()
         .context("cannot run python3")?;
@@ -36,10 +36,10 @@ pub fn run(root: &Path) -> anyhow::Result<()> {
 }
 
 /// Installs the packages from a requirements file into the directory `python`, unless they are already installed.
-pub fn bring(wanted: &Path, place: &Path, python: &Path) -> anyhow::Result<()> {
-    std::fs::create_dir_all(place)?;
-    let brought = place.join("requirements.txt");
-    if std::fs::read(wanted)? == std::fs::read(&brought).unwrap_or_default() {
+pub fn pip_install(requirements: &Path, work_dir: &Path, python: &Path) -> anyhow::Result<()> {
+    std::fs::create_dir_all(work_dir)?;
+    let installed = work_dir.join("requirements.txt");
+    if std::fs::read(requirements)? == std::fs::read(&installed).unwrap_or_default() {
         return Ok(());
     }
     let status = Command::new("python3")
@@ -47,10 +47,10 @@ pub fn bring(wanted: &Path, place: &Path, python: &Path) -> anyhow::Result<()> {
         .args(["--root-user-action", "ignore", "--target"])
         .arg(python)
         .arg("--requirement")
-        .arg(wanted)
+        .arg(requirements)
         .status()
         .context("cannot run python3")?;
     ensure!(status.success(), "python3 -m pip failed with {status}");
-    std::fs::copy(wanted, &brought)?;
+    std::fs::copy(requirements, &installed)?;
     Ok(())
 }

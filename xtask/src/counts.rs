@@ -16,13 +16,13 @@ use anyhow::{Context, bail, ensure};
 use crate::prerequisites::skip;
 use crate::repository;
 
-const NOTED: &str = "crates/seachange/benches/counts.txt";
+const BASELINE: &str = "crates/seachange/benches/counts.txt";
 /// The directory for valgrind's output, which callgrind_annotate can read.
-const PLACE: &str = "target/counts";
+const OUTPUT_DIR: &str = "target/counts";
 /// The allowed deviation from the baseline, in percent. Runs of the same build differ by at most a fifth of this. For
 /// comparison, one extra hash of each row that apply touches adds 1.3%.
 const TOLERANCE_PERCENT: f64 = 1.0;
-const HEAD: &str = "\
+const FILE_HEADER: &str = "\
 # Instructions that one operation of each workload in counts.rs takes, and what counted them. Written by
 # `cargo xtask counts --accept`.
 ";
@@ -43,23 +43,23 @@ pub fn run(root: &Path, arguments: &[String]) -> anyhow::Result<()> {
         instructions: count_all(root)?,
     };
     if accept {
-        fs::write(root.join(NOTED), found.to_text())?;
-        println!("counts: recorded the baseline in {NOTED}");
+        fs::write(root.join(BASELINE), found.to_text())?;
+        println!("counts: recorded the baseline in {BASELINE}");
         return Ok(());
     }
-    let noted = Counts::parse(&repository::read(root, NOTED)?)?;
-    print!("{}", table(&noted, &found));
-    if noted.tools != found.tools {
+    let baseline = Counts::parse(&repository::read(root, BASELINE)?)?;
+    print!("{}", table(&baseline, &found));
+    if baseline.tools != found.tools {
         // A different compiler generates different code, and a different libc or processor copies memory differently.
         // Any difference would therefore not be caused by the change under test.
         let reason = format!(
-            "{NOTED} was recorded with {}, but this machine has {}. Run `cargo xtask counts --accept` on an unchanged \
+            "{BASELINE} was recorded with {}, but this machine has {}. Run `cargo xtask counts --accept` on an unchanged \
              tree to record a baseline.",
-            noted.tools, found.tools
+            baseline.tools, found.tools
         );
         return skip("the comparison of counts", reason);
     }
-    let (problems, hints) = compare(&noted, &found);
+    let (problems, hints) = compare(&baseline, &found);
     for hint in hints {
         println!("counts: {hint}");
     }
@@ -77,7 +77,7 @@ struct Counts {
 impl Counts {
     fn parse(text: &str) -> anyhow::Result<Counts> {
         let mut lines = text.lines().filter(|line| !line.starts_with('#'));
-        let tools = lines.next().with_context(|| format!("{NOTED} is empty"))?.to_owned();
+        let tools = lines.next().with_context(|| format!("{BASELINE} is empty"))?.to_owned();
         let instructions = lines.map(pair).collect::<anyhow::Result<_>>()?;
         Ok(Counts { tools, instructions })
     }
@@ -87,22 +87,22 @@ impl Counts {
             .instructions
             .iter()
             .map(|(name, count)| format!("{name} {count}\n"));
-        format!("{HEAD}{}\n{}", self.tools, counts.collect::<String>())
+        format!("{FILE_HEADER}{}\n{}", self.tools, counts.collect::<String>())
     }
 }
 
 /// Parses a line that consists of a name and a number.
 fn pair(line: &str) -> anyhow::Result<(String, u64)> {
-    let wrong = || format!("expected a name and a number, found {line:?}");
-    let (name, number) = line.split_once(' ').with_context(wrong)?;
-    Ok((name.to_owned(), number.parse().with_context(wrong)?))
+    let invalid = || format!("expected a name and a number, found {line:?}");
+    let (name, number) = line.split_once(' ').with_context(invalid)?;
+    Ok((name.to_owned(), number.parse().with_context(invalid)?))
 }
 
 /// Returns the problems, and hints about improvements that should be recorded in the baseline.
-fn compare(noted: &Counts, found: &Counts) -> (Vec<String>, Vec<String>) {
+fn compare(baseline: &Counts, found: &Counts) -> (Vec<String>, Vec<String>) {
     let (mut problems, mut hints) = (Vec::new(), Vec::new());
     for (name, now) in &found.instructions {
-        let Some(before) = noted.instructions.get(name) else {
+        let Some(before) = baseline.instructions.get(name) else {
             problems.push(format!("{name} has no baseline: run cargo xtask counts --accept"));
             continue;
         };
@@ -111,7 +111,7 @@ fn compare(noted: &Counts, found: &Counts) -> (Vec<String>, Vec<String>) {
         if percent > TOLERANCE_PERCENT {
             problems.push(format!(
                 "{differs}; the allowed increase is {TOLERANCE_PERCENT} %. Run `callgrind_annotate \
-                     {PLACE}/{name}.out` to find the additional work on the command path. If it is intended, run \
+                     {OUTPUT_DIR}/{name}.out` to find the additional work on the command path. If it is intended, run \
                      cargo xtask counts --accept and explain it in the commit message"
             ));
         } else if percent < -TOLERANCE_PERCENT {
@@ -120,7 +120,7 @@ fn compare(noted: &Counts, found: &Counts) -> (Vec<String>, Vec<String>) {
             ));
         }
     }
-    let gone = noted
+    let gone = baseline
         .instructions
         .keys()
         .filter(|name| !found.instructions.contains_key(*name));
@@ -132,8 +132,8 @@ fn percent(before: u64, now: u64) -> f64 {
     (now as f64 / before as f64 - 1.0) * 100.0
 }
 
-fn table(noted: &Counts, found: &Counts) -> String {
-    let row = |(name, now): (&String, &u64)| match noted.instructions.get(name) {
+fn table(baseline: &Counts, found: &Counts) -> String {
+    let row = |(name, now): (&String, &u64)| match baseline.instructions.get(name) {
         Some(before) => format!("{name:<14} {now:>8} {before:>8} {:>+7.2} %\n", percent(*before, *now)),
         None => format!("{name:<14} {now:>8}\n"),
     };
@@ -150,8 +150,8 @@ fn tools() -> Option<String> {
     let libc = libc.rsplit(' ').next().unwrap_or_default();
     // libc selects its memory copy routines by AVX2 support. In other respects, valgrind emulates the same processor
     // everywhere.
-    let wide = fs::read_to_string("/proc/cpuinfo").is_ok_and(|text| text.contains(" avx2 "));
-    let processor = format!("{}{}", std::env::consts::ARCH, if wide { " with avx2" } else { "" });
+    let has_avx2 = fs::read_to_string("/proc/cpuinfo").is_ok_and(|text| text.contains(" avx2 "));
+    let processor = format!("{}{}", std::env::consts::ARCH, if has_avx2 { " with avx2" } else { "" });
     Some(format!("{compiler}, {valgrind}, libc {libc}, {processor}"))
 }
 
@@ -162,8 +162,8 @@ fn first_line(program: &str, flag: &str) -> Option<String> {
 }
 
 fn count_all(root: &Path) -> anyhow::Result<BTreeMap<String, u64>> {
-    fs::create_dir_all(root.join(PLACE))?;
-    let listed = done(cargo(root).stderr(Stdio::inherit()), "the list of workloads")?;
+    fs::create_dir_all(root.join(OUTPUT_DIR))?;
+    let listed = run_checked(cargo(root).stderr(Stdio::inherit()), "the list of workloads")?;
     let workloads = String::from_utf8_lossy(&listed.stdout).into_owned();
     let remaining = Mutex::new(workloads.lines());
     let next = || remaining.lock().unwrap_or_else(PoisonError::into_inner).next();
@@ -186,7 +186,7 @@ fn count_all(root: &Path) -> anyhow::Result<BTreeMap<String, u64>> {
 
 /// Returns the instruction count of one round of a workload.
 fn count(root: &Path, name: &str) -> anyhow::Result<u64> {
-    let written = root.join(PLACE).join(name).with_extension("out");
+    let written = root.join(OUTPUT_DIR).join(name).with_extension("out");
     // Run valgrind as cargo's runner, because only cargo knows the path of the executable.
     let runner = format!(
         "target.'cfg(all())'.runner = ['valgrind', '--tool=callgrind', '--collect-atstart=no', \
@@ -194,7 +194,7 @@ fn count(root: &Path, name: &str) -> anyhow::Result<u64> {
         written.display()
     );
     let mut command = cargo(root);
-    done(command.args(["--config", &runner, "--", name]), name)?;
+    run_checked(command.args(["--config", &runner, "--", name]), name)?;
     let text = fs::read_to_string(&written).with_context(|| format!("cannot read {}", written.display()))?;
     total(&text).with_context(|| format!("{} has no total, or counted nothing", written.display()))
 }
@@ -221,7 +221,7 @@ fn cargo(root: &Path) -> Command {
     command
 }
 
-fn done(command: &mut Command, what: &str) -> anyhow::Result<Output> {
+fn run_checked(command: &mut Command, what: &str) -> anyhow::Result<Output> {
     let output = command.output().context("cannot run cargo")?;
     if !output.status.success() {
         bail!(
@@ -254,9 +254,9 @@ mod tests {
 
     #[test]
     fn regression_fails_and_improvement_hints() {
-        let noted = counts(&[("a", 1000)]);
+        let baseline = counts(&[("a", 1000)]);
         for (now, problems, hints) in [(1000, 0, 0), (1009, 0, 0), (1011, 1, 0), (991, 0, 0), (989, 0, 1)] {
-            let (found_problems, found_hints) = compare(&noted, &counts(&[("a", now)]));
+            let (found_problems, found_hints) = compare(&baseline, &counts(&[("a", now)]));
             assert_eq!((found_problems.len(), found_hints.len()), (problems, hints), "{now}");
         }
     }

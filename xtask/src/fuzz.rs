@@ -5,7 +5,7 @@ use std::process::Command;
 
 use anyhow::Context;
 
-use crate::peers::{cargo, done};
+use crate::peers::{cargo, run_checked};
 
 /// The libFuzzer limits. An input that exceeds the timeout or the allocation limit is a failure.
 const LIMITS: [&str; 3] = ["-max_len=4096", "-timeout=60", "-malloc_limit_mb=256"];
@@ -19,13 +19,13 @@ pub fn run(root: &Path, arguments: &[String]) -> anyhow::Result<()> {
     let all = crate::repository::files(&root.join("fuzz/targets"))?;
     for target in if named.is_empty() { &all } else { named } {
         let target = target.trim_end_matches(".rs");
-        let (kept, corpus) = (format!("fuzz/inputs/{target}.tar.zst"), format!("fuzz/corpus/{target}"));
+        let (archive, corpus) = (format!("fuzz/inputs/{target}.tar.zst"), format!("fuzz/corpus/{target}"));
         std::fs::create_dir_all(root.join(&corpus))?;
         let tar = |flags: &[&str]| {
             let mut tar = Command::new("tar");
             tar.current_dir(root)
-                .args(["-I", "zstd -19", "-f", &kept, "-C", &corpus]);
-            done(tar.args(flags), "tar, with zstd")
+                .args(["-I", "zstd -19", "-f", &archive, "-C", &corpus]);
+            run_checked(tar.args(flags), "tar, with zstd")
         };
         let fuzz = |verb: &str, flag: &str| {
             let mut fuzz = cargo(root);
@@ -42,7 +42,7 @@ pub fn run(root: &Path, arguments: &[String]) -> anyhow::Result<()> {
                 target,
                 "--",
             ]);
-            done(fuzz.args(LIMITS).arg(flag), "cargo fuzz (cargo install cargo-fuzz)")
+            run_checked(fuzz.args(LIMITS).arg(flag), "cargo fuzz (cargo install cargo-fuzz)")
         };
         tar(&["-x"])?;
         fuzz("run", &format!("-max_total_time={seconds}"))?;

@@ -30,7 +30,7 @@ const SOURCES: [&str; 5] = [
 ];
 /// The limit on the total size of the checked-in modules, which stay in the repository's history permanently. The
 /// interpreter in `transform` accounts for half of it.
-const KEPT_BYTES_MAX: u64 = 1_800_000;
+const MODULE_BYTES_MAX: u64 = 1_800_000;
 /// The build profile. A panic in a guest is a trap, so unwinding is unnecessary. Size matters more than speed.
 const PROFILE: [&str; 6] = [
     "profile.release.opt-level=\"s\"",
@@ -40,7 +40,7 @@ const PROFILE: [&str; 6] = [
     "profile.release.strip=true",
     "profile.release.debug=false",
 ];
-const HOW_TO_GET_ONE: &str = "\
+const INSTALL_HINT: &str = "\
 no compiler for wasm32-unknown-unknown was found. Install one with either of these commands:\n    rustup target add wasm32-unknown-unknown\n    apt-get install --no-install-recommends rustc-web rust-web-src   (Debian, together with rustup's cargo)";
 
 /// Builds the checked-in modules. With `--check`, compares them with a fresh build instead.
@@ -62,12 +62,12 @@ pub fn run(arguments: &[String]) -> anyhow::Result<()> {
         return Ok(());
     }
     let recorded = fs::read_to_string(root.join(COMPILER_FILE)).unwrap_or_default();
-    let mut compilers = Compiler::found()?;
+    let mut compilers = Compiler::detect()?;
     let matching = compilers.iter().position(|compiler| compiler.record == recorded);
     if check && matching.is_none() {
         skip("guests", why_skipped(&compilers, &recorded))?;
     } else if compilers.is_empty() {
-        bail!("{HOW_TO_GET_ONE}");
+        bail!("{INSTALL_HINT}");
     }
     let chosen = if check { matching } else { matching.or(Some(0)) };
     let mut compiler = chosen.map(|position| compilers.swap_remove(position));
@@ -81,7 +81,7 @@ pub fn run(arguments: &[String]) -> anyhow::Result<()> {
 }
 
 fn is_built_from(root: &Path, sources: &str) -> bool {
-    fs::read_to_string(root.join(SOURCES_FILE)).is_ok_and(|kept| kept == sources)
+    fs::read_to_string(root.join(SOURCES_FILE)).is_ok_and(|stored| stored == sources)
 }
 
 /// Returns a digest of the build inputs and of the modules themselves.
@@ -101,7 +101,7 @@ fn sources(root: &Path) -> anyhow::Result<String> {
 
 fn why_skipped(compilers: &[Compiler], recorded: &str) -> String {
     match compilers {
-        [] => HOW_TO_GET_ONE.to_owned(),
+        [] => INSTALL_HINT.to_owned(),
         [first, ..] => format!(
             "the checked-in modules can be compared only with the compiler that built them \
                  ({COMPILER_FILE}):\n{}\nthis machine has:\n{}",
@@ -122,11 +122,11 @@ fn build_all(root: &Path, compiler: Option<&Compiler>) -> anyhow::Result<()> {
             continue;
         };
         bytes_total += built.len() as u64;
-        let kept = root.join(&guest.module);
-        let same = fs::read(&kept).is_ok_and(|kept| kept == built);
-        fs::write(&kept, &built).with_context(|| format!("cannot write {}", kept.display()))?;
-        let news = if same { "unchanged" } else { "new" };
-        println!("guests: {} {} bytes, {news}", guest.module, built.len());
+        let stored = root.join(&guest.module);
+        let same = fs::read(&stored).is_ok_and(|stored| stored == built);
+        fs::write(&stored, &built).with_context(|| format!("cannot write {}", stored.display()))?;
+        let status = if same { "unchanged" } else { "new" };
+        println!("guests: {} {} bytes, {status}", guest.module, built.len());
     }
     if let Some(compiler) = compiler {
         fs::write(root.join(COMPILER_FILE), &compiler.record)
@@ -134,9 +134,9 @@ fn build_all(root: &Path, compiler: Option<&Compiler>) -> anyhow::Result<()> {
         fs::write(root.join(SOURCES_FILE), sources(root)?).with_context(|| format!("cannot write {SOURCES_FILE}"))?;
     }
     println!("guests: {bytes_total} bytes in total");
-    if bytes_total > KEPT_BYTES_MAX {
+    if bytes_total > MODULE_BYTES_MAX {
         bail!(
-            "the checked-in modules total {bytes_total} bytes, which exceeds the limit of {KEPT_BYTES_MAX}: make \
+            "the checked-in modules total {bytes_total} bytes, which exceeds the limit of {MODULE_BYTES_MAX}: make \
              them smaller"
         );
     }
@@ -150,7 +150,7 @@ fn compare(root: &Path, compiler: Option<&Compiler>) -> anyhow::Result<()> {
             continue;
         };
         match fs::read(root.join(&guest.module)) {
-            Ok(kept) if kept == built => {}
+            Ok(stored) if stored == built => {}
             Ok(_) => problems.push(format!(
                 "{} differs from a fresh build: run `cargo xtask guests` and commit the result",
                 guest.module
@@ -262,8 +262,8 @@ struct Compiler {
 
 impl Compiler {
     /// Returns the installed toolchains, in order of preference.
-    fn found() -> anyhow::Result<Vec<Compiler>> {
-        let ours = Rustc::ask("rustc".into()).context("cannot run rustc")?;
+    fn detect() -> anyhow::Result<Vec<Compiler>> {
+        let ours = Rustc::query("rustc".into()).context("cannot run rustc")?;
         let mut found = Vec::new();
         found.extend(Compiler::rustup(&ours));
         found.extend(Compiler::debian(&ours));
@@ -285,7 +285,7 @@ impl Compiler {
     fn debian(ours: &Rustc) -> Option<Compiler> {
         let files = output(Command::new("dpkg").args(["--listfiles", "rustc-web"])).ok()?;
         let path = files.lines().find(|line| line.ends_with("/bin/rustc"))?;
-        let debian = Rustc::ask(path.into()).ok()?;
+        let debian = Rustc::query(path.into()).ok()?;
         let sources = debian.sysroot.join("lib/rustlib/src/rust");
         let linker = ours.sysroot.join("lib/rustlib").join(&ours.host).join("bin/rust-lld");
         (sources.join("library/std").exists() && linker.exists()).then(|| Compiler {
@@ -307,7 +307,7 @@ impl Compiler {
     /// Sets the flags that keep local paths out of the output.
     fn prepare(&mut self, root: &Path) -> anyhow::Result<()> {
         let mut flags = OsString::new();
-        for (path, name) in self.renamed_paths(root)? {
+        for (path, name) in self.remapped_paths(root)? {
             if !flags.is_empty() {
                 // Cargo separates encoded flags with this character.
                 flags.push("\u{1f}");
@@ -330,7 +330,7 @@ impl Compiler {
     }
 
     /// Returns the paths that the compiler would embed in panic messages, each with its replacement.
-    fn renamed_paths(&self, root: &Path) -> anyhow::Result<Vec<(PathBuf, &'static str)>> {
+    fn remapped_paths(&self, root: &Path) -> anyhow::Result<Vec<(PathBuf, &'static str)>> {
         // A registry's source directory exists only after something has been fetched from it.
         let status = self.cargo(root).args(["fetch", "--quiet", "--target", TARGET]).status();
         if !status.context("cannot run cargo")?.success() {
@@ -360,7 +360,7 @@ struct Rustc {
 }
 
 impl Rustc {
-    fn ask(path: PathBuf) -> anyhow::Result<Rustc> {
+    fn query(path: PathBuf) -> anyhow::Result<Rustc> {
         let about = output(Command::new(&path).args(["--version", "--verbose"]))?;
         let sysroot = output(Command::new(&path).args(["--print", "sysroot"]))?;
         let version = about.lines().next().unwrap_or_default().to_owned();

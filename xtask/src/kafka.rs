@@ -3,22 +3,22 @@
 use std::path::Path;
 use std::process::Command;
 
-use crate::clients::bring;
-use crate::peers::done;
+use crate::clients::pip_install;
+use crate::peers::run_checked;
 use crate::prerequisites::skip;
 
 const KAFKAJS: &str = "kafkajs@2.2.4";
 
 /// Installs the available clients and runs the tests, or runs the named script from `testing/kafka`.
 pub fn run(root: &Path, script: &[String]) -> anyhow::Result<()> {
-    let (tests, place) = (root.join("testing/kafka"), root.join("target/kafka"));
-    if let Err(why) = bring(&tests.join("requirements.txt"), &place, &place.join("python")) {
+    let (tests, work_dir) = (root.join("testing/kafka"), root.join("target/kafka"));
+    if let Err(why) = pip_install(&tests.join("requirements.txt"), &work_dir, &work_dir.join("python")) {
         return skip("kafka", format!("pip cannot install the Python clients: {why:#}"));
     }
     let mut npm = Command::new("npm");
-    if let Err(why) = done(
+    if let Err(why) = run_checked(
         npm.args(["install", "--silent", "--no-audit", KAFKAJS, "--prefix"])
-            .arg(&place),
+            .arg(&work_dir),
         "npm",
     ) {
         skip("kafka with kafkajs", format!("npm cannot install it: {why:#}"))?;
@@ -33,11 +33,11 @@ pub fn run(root: &Path, script: &[String]) -> anyhow::Result<()> {
     let mut python = Command::new("python3");
     python.arg("-B").current_dir(tests).env("SEACHANGE", root.join(binary));
     python
-        .env("PYTHONPATH", place.join("python"))
-        .env("NODE_PATH", place.join("node_modules"));
+        .env("PYTHONPATH", work_dir.join("python"))
+        .env("NODE_PATH", work_dir.join("node_modules"));
     match script {
         [] => python.args(["-m", "unittest", "--verbose"]),
         script => python.args(script),
     };
-    done(&mut python, "Kafka's clients")
+    run_checked(&mut python, "Kafka's clients")
 }

@@ -58,11 +58,11 @@ fn main() -> ExitCode {
 
 fn run(arguments: &[String]) -> anyhow::Result<()> {
     let root = repository::root();
-    let (chore, rest) = match arguments.split_first() {
-        Some((chore, rest)) => (chore.as_str(), rest),
+    let (task, rest) = match arguments.split_first() {
+        Some((task, rest)) => (task.as_str(), rest),
         None => bail!("no task was given\n{USAGE}"),
     };
-    match chore {
+    match task {
         "ci" => ci::run(&root, rest),
         "arrows" => repository::report("arrows", &arrows::check(&root)?),
         "tidy" => repository::report("tidy", &tidy::check(&root)?),

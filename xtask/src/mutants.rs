@@ -15,7 +15,7 @@ const SEEDS: u32 = 120;
 /// The path at which patches expect the source of the Raft crate.
 const LIBRARY: &str = "vendored/openraft";
 /// A pattern that matches all vendored files.
-const OF_LIBRARY: &str = "vendored/*";
+const VENDORED_FILES: &str = "vendored/*";
 
 /// Tests the named mutants, or all of them if `names` is empty.
 pub fn run(root: &Path, names: &[String]) -> anyhow::Result<()> {
@@ -56,9 +56,9 @@ pub fn check(root: &Path) -> anyhow::Result<Vec<String>> {
     for patch in patches(root)? {
         let mut applies = check_one(&patch, root, "--exclude")?;
         if changes_library(&patch)? {
-            let place = root.join("target/mutants/library");
-            copy_library(root, &place)?;
-            applies &= check_one(&patch, &place, "--include")?;
+            let directory = root.join("target/mutants/library");
+            copy_library(root, &directory)?;
+            applies &= check_one(&patch, &directory, "--include")?;
         }
         if !applies {
             let name = patch.file_name().unwrap_or_default().to_string_lossy();
@@ -72,13 +72,13 @@ pub fn check(root: &Path) -> anyhow::Result<Vec<String>> {
 
 /// Returns whether a patch applies in a directory. `part` is `--include` or `--exclude`, and selects or omits the
 /// changes to the Raft library.
-fn check_one(patch: &Path, place: &Path, part: &str) -> anyhow::Result<bool> {
+fn check_one(patch: &Path, directory: &Path, part: &str) -> anyhow::Result<bool> {
     let checked = Command::new("git")
-        .args(["apply", "--check", part, OF_LIBRARY])
+        .args(["apply", "--check", part, VENDORED_FILES])
         .arg(patch)
         // Stop git from treating the copy of the library as part of the enclosing repository.
-        .env("GIT_CEILING_DIRECTORIES", place.parent().unwrap_or(place))
-        .current_dir(place)
+        .env("GIT_CEILING_DIRECTORIES", directory.parent().unwrap_or(directory))
+        .current_dir(directory)
         .output()?;
     Ok(checked.status.success())
 }
@@ -95,12 +95,12 @@ fn copy_library(root: &Path, tree: &Path) -> anyhow::Result<()> {
     }
     std::fs::create_dir_all(to.parent().unwrap_or(tree))?;
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
-    let told = Command::new(cargo)
+    let metadata = Command::new(cargo)
         .args(["metadata", "--format-version", "1"])
         .current_dir(root)
         .output()?;
-    let told = String::from_utf8(told.stdout)?;
-    let mut paths = told.split('"').filter_map(|text| text.strip_suffix("/Cargo.toml"));
+    let metadata = String::from_utf8(metadata.stdout)?;
+    let mut paths = metadata.split('"').filter_map(|text| text.strip_suffix("/Cargo.toml"));
     let from = paths.find(|path| path.contains("/openraft-0"));
     let from = from.context("cargo metadata does not list the source of openraft")?;
     let copied = Command::new("cp").arg("-r").arg(from).arg(&to).status()?;
@@ -174,9 +174,9 @@ fn is_found(root: &Path, tree: &Path, seed_limit: Option<u32>) -> anyhow::Result
         bail!("the mutant does not compile");
     }
     let violation = |arguments: &[&str]| -> anyhow::Result<Option<String>> {
-        let said = Command::new(tree.join("target/debug/sim")).args(arguments).output()?;
-        let said = String::from_utf8_lossy(&said.stdout).into_owned();
-        Ok(said.lines().find(|line| is_violation(line)).map(str::to_owned))
+        let stdout = Command::new(tree.join("target/debug/sim")).args(arguments).output()?;
+        let stdout = String::from_utf8_lossy(&stdout.stdout).into_owned();
+        Ok(stdout.lines().find(|line| is_violation(line)).map(str::to_owned))
     };
     let by_seed = violation(&["--seeds", &seed_limit.unwrap_or(SEEDS).to_string()])?;
     if by_seed.is_some() || seed_limit.is_some() {

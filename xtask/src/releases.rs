@@ -7,7 +7,7 @@ use std::process::Command;
 
 use anyhow::{Context, ensure};
 
-use crate::peers::{Sources, cargo_sharing_dependencies, done};
+use crate::peers::{Sources, cargo_sharing_dependencies, run_checked};
 use crate::prerequisites::skip;
 use crate::repository;
 
@@ -65,7 +65,7 @@ pub fn run(root: &Path) -> anyhow::Result<()> {
 fn decompress(compressed: &Path, binary: &Path) -> anyhow::Result<()> {
     let mut xz = Command::new("xz");
     xz.arg("-dc").arg(compressed).stdout(fs::File::create(binary)?);
-    done(&mut xz, "decompressing a release with xz")?;
+    run_checked(&mut xz, "decompressing a release with xz")?;
     Ok(fs::set_permissions(binary, fs::Permissions::from_mode(0o755))?)
 }
 
@@ -88,10 +88,10 @@ impl Release {
         }
         fs::create_dir_all(directory)?;
         let archive = directory.join("source.tar");
-        done(git().args(["archive", commit, "-o"]).arg(&archive), "git archive")?;
+        run_checked(git().args(["archive", commit, "-o"]).arg(&archive), "git archive")?;
         // With -m the files get the current time, so cargo does not reuse what it compiled from another release.
         let mut tar = Command::new("tar");
-        done(tar.arg("-xmf").arg(&archive).current_dir(directory), "tar")?;
+        run_checked(tar.arg("-xmf").arg(&archive).current_dir(directory), "tar")?;
         fs::remove_file(archive)?;
 
         // With the current profiles, the dependencies that are already compiled can be reused.
@@ -122,7 +122,7 @@ impl Checkout {
     /// Builds the binary without optimizing the release's large crates, and removes the checkout.
     fn build(self, binary: &Path) -> anyhow::Result<()> {
         let pin = ["update", "--quiet", "--package", "wat", "--precise", WAT_VERSION];
-        done(self.cargo().args(pin), "pinning wat")?;
+        run_checked(self.cargo().args(pin), "pinning wat")?;
         let mut build = self.cargo();
         build.args(["build", "--quiet"]);
         for name in ["client", "edge", "environment", "host", "machine", "node", "store"] {
@@ -130,7 +130,7 @@ impl Checkout {
         }
         // The example enables the features of dev-dependencies, with which the tests have compiled the dependencies.
         build.args(["--workspace", "--bin", "seachange", "--example", "call_cost"]);
-        done(&mut build, "building a release")?;
+        run_checked(&mut build, "building a release")?;
         let built = self.directory.join("target/debug/seachange");
         ensure!(built.exists(), "the build did not produce {}", built.display());
         fs::copy(built, binary)?;

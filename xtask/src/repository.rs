@@ -13,7 +13,7 @@ pub fn root() -> PathBuf {
 }
 
 /// Names to skip: build output, files left by runs, and `.git`, which is a file in a worktree.
-const NOT_OURS: [&str; 5] = [".git", "target", "seachange-data", "corpus", "artifacts"];
+const IGNORED: [&str; 5] = [".git", "target", "seachange-data", "corpus", "artifacts"];
 
 /// Returns the sorted paths of all files in the repository, relative to its root and with forward slashes. Nested
 /// repositories, such as worktrees, are excluded.
@@ -35,7 +35,7 @@ fn visit(root: &Path, under: &str, found: &mut Vec<String>) -> anyhow::Result<()
             format!("{under}/{name}")
         };
         let kind = entry.file_type()?;
-        if NOT_OURS.contains(&name.as_str()) {
+        if IGNORED.contains(&name.as_str()) {
             continue;
         }
         if kind.is_dir() {
@@ -55,15 +55,15 @@ pub fn read(root: &Path, path: &str) -> anyhow::Result<String> {
 }
 
 /// Prints the problems, and fails if there are any.
-pub fn report(chore: &str, problems: &[String]) -> anyhow::Result<()> {
+pub fn report(task: &str, problems: &[String]) -> anyhow::Result<()> {
     for problem in problems {
-        eprintln!("{chore}: {problem}");
+        eprintln!("{task}: {problem}");
     }
     match problems.len() {
         0 => {
-            println!("{chore}: no problems found");
+            println!("{task}: no problems found");
             Ok(())
         }
-        count => bail!("{chore} found {count} problem{}", if count == 1 { "" } else { "s" }),
+        count => bail!("{task} found {count} problem{}", if count == 1 { "" } else { "s" }),
     }
 }

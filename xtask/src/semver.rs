@@ -6,7 +6,7 @@ use std::process::Command;
 
 use anyhow::ensure;
 
-use crate::peers::{cargo, done};
+use crate::peers::{cargo, run_checked};
 use crate::prerequisites::skip;
 use crate::{releases, repository};
 
@@ -86,7 +86,7 @@ fn describe(root: &Path, mut cargo: Command, workspace: &Path, library: &str) ->
     let manifest = format!("crates/{library}/Cargo.toml");
     cargo.args(["doc", "--quiet", "--lib", "--no-deps", "--manifest-path", &manifest]);
     cargo.env("CARGO_TARGET_DIR", workspace.join("target"));
-    done(cargo.env("RUSTDOC", root.join("xtask/rustdoc-json")), "rustdoc")?;
+    run_checked(cargo.env("RUSTDOC", root.join("xtask/rustdoc-json")), "rustdoc")?;
     Ok(workspace.join(format!("target/doc/{library}.json")))
 }
 

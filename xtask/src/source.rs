@@ -5,7 +5,7 @@
 pub struct Source {
     code: String,
     /// The offset in `code` at which the file's tests begin.
-    untested: usize,
+    tests_offset: usize,
 }
 
 /// A function's name, first line and length in lines.
@@ -20,7 +20,10 @@ impl Source {
     pub fn parse(text: &str) -> Source {
         let code = blank(text);
         let untested = tests_start(&code).unwrap_or(code.len());
-        Source { code, untested }
+        Source {
+            code,
+            tests_offset: untested,
+        }
     }
 
     /// Returns the whole file.
@@ -30,12 +33,12 @@ impl Source {
 
     /// Returns the file up to its `#[cfg(test)] mod`, which by convention comes last.
     pub fn before_tests(&self) -> &str {
-        &self.code[..self.untested]
+        &self.code[..self.tests_offset]
     }
 
     /// Returns the file's inline tests, or an empty string if it has none.
     pub fn tests(&self) -> &str {
-        &self.code[self.untested..]
+        &self.code[self.tests_offset..]
     }
 
     pub fn line_of(&self, offset: usize) -> usize {

@@ -20,7 +20,7 @@ const FILE_LINES_MAX: usize = 800;
 /// The maximum number of lines in a function.
 const FUNCTION_LINES_MAX: usize = 70;
 /// File and directory names that are too vague to be allowed.
-const EMPTY_NAMES: [&str; 8] = [
+const VAGUE_NAMES: [&str; 8] = [
     "utils", "util", "common", "helpers", "helper", "misc", "shared", "stuff",
 ];
 /// Prefixes of machine-specific paths. They are concatenated so that this file does not contain them.
@@ -44,7 +44,7 @@ pub fn check(root: &Path) -> anyhow::Result<Vec<String>> {
             let text = String::from_utf8_lossy(&bytes);
             problems.extend(check_name(&path));
             problems.extend(check_lengths(&path, &text, &mut exemptions));
-            limits.note(&path, &text);
+            limits.add_file(&path, &text);
         }
         if path.ends_with(".md") {
             problems.extend(links::check(root, &path, &String::from_utf8_lossy(&bytes)));
@@ -59,12 +59,12 @@ pub fn check(root: &Path) -> anyhow::Result<Vec<String>> {
 }
 
 fn check_name(path: &str) -> Option<String> {
-    let empty = path
+    let vague = path
         .split('/')
         .map(|part| part.strip_suffix(".rs").unwrap_or(part))
-        .find(|part| EMPTY_NAMES.contains(part))?;
+        .find(|part| VAGUE_NAMES.contains(part))?;
     Some(format!(
-        "{path}: the name {empty:?} is too vague; name it after its contents"
+        "{path}: the name {vague:?} is too vague; name it after its contents"
     ))
 }
 

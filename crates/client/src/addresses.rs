@@ -74,7 +74,7 @@ impl Addresses {
 
     /// Records that the address did not respond.
     pub(crate) fn unreachable(&mut self, address: &str, now: Moment) {
-        self.note(
+        self.record_failure(
             address,
             Failure {
                 at: now,
@@ -84,8 +84,8 @@ impl Addresses {
     }
 
     /// Records that the address responded, but cannot serve or is not the leader.
-    pub(crate) fn of_no_use(&mut self, address: &str, now: Moment) {
-        self.note(
+    pub(crate) fn unusable(&mut self, address: &str, now: Moment) {
+        self.record_failure(
             address,
             Failure {
                 at: now,
@@ -94,7 +94,7 @@ impl Addresses {
         );
     }
 
-    fn note(&mut self, address: &str, failure: Failure) {
+    fn record_failure(&mut self, address: &str, failure: Failure) {
         if self.hint.as_deref() == Some(address) {
             self.hint = None;
         }
@@ -111,7 +111,7 @@ impl Addresses {
     }
 
     /// Returns whether the address is not known to respond and there is an alternative to it.
-    pub(crate) fn is_doubtful(&self, address: &str) -> bool {
+    pub(crate) fn is_unconfirmed(&self, address: &str) -> bool {
         self.known.len() > 1 && self.served.as_deref() != Some(address)
     }
 
@@ -161,13 +161,13 @@ mod tests {
     #[test]
     fn last_serving_address_is_trusted_until_failure() {
         let mut addresses = addresses();
-        assert!(addresses.is_doubtful("a:1"));
+        assert!(addresses.is_unconfirmed("a:1"));
         addresses.served("a:1");
-        assert!(!addresses.is_doubtful("a:1") && addresses.is_doubtful("b:1"));
+        assert!(!addresses.is_unconfirmed("a:1") && addresses.is_unconfirmed("b:1"));
         addresses.unreachable("a:1", at(1));
-        assert!(addresses.is_doubtful("a:1"));
+        assert!(addresses.is_unconfirmed("a:1"));
         assert!(
-            !Addresses::new(&["a:1".to_owned()]).is_doubtful("a:1"),
+            !Addresses::new(&["a:1".to_owned()]).is_unconfirmed("a:1"),
             "there is no alternative"
         );
     }
@@ -181,7 +181,7 @@ mod tests {
         assert!(!addresses.follow("b:1", at(20)));
         assert_eq!(addresses.choose(), "a:1");
         assert!(addresses.follow("b:1", at(1000)));
-        addresses.of_no_use("b:1", at(1001));
+        addresses.unusable("b:1", at(1001));
         assert!(addresses.follow("b:1", at(1002)), "it may have become the leader since");
     }
 

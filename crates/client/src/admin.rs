@@ -264,33 +264,33 @@ impl Admin {
     ///
     /// # Errors
     /// See [`Http::send`]. The error `change_refused` includes the reason.
-    pub async fn change_members(&self, asked: &MembersRequest) -> Result<Planned, Error> {
-        self.http.post_json("/v1/members", asked).await
+    pub async fn change_members(&self, parameters: &MembersRequest) -> Result<Planned, Error> {
+        self.http.post_json("/v1/members", parameters).await
     }
 
     /// Returns the effects that a change of the voters would have, without writing anything.
     ///
     /// # Errors
     /// See [`Http::send`].
-    pub async fn members_outlook(&self, asked: &MembersRequest) -> Result<MembersOutlook, Error> {
-        self.http.post_json("/v1/members/dry-run", asked).await
+    pub async fn members_outlook(&self, parameters: &MembersRequest) -> Result<MembersOutlook, Error> {
+        self.http.post_json("/v1/members/dry-run", parameters).await
     }
 
     /// Transfers leadership to a member, or announces that the member is about to be stopped.
     ///
     /// # Errors
     /// See [`Http::send`].
-    pub async fn note_member(&self, member: &str, asked: &MemberRequest) -> Result<MemberNoted, Error> {
+    pub async fn note_member(&self, member: &str, parameters: &MemberRequest) -> Result<MemberNoted, Error> {
         let path = format!("/v1/members/{}", escape(member));
-        self.http.post_json(&path, asked).await
+        self.http.post_json(&path, parameters).await
     }
 
     /// Raises the level by one. This is permanent.
     ///
     /// # Errors
     /// See [`Http::send`]. The error `change_refused` names the members that do not support the level yet.
-    pub async fn raise_level(&self, asked: &RaiseRequest) -> Result<LevelDecided, Error> {
-        self.http.post_json("/v1/level/raise", asked).await
+    pub async fn raise_level(&self, parameters: &RaiseRequest) -> Result<LevelDecided, Error> {
+        self.http.post_json("/v1/level/raise", parameters).await
     }
 
     /// Holds the level at its current value until [`Admin::release_level`] is called.
@@ -395,9 +395,13 @@ impl Admin {
     ///
     /// # Errors
     /// See [`Http::send`].
-    pub async fn steer_conversion(&self, app: &str, asked: &ConversionRequest) -> Result<ConversionSteered, Error> {
+    pub async fn steer_conversion(
+        &self,
+        app: &str,
+        parameters: &ConversionRequest,
+    ) -> Result<ConversionSteered, Error> {
         let path = format!("/v1/apps/{}/conversion", escape(app));
-        self.http.post_json(&path, asked).await
+        self.http.post_json(&path, parameters).await
     }
 
     /// Removes an application from service. Its data is retained.

@@ -7,8 +7,8 @@ use environment::channel::{mpsc, oneshot};
 use environment::{Environment, Moment};
 
 use crate::counters::Counters;
-use crate::driver::{Answer, Ask, Call, Done, Driver, Ended, NewRequest, NewTogether};
-use crate::places::Room;
+use crate::driver::{BatchOutcome, Call, Done, Driver, NewBatch, NewRequest, Operation, Response};
+use crate::places::InFlightLimiter;
 use crate::wire::frames::{Claim, Get, Outcome, Reply, Row, Submit};
 use crate::wire::{self, Code, CommandOutcome, CommandReply, Consistency, Problem};
 use crate::{Counts, Error, Options, Recovery, limits};
@@ -25,7 +25,7 @@ struct Inner {
     options: Options,
     /// The channel to the driver. It is bounded by `room`, because every sender holds permits for its requests.
     requests: mpsc::UnboundedSender<Call>,
-    room: Room,
+    limiter: InFlightLimiter,
     counters: Arc<Counters>,
 }
 
@@ -84,13 +84,13 @@ impl Client {
         let counters = Arc::new(Counters::default());
         let driver = Driver::new(environment.clone(), options.clone(), counters.clone(), callers);
         environment.spawn("client", driver.run());
-        let room = Room::new(&options);
+        let room = InFlightLimiter::new(&options);
         Ok(Client {
             inner: Arc::new(Inner {
                 environment,
                 options,
                 requests,
-                room,
+                limiter: room,
                 counters,
             }),
         })
@@ -131,12 +131,12 @@ impl Client {
             payload: payload.into(),
         };
         let done = match check(application, command, &submit.payload) {
-            Ok(()) => self.ask(Ask::Submit(submit)).await,
+            Ok(()) => self.request(Operation::Submit(submit)).await,
             Err(error) => Done::unsent(error),
         };
         let result = done.result.and_then(|answer| match answer {
-            Answer::Reply(reply) => command_reply(reply),
-            Answer::Session(_) | Answer::Row(_) => Err(mismatch()),
+            Response::Reply(reply) => command_reply(reply),
+            Response::Session(_) | Response::Row(_) => Err(mismatch()),
         });
         self.count(&result);
         Traced {
@@ -160,13 +160,13 @@ impl Client {
             .iter()
             .map(|command| check(application, &command.name, &command.payload))
             .collect();
-        let good = commands.into_iter().zip(&checked);
-        let good = good.filter_map(|(command, checked)| checked.is_ok().then_some(command));
-        let mut ended = self.ask_together(application, good.collect()).await.into_iter();
+        let valid = commands.into_iter().zip(&checked);
+        let valid = valid.filter_map(|(command, checked)| checked.is_ok().then_some(command));
+        let mut outcomes = self.submit_batches(application, valid.collect()).await.into_iter();
         let results = checked.into_iter().map(|checked| {
-            let result = checked.and_then(|()| match ended.next().flatten() {
-                Some(Ok(Answer::Reply(reply))) => command_reply(reply),
-                Some(Ok(Answer::Session(_) | Answer::Row(_))) => Err(mismatch()),
+            let result = checked.and_then(|()| match outcomes.next().flatten() {
+                Some(Ok(Response::Reply(reply))) => command_reply(reply),
+                Some(Ok(Response::Session(_) | Response::Row(_))) => Err(mismatch()),
                 Some(Err(error)) => Err(error),
                 None => Err(task_ended()),
             });
@@ -198,17 +198,17 @@ impl Client {
             payload: payload.into(),
         };
         let done = match check(application, command, &submit.payload) {
-            Ok(()) => self.ask(Ask::Forward(submit)).await,
+            Ok(()) => self.request(Operation::Forward(submit)).await,
             Err(error) => Done::unsent(error),
         };
-        let in_doubt = done.doubt;
+        let in_doubt = done.in_doubt;
         let result = done.result.and_then(|answer| match answer {
-            Answer::Reply(Reply {
+            Response::Reply(Reply {
                 outcome: Outcome::SessionExpired,
                 ..
             }) => Ok(Claimed::SessionExpired { in_doubt }),
-            Answer::Reply(reply) => command_reply(reply).map(Claimed::Answered),
-            Answer::Session(_) | Answer::Row(_) => Err(mismatch()),
+            Response::Reply(reply) => command_reply(reply).map(Claimed::Answered),
+            Response::Session(_) | Response::Row(_) => Err(mismatch()),
         });
         self.count(&result);
         result
@@ -222,9 +222,9 @@ impl Client {
     /// session.
     pub async fn forward(&self, submit: Submit) -> Result<Reply, Error> {
         check(&submit.application, &submit.command, &submit.payload)?;
-        let result = match self.ask(Ask::Forward(submit)).await.result {
-            Ok(Answer::Reply(reply)) => Ok(reply),
-            Ok(Answer::Session(_) | Answer::Row(_)) => Err(mismatch()),
+        let result = match self.request(Operation::Forward(submit)).await.result {
+            Ok(Response::Reply(reply)) => Ok(reply),
+            Ok(Response::Session(_) | Response::Row(_)) => Err(mismatch()),
             Err(error) => Err(error),
         };
         self.count(&result);
@@ -236,9 +236,9 @@ impl Client {
     /// # Errors
     /// Returns [`Error::Unavailable`] or [`Error::Problem`].
     pub async fn open_session(&self) -> Result<u64, Error> {
-        let result = match self.ask(Ask::OpenSession).await.result {
-            Ok(Answer::Session(session)) => Ok(session),
-            Ok(Answer::Reply(_) | Answer::Row(_)) => Err(mismatch()),
+        let result = match self.request(Operation::OpenSession).await.result {
+            Ok(Response::Session(session)) => Ok(session),
+            Ok(Response::Reply(_) | Response::Row(_)) => Err(mismatch()),
             Err(error) => Err(error),
         };
         self.count(&result);
@@ -269,15 +269,15 @@ impl Client {
         };
         let names = [("application", application), ("table", table)];
         let result = match check_names(names).and_then(|()| check_key(&get.key)) {
-            Ok(()) => self.ask(Ask::Get(get)).await.result,
+            Ok(()) => self.request(Operation::Get(get)).await.result,
             Err(error) => Err(error),
         };
         let result = match result {
             // Copy the document, so that it does not retain the read buffer, which is usually many times larger.
-            Ok(Answer::Row(Row { index, document })) => {
+            Ok(Response::Row(Row { index, document })) => {
                 Ok((index, document.map(|document| Bytes::copy_from_slice(&document))))
             }
-            Ok(Answer::Reply(_) | Answer::Session(_)) => Err(mismatch()),
+            Ok(Response::Reply(_) | Response::Session(_)) => Err(mismatch()),
             Err(error) => Err(error),
         };
         self.count(&result);
@@ -303,14 +303,14 @@ impl Client {
         &self.inner.options
     }
 
-    async fn ask(&self, ask: Ask) -> Done {
+    async fn request(&self, ask: Operation) -> Done {
         let inner = &self.inner;
         inner.counters.requests.add();
         let deadline = inner.environment.clock.now() + inner.options.deadline;
-        let room = inner
-            .room
-            .take((1, ask.bytes()), deadline, &inner.environment, &inner.options);
-        let places = match room.await {
+        let limiter = inner
+            .limiter
+            .reserve((1, ask.bytes()), deadline, &inner.environment, &inner.options);
+        let places = match limiter.await {
             Ok(places) => places,
             Err(error) => return Done::unsent(error),
         };
@@ -318,10 +318,10 @@ impl Client {
         if inner
             .requests
             .send(Call::One(NewRequest {
-                ask,
+                operation: ask,
                 deadline,
-                places,
-                answer,
+                permits: places,
+                responder: answer,
             }))
             .is_err()
         {
@@ -331,7 +331,7 @@ impl Client {
     }
 
     /// Submits commands in batches, and returns their outcomes in order.
-    async fn ask_together(&self, application: &str, commands: Vec<Command>) -> Vec<Ended> {
+    async fn submit_batches(&self, application: &str, commands: Vec<Command>) -> Vec<BatchOutcome> {
         let inner = &self.inner;
         inner.counters.requests.add_many(commands.len() as u64);
         let deadline = inner.environment.clock.now() + inner.options.deadline;
@@ -340,56 +340,56 @@ impl Client {
         let mut waiting = Vec::new();
         while let Some(first) = commands.next() {
             let mut bytes = first.payload.len();
-            let mut some = vec![first];
-            while some.len() < count_max
+            let mut batch = vec![first];
+            while batch.len() < count_max
                 && let Some(next) =
                     commands.next_if(|next| bytes + next.payload.len() <= limits::IN_FLIGHT_BYTES_MAX / 4)
             {
                 bytes += next.payload.len();
-                some.push(next);
+                batch.push(next);
             }
-            waiting.push(self.ask_some(application, some, bytes, deadline).await);
+            waiting.push(self.enqueue_batch(application, batch, bytes, deadline).await);
         }
-        let mut ended = Vec::new();
+        let mut outcomes = Vec::new();
         for (count, waiting) in waiting {
-            let before = ended.len();
+            let before = outcomes.len();
             match waiting {
-                Ok(waiting) => ended.extend(waiting.await.unwrap_or_default()),
-                Err(error) => ended.extend((0..count).map(|_| Some(Err(error.clone())))),
+                Ok(waiting) => outcomes.extend(waiting.await.unwrap_or_default()),
+                Err(error) => outcomes.extend((0..count).map(|_| Some(Err(error.clone())))),
             }
-            ended.resize_with(before + count, || None);
+            outcomes.resize_with(before + count, || None);
         }
-        ended
+        outcomes
     }
 
     /// Waits for permits and passes one batch to the driver. Returns the number of commands, and the receiver for their
     /// outcomes.
-    async fn ask_some(
+    async fn enqueue_batch(
         &self,
         application: &str,
         commands: Vec<Command>,
         bytes: usize,
         deadline: Moment,
-    ) -> (usize, Result<oneshot::Receiver<Vec<Ended>>, Error>) {
+    ) -> (usize, Result<oneshot::Receiver<Vec<BatchOutcome>>, Error>) {
         let count = commands.len();
         let inner = &self.inner;
-        let room = inner
-            .room
-            .take((count, bytes), deadline, &inner.environment, &inner.options);
-        let places = match room.await {
+        let limiter = inner
+            .limiter
+            .reserve((count, bytes), deadline, &inner.environment, &inner.options);
+        let places = match limiter.await {
             Ok(places) => places,
             Err(error) => return (count, Err(error)),
         };
-        let (answer, ended) = oneshot::channel();
-        let together = NewTogether {
+        let (answer, outcomes) = oneshot::channel();
+        let batch = NewBatch {
             application: application.to_owned(),
             commands,
             deadline,
-            places,
-            answer,
+            permits: places,
+            responder: answer,
         };
-        match inner.requests.send(Call::Together(together)) {
-            Ok(()) => (count, Ok(ended)),
+        match inner.requests.send(Call::Batch(batch)) {
+            Ok(()) => (count, Ok(outcomes)),
             Err(_) => (count, Err(no_task())),
         }
     }

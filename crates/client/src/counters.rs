@@ -56,13 +56,13 @@ pub struct Recovery {
 pub(crate) struct Epochs(Mutex<Option<(u64, Recovery)>>);
 
 impl Epochs {
-    pub(crate) fn heard(&self, hello: &HelloAnswer) {
+    pub(crate) fn observe(&self, hello: &HelloAnswer) {
         let recovery = Recovery {
             epoch: hello.epoch,
             lost_behind: hello.lost_behind,
         };
-        let mut heard = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let (first, last) = heard.get_or_insert((hello.epoch, recovery));
+        let mut epochs = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let (first, last) = epochs.get_or_insert((hello.epoch, recovery));
         *first = (*first).min(hello.epoch);
         if last.epoch < recovery.epoch {
             *last = recovery;
@@ -71,8 +71,8 @@ impl Epochs {
 
     /// Returns the latest recovery, if one has occurred since the first connection.
     pub(crate) fn last(&self) -> Option<Recovery> {
-        let heard = *self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        heard.and_then(|(first, last)| (last.epoch > first).then_some(last))
+        let epochs = *self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        epochs.and_then(|(first, last)| (last.epoch > first).then_some(last))
     }
 }
 
@@ -126,10 +126,10 @@ mod tests {
             lost_behind,
         };
         let epochs = Epochs::default();
-        epochs.heard(&hello(2, 58));
+        epochs.observe(&hello(2, 58));
         assert_eq!(epochs.last(), None, "that recovery preceded the first connection");
-        epochs.heard(&hello(3, 90));
-        epochs.heard(&hello(3, 90));
+        epochs.observe(&hello(3, 90));
+        epochs.observe(&hello(3, 90));
         let (epoch, lost_behind) = (3, 90);
         assert_eq!(epochs.last(), Some(Recovery { epoch, lost_behind }));
     }

@@ -113,12 +113,12 @@ impl Events {
         let path = format!("/v1/streams/{}{query}", escape(&self.stream));
         let accept = format!("{RECORD_BATCH_MEDIA_TYPE}, application/x-ndjson;q=0.5");
         let request = HttpRequest::get(path).header("accept", accept);
-        let (address, answer) = self.http.send_for_body(&request).await?;
-        let batches = answer
+        let (address, response) = self.http.send_for_body(&request).await?;
+        let batches = response
             .headers()
             .get("content-type")
             .is_some_and(|kind| kind.as_bytes() == RECORD_BATCH_MEDIA_TYPE.as_bytes());
-        let body = answer.into_body();
+        let body = response.into_body();
         Ok(match batches {
             true => Source::Batches(Batches::new(address, body), None),
             false => Source::Lines(Some(Lines::new(address, body))),
@@ -153,7 +153,7 @@ async fn next_in(
             }
             None => {}
         }
-        match in_time(http, batches.next()).await? {
+        match next_with_timeout(http, batches.next()).await? {
             Record::Some(batch) => *current = Some(batch),
             Record::End => return Ok(Record::End),
             Record::Broken => return Ok(Record::Broken),
@@ -205,7 +205,7 @@ impl ChangeWatch {
             };
             match record {
                 // After a reconnect, the node can start with the same record or an older one.
-                Record::Some(record) if self.last.as_ref().is_some_and(|last| !is_news(&record, last)) => {}
+                Record::Some(record) if self.last.as_ref().is_some_and(|last| !is_newer(&record, last)) => {}
                 Record::Some(record) => {
                     self.last = Some(record.clone());
                     return Ok(Some(record));
@@ -217,7 +217,7 @@ impl ChangeWatch {
     }
 }
 
-fn is_news(record: &ChangeRecord, last: &ChangeRecord) -> bool {
+fn is_newer(record: &ChangeRecord, last: &ChangeRecord) -> bool {
     let newest = |record: &ChangeRecord| record.history.last().map(|event| event.index);
     record != last && newest(record) >= newest(last)
 }
@@ -322,7 +322,10 @@ enum Record<T> {
 }
 
 /// Awaits the next item of a streaming response, with a timeout.
-async fn in_time<T>(http: &Http, next: impl Future<Output = Result<Option<T>, Error>>) -> Result<Record<T>, Error> {
+async fn next_with_timeout<T>(
+    http: &Http,
+    next: impl Future<Output = Result<Option<T>, Error>>,
+) -> Result<Record<T>, Error> {
     match timeout(http.environment(), limits::STREAM_SILENCE, next).await {
         Ok(Ok(Some(record))) => Ok(Record::Some(record)),
         Ok(Ok(None)) => {
@@ -353,7 +356,7 @@ async fn next_of<T: DeserializeOwned>(http: &Http, lines: &mut Option<Lines>) ->
         return Ok(Record::Broken);
     };
     let line = loop {
-        match in_time(http, current.next_or_empty()).await? {
+        match next_with_timeout(http, current.next_or_empty()).await? {
             Record::Some(line) if line.is_empty() => {}
             Record::Some(line) => break line,
             Record::End => {

@@ -17,12 +17,12 @@ use crate::wire::{self, Code, limits};
 
 /// Returns the most memory that a decoder may allocate for an input of this size. It allows for a buffer of the frame
 /// length that a header announces.
-fn may_hold(bytes: usize) -> usize {
+fn allocation_limit(bytes: usize) -> usize {
     2 * limits::FRAME_BYTES_MAX + (16 << 10) + 64 * bytes
 }
 
 fn from_client() -> Vec<Vec<u8>> {
-    let said = [
+    let message = [
         FromClient::Hello(Hello {
             token: None,
             version_min: 1,
@@ -44,12 +44,16 @@ fn from_client() -> Vec<Vec<u8>> {
             payload: Bytes::from_static(b"{\"id\":1}"),
         }),
     ];
-    frames_of(said.iter().map(|said| move |out: &mut Vec<u8>| said.encode(300, out)))
+    frames_of(
+        message
+            .iter()
+            .map(|message| move |out: &mut Vec<u8>| message.encode(300, out)),
+    )
 }
 
 fn from_server() -> Vec<Vec<u8>> {
     let reply = |outcome| FromServer::Reply(Reply { index: 300, outcome });
-    let said = [
+    let message = [
         FromServer::HelloAnswer(HelloAnswer {
             version: 1,
             cluster: 300,
@@ -74,12 +78,16 @@ fn from_server() -> Vec<Vec<u8>> {
             leader_http: Some("127.0.0.1:1".into()),
         }),
     ];
-    frames_of(said.iter().map(|said| move |out: &mut Vec<u8>| said.encode(300, out)))
+    frames_of(
+        message
+            .iter()
+            .map(|message| move |out: &mut Vec<u8>| message.encode(300, out)),
+    )
 }
 
 /// Returns each encoded frame separately, followed by their concatenation.
-fn frames_of<E: Debug, F: FnOnce(&mut Vec<u8>) -> Result<(), E>>(said: impl Iterator<Item = F>) -> Vec<Vec<u8>> {
-    let mut all: Vec<Vec<u8>> = said
+fn frames_of<E: Debug, F: FnOnce(&mut Vec<u8>) -> Result<(), E>>(message: impl Iterator<Item = F>) -> Vec<Vec<u8>> {
+    let mut all: Vec<Vec<u8>> = message
         .map(|encode| {
             let mut out = Vec::new();
             encode(&mut out).expect("the frame is within the size limit");
@@ -160,41 +168,41 @@ proptest! {
 
     #[test]
     fn client_frames_decode_safely(bytes in hostile(from_client())) {
-        let mut wrong = None;
+        let mut mismatch = None;
         let ((), peak) = peak_bytes(|| read(&bytes, |frame| {
-            if let Ok(said) = FromClient::decode(frame) {
+            if let Ok(message) = FromClient::decode(frame) {
                 let mut again = Vec::new();
                 // A display name is truncated when it is encoded, which changes it.
-                if said.encode(frame.correlation, &mut again).is_ok() {
+                if message.encode(frame.correlation, &mut again).is_ok() {
                     read(&again, |twice| {
-                        if FromClient::decode(twice) != Ok(said.clone()) {
-                            wrong = Some(said.clone());
+                        if FromClient::decode(twice) != Ok(message.clone()) {
+                            mismatch = Some(message.clone());
                         }
                     });
                 }
             }
         }));
-        prop_assert!(peak <= may_hold(bytes.len()), "{peak} for {}", bytes.len());
-        prop_assert_eq!(wrong, None);
+        prop_assert!(peak <= allocation_limit(bytes.len()), "{peak} for {}", bytes.len());
+        prop_assert_eq!(mismatch, None);
     }
 
     #[test]
     fn server_frames_decode_safely(bytes in hostile(from_server())) {
-        let mut wrong = None;
+        let mut mismatch = None;
         let ((), peak) = peak_bytes(|| read(&bytes, |frame| {
-            if let Ok(said) = FromServer::decode(frame) {
+            if let Ok(message) = FromServer::decode(frame) {
                 let mut again = Vec::new();
-                if said.encode(frame.correlation, &mut again).is_ok() {
+                if message.encode(frame.correlation, &mut again).is_ok() {
                     read(&again, |twice| {
-                        if FromServer::decode(twice) != Ok(said.clone()) {
-                            wrong = Some(said.clone());
+                        if FromServer::decode(twice) != Ok(message.clone()) {
+                            mismatch = Some(message.clone());
                         }
                     });
                 }
             }
         }));
-        prop_assert!(peak <= may_hold(bytes.len()), "{peak} for {}", bytes.len());
-        prop_assert_eq!(wrong, None);
+        prop_assert!(peak <= allocation_limit(bytes.len()), "{peak} for {}", bytes.len());
+        prop_assert_eq!(mismatch, None);
     }
 
     #[test]
@@ -209,7 +217,7 @@ proptest! {
             let _ = wire::whole_bytes(&bytes);
             wire::RecordBatch::open(&bytes).map(|batch| batch.flatten().count())
         });
-        prop_assert!(peak <= may_hold(bytes.len()), "{peak} for {}", bytes.len());
+        prop_assert!(peak <= allocation_limit(bytes.len()), "{peak} for {}", bytes.len());
         prop_assert!(read.is_err() || read.is_ok_and(|events| events <= bytes.len()));
     }
 

@@ -12,21 +12,21 @@ const SMALL: usize = 4 << 10;
 
 /// Limits the number and the total size of the requests in flight.
 #[derive(Debug)]
-pub(crate) struct Room {
+pub(crate) struct InFlightLimiter {
     count: Arc<Semaphore>,
     bytes: Arc<Semaphore>,
 }
 
-/// The permits that requests in flight hold from the [`Room`]. They are released on drop.
+/// The permits that requests in flight hold from the [`InFlightLimiter`]. They are released on drop.
 #[derive(Debug)]
-pub(crate) struct Places {
+pub(crate) struct Permits {
     _count: OwnedSemaphorePermit,
     _bytes: Option<OwnedSemaphorePermit>,
 }
 
-impl Room {
-    pub(crate) fn new(options: &Options) -> Room {
-        Room {
+impl InFlightLimiter {
+    pub(crate) fn new(options: &Options) -> InFlightLimiter {
+        InFlightLimiter {
             count: Arc::new(Semaphore::new(options.in_flight_max)),
             bytes: Arc::new(Semaphore::new(limits::IN_FLIGHT_BYTES_MAX / UNIT)),
         }
@@ -34,13 +34,13 @@ impl Room {
 
     /// Waits until permits are available for `count` requests with a total size of `bytes`. Request permits are always
     /// acquired before byte permits, so callers cannot deadlock.
-    pub(crate) async fn take(
+    pub(crate) async fn reserve(
         &self,
         (count, bytes): (usize, usize),
         deadline: Moment,
         environment: &Environment,
         options: &Options,
-    ) -> Result<Places, Error> {
+    ) -> Result<Permits, Error> {
         let full = |what: String| {
             Error::Unavailable(format!(
                 "{what} remained in flight for {} ms: send fewer requests at a time",
@@ -57,7 +57,7 @@ impl Room {
                 Some(bytes.ok_or_else(|| full(format!("{} bytes of requests", limits::IN_FLIGHT_BYTES_MAX)))?)
             }
         };
-        Ok(Places {
+        Ok(Permits {
             _count: count,
             _bytes: bytes,
         })
@@ -65,19 +65,19 @@ impl Room {
 }
 
 async fn acquire(
-    of: &Arc<Semaphore>,
+    semaphore: &Arc<Semaphore>,
     count: usize,
     deadline: Moment,
     environment: &Environment,
 ) -> Option<OwnedSemaphorePermit> {
     let count = u32::try_from(count).unwrap_or(u32::MAX);
-    if let Ok(permit) = of.clone().try_acquire_many_owned(count) {
+    if let Ok(permit) = semaphore.clone().try_acquire_many_owned(count) {
         return Some(permit);
     }
     let left = deadline - environment.clock.now();
     // Box the slow path, which is rarely needed and would enlarge the future of every request.
-    let place = Box::pin(of.clone().acquire_many_owned(count));
-    match Box::pin(timeout(environment, left, place)).await {
+    let acquiring = Box::pin(semaphore.clone().acquire_many_owned(count));
+    match Box::pin(timeout(environment, left, acquiring)).await {
         Ok(Ok(permit)) => Some(permit),
         Ok(Err(_)) | Err(_) => None,
     }

@@ -11,24 +11,24 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 /// The role of the remote side of a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Other {
+pub(crate) enum Remote {
     /// The remote side opened the connection.
     Client,
     /// The local side opened the connection.
     Server,
 }
 
-impl Other {
+impl Remote {
     fn name(self) -> &'static str {
         match self {
-            Other::Client => "the client",
-            Other::Server => "the server",
+            Remote::Client => "the client",
+            Remote::Server => "the server",
         }
     }
 }
 
 /// Replaces a TLS error with an explanation. Other errors are returned unchanged.
-pub(crate) fn explained(other: Other, error: io::Error) -> io::Error {
+pub(crate) fn explained(other: Remote, error: io::Error) -> io::Error {
     let inner = error.get_ref().and_then(|inner| inner.downcast_ref::<Error>());
     match inner {
         Some(Error::InvalidMessage(_)) => {
@@ -40,14 +40,16 @@ pub(crate) fn explained(other: Other, error: io::Error) -> io::Error {
     }
 }
 
-fn reason(other: Other, error: &Error) -> String {
+fn reason(other: Remote, error: &Error) -> String {
     let who = other.name();
     match error {
-        Error::InvalidCertificate(why) => format!("{who}'s certificate was rejected: {}", of_certificate(why)),
+        Error::InvalidCertificate(why) => {
+            format!("{who}'s certificate was rejected: {}", describe_certificate_error(why))
+        }
         Error::NoCertificatesPresented => {
             format!("{who} presented no certificate, but this port requires one")
         }
-        Error::AlertReceived(alert) => format!("{who} rejected the connection: {}", of_alert(*alert)),
+        Error::AlertReceived(alert) => format!("{who} rejected the connection: {}", describe_alert(*alert)),
         Error::PeerIncompatible(why) => {
             format!("{who} has no TLS version or cipher in common with this side ({why:?})")
         }
@@ -55,7 +57,7 @@ fn reason(other: Other, error: &Error) -> String {
     }
 }
 
-fn of_certificate(why: &CertificateError) -> String {
+fn describe_certificate_error(why: &CertificateError) -> String {
     match why {
         CertificateError::Expired | CertificateError::ExpiredContext { .. } => {
             "it has expired: create a new one (seachange cert), or check this machine's clock".to_owned()
@@ -98,7 +100,7 @@ fn name_in(shown: &str) -> &str {
     name.trim_end_matches(')').trim_matches('"')
 }
 
-fn of_alert(alert: AlertDescription) -> String {
+fn describe_alert(alert: AlertDescription) -> String {
     let text = match alert {
         // `DecryptError` means that the remote side trusts a different CA with the same name.
         AlertDescription::UnknownCA | AlertDescription::DecryptError => {
@@ -125,7 +127,7 @@ pub(crate) struct Explaining<S>(pub S);
 impl<S: Stream> AsyncRead for Explaining<S> {
     fn poll_read(mut self: Pin<&mut Self>, context: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let read = Pin::new(&mut self.0).poll_read(context, into);
-        read.map_err(|error| explained(Other::Server, error))
+        read.map_err(|error| explained(Remote::Server, error))
     }
 }
 

@@ -119,7 +119,7 @@ pub(crate) fn certificates(path: &Path, bytes: &[u8]) -> Result<Vec<CertificateD
         why: format!("{}: {error}", path.display()),
     })?;
     match found.is_empty() {
-        true => Err(holds(path, "certificate", bytes)),
+        true => Err(wrong_content(path, "certificate", bytes)),
         false => Ok(found),
     }
 }
@@ -147,13 +147,13 @@ pub(crate) fn private_key(path: &Path, bytes: &[u8]) -> Result<PrivateKeyDer<'st
         true => PrivateKeyDer::try_from(bytes.to_vec()).ok(),
         false => PrivateKeyDer::from_pem_slice(bytes).ok(),
     };
-    parsed.ok_or_else(|| holds(path, "private key", bytes))
+    parsed.ok_or_else(|| wrong_content(path, "private key", bytes))
 }
 
 /// The first byte of every DER certificate and key, which is the SEQUENCE tag.
 const DER_FIRST_BYTE: u8 = 0x30;
 
-fn holds(path: &Path, what: &'static str, bytes: &[u8]) -> Error {
+fn wrong_content(path: &Path, what: &'static str, bytes: &[u8]) -> Error {
     let has = |mark: &[u8]| bytes.windows(mark.len()).any(|part| part == mark);
     let hint = if has(b"ENCRYPTED") {
         "; this key is encrypted: save it without a password (openssl pkey), in a file that only the node can read"
@@ -193,12 +193,12 @@ pub(crate) fn read(path: &Path) -> Result<Vec<u8>, Error> {
         )));
     }
     let bytes = std::fs::read(path).map_err(|error| failed(error.to_string()))?;
-    Ok(text_of(&bytes).map_or(bytes, String::into_bytes))
+    Ok(decode_text(&bytes).map_or(bytes, String::into_bytes))
 }
 
 /// Decodes UTF-8, or the UTF-16 that Windows PowerShell writes. Removes all byte order marks, including those between
 /// concatenated files, because a mark would hide the PEM block after it.
-fn text_of(bytes: &[u8]) -> Option<String> {
+fn decode_text(bytes: &[u8]) -> Option<String> {
     let utf16 = |unit: fn([u8; 2]) -> u16| {
         let units = bytes.as_chunks().0.iter().copied().map(unit);
         char::decode_utf16(units).collect::<Result<String, _>>().ok()

@@ -10,19 +10,19 @@ use crate::{Keeper, Proof};
 
 /// A connection between two members that fails as soon as the cluster's security settings no longer allow it. Members
 /// then reconnect immediately.
-pub(crate) struct Guarded {
+pub(crate) struct PeerStream {
     pub(crate) stream: Box<dyn Stream>,
     pub(crate) keeper: Arc<Keeper>,
     /// The certificate that the caller presented. `None` for a plaintext connection.
     pub(crate) proof: Option<Proof>,
 }
 
-impl Guarded {
+impl PeerStream {
     /// Fails if the caller's certificate is no longer accepted. Only reads check this, so earlier requests still get
     /// their responses.
     fn may_read(&self) -> io::Result<()> {
         match &self.proof {
-            Some(proof) if !self.keeper.takes(proof) => Err(aborted("its certificate is no longer accepted")),
+            Some(proof) if !self.keeper.accepts(proof) => Err(aborted("its certificate is no longer accepted")),
             Some(_) | None => Ok(()),
         }
     }
@@ -41,14 +41,14 @@ fn aborted(why: &str) -> io::Error {
     io::Error::new(io::ErrorKind::ConnectionAborted, why)
 }
 
-impl AsyncRead for Guarded {
+impl AsyncRead for PeerStream {
     fn poll_read(mut self: Pin<&mut Self>, context: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         self.may_read()?;
         Pin::new(&mut self.stream).poll_read(context, into)
     }
 }
 
-impl AsyncWrite for Guarded {
+impl AsyncWrite for PeerStream {
     fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         self.may_write()?;
         Pin::new(&mut self.stream).poll_write(context, bytes)

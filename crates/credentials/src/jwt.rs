@@ -17,9 +17,9 @@ use crate::Error;
 use crate::files::read;
 
 /// The minimum interval between checks of the key file for changes.
-const LOOK_AGAIN: Duration = Duration::from_secs(1);
+const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
 /// The maximum time by which the provider's clock may be ahead.
-const AHEAD_MAX: Duration = Duration::from_secs(60);
+const CLOCK_SKEW_MAX: Duration = Duration::from_secs(60);
 
 /// The settings that determine which JWTs are accepted and how their claims are interpreted.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -55,9 +55,9 @@ pub struct Jwts {
 }
 
 struct State {
-    looked: Moment,
+    last_checked: Moment,
     bytes: Vec<u8>,
-    trouble: Option<Error>,
+    last_error: Option<Error>,
     keys: Arc<Vec<Key>>,
 }
 
@@ -84,10 +84,10 @@ impl Jwts {
         let bytes = read(&rules.keys)?;
         let clock = environment.clock.clone();
         let state = State {
-            looked: clock.now(),
+            last_checked: clock.now(),
             keys: Arc::new(keys_in(&rules.keys, &bytes)?),
             bytes,
-            trouble: None,
+            last_error: None,
         };
         Ok(Arc::new(Jwts {
             rules,
@@ -109,7 +109,7 @@ impl Jwts {
         // Expiry is checked later, against the environment's clock.
         validation.validate_exp = false;
         let keys = self.keys();
-        let fitting = keys.iter().filter(|key| {
+        let candidates = keys.iter().filter(|key| {
             let is_named = key.id.is_none() || head.kid.is_none() || key.id == head.kid;
             is_named && key.key.family() == head.alg.family()
         });
@@ -119,7 +119,7 @@ impl Jwts {
             head.alg,
             head.kid.as_deref().unwrap_or_default()
         );
-        for key in fitting {
+        for key in candidates {
             match jsonwebtoken::decode::<json::Object>(token, &key.key, &validation) {
                 Ok(read) => return self.holder(&read.claims.0),
                 Err(error) => why = format!("the JWT is invalid: {error}"),
@@ -151,7 +151,7 @@ impl Jwts {
         if expires_ms <= now {
             return Err(format!("the JWT of {name} expired at {expires_ms} ms since the epoch"));
         }
-        if ms("nbf").is_some_and(|begins| begins > now + AHEAD_MAX.as_millis() as u64) {
+        if ms("nbf").is_some_and(|begins| begins > now + CLOCK_SKEW_MAX.as_millis() as u64) {
             return Err(format!("the JWT of {name} is not valid yet"));
         }
         let groups = match claim(claims, groups) {
@@ -171,10 +171,10 @@ impl Jwts {
     fn keys(&self) -> Arc<Vec<Key>> {
         let mut state = self.state.lock();
         let now = self.clock.now();
-        if now - state.looked < LOOK_AGAIN {
+        if now - state.last_checked < RELOAD_INTERVAL {
             return state.keys.clone();
         }
-        state.looked = now;
+        state.last_checked = now;
         let path = &self.rules.keys;
         let read = read(path).and_then(|bytes| match bytes == state.bytes {
             true => Ok(None),
@@ -183,13 +183,13 @@ impl Jwts {
         match read {
             Ok(Some((bytes, keys))) => {
                 tracing::info!(keys = keys.len(), "reloaded the JWT keys");
-                (state.bytes, state.keys, state.trouble) = (bytes, Arc::new(keys), None);
+                (state.bytes, state.keys, state.last_error) = (bytes, Arc::new(keys), None);
             }
-            Ok(None) => state.trouble = None,
-            Err(error) if state.trouble.as_ref() == Some(&error) => {}
+            Ok(None) => state.last_error = None,
+            Err(error) if state.last_error.as_ref() == Some(&error) => {}
             Err(error) => {
                 tracing::warn!(%error, "cannot reload the JWT keys; continuing with the previous keys");
-                state.trouble = Some(error);
+                state.last_error = Some(error);
             }
         }
         state.keys.clone()

@@ -19,20 +19,20 @@ use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use tokio::io::AsyncReadExt;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
-use crate::explain::{Explaining, Other, explained};
+use crate::explain::{Explaining, Remote, explained};
 use crate::files::Error;
-use crate::lately::Lately;
+use crate::lately::RecentClients;
 use crate::{Certificate, Files, Material, PeerNames, Proof, Rewound, TLS_FIRST_BYTE};
 
 /// The minimum interval between checks of the files for changes. The files are small, so a check is cheap.
-const LOOK_AGAIN: Duration = Duration::from_secs(1);
+const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
 /// The longest time for which a connection is drained after a failed handshake.
 const LINGER_MAX: Duration = Duration::from_millis(500);
 /// The maximum number of bytes that are drained after a failed handshake.
 const LINGER_BYTES_MAX: u64 = 64 << 10;
 /// The number of TLS sessions that are cached for resumption.
-const SESSIONS_KEPT: usize = 4096;
-const OWN_NOT_TAKEN: &str = "its own certificate would be rejected: it needs one that is currently valid, allows server and client \
+const SESSION_CACHE_SIZE: usize = 4096;
+const OWN_CERTIFICATE_REJECTED: &str = "its own certificate would be rejected: it needs one that is currently valid, allows server and client \
      authentication, and was issued by a trusted certificate authority (--ca, seachange tls trust)";
 
 /// The kind of caller that a port accepts.
@@ -65,24 +65,24 @@ pub struct Keeper {
     only_secured: AtomicBool,
     /// Incremented whenever the files are reloaded or the cluster's security settings change.
     generation: AtomicU64,
-    lately: Lately,
+    recent_clients: RecentClients,
 }
 
 struct State {
-    looked: Moment,
+    last_checked: Moment,
     bytes: [Vec<u8>; 3],
     /// The cluster-wide security settings.
     security: Security,
     /// The last reload error, which has already been logged.
-    trouble: Option<Error>,
-    now: Arc<Ready>,
+    last_error: Option<Error>,
+    current: Arc<TlsConfigs>,
 }
 
 /// The TLS configurations that were built from the files.
-struct Ready {
+struct TlsConfigs {
     clients: Option<Arc<ServerConfig>>,
     nodes: Option<Arc<ServerConfig>>,
-    out: Arc<ClientConfig>,
+    outgoing: Arc<ClientConfig>,
     own: Option<Certificate>,
     authorities: Vec<Certificate>,
 }
@@ -113,13 +113,13 @@ impl Keeper {
         let bytes = files.bytes()?;
         let clock = environment.clock.clone();
         let security = Security::default();
-        let now = Ready::of(&files.open(&bytes)?, &security, &clock)?;
+        let now = TlsConfigs::of(&files.open(&bytes)?, &security, &clock)?;
         let state = State {
-            looked: clock.now(),
+            last_checked: clock.now(),
             bytes,
             security,
-            trouble: None,
-            now: Arc::new(now),
+            last_error: None,
+            current: Arc::new(now),
         };
         Ok(Arc::new(Keeper {
             files,
@@ -128,7 +128,7 @@ impl Keeper {
             state: Mutex::new(state),
             only_secured: AtomicBool::new(false),
             generation: AtomicU64::new(0),
-            lately: Lately::default(),
+            recent_clients: RecentClients::default(),
         }))
     }
 
@@ -150,13 +150,14 @@ impl Keeper {
 
     /// Records a plaintext connection or request from a client.
     pub fn saw_plaintext(&self, from: IpAddr) {
-        self.lately.plaintext(from.to_canonical(), self.clock.now());
+        self.recent_clients
+            .record_plaintext(from.to_canonical(), self.clock.now());
     }
 
     /// Returns the addresses that recently used plaintext, each with the time since it last did.
     #[must_use]
     pub fn without_tls(&self) -> Vec<(IpAddr, Duration)> {
-        self.lately.without_tls(self.clock.now())
+        self.recent_clients.without_tls(self.clock.now())
     }
 
     /// Applies the cluster's security settings.
@@ -167,9 +168,9 @@ impl Keeper {
             return;
         }
         let ready = self.files.open(&state.bytes);
-        match ready.and_then(|material| Ready::of(&material, security, &self.clock)) {
+        match ready.and_then(|material| TlsConfigs::of(&material, security, &self.clock)) {
             Ok(ready) => {
-                (state.security, state.now) = (security.clone(), Arc::new(ready));
+                (state.security, state.current) = (security.clone(), Arc::new(ready));
                 self.generation.fetch_add(1, Ordering::Relaxed);
             }
             Err(error) => tracing::warn!(%error, "cannot apply the cluster's TLS settings"),
@@ -204,13 +205,13 @@ impl Keeper {
             Ok(material) => material,
             Err(error) => return Some(error.to_string()),
         };
-        let Ok(passes) = passes(&material, security, &self.clock) else {
+        let Ok(passes) = chain_verifier(&material, security, &self.clock) else {
             return Some("it would have no trusted certificate authority left: add one first".to_owned());
         };
         if !passes(&material.chain) {
-            return Some(OWN_NOT_TAKEN.to_owned());
+            return Some(OWN_CERTIFICATE_REJECTED.to_owned());
         }
-        let client = self.lately.unfit(now, passes)?;
+        let client = self.recent_clients.first_rejected(now, passes)?;
         Some(format!(
             "the certificate of {client} would be rejected: replace it with one from another certificate authority"
         ))
@@ -219,13 +220,13 @@ impl Keeper {
     /// Returns the local certificate.
     #[must_use]
     pub fn own(&self) -> Option<Certificate> {
-        self.ready().own.clone()
+        self.configs().own.clone()
     }
 
     /// Returns the trusted certificate authorities.
     #[must_use]
     pub fn authorities(&self) -> Vec<Certificate> {
-        self.ready().authorities.clone()
+        self.configs().authorities.clone()
     }
 
     /// Accepts a connection with TLS if its first byte begins a handshake, and as plaintext otherwise.
@@ -252,7 +253,7 @@ impl Keeper {
     /// Fails if the handshake does. The error has a human-readable explanation.
     pub async fn accept(&self, stream: Box<dyn Stream>, purpose: Purpose) -> io::Result<Accepted> {
         let generation = self.generation();
-        let ready = self.ready();
+        let ready = self.configs();
         let config = match purpose {
             Purpose::Clients => ready.clients.clone(),
             Purpose::Nodes => ready.nodes.clone(),
@@ -262,7 +263,7 @@ impl Keeper {
             Ok(stream) => stream,
             Err((error, stream)) => {
                 self.linger(stream).await;
-                return Err(explained(Other::Client, error));
+                return Err(explained(Remote::Client, error));
             }
         };
         let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
@@ -273,7 +274,7 @@ impl Keeper {
             .map_err(io::Error::other)?;
         let now = self.clock.now();
         let proof = certificate.as_ref().map(|certificate| {
-            self.lately.certificate(&certificate.name, chain, now);
+            self.recent_clients.record_certificate(&certificate.name, chain, now);
             let chain = chain.iter().map(|one| one.clone().into_owned());
             Proof::new(certificate.name.clone(), chain.collect(), generation, now)
         });
@@ -299,16 +300,16 @@ impl Keeper {
     pub fn still_takes(&self, proof: &Proof) -> bool {
         let now = self.clock.now();
         if proof.is_due(now) {
-            self.lately.certificate(&proof.name, &proof.chain, now);
+            self.recent_clients.record_certificate(&proof.name, &proof.chain, now);
         }
-        self.takes(proof)
+        self.accepts(proof)
     }
 
     /// Returns whether a previously accepted certificate is still accepted, without recording its holder as a recent
     /// client. Members need no such record, because they reconnect when they have a new certificate.
-    pub(crate) fn takes(&self, proof: &Proof) -> bool {
+    pub(crate) fn accepts(&self, proof: &Proof) -> bool {
         let generation = self.generation();
-        if proof.checked.load(Ordering::Relaxed) == generation {
+        if proof.verified_generation.load(Ordering::Relaxed) == generation {
             return true;
         }
         let (bytes, security) = {
@@ -316,12 +317,12 @@ impl Keeper {
             (state.bytes.clone(), state.security.clone())
         };
         let material = self.files.open(&bytes);
-        let passes = material.and_then(|material| passes(&material, &security, &self.clock));
-        let is_taken = passes.is_ok_and(|passes| passes(&proof.chain));
-        if is_taken {
-            proof.checked.store(generation, Ordering::Relaxed);
+        let passes = material.and_then(|material| chain_verifier(&material, &security, &self.clock));
+        let is_accepted = passes.is_ok_and(|passes| passes(&proof.chain));
+        if is_accepted {
+            proof.verified_generation.store(generation, Ordering::Relaxed);
         }
-        is_taken
+        is_accepted
     }
 
     /// Performs the client side of a TLS handshake on a connection to `address` (`HOST:PORT`). The server's certificate
@@ -335,43 +336,49 @@ impl Keeper {
             let why = format!("{host:?} is not a valid host name for a certificate");
             io::Error::new(io::ErrorKind::InvalidInput, why)
         })?;
-        let connected = TlsConnector::from(self.ready().out.clone()).connect(name, stream).await;
+        let connected = TlsConnector::from(self.configs().outgoing.clone())
+            .connect(name, stream)
+            .await;
         match connected {
             Ok(stream) => Ok(Box::new(Explaining(stream))),
-            Err(error) => Err(explained(Other::Server, error)),
+            Err(error) => Err(explained(Remote::Server, error)),
         }
     }
 
     /// Returns whether the local certificate belongs to a node, as opposed to a gateway or a client.
-    fn is_nodes(&self, ready: &Ready) -> bool {
+    fn has_node_certificate(&self, ready: &TlsConfigs) -> bool {
         ready.own.as_ref().is_some_and(|own| self.peer_names.admit(own).is_ok())
     }
 
     /// Returns the current configurations, reloading the files if they have changed. If the files are unusable, the
     /// previous configurations stay in use and the error is logged once.
-    fn ready(&self) -> Arc<Ready> {
+    fn configs(&self) -> Arc<TlsConfigs> {
         let mut state = self.state.lock();
         let now = self.clock.now();
-        if now - state.looked < LOOK_AGAIN {
-            return state.now.clone();
+        if now - state.last_checked < RELOAD_INTERVAL {
+            return state.current.clone();
         }
-        state.looked = now;
+        state.last_checked = now;
         let read = self.files.bytes().and_then(|bytes| match bytes == state.bytes {
             true => Ok(None),
             false => {
                 let material = self.files.open(&bytes)?;
                 if !material.chain.is_empty()
-                    && passes(&material, &state.security, &self.clock).is_ok_and(|passes| !passes(&material.chain))
+                    && chain_verifier(&material, &state.security, &self.clock)
+                        .is_ok_and(|passes| !passes(&material.chain))
                 {
-                    tracing::warn!(trouble = OWN_NOT_TAKEN, "new connections to members will be refused");
+                    tracing::warn!(
+                        trouble = OWN_CERTIFICATE_REJECTED,
+                        "new connections to members will be refused"
+                    );
                 }
-                let ready = Ready::of(&material, &state.security, &self.clock);
+                let ready = TlsConfigs::of(&material, &state.security, &self.clock);
                 ready.map(|ready| Some((bytes, ready)))
             }
         });
         match read {
             Ok(Some((bytes, ready))) => {
-                let own = ready.own.as_ref().filter(|_| self.is_nodes(&state.now));
+                let own = ready.own.as_ref().filter(|_| self.has_node_certificate(&state.current));
                 if let Some(Err(trouble)) = own.map(|own| self.peer_names.admit(own)) {
                     tracing::warn!(trouble, "new connections to members will be refused");
                 }
@@ -380,22 +387,22 @@ impl Keeper {
                     expires_ms = expires,
                     "reloaded the certificates; new connections use them"
                 );
-                (state.bytes, state.now, state.trouble) = (bytes, Arc::new(ready), None);
+                (state.bytes, state.current, state.last_error) = (bytes, Arc::new(ready), None);
                 self.generation.fetch_add(1, Ordering::Relaxed);
             }
-            Ok(None) => state.trouble = None,
-            Err(error) if state.trouble.as_ref() == Some(&error) => {}
+            Ok(None) => state.last_error = None,
+            Err(error) if state.last_error.as_ref() == Some(&error) => {}
             Err(error) => {
                 tracing::warn!(%error, "cannot reload the certificate files; continuing with the previous certificates");
-                state.trouble = Some(error);
+                state.last_error = Some(error);
             }
         }
-        state.now.clone()
+        state.current.clone()
     }
 }
 
-impl Ready {
-    fn of(material: &Material, security: &Security, clock: &Arc<dyn Clock>) -> Result<Ready, Error> {
+impl TlsConfigs {
+    fn of(material: &Material, security: &Security, clock: &Arc<dyn Clock>) -> Result<TlsConfigs, Error> {
         let unusable = |error: &dyn fmt::Display| Error::Unusable(error.to_string());
         let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
         let time = Arc::new(Time(clock.clone()));
@@ -418,16 +425,16 @@ impl Ready {
                 )
             }
         };
-        out.resumption = Resumption::in_memory_sessions(SESSIONS_KEPT);
+        out.resumption = Resumption::in_memory_sessions(SESSION_CACHE_SIZE);
         // A client certificate cannot be used to accept connections.
         if own.as_ref().is_some_and(|own: &Certificate| !own.is_servers) {
             (clients, nodes) = (None, None);
         }
         let authorities = authorities.iter().map(Certificate::read);
-        Ok(Ready {
+        Ok(TlsConfigs {
             clients: clients.take(),
             nodes: nodes.take(),
-            out: Arc::new(out),
+            outgoing: Arc::new(out),
             own: own.take(),
             authorities: authorities.collect::<Result<_, _>>()?,
         })
@@ -454,7 +461,7 @@ fn roots(authorities: &[CertificateDer<'static>]) -> Result<Arc<RootCertStore>, 
 }
 
 /// Returns a function that checks whether a certificate chain would be accepted under the given settings.
-fn passes(
+fn chain_verifier(
     material: &Material,
     security: &Security,
     clock: &Arc<dyn Clock>,
@@ -464,10 +471,10 @@ fn passes(
     let verifier = verifier.build().map_err(|error| Error::Unusable(error.to_string()))?;
     let now = UnixTime::since_unix_epoch(Duration::from_millis(clock.wall_ms()));
     Ok(move |chain: &[CertificateDer<'static>]| {
-        let Some((own, between)) = chain.split_first() else {
+        let Some((own, intermediates)) = chain.split_first() else {
             return false;
         };
-        verifier.verify_client_cert(own, between, now).is_ok()
+        verifier.verify_client_cert(own, intermediates, now).is_ok()
     })
 }
 
@@ -490,7 +497,7 @@ fn server(
         .with_client_cert_verifier(verifier.build().map_err(|error| unusable(&error))?)
         .with_single_cert(material.chain.clone(), key.clone_key())
         .map_err(|error| unusable(&error))?;
-    config.session_storage = ServerSessionMemoryCache::new(SESSIONS_KEPT);
+    config.session_storage = ServerSessionMemoryCache::new(SESSION_CACHE_SIZE);
     Ok(Arc::new(config))
 }
 

@@ -10,36 +10,36 @@ use parking_lot::Mutex;
 use rustls::pki_types::CertificateDer;
 
 /// The time after its last connection or request for which a client counts as active.
-pub(crate) const THERE: Duration = Duration::from_secs(60);
+pub(crate) const ACTIVE_WINDOW: Duration = Duration::from_secs(60);
 /// The maximum number of entries in each of the two maps.
-const KEPT_MAX: usize = 1000;
+const ENTRIES_MAX: usize = 1000;
 
 /// The recently seen plaintext addresses and client certificates.
 #[derive(Default)]
-pub(crate) struct Lately {
+pub(crate) struct RecentClients {
     plaintext: Mutex<BTreeMap<IpAddr, Moment>>,
     certificates: Mutex<BTreeMap<String, (Moment, Vec<CertificateDer<'static>>)>>,
 }
 
-impl Lately {
+impl RecentClients {
     /// Records a client that did not use TLS.
-    pub fn plaintext(&self, from: IpAddr, now: Moment) {
+    pub fn record_plaintext(&self, from: IpAddr, now: Moment) {
         let mut all = self.plaintext.lock();
-        if all.len() >= KEPT_MAX && !all.contains_key(&from) {
-            all.retain(|_, last| now - *last < THERE);
+        if all.len() >= ENTRIES_MAX && !all.contains_key(&from) {
+            all.retain(|_, last| now - *last < ACTIVE_WINDOW);
         }
-        if all.len() < KEPT_MAX || all.contains_key(&from) {
+        if all.len() < ENTRIES_MAX || all.contains_key(&from) {
             all.insert(from, now);
         }
     }
 
     /// Records a client that presented a certificate.
-    pub fn certificate(&self, name: &str, chain: &[CertificateDer<'_>], now: Moment) {
+    pub fn record_certificate(&self, name: &str, chain: &[CertificateDer<'_>], now: Moment) {
         let mut all = self.certificates.lock();
-        if all.len() >= KEPT_MAX && !all.contains_key(name) {
-            all.retain(|_, (last, _)| now - *last < THERE);
+        if all.len() >= ENTRIES_MAX && !all.contains_key(name) {
+            all.retain(|_, (last, _)| now - *last < ACTIVE_WINDOW);
         }
-        if all.len() < KEPT_MAX || all.contains_key(name) {
+        if all.len() < ENTRIES_MAX || all.contains_key(name) {
             let chain = chain.iter().map(|certificate| certificate.clone().into_owned());
             all.insert(name.to_owned(), (now, chain.collect()));
         }
@@ -48,15 +48,15 @@ impl Lately {
     /// Returns the active plaintext clients, each with the time since it was last seen.
     pub fn without_tls(&self, now: Moment) -> Vec<(IpAddr, Duration)> {
         let all = self.plaintext.lock();
-        let heard = all.iter().map(|(from, last)| (*from, now - *last));
-        heard.filter(|(_, ago)| *ago < THERE).collect()
+        let ages = all.iter().map(|(from, last)| (*from, now - *last));
+        ages.filter(|(_, ago)| *ago < ACTIVE_WINDOW).collect()
     }
 
     /// Returns the name of the first active client whose certificate chain fails the given check.
-    pub fn unfit(&self, now: Moment, passes: impl Fn(&[CertificateDer<'static>]) -> bool) -> Option<String> {
+    pub fn first_rejected(&self, now: Moment, passes: impl Fn(&[CertificateDer<'static>]) -> bool) -> Option<String> {
         let all = self.certificates.lock();
-        let mut there = all.iter().filter(|(_, (last, _))| now - *last < THERE);
-        there
+        let mut active = all.iter().filter(|(_, (last, _))| now - *last < ACTIVE_WINDOW);
+        active
             .find(|(_, (_, chain))| !passes(chain))
             .map(|(name, _)| name.clone())
     }
@@ -68,20 +68,20 @@ mod tests {
 
     #[test]
     fn recent_clients_are_reported_and_bounded() {
-        let (lately, at) = (Lately::default(), |seconds| Moment(Duration::from_secs(seconds)));
-        for number in 0..KEPT_MAX as u32 + 1 {
-            lately.plaintext(IpAddr::from(number.to_be_bytes()), at(1));
+        let (lately, at) = (RecentClients::default(), |seconds| Moment(Duration::from_secs(seconds)));
+        for number in 0..ENTRIES_MAX as u32 + 1 {
+            lately.record_plaintext(IpAddr::from(number.to_be_bytes()), at(1));
         }
-        assert_eq!(lately.plaintext.lock().len(), KEPT_MAX);
-        lately.plaintext(IpAddr::from([10, 0, 0, 7]), at(70));
+        assert_eq!(lately.plaintext.lock().len(), ENTRIES_MAX);
+        lately.record_plaintext(IpAddr::from([10, 0, 0, 7]), at(70));
         assert_eq!(lately.plaintext.lock().len(), 1);
         assert_eq!(
             lately.without_tls(at(100)),
             [(IpAddr::from([10, 0, 0, 7]), Duration::from_secs(30))]
         );
         assert_eq!(lately.without_tls(at(130)), []);
-        lately.certificate("ada", &[], at(70));
-        assert_eq!(lately.unfit(at(100), |_| false).as_deref(), Some("ada"));
-        assert_eq!(lately.unfit(at(100), |_| true), None);
+        lately.record_certificate("ada", &[], at(70));
+        assert_eq!(lately.first_rejected(at(100), |_| false).as_deref(), Some("ada"));
+        assert_eq!(lately.first_rejected(at(100), |_| true), None);
     }
 }

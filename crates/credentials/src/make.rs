@@ -15,7 +15,7 @@ use crate::keeper::read_all;
 use crate::{Certificate, Files};
 
 /// The time by which certificates are backdated, to allow for machines whose clocks lag.
-const BEGINS_BEFORE: Duration = Duration::hours(1);
+const BACKDATE: Duration = Duration::hours(1);
 
 /// Returns the longest validity period of a certificate, in days.
 #[must_use]
@@ -160,7 +160,7 @@ fn parameters(name: &str, days: u32, now_ms: u64) -> Result<CertificateParams, E
     let seconds = i64::try_from(now_ms / 1000).unwrap_or(i64::MAX);
     let now = OffsetDateTime::from_unix_timestamp(seconds).map_err(|error| unusable(&error))?;
     let mut parameters = CertificateParams::default();
-    parameters.not_before = now - BEGINS_BEFORE;
+    parameters.not_before = now - BACKDATE;
     parameters.not_after = now + Duration::days(i64::from(days.min(days_max())));
     parameters.distinguished_name = rcgen::DistinguishedName::new();
     parameters.distinguished_name.push(DnType::CommonName, name);

@@ -10,12 +10,12 @@ use std::time::Duration;
 use environment::{BoxFuture, Clock, Environment, Listener, Moment, Network, Security, Stream, Welcomed};
 use parking_lot::Mutex;
 
-use crate::guarded::Guarded;
+use crate::guarded::PeerStream;
 use crate::keeper::host_of;
 use crate::{Accepted, Keeper, Purpose};
 
 /// The time for which TLS is not attempted again with an address that did not support it.
-const PLAINTEXT_REMEMBERED: Duration = Duration::from_secs(10);
+const PLAINTEXT_CACHE_TTL: Duration = Duration::from_secs(10);
 /// The maximum number of such addresses that are cached.
 const PLAINTEXT_ADDRESSES_MAX: usize = 256;
 
@@ -37,7 +37,7 @@ pub struct SecureNetwork {
     token: Option<Arc<str>>,
     clock: Arc<dyn Clock>,
     /// The addresses that did not support TLS, with the time at which that was observed.
-    without: Mutex<BTreeMap<String, Moment>>,
+    plaintext_addresses: Mutex<BTreeMap<String, Moment>>,
 }
 
 impl SecureNetwork {
@@ -55,7 +55,7 @@ impl SecureNetwork {
             plaintext,
             token,
             clock: environment.clock.clone(),
-            without: Mutex::default(),
+            plaintext_addresses: Mutex::default(),
         };
         Environment {
             network: Arc::new(network),
@@ -63,7 +63,7 @@ impl SecureNetwork {
         }
     }
 
-    async fn secured(&self, address: &str) -> io::Result<Box<dyn Stream>> {
+    async fn connect_securely(&self, address: &str) -> io::Result<Box<dyn Stream>> {
         let Some(keeper) = &self.keeper else {
             if self.token.is_some() && !is_loopback(address) {
                 let why = "a token requires TLS unless the node is on this machine: pass the certificate of the node's \
@@ -72,7 +72,7 @@ impl SecureNetwork {
             }
             return self.inner.connect(address).await;
         };
-        if self.plaintext() == Plaintext::Accepted && self.speaks_none(address) {
+        if self.plaintext() == Plaintext::Accepted && self.is_known_plaintext(address) {
             return self
                 .inner
                 .connect(address)
@@ -81,7 +81,7 @@ impl SecureNetwork {
         }
         let stream = self.inner.connect(address).await?;
         match keeper.connect(stream, address).await {
-            Err(error) if self.plaintext() == Plaintext::Accepted && is_without(&error) => {
+            Err(error) if self.plaintext() == Plaintext::Accepted && indicates_plaintext(&error) => {
                 self.remember(address);
                 self.inner
                     .connect(address)
@@ -92,7 +92,7 @@ impl SecureNetwork {
         }
     }
 
-    async fn take(&self, stream: Box<dyn Stream>) -> io::Result<Welcomed> {
+    async fn accept_peer(&self, stream: Box<dyn Stream>) -> io::Result<Welcomed> {
         let refused = |why: &str| io::Error::new(io::ErrorKind::PermissionDenied, why);
         let Some(keeper) = &self.keeper else {
             return Ok((stream, None));
@@ -114,7 +114,7 @@ impl SecureNetwork {
         let certificate = certificate.ok_or_else(|| refused("it presented no certificate"))?;
         keeper.peer_names().admit(&certificate).map_err(|why| refused(&why))?;
         let (keeper, names) = (keeper.clone(), certificate.names().cloned().collect());
-        Ok((Box::new(Guarded { stream, keeper, proof }), Some(names)))
+        Ok((Box::new(PeerStream { stream, keeper, proof }), Some(names)))
     }
 
     /// Returns whether plaintext connections are currently allowed.
@@ -128,7 +128,7 @@ impl SecureNetwork {
     /// Wraps a plaintext connection so that it fails as soon as the cluster requires TLS.
     fn while_allowed(&self, stream: Box<dyn Stream>) -> Box<dyn Stream> {
         match self.keeper.clone() {
-            Some(keeper) => Box::new(Guarded {
+            Some(keeper) => Box::new(PeerStream {
                 stream,
                 keeper,
                 proof: None,
@@ -137,24 +137,24 @@ impl SecureNetwork {
         }
     }
 
-    fn speaks_none(&self, address: &str) -> bool {
-        let since = self.without.lock().get(address).copied();
-        since.is_some_and(|since| self.clock.now() - since < PLAINTEXT_REMEMBERED)
+    fn is_known_plaintext(&self, address: &str) -> bool {
+        let since = self.plaintext_addresses.lock().get(address).copied();
+        since.is_some_and(|since| self.clock.now() - since < PLAINTEXT_CACHE_TTL)
     }
 
     fn remember(&self, address: &str) {
         let now = self.clock.now();
-        let mut without = self.without.lock();
-        without.retain(|_, since| now - *since < PLAINTEXT_REMEMBERED);
-        if without.len() < PLAINTEXT_ADDRESSES_MAX {
-            without.insert(address.to_owned(), now);
+        let mut addresses = self.plaintext_addresses.lock();
+        addresses.retain(|_, since| now - *since < PLAINTEXT_CACHE_TTL);
+        if addresses.len() < PLAINTEXT_ADDRESSES_MAX {
+            addresses.insert(address.to_owned(), now);
         }
     }
 }
 
 /// Returns whether a handshake error indicates that the remote side does not support TLS: it sent something else, or
 /// closed the connection.
-fn is_without(error: &io::Error) -> bool {
+fn indicates_plaintext(error: &io::Error) -> bool {
     use io::ErrorKind::{BrokenPipe, ConnectionAborted, ConnectionReset, InvalidData, UnexpectedEof};
     let kind = error.kind();
     matches!(
@@ -175,11 +175,11 @@ impl Network for SecureNetwork {
     }
 
     fn connect<'a>(&'a self, address: &'a str) -> BoxFuture<'a, io::Result<Box<dyn Stream>>> {
-        Box::pin(self.secured(address))
+        Box::pin(self.connect_securely(address))
     }
 
     fn welcome(&self, stream: Box<dyn Stream>) -> BoxFuture<'_, io::Result<Welcomed>> {
-        Box::pin(self.take(stream))
+        Box::pin(self.accept_peer(stream))
     }
 
     fn certificate_number(&self) -> u64 {

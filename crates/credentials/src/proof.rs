@@ -9,16 +9,16 @@ use environment::Moment;
 use rustls::pki_types::CertificateDer;
 
 /// The interval at which a certificate's holder is recorded as a recent client.
-const NOTED_EVERY: Duration = Duration::from_secs(5);
+const RECORD_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The certificate chain that a caller presented, which can be verified again while its connection is open.
 pub struct Proof {
     pub(crate) name: String,
     pub(crate) chain: Vec<CertificateDer<'static>>,
     /// The generation of the TLS configuration under which the chain was last verified.
-    pub(crate) checked: AtomicU64,
+    pub(crate) verified_generation: AtomicU64,
     /// The time at which the holder was last recorded as a recent client, in milliseconds.
-    noted: AtomicU64,
+    recorded_ms: AtomicU64,
 }
 
 impl fmt::Debug for Proof {
@@ -32,17 +32,17 @@ impl Proof {
         Proof {
             name,
             chain,
-            checked: AtomicU64::new(checked),
-            noted: AtomicU64::new(ms(now)),
+            verified_generation: AtomicU64::new(checked),
+            recorded_ms: AtomicU64::new(ms(now)),
         }
     }
 
     /// Returns whether the holder should be recorded as a recent client again, and restarts the interval if so.
     pub(crate) fn is_due(&self, now: Moment) -> bool {
-        let (now, noted) = (ms(now), self.noted.load(Ordering::Relaxed));
-        let is_due = u128::from(now.saturating_sub(noted)) >= NOTED_EVERY.as_millis();
+        let (now, recorded) = (ms(now), self.recorded_ms.load(Ordering::Relaxed));
+        let is_due = u128::from(now.saturating_sub(recorded)) >= RECORD_INTERVAL.as_millis();
         if is_due {
-            self.noted.store(now, Ordering::Relaxed);
+            self.recorded_ms.store(now, Ordering::Relaxed);
         }
         is_due
     }

@@ -11,7 +11,7 @@ pub const TLS_FIRST_BYTE: u8 = 0x16;
 
 /// A stream that returns some already consumed bytes again before it continues with the underlying stream.
 pub struct Rewound {
-    again: Vec<u8>,
+    prefix: Vec<u8>,
     /// The number of prefix bytes that have been returned.
     read: usize,
     stream: Box<dyn Stream>,
@@ -20,9 +20,9 @@ pub struct Rewound {
 impl Rewound {
     /// Creates a stream that returns the given bytes first.
     #[must_use]
-    pub fn new(again: impl Into<Vec<u8>>, stream: Box<dyn Stream>) -> Self {
+    pub fn new(prefix: impl Into<Vec<u8>>, stream: Box<dyn Stream>) -> Self {
         Rewound {
-            again: again.into(),
+            prefix: prefix.into(),
             read: 0,
             stream,
         }
@@ -31,9 +31,9 @@ impl Rewound {
 
 impl AsyncRead for Rewound {
     fn poll_read(mut self: Pin<&mut Self>, context: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        if self.read < self.again.len() {
-            let count = (self.again.len() - self.read).min(into.remaining());
-            into.put_slice(&self.again[self.read..self.read + count]);
+        if self.read < self.prefix.len() {
+            let count = (self.prefix.len() - self.read).min(into.remaining());
+            into.put_slice(&self.prefix[self.read..self.read + count]);
             self.read += count;
             return Poll::Ready(Ok(()));
         }

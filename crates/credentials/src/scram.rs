@@ -92,12 +92,12 @@ impl Exchange {
     /// Verifies the client's final message against `keys`. Returns the server's final message if the proof is valid.
     #[must_use]
     pub fn finish(&self, message: &str, keys: &Keys) -> Option<String> {
-        let (said, proof) = message.rsplit_once(",p=")?;
-        let nonce = said
+        let (without_proof, proof) = message.rsplit_once(",p=")?;
+        let nonce = without_proof
             .strip_prefix(&format!("c={},r=", STANDARD.encode(&self.first.0)))?
             .split(',')
             .next()?;
-        let signed = format!("{},{},{said}", self.first.1, self.challenge);
+        let signed = format!("{},{},{without_proof}", self.first.1, self.challenge);
         let mut key: [u8; 32] = STANDARD.decode(proof).ok()?.try_into().ok()?;
         key.iter_mut()
             .zip(sign(&keys.stored, &signed))

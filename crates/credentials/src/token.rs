@@ -26,8 +26,8 @@ pub struct TokenText {
 impl TokenText {
     /// Generates a new token.
     #[must_use]
-    pub fn make(cluster: u64, chance: &dyn Chance) -> TokenText {
-        let secret = (0..4).map(|_| format!("{:016x}", chance.next_u64())).collect();
+    pub fn make(cluster: u64, rng: &dyn Chance) -> TokenText {
+        let secret = (0..4).map(|_| format!("{:016x}", rng.next_u64())).collect();
         TokenText { cluster, secret }
     }
 

@@ -22,7 +22,7 @@ pub(crate) async fn guard(
     let before = cluster.catalog();
     match before.cluster.service.serving {
         // A restored cluster needs an administrator before it can be reopened.
-        Serving::Here | Serving::Doubtful { .. } => {}
+        Serving::Here | Serving::Unresolved { .. } => {}
         Serving::Fenced { .. } | Serving::TakingOver { .. } | Serving::HandedOver { .. } => {
             return Err(SubmitError::NotLeader { leader: None });
         }

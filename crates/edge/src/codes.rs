@@ -5,17 +5,17 @@ use machine::{Decision, Failure, FailureCode, Index, Offset, ReadError, SubmitEr
 
 /// An error response. The problem is boxed because it is much larger than the `Ok` value of most results.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct Refusal(pub Box<Problem>);
+pub(crate) struct ApiError(pub Box<Problem>);
 
-impl Refusal {
+impl ApiError {
     /// Creates an error. `detail` should state what failed, why, and what to do.
     pub fn new(code: Code, detail: impl Into<String>) -> Self {
-        Refusal(Box::new(Problem::new(code, detail)))
+        ApiError(Box::new(Problem::new(code, detail)))
     }
 
     /// Creates an error for a request that could not be parsed.
     pub fn malformed(detail: impl Into<String>) -> Self {
-        Refusal::new(Code::Malformed, detail)
+        ApiError::new(Code::Malformed, detail)
     }
 
     /// Adds the leader's HTTP address.
@@ -41,7 +41,7 @@ impl Refusal {
     }
 
     /// Converts the error to the result for one line of a batch.
-    pub fn in_line(&self, line: u64) -> BatchAnswer {
+    pub fn to_batch_result(&self, line: u64) -> BatchAnswer {
         BatchAnswer {
             line,
             outcome: match self.code().outcome_unknown() {
@@ -57,91 +57,91 @@ impl Refusal {
 }
 
 /// Converts the failure to submit a request or control entry. The router adds the leader's address.
-pub(crate) fn of_submit(error: &SubmitError) -> Refusal {
+pub(crate) fn from_submit_error(error: &SubmitError) -> ApiError {
     match error {
-        SubmitError::NotLeader { .. } => Refusal::new(
+        SubmitError::NotLeader { .. } => ApiError::new(
             Code::NotLeader,
             "this node is not the leader, so the request had no effect: send it to the leader",
         ),
-        SubmitError::OutcomeUnknown(why) => Refusal::new(
+        SubmitError::OutcomeUnknown(reason) => ApiError::new(
             Code::OutcomeUnknown,
             format!(
-                "{why}; the request may have been applied, or may be applied later: it is safe to retry only if \
+                "{reason}; the request may have been applied, or may be applied later: it is safe to retry only if \
                      it carries a session and sequence number"
             ),
         ),
-        SubmitError::Overloaded(why) => Refusal::new(
+        SubmitError::Overloaded(reason) => ApiError::new(
             Code::Overloaded,
-            format!("{why}; the request had no effect: retry after a delay"),
+            format!("{reason}; the request had no effect: retry after a delay"),
         ),
-        SubmitError::TooLarge(why) => Refusal::new(Code::TooLarge, why),
-        SubmitError::DiskFull(_) => Refusal::new(Code::DiskFull, format!("{error}; the request had no effect")),
-        SubmitError::Unavailable(why) => Refusal::new(
+        SubmitError::TooLarge(reason) => ApiError::new(Code::TooLarge, reason),
+        SubmitError::DiskFull(_) => ApiError::new(Code::DiskFull, format!("{error}; the request had no effect")),
+        SubmitError::Unavailable(reason) => ApiError::new(
             Code::Unavailable,
-            format!("{why}; the request had no effect: retry on another node"),
+            format!("{reason}; the request had no effect: retry on another node"),
         ),
     }
 }
 
 /// Returns the error for a read that produced a value of the wrong type, which indicates a bug.
-pub(crate) fn wrong_value() -> Refusal {
-    Refusal::new(
+pub(crate) fn wrong_value() -> ApiError {
+    ApiError::new(
         Code::Internal,
         "the read returned a value of an unexpected type: please report this bug",
     )
 }
 
 /// Converts the failure of a read.
-pub(crate) fn of_read(error: &ReadError) -> Refusal {
+pub(crate) fn from_read_error(error: &ReadError) -> ApiError {
     match error {
-        ReadError::UnknownApplication(_) => Refusal::new(
+        ReadError::UnknownApplication(_) => ApiError::new(
             Code::UnknownApplication,
             format!("{error}: `GET /v1/apps` lists the installed applications"),
         ),
-        ReadError::ApplicationRemoved { .. } => Refusal::new(Code::UnknownApplication, error.to_string()),
-        ReadError::UnknownTable { application, .. } => Refusal::new(
+        ReadError::ApplicationRemoved { .. } => ApiError::new(Code::UnknownApplication, error.to_string()),
+        ReadError::UnknownTable { application, .. } => ApiError::new(
             Code::UnknownTable,
             format!("{error}: `GET /v1/apps/{application}` lists its tables"),
         ),
-        ReadError::UnknownIndex { .. } => Refusal::new(Code::UnknownIndex, error.to_string()),
-        ReadError::UnknownQuery { application, .. } => Refusal::new(
+        ReadError::UnknownIndex { .. } => ApiError::new(Code::UnknownIndex, error.to_string()),
+        ReadError::UnknownQuery { application, .. } => ApiError::new(
             Code::UnknownQuery,
             format!("{error}: `GET /v1/apps/{application}` lists its queries"),
         ),
-        ReadError::UnknownStream(_) | ReadError::Partition(_) => Refusal::new(
+        ReadError::UnknownStream(_) | ReadError::Partition(_) => ApiError::new(
             Code::UnknownStream,
             format!("{error}: a stream is named APPLICATION.NAME, and `GET /v1/apps` lists them"),
         ),
-        ReadError::Damaged(_) => Refusal::new(
+        ReadError::Damaged(_) => ApiError::new(
             Code::DiskDamaged,
             format!("{error}; the node stops serving, and repairs damaged state or streams automatically"),
         ),
-        ReadError::UnknownSnapshot(why) => Refusal::new(
+        ReadError::UnknownSnapshot(reason) => ApiError::new(
             Code::UnknownSnapshot,
-            format!("{why}; `POST /v1/snapshots` creates a snapshot and lists its files"),
+            format!("{reason}; `POST /v1/snapshots` creates a snapshot and lists its files"),
         ),
-        ReadError::CopyUnderWay(why) => Refusal::new(
+        ReadError::CopyUnderWay(reason) => ApiError::new(
             Code::CopyUnderWay,
-            format!("{why}: wait until that copy has finished, or copy from another member"),
+            format!("{reason}: wait until that copy has finished, or copy from another member"),
         ),
-        ReadError::UnknownCopy => Refusal::new(
+        ReadError::UnknownCopy => ApiError::new(
             Code::UnknownCopy,
             format!("{error}; it has ended or was never started: `POST /v1/copies` starts a copy"),
         ),
-        ReadError::EntriesPurged { .. } => Refusal::new(
+        ReadError::EntriesPurged { .. } => ApiError::new(
             Code::EntriesPurged,
             format!("{error}: start again from a newer snapshot; `POST /v1/copies` lists the snapshots"),
         ),
-        ReadError::EventVersionUnserved { .. } => Refusal::new(Code::EventVersionUnserved, error.to_string()),
-        ReadError::FeedOff { .. } => Refusal::new(
+        ReadError::EventVersionUnserved { .. } => ApiError::new(Code::EventVersionUnserved, error.to_string()),
+        ReadError::FeedOff { .. } => ApiError::new(
             Code::FeedOff,
             format!("{error}: send `PUT` to this path to enable the feed, which then records all later changes"),
         ),
-        ReadError::ChangesGone { .. } => Refusal::new(
+        ReadError::ChangesGone { .. } => ApiError::new(
             Code::ChangesGone,
             format!("{error}: start again without `from` and `cursor` to receive the current rows"),
         ),
-        ReadError::EventsTrimmed { start, .. } => Refusal::new(
+        ReadError::EventsTrimmed { start, .. } => ApiError::new(
             Code::EventsTrimmed,
             format!(
                 "{error}, and cannot be recovered: read from offset {start}, or omit `from` to start at the oldest \
@@ -149,23 +149,23 @@ pub(crate) fn of_read(error: &ReadError) -> Refusal {
             ),
         )
         .with_first_offset(*start),
-        ReadError::Failed(failure) => Refusal::new(of_failure_code(failure.code()), error.to_string()),
-        ReadError::Unconfirmed(_) => Refusal::new(
+        ReadError::Failed(failure) => ApiError::new(from_failure_code(failure.code()), error.to_string()),
+        ReadError::Unconfirmed(_) => ApiError::new(
             Code::ReadUnconfirmed,
             format!("{error}; retry after a delay, or use consistency=stale to read this node's local state"),
         ),
-        ReadError::Unavailable(_) => Refusal::new(Code::Unavailable, format!("{error}; retry on another node")),
+        ReadError::Unavailable(_) => ApiError::new(Code::Unavailable, format!("{error}; retry on another node")),
     }
 }
 
 /// Converts the failure of a command in the entry at `index`.
-pub(crate) fn of_failure(failure: &Failure, index: Index) -> Refusal {
-    Refusal::new(of_failure_code(failure.code()), failure.to_string()).at(index)
+pub(crate) fn from_failure(failure: &Failure, index: Index) -> ApiError {
+    ApiError::new(from_failure_code(failure.code()), failure.to_string()).at(index)
 }
 
 /// Returns the error for a session that has expired or no longer retains the sequence number.
-pub(crate) fn session_expired() -> Refusal {
-    Refusal::new(
+pub(crate) fn session_expired() -> ApiError {
+    ApiError::new(
         Code::SessionExpired,
         "the session is unknown or no longer retains this sequence number: this attempt was not applied, but an \
              earlier attempt may have been; check the application's state, then continue in a new session",
@@ -174,22 +174,22 @@ pub(crate) fn session_expired() -> Refusal {
 
 /// Converts the state machine's rejection of a control entry. The machine's code is used directly if the API defines
 /// the same code.
-pub(crate) fn of_refused(code: &str, reason: &str) -> Refusal {
+pub(crate) fn from_rejection(code: &str, reason: &str) -> ApiError {
     let general = match code {
         "module_too_large" => Code::TooLarge,
         "module_chunk_invalid" | "module_chunk_out_of_order" => Code::ModuleIncomplete,
         "no_cluster" => Code::Unavailable,
         other => match Code::from_name(other) {
-            Some(known) => return Refusal::new(known, reason),
+            Some(known) => return ApiError::new(known, reason),
             None => Code::ChangeRefused,
         },
     };
-    Refusal::new(general, format!("{reason} ({code})"))
+    ApiError::new(general, format!("{reason} ({code})"))
 }
 
 /// Returns the error for a decision that does not match the proposed entry, which indicates a bug in the node.
-pub(crate) fn unexpected(decision: &Decision) -> Refusal {
-    Refusal::new(
+pub(crate) fn unexpected(decision: &Decision) -> ApiError {
+    ApiError::new(
         Code::Internal,
         format!("the entry produced the unexpected decision {decision:?}: please report this bug"),
     )
@@ -197,7 +197,7 @@ pub(crate) fn unexpected(decision: &Decision) -> Refusal {
 
 /// Converts a failure code. The state machine and the API use the same numbers, but the exhaustive match ensures that a
 /// new code is not missed.
-pub(crate) fn of_failure_code(code: FailureCode) -> Code {
+pub(crate) fn from_failure_code(code: FailureCode) -> Code {
     match code {
         FailureCode::UnknownApplication => Code::UnknownApplication,
         FailureCode::UnknownCommand => Code::UnknownCommand,
@@ -238,15 +238,15 @@ mod tests {
             FailureCode::ServedElsewhere,
         ];
         for code in codes {
-            assert_eq!(of_failure_code(code).name(), code.name());
+            assert_eq!(from_failure_code(code).name(), code.name());
         }
     }
 
     #[test]
     fn unknown_rejection_code_is_kept_in_detail() {
-        let refusal = of_refused("version_exists", "version 2 is there already");
+        let refusal = from_rejection("version_exists", "version 2 is there already");
         assert_eq!(refusal.code(), Code::ChangeRefused);
         assert_eq!(refusal.0.detail, "version 2 is there already (version_exists)");
-        assert_eq!(of_refused("unknown_change", "x").code(), Code::UnknownChange);
+        assert_eq!(from_rejection("unknown_change", "x").code(), Code::UnknownChange);
     }
 }

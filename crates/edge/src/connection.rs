@@ -21,14 +21,14 @@ use machine::{Cluster, Topics};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::broker::{self, Broker};
-use crate::codes::Refusal;
+use crate::codes::ApiError;
 use crate::edge::EdgeOptions;
-use crate::entrance::{Doorkeeper, Shown};
+use crate::entrance::{Authenticator, TransportInfo};
 use crate::frames::{self, Frames};
 use crate::http::{self, Api};
 use crate::limits;
 use crate::observe::{Counted, Observer};
-use crate::places::Place;
+use crate::places::ConnectionSlot;
 use crate::router::Router;
 use crate::sniff::{self, Protocol};
 use crate::stop::Stop;
@@ -37,13 +37,13 @@ use crate::unread_body::UnreadBody;
 use crate::workers::Workers;
 
 /// The state shared by all connections.
-pub(crate) struct Serving {
+pub(crate) struct ConnectionContext {
     environment: Environment,
     options: EdgeOptions,
     leaving: Stop,
     stopping: Stop,
     closing: Stop,
-    doorkeeper: Arc<Doorkeeper>,
+    authenticator: Arc<Authenticator>,
     frames: Frames,
     routes: axum::Router,
     http: http1::Builder,
@@ -51,7 +51,7 @@ pub(crate) struct Serving {
     workers: Arc<Workers>,
 }
 
-impl Serving {
+impl ConnectionContext {
     pub fn new(
         environment: Environment,
         cluster: Arc<dyn Cluster>,
@@ -78,10 +78,10 @@ impl Serving {
             .header_read_timeout(options.limits.head_time_max)
             .max_buf_size(limits::HEAD_BYTES_MAX)
             .auto_date_header(false);
-        let doorkeeper = Arc::new(Doorkeeper::new(
+        let doorkeeper = Arc::new(Authenticator::new(
             environment.clone(),
             cluster.clone(),
-            options.entrance.clone(),
+            options.auth.clone(),
             address,
             options.limits.connections_max,
         ));
@@ -105,13 +105,13 @@ impl Serving {
         );
         let api = Arc::new(api);
         http::start_documents_upgrade(&api);
-        Serving {
+        ConnectionContext {
             environment,
             options,
             leaving,
             stopping,
             closing,
-            doorkeeper,
+            authenticator: doorkeeper,
             frames,
             routes: http::routes(api),
             http,
@@ -126,7 +126,7 @@ impl Serving {
         Broker::start(
             self.environment.clone(),
             (cluster, topics),
-            self.doorkeeper.clone(),
+            self.authenticator.clone(),
             self.workers.clone(),
             address,
             limits,
@@ -135,18 +135,18 @@ impl Serving {
     }
 
     /// Counts a connection that arrived while the connection limit was reached.
-    pub fn note_late(&self) {
-        self.observer.measures.late.increment();
+    pub fn count_over_limit(&self) {
+        self.observer.metrics.late.increment();
     }
 
     /// Waits for a regular connection slot. Fails with `overloaded` on timeout.
-    async fn admit(&self, place: &Place) -> Result<(), Refusal> {
-        let _waits = self.observer.measures.waiting.hold(1);
-        if let Ok(true) = timeout(&self.environment, self.options.limits.hold_max, place.wait()).await {
+    async fn admit(&self, slot: &ConnectionSlot) -> Result<(), ApiError> {
+        let _waits = self.observer.metrics.waiting.hold(1);
+        if let Ok(true) = timeout(&self.environment, self.options.limits.hold_max, slot.wait()).await {
             return Ok(());
         }
-        self.observer.measures.turned_away.increment();
-        Err(Refusal::new(
+        self.observer.metrics.turned_away.increment();
+        Err(ApiError::new(
             Code::Overloaded,
             format!(
                 "this node has reached its limit of {} connections, so the request had no effect: retry after a \
@@ -159,21 +159,21 @@ impl Serving {
 
 /// Serves a connection until either side closes it. The connection uses the Kafka protocol if `broker` is set.
 pub(crate) async fn serve(
-    serving: &Arc<Serving>,
+    serving: &Arc<ConnectionContext>,
     stream: Box<dyn Stream>,
     peer: SocketAddr,
-    place: Arc<Place>,
+    slot: Arc<ConnectionSlot>,
     broker: Option<Arc<Broker>>,
 ) {
-    let Some(shown) = serving.doorkeeper.arrive(peer) else {
+    let Some(transport) = serving.authenticator.register_connection(peer) else {
         return;
     };
-    let closing = serving.closing.said().fuse();
-    let has_to_go = async {
-        place.has_to_go().await;
-        serving.environment.sleep(limits::LEAVE_TIME_MAX).await;
+    let closing = serving.closing.triggered().fuse();
+    let evicted = async {
+        slot.wait_for_eviction().await;
+        serving.environment.sleep(limits::REJECT_TIME_MAX).await;
         // The connection may have obtained a regular slot during the grace period.
-        place.has_to_go().await;
+        slot.wait_for_eviction().await;
     }
     .fuse();
     let stream: Box<dyn Stream> = Box::new(Counted::new(
@@ -184,40 +184,47 @@ pub(crate) async fn serve(
     ));
     let served = async {
         let Some(broker) = broker else {
-            return speak(serving, stream, shown, &place).await;
+            return serve_detected_protocol(serving, stream, transport, &slot).await;
         };
-        if let Err(reason) = Box::pin(speak_kafka(serving, &broker, stream, shown, &place)).await {
-            broker.tell_closed(peer, &reason);
+        if let Err(reason) = Box::pin(serve_kafka(serving, &broker, stream, transport, &slot)).await {
+            broker.log_closed(peer, &reason);
         }
     }
     .fuse();
-    futures::pin_mut!(closing, has_to_go, served);
+    futures::pin_mut!(closing, evicted, served);
     futures::select_biased! {
         () = served => {}
         () = closing => tracing::debug!(%peer, "connection closed: the node is stopping"),
-        () = has_to_go => tracing::debug!(%peer, "connection closed: other connections are waiting for its slot"),
+        () = evicted => tracing::debug!(%peer, "connection closed: other connections are waiting for its slot"),
     }
 }
 
-async fn speak(serving: &Arc<Serving>, mut stream: Box<dyn Stream>, mut shown: Shown, place: &Arc<Place>) {
-    let peer = shown.peer;
-    let mut first = first_bytes(serving, stream.as_mut(), place).await;
+async fn serve_detected_protocol(
+    serving: &Arc<ConnectionContext>,
+    mut stream: Box<dyn Stream>,
+    mut transport: TransportInfo,
+    slot: &Arc<ConnectionSlot>,
+) {
+    let peer = transport.peer;
+    let mut first = first_bytes(serving, stream.as_mut(), slot).await;
     if let Some(Ok(Ok((Protocol::Secure, read)))) = &first
-        && let Some(keeper) = &serving.options.entrance.keeper
+        && let Some(tls) = &serving.options.auth.tls
     {
-        stream = match secure(serving, keeper, Rewound::new(read.to_vec(), stream), &mut shown).await {
+        stream = match accept_tls(serving, tls, Rewound::new(read.to_vec(), stream), &mut transport).await {
             Ok(stream) => stream,
             Err(reason) => {
-                serving.doorkeeper.refused_connection(peer, &reason);
+                serving.authenticator.record_rejected_connection(peer, &reason);
                 return;
             }
         };
-        first = first_bytes(serving, stream.as_mut(), place).await;
+        first = first_bytes(serving, stream.as_mut(), slot).await;
     }
     let Some(first) = first else { return };
-    let measures = &serving.observer.measures;
+    let measures = &serving.observer.metrics;
     let ended = match first {
-        Ok(Ok((Protocol::Frames | Protocol::Http, _))) if !shown.is_secure && serving.doorkeeper.takes_tls_only() => {
+        Ok(Ok((Protocol::Frames | Protocol::Http, _)))
+            if !transport.is_secure && serving.authenticator.requires_tls() =>
+        {
             let what = "it does not use TLS, which this node requires: give the client the CA certificate (--ca)";
             decline(serving, stream, what).await;
             Err(what.to_owned())
@@ -225,12 +232,12 @@ async fn speak(serving: &Arc<Serving>, mut stream: Box<dyn Stream>, mut shown: S
         Ok(Ok((Protocol::Frames, _))) => {
             measures.frames_accepted.increment();
             let _open = measures.frames_open.hold(1);
-            speak_frames(serving, stream, shown, place).await
+            serve_frames(serving, stream, transport, slot).await
         }
         Ok(Ok((Protocol::Http, read))) => {
             measures.http_accepted.increment();
             let _open = measures.http_open.hold(1);
-            speak_http(serving, Rewound::new(read.to_vec(), stream), shown, place).await
+            serve_http(serving, Rewound::new(read.to_vec(), stream), transport, slot).await
         }
         Ok(Ok((Protocol::Secure, _))) => {
             let what = "it appears to use TLS, which is not enabled on this port: the node has no certificate \
@@ -255,47 +262,47 @@ async fn speak(serving: &Arc<Serving>, mut stream: Box<dyn Stream>, mut shown: S
     }
 }
 
-async fn speak_kafka(
-    serving: &Serving,
+async fn serve_kafka(
+    serving: &ConnectionContext,
     broker: &Arc<Broker>,
     mut stream: Box<dyn Stream>,
-    mut shown: Shown,
-    place: &Place,
+    mut transport: TransportInfo,
+    slot: &ConnectionSlot,
 ) -> Result<(), String> {
     let first = timeout(
         &serving.environment,
         serving.options.limits.head_time_max,
         stream.read_u8(),
     );
-    let Some(Ok(Ok(first))) = serving.stopping.unless_said(first).await else {
+    let Some(Ok(Ok(first))) = serving.stopping.unless_triggered(first).await else {
         return Ok(());
     };
-    if !place.is_own() {
-        serving.admit(place).await.map_err(|refusal| refusal.0.detail)?;
+    if !slot.is_acquired() {
+        serving.admit(slot).await.map_err(|refusal| refusal.0.detail)?;
     }
     let stream = Rewound::new([first], stream);
     // The first byte identifies TLS unambiguously, because no valid Kafka request length starts with that byte.
-    let stream = match (first, &serving.options.entrance.keeper) {
-        (credentials::TLS_FIRST_BYTE, Some(keeper)) => {
-            let secured = secure(serving, keeper, stream, &mut shown).await;
-            secured.inspect_err(|reason| serving.doorkeeper.refused_connection(shown.peer, reason))?
+    let stream = match (first, &serving.options.auth.tls) {
+        (credentials::TLS_FIRST_BYTE, Some(tls)) => {
+            let secured = accept_tls(serving, tls, stream, &mut transport).await;
+            secured.inspect_err(|reason| serving.authenticator.record_rejected_connection(transport.peer, reason))?
         }
         (credentials::TLS_FIRST_BYTE, None) => {
             return Err("the client uses TLS, but the node has no certificate".to_owned());
         }
         _ => Box::new(stream),
     };
-    broker::serve(broker, stream, shown).await
+    broker::serve(broker, stream, transport).await
 }
 
-/// Performs the TLS handshake, and records the client's certificate in `shown`.
-async fn secure(
-    serving: &Serving,
-    keeper: &Keeper,
+/// Performs the TLS handshake, and records the client's certificate in `transport`.
+async fn accept_tls(
+    serving: &ConnectionContext,
+    tls: &Keeper,
     stream: Rewound,
-    shown: &mut Shown,
+    transport: &mut TransportInfo,
 ) -> Result<Box<dyn Stream>, String> {
-    let accepting = keeper.accept(Box::new(stream), Purpose::Clients);
+    let accepting = tls.accept(Box::new(stream), Purpose::Clients);
     let accepted = timeout(&serving.environment, serving.options.limits.head_time_max, accepting).await;
     let accepted = accepted.map_err(|_| "the TLS handshake timed out".to_owned())?;
     let Accepted {
@@ -304,51 +311,65 @@ async fn secure(
         proof,
         ..
     } = accepted.map_err(|error| error.to_string())?;
-    shown.is_secure = true;
-    shown.certificate = certificate.map(Arc::new);
-    shown.proof = proof.map(Arc::new);
+    transport.is_secure = true;
+    transport.certificate = certificate.map(Arc::new);
+    transport.proof = proof.map(Arc::new);
     Ok(stream)
 }
 
-type First = Result<std::io::Result<(Protocol, Bytes)>, TimedOut>;
+type SniffResult = Result<std::io::Result<(Protocol, Bytes)>, TimedOut>;
 
 /// Reads a connection's first bytes to detect its protocol. Returns `None` if the node is stopping or the connection
 /// was evicted.
-async fn first_bytes(serving: &Serving, stream: &mut dyn Stream, place: &Place) -> Option<First> {
-    let stopping = serving.stopping.said().fuse();
+async fn first_bytes(
+    serving: &ConnectionContext,
+    stream: &mut dyn Stream,
+    slot: &ConnectionSlot,
+) -> Option<SniffResult> {
+    let stopping = serving.stopping.triggered().fuse();
     let limit = serving.options.limits.head_time_max;
     let sniffed = timeout(&serving.environment, limit, sniff::sniff(stream)).fuse();
-    let has_to_go = place.has_to_go().fuse();
-    futures::pin_mut!(stopping, sniffed, has_to_go);
+    let evicted = slot.wait_for_eviction().fuse();
+    futures::pin_mut!(stopping, sniffed, evicted);
     futures::select_biased! {
         first = sniffed => Some(first),
         () = stopping => None,
-        () = has_to_go => None,
+        () = evicted => None,
     }
 }
 
-async fn speak_frames(serving: &Serving, stream: Box<dyn Stream>, shown: Shown, place: &Place) -> Result<(), String> {
-    if !place.is_own()
-        && let Err(refusal) = serving.admit(place).await
+async fn serve_frames(
+    serving: &ConnectionContext,
+    stream: Box<dyn Stream>,
+    transport: TransportInfo,
+    slot: &ConnectionSlot,
+) -> Result<(), String> {
+    if !slot.is_acquired()
+        && let Err(refusal) = serving.admit(slot).await
     {
-        say(serving, stream, &frames::bare(&refusal)).await;
+        write_and_close(serving, stream, &frames::encode_connection_error(&refusal)).await;
         return Err(refusal.0.detail);
     }
-    serving.frames.serve(stream, shown).await
+    serving.frames.serve(stream, transport).await
 }
 
-async fn speak_http(serving: &Arc<Serving>, stream: Rewound, shown: Shown, place: &Arc<Place>) -> Result<(), String> {
+async fn serve_http(
+    serving: &Arc<ConnectionContext>,
+    stream: Rewound,
+    shown: TransportInfo,
+    slot: &Arc<ConnectionSlot>,
+) -> Result<(), String> {
     let unread = UnreadBody::default();
-    let service = Asked {
-        shown,
-        place: place.clone(),
+    let service = HttpService {
+        transport: shown,
+        slot: slot.clone(),
         serving: serving.clone(),
         routes: TowerToHyperService::new(serving.routes.clone()),
         unread: unread.clone(),
     };
     let mut connection = serving.http.serve_connection(TokioIo::new(stream), service);
     let ended = {
-        let stopping = serving.stopping.said().fuse();
+        let stopping = serving.stopping.triggered().fuse();
         let mut served = (&mut connection).fuse();
         futures::pin_mut!(stopping);
         futures::select_biased! {
@@ -366,7 +387,7 @@ async fn speak_http(serving: &Arc<Serving>, stream: Rewound, shown: Shown, place
         let (mut rest, mut sink) = (rest.take(limits::DISCARD_BYTES_MAX as u64), tokio::io::sink());
         let discard = tokio::io::copy(&mut rest, &mut sink);
         let discard = timeout(&serving.environment, limits::DISCARD_TIME_MAX, discard);
-        let _ = serving.stopping.unless_said(discard).await;
+        let _ = serving.stopping.unless_triggered(discard).await;
     }
     ended.map_err(|error| error.to_string())
 }
@@ -376,15 +397,15 @@ type Request = hyper::Request<Incoming>;
 
 /// The HTTP service of one connection. It attaches the connection's details to each request, and routes the request
 /// once the connection has a slot.
-struct Asked {
-    shown: Shown,
-    place: Arc<Place>,
-    serving: Arc<Serving>,
+struct HttpService {
+    transport: TransportInfo,
+    slot: Arc<ConnectionSlot>,
+    serving: Arc<ConnectionContext>,
     routes: Routes,
     unread: UnreadBody,
 }
 
-impl Service<Request> for Asked {
+impl Service<Request> for HttpService {
     type Response = Response;
     type Error = Infallible;
     type Future = BoxFuture<'static, Result<Response, Infallible>>;
@@ -399,33 +420,37 @@ impl Service<Request> for Asked {
     }
 }
 
-impl Asked {
+impl HttpService {
     fn respond(&self, mut request: Request) -> BoxFuture<'static, Result<Response, Infallible>> {
-        request.extensions_mut().insert(http::Peer(self.shown.peer));
-        request.extensions_mut().insert(self.shown.clone());
+        request.extensions_mut().insert(http::Peer(self.transport.peer));
+        request.extensions_mut().insert(self.transport.clone());
         // HTTP/1.0 closes the connection unless the client asks otherwise, and hyper does not announce that.
-        let is_last = self.serving.leaving.is_said()
+        let is_last = self.serving.leaving.is_triggered()
             || (request.version() == Version::HTTP_10 && !request.headers().contains_key(header::CONNECTION));
         let (request, unread) = (self.unread.track(request), self.unread.clone());
         let finish = move |response| {
             if is_last || unread.exists() {
-                last(response)
+                with_connection_close(response)
             } else {
                 response
             }
         };
-        if self.place.is_own() {
+        if self.slot.is_acquired() {
             return Box::pin(self.routes.call(request).map(move |response| response.map(finish)));
         }
-        let (serving, place, routes) = (self.serving.clone(), self.place.clone(), self.routes.clone());
+        let (serving, slot, routes) = (self.serving.clone(), self.slot.clone(), self.routes.clone());
         Box::pin(async move {
-            let is_operator = http::is_operators(request.uri().path()) && place.take_operators();
-            if !is_operator && let Err(refusal) = serving.admit(&place).await {
-                return Ok(last(refusal.into_response()));
+            let is_operator = http::is_operator_path(request.uri().path()) && slot.try_acquire_reserved();
+            if !is_operator && let Err(refusal) = serving.admit(&slot).await {
+                return Ok(with_connection_close(refusal.into_response()));
             }
             let response = routes.call(request).await?;
             // Close the connection, so that later requests cannot reuse a slot that is reserved for operators.
-            Ok(if is_operator { last(response) } else { finish(response) })
+            Ok(if is_operator {
+                with_connection_close(response)
+            } else {
+                finish(response)
+            })
         })
     }
 }
@@ -443,7 +468,7 @@ fn for_http_10(mut response: Response) -> Response {
 }
 
 /// Marks a response as the last on its connection, with `Connection: close`.
-pub(crate) fn last(mut response: Response) -> Response {
+pub(crate) fn with_connection_close(mut response: Response) -> Response {
     response
         .headers_mut()
         .insert(header::CONNECTION, HeaderValue::from_static("close"));
@@ -451,15 +476,15 @@ pub(crate) fn last(mut response: Response) -> Response {
 }
 
 /// Closes the connection with an explanation. The explanation is an HTTP response, because most tools can display one.
-async fn decline(serving: &Serving, stream: Box<dyn Stream>, what: &str) {
-    let answer = http::problem::bare(&format!(
-        "this connection was closed because {what}; this port accepts HTTP/1.1 and the Seachange client protocol"
+async fn decline(serving: &ConnectionContext, stream: Box<dyn Stream>, reason: &str) {
+    let answer = http::problem::raw_response(&format!(
+        "this connection was closed because {reason}; this port accepts HTTP/1.1 and the Seachange client protocol"
     ));
-    say(serving, stream, &answer).await;
+    write_and_close(serving, stream, &answer).await;
 }
 
 /// Writes a final message and closes the connection.
-async fn say(serving: &Serving, mut stream: Box<dyn Stream>, last: &[u8]) {
+async fn write_and_close(serving: &ConnectionContext, mut stream: Box<dyn Stream>, last: &[u8]) {
     let written = async {
         stream.write_all(last).await?;
         stream.shutdown().await?;

@@ -5,14 +5,14 @@ use std::time::Duration;
 use environment::measure::Rarely;
 use environment::{Environment, Listener, timeout};
 use futures::FutureExt;
-use machine::{Catalog, Cluster, Contract, MeterNumber, Miscast, Topics, Version};
+use machine::{Catalog, Cluster, Contract, MeterNumber, Topics, TransformError, Version};
 
 use crate::broker::Broker;
-use crate::connection::{self, Serving};
-use crate::entrance::Entrance;
+use crate::connection::{self, ConnectionContext};
+use crate::entrance::AuthOptions;
 use crate::limits::{self, Limits};
 use crate::observe::ObserveOptions;
-use crate::places::{Places, Shares};
+use crate::places::{ConnectionSlots, SlotLimits};
 use crate::stop::Stop;
 
 /// Validates a module's bytes before they are written to the log. An error contains a stable code and a human-readable
@@ -20,7 +20,7 @@ use crate::stop::Stop;
 pub type ModuleCheck = Arc<dyn Fn(&[u8]) -> Result<(), (String, String)> + Send + Sync>;
 
 /// A human-readable description of each program in a manifest, with the result of compiling it.
-pub type CompiledPrograms = Vec<(String, Result<(), Miscast>)>;
+pub type CompiledPrograms = Vec<(String, Result<(), TransformError>)>;
 
 /// Compiles a manifest's programs in the same way that every node does before the switch.
 pub type ProgramCheck = Arc<dyn Fn(&Catalog, &Contract) -> CompiledPrograms + Send + Sync>;
@@ -50,7 +50,7 @@ pub struct EdgeOptions {
     /// treats as its successor. It does not redirect clients, because they may be unable to reach the nodes.
     pub is_gateway: bool,
     /// The TLS and authentication options.
-    pub entrance: Entrance,
+    pub auth: AuthOptions,
     /// Additional host names under which local proxies expose the node. Web pages from these hosts may send requests to
     /// it.
     pub allowed_hosts: Vec<String>,
@@ -68,7 +68,7 @@ impl Default for EdgeOptions {
             meter: MeterNumber(1),
             observe: ObserveOptions::default(),
             is_gateway: false,
-            entrance: Entrance::default(),
+            auth: AuthOptions::default(),
             allowed_hosts: Vec::new(),
         }
     }
@@ -86,7 +86,7 @@ impl std::fmt::Debug for EdgeOptions {
             .field("binary", &self.binary)
             .field("meter", &self.meter)
             .field("is_gateway", &self.is_gateway)
-            .field("auth", &self.entrance)
+            .field("auth", &self.auth)
             .field("allowed_hosts", &self.allowed_hosts)
             .finish_non_exhaustive()
     }
@@ -126,18 +126,18 @@ impl Edge {
         kafka: Option<KafkaPort>,
     ) -> EdgeHandle {
         let files_max = environment.system.usage().map_or(0, |usage| usage.files_max);
-        let shares = Shares::of(options.limits.connections_max, files_max);
+        let shares = SlotLimits::of(options.limits.connections_max, files_max);
         let connections_max = shares.common;
         options.limits.connections_max = connections_max;
         let handle = EdgeHandle {
             environment: environment.clone(),
             address: listener.local_addr(),
-            places: Arc::new(Places::new(shares)),
+            slots: Arc::new(ConnectionSlots::new(shares)),
             leaving: Stop::default(),
             stopping: Stop::default(),
             closing: Stop::default(),
         };
-        let serving = Arc::new(Serving::new(
+        let serving = Arc::new(ConnectionContext::new(
             environment.clone(),
             cluster.clone(),
             (options, handle.address),
@@ -145,13 +145,13 @@ impl Edge {
             handle.stopping.clone(),
             handle.closing.clone(),
         ));
-        let accept = |broker| Accept {
+        let accept = |broker| Acceptor {
             broker,
             environment: environment.clone(),
             serving: serving.clone(),
-            places: handle.places.clone(),
+            slots: handle.slots.clone(),
             connections_max,
-            full: Rarely::every(limits::FULL_AGAIN),
+            full: Rarely::every(limits::FULL_WARNING_INTERVAL),
             stopping: handle.stopping.clone(),
         };
         environment.spawn("edge-accept", accept(None).run(listener));
@@ -172,7 +172,7 @@ impl Edge {
 pub struct EdgeHandle {
     environment: Environment,
     address: SocketAddr,
-    places: Arc<Places>,
+    slots: Arc<ConnectionSlots>,
     leaving: Stop,
     stopping: Stop,
     closing: Stop,
@@ -206,41 +206,41 @@ impl EdgeHandle {
     /// Continues to serve, but fails readiness checks and closes each HTTP connection after its next response. Load
     /// balancers and clients can then move to other nodes before this one stops.
     pub fn leave(&self) {
-        self.leaving.say();
+        self.leaving.trigger();
     }
 
     /// Stops accepting connections, waits up to `limit` for in-flight requests, ends followed streams, and closes every
     /// connection. The listening socket is closed when this returns.
     pub async fn drain(&self, limit: Duration) -> Drained {
-        self.stopping.say();
-        if timeout(&self.environment, limit, self.places.all_gone()).await.is_ok() {
+        self.stopping.trigger();
+        if timeout(&self.environment, limit, self.slots.all_closed()).await.is_ok() {
             return Drained::Clean;
         }
-        self.closing.say();
+        self.closing.trigger();
         // This wait is short, because each remaining connection ends at its next poll.
-        self.places.all_gone().await;
+        self.slots.all_closed().await;
         Drained::Cut
     }
 }
 
-struct Accept {
+struct Acceptor {
     environment: Environment,
-    serving: Arc<Serving>,
+    serving: Arc<ConnectionContext>,
     broker: Option<Arc<Broker>>,
-    places: Arc<Places>,
+    slots: Arc<ConnectionSlots>,
     connections_max: u32,
     full: Rarely,
     stopping: Stop,
 }
 
-impl Accept {
+impl Acceptor {
     async fn run(self, listener: Box<dyn Listener>) {
         // The listener holds a slot while its socket is open, so that `drain` waits for the socket to close.
-        let Some(_own_place) = self.places.open().await else {
+        let Some(_own_place) = self.slots.open().await else {
             return;
         };
-        while !self.stopping.is_said() {
-            let stop = self.stopping.said().fuse();
+        while !self.stopping.is_triggered() {
+            let stop = self.stopping.triggered().fuse();
             let next = self.next(listener.as_ref()).fuse();
             futures::pin_mut!(stop, next);
             futures::select_biased! {
@@ -251,18 +251,18 @@ impl Accept {
     }
 
     async fn next(&self, listener: &dyn Listener) {
-        let Some(open) = self.places.open().await else {
+        let Some(open) = self.slots.open().await else {
             return;
         };
         match listener.accept().await {
             Ok((stream, peer)) => {
-                let place = Arc::new(self.places.enter(open));
-                if !place.is_own() {
-                    self.say_full();
+                let slot = Arc::new(self.slots.admit(open));
+                if !slot.is_acquired() {
+                    self.log_connection_limit();
                 }
                 let (serving, broker) = (self.serving.clone(), self.broker.clone());
                 self.environment.spawn("edge-connection", async move {
-                    connection::serve(&serving, stream, peer, place, broker).await;
+                    connection::serve(&serving, stream, peer, slot, broker).await;
                 });
             }
             Err(error) => {
@@ -272,8 +272,8 @@ impl Accept {
         }
     }
 
-    fn say_full(&self) {
-        self.serving.note_late();
+    fn log_connection_limit(&self) {
+        self.serving.count_over_limit();
         if let Some(also) = self.full.happened(self.environment.clock.now()) {
             let connections_max = self.connections_max;
             tracing::warn!(

@@ -9,7 +9,7 @@ use proptest::prelude::*;
 use crate::allocations::peak_bytes;
 use crate::http::TestedQuery as UrlQuery;
 use crate::mutations::{cases, hostile};
-use crate::sniff::{Protocol, judge};
+use crate::sniff::{Protocol, detect};
 
 fn texts(texts: &[&str]) -> Vec<Vec<u8>> {
     texts.iter().map(|text| text.as_bytes().to_vec()).collect()
@@ -32,7 +32,7 @@ proptest! {
     #[test]
     fn protocol_detection_handles_arbitrary_bytes(bytes in hostile(texts(&["GET / HTTP/1.1\r\n", "SEACHNG1", "POST /v1/changes"]))) {
         // Feed the bytes incrementally. Detection must finish within eight bytes, and its first result must be correct.
-        let judged: Vec<Option<Protocol>> = (0..=bytes.len().min(8)).map(|count| judge(&bytes[..count])).collect();
+        let judged: Vec<Option<Protocol>> = (0..=bytes.len().min(8)).map(|count| detect(&bytes[..count])).collect();
         let first = judged.iter().position(Option::is_some);
         prop_assert!(bytes.len() < 8 || first.is_some());
         let frames = bytes.starts_with(client::wire::frames::MAGIC);

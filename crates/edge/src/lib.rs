@@ -26,10 +26,10 @@ mod unread_body;
 mod workers;
 
 pub use edge::{CompiledPrograms, Drained, Edge, EdgeHandle, EdgeOptions, KafkaPort, ModuleCheck, ProgramCheck};
-pub use entrance::Entrance;
+pub use entrance::AuthOptions;
 pub use http::Documents;
 pub use limits::Limits;
-pub use observe::{Endpoint, EntryTimes, EntryTimesOf, InvalidEndpoint, MorePage, ObserveOptions};
+pub use observe::{Endpoint, EntryTimes, EntryTimesOf, ExtraMetrics, InvalidEndpoint, ObserveOptions};
 
 /// Returns the OpenAPI 3.1 document that every node serves at `/v1/openapi.json`. It is generated from the handlers.
 #[must_use]

@@ -54,9 +54,9 @@ pub const WAITING_MAX: u32 = 128;
 /// The number of connection slots that are reserved for health checks and operators.
 pub const OPERATORS_MAX: u32 = 32;
 /// The timeout for telling a rejected connection why it is being closed.
-pub const LEAVE_TIME_MAX: Duration = Duration::from_secs(1);
+pub const REJECT_TIME_MAX: Duration = Duration::from_secs(1);
 /// The minimum interval between warnings that all connection slots are in use.
-pub const FULL_AGAIN: Duration = Duration::from_secs(60);
+pub const FULL_WARNING_INTERVAL: Duration = Duration::from_secs(60);
 /// The minimum number of body bytes that must arrive within each body timeout. A slower body is treated as stalled.
 pub const BODY_BYTES_MIN: usize = 64 << 10;
 /// The number of threads for CPU-heavy parts of requests. Further jobs wait in order of arrival.
@@ -102,7 +102,7 @@ pub const OUTPUT_BYTES_MAX: usize = 4 << 20;
 /// The size of one read from a binary protocol connection.
 pub const INPUT_BYTES: usize = 64 << 10;
 /// The maximum number of concurrent module uploads. Each module is held in memory, and is compiled once for validation.
-pub const MODULES_AT_ONCE: usize = 2;
+pub const MODULE_UPLOADS_MAX: usize = 2;
 /// The maximum time that a node waits for its local state to reflect an entry that the leader has applied.
 pub const CATCH_UP_TIME_MAX: Duration = Duration::from_secs(2);
 /// The maximum time that a node spends trying to get an up-to-date catalog, before it uses its local copy or directs
@@ -117,13 +117,13 @@ pub const READY_TIME_MAX: Duration = Duration::from_millis(800);
 /// that transferred leadership still responds, and one that hangs does not.
 pub const REPLACED_TIME_MAX: Duration = Duration::from_secs(1);
 /// The chunk size of a blob.
-pub const PIECE_BYTES: usize = 512 << 10;
+pub const CHUNK_BYTES: usize = 512 << 10;
 /// The maximum number of concurrent blob uploads. Each blob is held in memory.
-pub const BLOBS_AT_ONCE: usize = 8;
+pub const BLOB_UPLOADS_MAX: usize = 8;
 /// The timeout for querying another cluster.
 pub const OTHER_CLUSTER_TIME_MAX: Duration = Duration::from_secs(2);
 /// The maximum time that a dry run spends counting the rows that would move.
-pub const MOVED_COUNTED: Duration = Duration::from_secs(3);
+pub const MOVE_COUNT_TIME_MAX: Duration = Duration::from_secs(3);
 /// The initial delay between attempts to route a request. It doubles after each attempt.
 pub const REROUTE_PAUSE: Duration = Duration::from_millis(20);
 /// The maximum delay between attempts to route a request.
@@ -132,9 +132,9 @@ pub const REROUTE_PAUSE_MAX: Duration = Duration::from_millis(500);
 /// so that they receive the error.
 pub const SUCCESSOR_TIME_MAX: Duration = Duration::from_secs(5);
 /// The timeout for the start of the successor's response. The successor may hold a request before it executes it.
-pub const SUCCESSOR_ANSWER_MAX: Duration = Duration::from_secs(60);
+pub const SUCCESSOR_RESPONSE_TIME_MAX: Duration = Duration::from_secs(60);
 /// The maximum number of predecessor clusters through which a request may have been forwarded.
-pub const PASSED_MAX: u32 = 4;
+pub const CLUSTER_HOPS_MAX: u32 = 4;
 /// The number of most recent traces that are retained.
 pub const TRACES_RECENT_MAX: usize = 64;
 /// The number of slowest traces that are retained.
@@ -142,7 +142,7 @@ pub const TRACES_SLOWEST_MAX: usize = 32;
 /// The time for which a trace remains among the slowest.
 pub const TRACE_SLOWEST_TIME: Duration = Duration::from_secs(600);
 /// The minimum interval between log messages about slow commands.
-pub const SLOW_LOG_AGAIN: Duration = Duration::from_secs(1);
+pub const SLOW_LOG_INTERVAL: Duration = Duration::from_secs(1);
 /// The capacity of the trace export queue. Further traces are dropped and counted.
 pub const EXPORT_WAITING_MAX: usize = 1024;
 /// The maximum number of traces in one export request.
@@ -152,7 +152,7 @@ pub const EXPORT_PAUSE: Duration = Duration::from_secs(1);
 /// The timeout of one request to the collector.
 pub const EXPORT_TIME_MAX: Duration = Duration::from_secs(5);
 /// The minimum interval between warnings about failed exports.
-pub const EXPORT_FAILURE_AGAIN: Duration = Duration::from_secs(60);
+pub const EXPORT_WARNING_INTERVAL: Duration = Duration::from_secs(60);
 /// The delay after accepting a connection fails, usually because no file descriptor is available.
 pub const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 /// The delay before a stream is read again after a wakeup that produced no new events.
@@ -166,23 +166,23 @@ pub const BATCH_BYTES_MAX: usize = 8 << 20;
 /// session retains, so a retried batch finds all of its original replies.
 pub const BATCH_COMMANDS_MAX: usize = machine::limits::ENTRY_COMMANDS_MAX;
 /// The maximum number of a batch's replies that are ready but not yet written.
-pub const BATCH_ANSWERS_WAITING_MAX: usize = 256;
+pub const BATCH_REPLIES_WAITING_MAX: usize = 256;
 /// The approximate number of bytes of a batch's replies that are written at a time.
 pub const BATCH_CHUNK_BYTES: usize = 64 << 10;
 /// The interval at which a watch polls for events that have no notification, such as a lost leader or a parked node.
 pub const WATCH_PAUSE: Duration = Duration::from_millis(500);
 /// The maximum number of distinct denied attempts that a node records.
-pub const REFUSED_KEPT_MAX: usize = 1000;
+pub const DENIED_ATTEMPTS_MAX: usize = 1000;
 /// The maximum number of unauthorized requests per principal and hour that a node writes to the log for the audit
 /// stream.
 pub const REFUSALS_LOGGED_MAX: u32 = 60;
 /// If credentials are required, one host's unauthenticated connections may use at most 1/N of all connection slots.
 /// This is N.
-pub const UNSIGNED_SHARE: u32 = 4;
+pub const UNAUTHENTICATED_SLOTS_DIVISOR: u32 = 4;
 /// The maximum number of principals and hosts whose quota usage is tracked. Beyond it, those that use no quota are
 /// evicted.
-pub const ACCOUNTS_KEPT_MAX: usize = 10_000;
+pub const ACCOUNTS_MAX: usize = 10_000;
 /// The maximum time that a request waits for its principal's quota.
-pub const SHARE_WAIT_MAX: Duration = Duration::from_secs(10);
+pub const QUOTA_WAIT_MAX: Duration = Duration::from_secs(10);
 /// The poll interval while a request waits for its principal's earlier requests to complete.
-pub const SHARE_PAUSE: Duration = Duration::from_millis(10);
+pub const QUOTA_POLL_INTERVAL: Duration = Duration::from_millis(10);

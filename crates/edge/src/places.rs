@@ -11,7 +11,7 @@ use crate::limits::{OPERATORS_MAX, WAITING_MAX};
 use crate::stop::Stop;
 
 /// All connection slots of a node.
-pub(crate) struct Places {
+pub(crate) struct ConnectionSlots {
     /// One permit for each open connection, including waiting ones, and one for the accept loop.
     open: Arc<Semaphore>,
     open_max: u32,
@@ -26,7 +26,7 @@ pub(crate) struct Places {
 
 /// The connection limits, by category.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Shares {
+pub(crate) struct SlotLimits {
     /// The number of slots that any connection may use.
     pub common: u32,
     /// The number of slots that are reserved for health checks and operators.
@@ -35,16 +35,16 @@ pub(crate) struct Shares {
     pub waiting: u32,
 }
 
-impl Shares {
+impl SlotLimits {
     /// Computes the limits for a process that may open `files_max` files. A `files_max` of 0 means that the limit is
     /// unknown.
-    pub fn of(connections_max: u32, files_max: u64) -> Shares {
+    pub fn of(connections_max: u32, files_max: u64) -> SlotLimits {
         let open = match files_max {
             0 => u32::MAX,
             _ => u32::try_from(environment::connections_allowed(files_max)).unwrap_or(u32::MAX),
         };
         let (operators, waiting) = ((open / 4).clamp(1, OPERATORS_MAX), (open / 4).clamp(2, WAITING_MAX));
-        Shares {
+        SlotLimits {
             common: connections_max.min(open.saturating_sub(operators + waiting).max(1)),
             operators,
             waiting,
@@ -53,22 +53,22 @@ impl Shares {
 }
 
 /// One connection's slot, or its position in the queue for one.
-pub(crate) struct Place {
-    places: Arc<Places>,
+pub(crate) struct ConnectionSlot {
+    slots: Arc<ConnectionSlots>,
     _open: OwnedSemaphorePermit,
-    own: OnceLock<OwnedSemaphorePermit>,
-    leave: Stop,
+    permit: OnceLock<OwnedSemaphorePermit>,
+    evicted: Stop,
 }
 
-impl Places {
-    pub fn new(shares: Shares) -> Places {
-        let Shares {
+impl ConnectionSlots {
+    pub fn new(limits: SlotLimits) -> ConnectionSlots {
+        let SlotLimits {
             common,
             operators,
             waiting,
-        } = shares;
+        } = limits;
         let open_max = common.saturating_add(operators + waiting + 1);
-        Places {
+        ConnectionSlots {
             open: Arc::new(Semaphore::new(open_max as usize)),
             open_max,
             common: Arc::new(Semaphore::new(common as usize)),
@@ -85,54 +85,54 @@ impl Places {
     }
 
     /// Waits until all connections are closed.
-    pub async fn all_gone(&self) {
+    pub async fn all_closed(&self) {
         let _ = self.open.acquire_many(self.open_max).await;
     }
 
     /// Gives an accepted connection a slot, or queues it. If the queue is full, the oldest waiting connection is
     /// evicted.
-    pub fn enter(self: &Arc<Self>, open: OwnedSemaphorePermit) -> Place {
-        let place = Place {
-            places: self.clone(),
+    pub fn admit(self: &Arc<Self>, open: OwnedSemaphorePermit) -> ConnectionSlot {
+        let slot = ConnectionSlot {
+            slots: self.clone(),
             _open: open,
-            own: OnceLock::new(),
-            leave: Stop::default(),
+            permit: OnceLock::new(),
+            evicted: Stop::default(),
         };
         match self.common.clone().try_acquire_owned() {
             Ok(permit) => {
-                let _ = place.own.set(permit);
+                let _ = slot.permit.set(permit);
             }
             Err(_) => {
                 let mut waiting = self.waiting();
-                waiting.push_back(place.leave.clone());
+                waiting.push_back(slot.evicted.clone());
                 if waiting.len() >= self.waiting_max as usize
                     && let Some(oldest) = waiting.pop_front()
                 {
-                    oldest.say();
+                    oldest.trigger();
                 }
             }
         }
-        place
+        slot
     }
 
     fn waiting(&self) -> MutexGuard<'_, VecDeque<Stop>> {
         self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn waits_no_more(&self, place: &Stop) {
-        self.waiting().retain(|waiting| !waiting.is(place));
+    fn dequeue(&self, slot: &Stop) {
+        self.waiting().retain(|waiting| !waiting.ptr_eq(slot));
     }
 }
 
-impl Place {
+impl ConnectionSlot {
     /// Returns whether the connection holds a slot.
-    pub fn is_own(&self) -> bool {
-        self.own.get().is_some()
+    pub fn is_acquired(&self) -> bool {
+        self.permit.get().is_some()
     }
 
     /// Acquires one of the slots that are reserved for operators, if one is free.
-    pub fn take_operators(&self) -> bool {
-        match self.places.operators.clone().try_acquire_owned() {
+    pub fn try_acquire_reserved(&self) -> bool {
+        match self.slots.operators.clone().try_acquire_owned() {
             Ok(permit) => self.keep(permit),
             Err(_) => false,
         }
@@ -140,8 +140,8 @@ impl Place {
 
     /// Waits for a common slot. Returns false if the connection is evicted first.
     pub async fn wait(&self) -> bool {
-        let free = self.places.common.clone().acquire_owned().fuse();
-        let leave = self.leave.said().fuse();
+        let free = self.slots.common.clone().acquire_owned().fuse();
+        let leave = self.evicted.triggered().fuse();
         futures::pin_mut!(free, leave);
         futures::select_biased! {
             permit = free => permit.is_ok_and(|permit| self.keep(permit)),
@@ -151,26 +151,26 @@ impl Place {
 
     /// Completes when the connection is evicted from the queue by newer ones. Never completes for a connection that
     /// holds a slot.
-    pub async fn has_to_go(&self) {
-        if !self.is_own() {
-            self.leave.said().await;
+    pub async fn wait_for_eviction(&self) {
+        if !self.is_acquired() {
+            self.evicted.triggered().await;
         }
-        if self.is_own() {
+        if self.is_acquired() {
             futures::future::pending().await
         }
     }
 
     fn keep(&self, permit: OwnedSemaphorePermit) -> bool {
-        let _ = self.own.set(permit);
-        self.places.waits_no_more(&self.leave);
+        let _ = self.permit.set(permit);
+        self.slots.dequeue(&self.evicted);
         true
     }
 }
 
-impl Drop for Place {
+impl Drop for ConnectionSlot {
     fn drop(&mut self) {
-        if !self.is_own() {
-            self.places.waits_no_more(&self.leave);
+        if !self.is_acquired() {
+            self.slots.dequeue(&self.evicted);
         }
     }
 }
@@ -179,27 +179,31 @@ impl Drop for Place {
 mod tests {
     use super::*;
 
-    fn shares(common: u32) -> Shares {
-        Shares {
+    fn shares(common: u32) -> SlotLimits {
+        SlotLimits {
             common,
-            ..Shares::of(0, 0)
+            ..SlotLimits::of(0, 0)
         }
     }
 
-    fn enter(places: &Arc<Places>) -> Place {
+    fn enter(places: &Arc<ConnectionSlots>) -> ConnectionSlot {
         let open = places.open().now_or_never().expect("another connection may be opened");
-        places.enter(open.unwrap())
+        places.admit(open.unwrap())
     }
 
     #[test]
     fn full_queue_evicts_oldest_connection() {
-        let places = Arc::new(Places::new(shares(2)));
+        let places = Arc::new(ConnectionSlots::new(shares(2)));
         let taken = [enter(&places), enter(&places)];
-        assert!(taken.iter().all(Place::is_own));
-        let waiting: Vec<Place> = (1..WAITING_MAX).map(|_| enter(&places)).collect();
-        assert!(waiting.iter().all(|place| place.has_to_go().now_or_never().is_none()));
+        assert!(taken.iter().all(ConnectionSlot::is_acquired));
+        let waiting: Vec<ConnectionSlot> = (1..WAITING_MAX).map(|_| enter(&places)).collect();
+        assert!(
+            waiting
+                .iter()
+                .all(|slot| slot.wait_for_eviction().now_or_never().is_none())
+        );
         let last = enter(&places);
-        let gone = |place: &Place| place.has_to_go().now_or_never().is_some();
+        let gone = |slot: &ConnectionSlot| slot.wait_for_eviction().now_or_never().is_some();
         assert!(gone(&waiting[0]) && !gone(&waiting[1]) && !gone(&last));
         assert_eq!(waiting[0].wait().now_or_never(), Some(false));
         assert_eq!(waiting[1].wait().now_or_never(), None);
@@ -212,31 +216,31 @@ mod tests {
     fn file_limit_reduces_connection_limit() {
         let (operators, waiting) = (OPERATORS_MAX, WAITING_MAX);
         for (files_max, common) in [(0, 4096), (1 << 20, 4096), (1024, 512 - operators - waiting)] {
-            let shares = Shares {
+            let limits = SlotLimits {
                 common,
                 operators,
                 waiting,
             };
-            assert_eq!(Shares::of(4096, files_max), shares, "{files_max}");
+            assert_eq!(SlotLimits::of(4096, files_max), limits, "{files_max}");
         }
         for files_max in [16, 64, 128, 500] {
-            let Shares {
+            let SlotLimits {
                 common,
                 operators,
                 waiting,
-            } = Shares::of(4096, files_max);
+            } = SlotLimits::of(4096, files_max);
             assert!(u64::from(common + operators + waiting) <= files_max / 2, "{files_max}");
         }
     }
 
     #[test]
     fn operators_have_reserved_slots() {
-        let places = Arc::new(Places::new(shares(0)));
-        let operators: Vec<Place> = (0..OPERATORS_MAX).map(|_| enter(&places)).collect();
-        assert!(operators.iter().all(Place::take_operators));
+        let places = Arc::new(ConnectionSlots::new(shares(0)));
+        let operators: Vec<ConnectionSlot> = (0..OPERATORS_MAX).map(|_| enter(&places)).collect();
+        assert!(operators.iter().all(ConnectionSlot::try_acquire_reserved));
         let one_more = enter(&places);
-        assert!(!one_more.take_operators());
+        assert!(!one_more.try_acquire_reserved());
         drop(operators);
-        assert!(one_more.take_operators());
+        assert!(one_more.try_acquire_reserved());
     }
 }

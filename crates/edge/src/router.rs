@@ -14,11 +14,11 @@ use environment::channel::{OwnedSemaphorePermit, Semaphore};
 use environment::{Environment, Moment, timeout};
 use machine::{Body, Cluster, Decision, Feature, Fence, NodeId, Pending, Reply, Request, SubmitError};
 
-use crate::codes::{self, Refusal};
-use crate::forward::{self, Forward, Forwarded, To};
+use crate::codes::{self, ApiError};
+use crate::forward::{self, Destination, Forward, Forwarded};
 use crate::http::INDEX_HEADER;
 use crate::limits::{self, Limits};
-use crate::observe::{Notes, Observer};
+use crate::observe::{Observer, RequestTimings};
 use crate::successor;
 
 /// The maximum apply lag, in entries, at which a node still reports the leader's decision itself. Its own state then
@@ -35,7 +35,7 @@ pub(crate) struct Router {
 }
 
 /// A write that is being routed.
-pub(crate) struct Work {
+pub(crate) struct PendingWrite {
     /// The number of bytes that the write counts against the limit while it is held.
     pub bytes: usize,
     /// Whether the write is idempotent, and therefore safe to retry.
@@ -46,9 +46,9 @@ pub(crate) struct Work {
     pub request: Forward,
 }
 
-impl Work {
-    fn note(&self, note: impl FnOnce(&Notes)) {
-        if let Some(notes) = &self.request.notes {
+impl PendingWrite {
+    fn record_timing(&self, note: impl FnOnce(&RequestTimings)) {
+        if let Some(notes) = &self.request.trace {
             note(notes);
         }
     }
@@ -57,23 +57,23 @@ impl Work {
 /// The result of a routed write.
 pub(crate) enum Routed<T> {
     /// This node produced the result.
-    Here(T),
+    Local(T),
     /// The leader produced a response, which is relayed unchanged.
-    Elsewhere(Response),
+    Remote(Response),
 }
 
 /// The retry state of one write.
-pub(crate) struct Course {
+pub(crate) struct RetryState {
     deadline: Moment,
     pause: Duration,
     holds: u32,
     /// The reason why an earlier attempt may have been applied, if any.
-    pub doubt: Option<String>,
+    pub maybe_applied: Option<String>,
     /// The write's reservation in the byte limit for held requests. It is acquired when the write is first held.
-    place: Option<OwnedSemaphorePermit>,
+    permit: Option<OwnedSemaphorePermit>,
 }
 
-impl Course {
+impl RetryState {
     /// Returns the number of times that the write was held.
     pub fn holds(&self) -> u32 {
         self.holds
@@ -81,11 +81,11 @@ impl Course {
 
     /// Returns the final error. If an earlier attempt may have been applied, any later definite rejection becomes
     /// `outcome_unknown`.
-    pub fn refuse(&self, refusal: Refusal) -> Refusal {
-        match &self.doubt {
-            Some(why) if refusal.code() != Code::OutcomeUnknown => {
-                let detail = format!("{why}, and then: {}", refusal.0.detail);
-                codes::of_submit(&SubmitError::OutcomeUnknown(detail))
+    pub fn final_error(&self, refusal: ApiError) -> ApiError {
+        match &self.maybe_applied {
+            Some(reason) if refusal.code() != Code::OutcomeUnknown => {
+                let detail = format!("{reason}, and then: {}", refusal.0.detail);
+                codes::from_submit_error(&SubmitError::OutcomeUnknown(detail))
             }
             Some(_) | None => refusal,
         }
@@ -107,138 +107,145 @@ impl Router {
     ///
     /// # Errors
     /// Fails if the write is rejected, times out or has an unknown outcome, or if no leader is found in time.
-    pub async fn route<T, F>(&self, work: &Work, attempt: impl Fn() -> F) -> Result<Routed<T>, Refusal>
+    pub async fn route<T, F>(&self, work: &PendingWrite, attempt: impl Fn() -> F) -> Result<Routed<T>, ApiError>
     where
         F: Future<Output = Result<T, SubmitError>>,
     {
-        let mut course = self.begin();
+        let mut retry = self.begin();
         loop {
             if let Some(fence) = self.successor(&work.request) {
-                if let Some(response) = self.pass_over(work, &fence, &mut course).await? {
-                    return Ok(Routed::Elsewhere(response));
+                if let Some(response) = self.forward_to_successor(work, &fence, &mut retry).await? {
+                    return Ok(Routed::Remote(response));
                 }
-                self.hold(&mut course, work.bytes, None).await?;
+                self.hold(&mut retry, work.bytes, None).await?;
                 continue;
             }
-            work.note(|notes| notes.submitted(self.observer.now()));
+            work.record_timing(|notes| notes.submitted(self.observer.now()));
             let leader = match timeout(&self.environment, work.time_max, attempt()).await {
-                Ok(Ok(value)) => return Ok(Routed::Here(value)),
+                Ok(Ok(value)) => return Ok(Routed::Local(value)),
                 Ok(Err(SubmitError::NotLeader { leader })) => leader,
-                Ok(Err(SubmitError::OutcomeUnknown(why))) if work.repeatable => {
-                    course.doubt = Some(why);
+                Ok(Err(SubmitError::OutcomeUnknown(reason))) if work.repeatable => {
+                    retry.maybe_applied = Some(reason);
                     None
                 }
-                Ok(Err(error)) => return Err(course.refuse(codes::of_submit(&error))),
+                Ok(Err(error)) => return Err(retry.final_error(codes::from_submit_error(&error))),
                 Err(_) => return Err(too_slow(work.time_max)),
             };
             let leader = leader.filter(|leader| *leader != self.cluster.status().node);
             if work.request.from_peer {
-                return Err(course.refuse(self.not_leader(leader)));
+                return Err(retry.final_error(self.not_leader(leader)));
             }
             let mut avoid = None;
             if let Some((node, address)) = leader.and_then(|node| Some((node, self.address(node)?))) {
-                match self.forward(work, (node, &address), &mut course).await? {
-                    Some(response) => return Ok(Routed::Elsewhere(response)),
+                match self.forward(work, (node, &address), &mut retry).await? {
+                    Some(response) => return Ok(Routed::Remote(response)),
                     None => avoid = Some(node),
                 }
             }
-            let begun = self.observer.now();
-            let held = self.hold(&mut course, work.bytes, avoid).await;
-            work.note(|notes| notes.waited(StageName::Held, begun, self.observer.now()));
+            let started = self.observer.now();
+            let held = self.hold(&mut retry, work.bytes, avoid).await;
+            work.record_timing(|notes| notes.waited(StageName::Held, started, self.observer.now()));
             held?;
         }
     }
 
     /// Submits a command locally, and forwards it over the peer connection if another node is the leader.
-    pub async fn submit(&self, work: &Work, request: &Request) -> Result<Reply, SubmitError> {
-        let here = self.cluster.submit(request.clone()).await;
-        let there = |leader| -> Pending<'_, _> { Box::pin(self.submit_to(work, leader, request)) };
-        self.or_there(work, here, there).await
+    pub async fn submit(&self, work: &PendingWrite, request: &Request) -> Result<Reply, SubmitError> {
+        let local = self.cluster.submit(request.clone()).await;
+        let remote = |leader| -> Pending<'_, _> { Box::pin(self.submit_to(work, leader, request)) };
+        self.or_forward(work, local, remote).await
     }
 
     /// Submits a command to the leader. If the request is traced, the leader also reports its stage times.
-    async fn submit_to(&self, work: &Work, leader: NodeId, request: &Request) -> Result<Reply, SubmitError> {
-        let Some(notes) = work.request.notes.as_ref().filter(|notes| notes.is_recorded()) else {
+    async fn submit_to(&self, work: &PendingWrite, leader: NodeId, request: &Request) -> Result<Reply, SubmitError> {
+        let Some(notes) = work.request.trace.as_ref().filter(|notes| notes.is_recorded()) else {
             return self.cluster.submit_to(leader, request).await;
         };
         let timed = self.cluster.submit_timed_to(leader, request).await?;
-        notes.leader_told(leader, timed.times);
+        notes.record_leader_times(leader, timed.times);
         Ok(timed.reply)
     }
 
     /// Like [`Router::submit`], but for a control entry. The response is built from this node's own state, so a node
     /// that is parked or lagging does not use the peer connection.
-    pub async fn propose(&self, work: &Work, body: &Body) -> Result<Decision, SubmitError> {
-        let here = self.cluster.propose(body.clone()).await;
+    pub async fn propose(&self, work: &PendingWrite, body: &Body) -> Result<Decision, SubmitError> {
+        let local = self.cluster.propose(body.clone()).await;
         let status = self.cluster.status();
         if status.parked.is_some() || status.committed.0 > status.applied.0 + DECIDED_LAG_MAX {
-            return here;
+            return local;
         }
-        let there = |leader| self.cluster.propose_to(leader, body);
-        self.or_there(work, here, there).await
+        let remote = |leader| self.cluster.propose_to(leader, body);
+        self.or_forward(work, local, remote).await
     }
 
     /// Returns whether a request can be forwarded over the existing peer connection. If the cluster's level does not
     /// support that, the original HTTP request is forwarded instead.
-    pub fn passes(&self, request: &Forward) -> bool {
+    pub fn can_use_peer_connection(&self, request: &Forward) -> bool {
         !request.from_peer && self.cluster.catalog().has(Feature::PassedCommands)
     }
 
-    async fn or_there<'a, T>(
+    async fn or_forward<'a, T>(
         &self,
-        work: &Work,
-        here: Result<T, SubmitError>,
-        there: impl FnOnce(NodeId) -> Pending<'a, Result<T, SubmitError>>,
+        work: &PendingWrite,
+        local: Result<T, SubmitError>,
+        remote: impl FnOnce(NodeId) -> Pending<'a, Result<T, SubmitError>>,
     ) -> Result<T, SubmitError> {
-        let leader = match here {
-            Err(SubmitError::NotLeader { leader: Some(leader) }) if self.passes(&work.request) => leader,
+        let leader = match local {
+            Err(SubmitError::NotLeader { leader: Some(leader) }) if self.can_use_peer_connection(&work.request) => {
+                leader
+            }
             answered => return answered,
         };
-        let begun = self.observer.now();
-        let answer = self.while_leading(leader, work.repeatable, there(leader)).await;
-        let answer = answer.unwrap_or_else(|| Err(SubmitError::OutcomeUnknown(replaced(leader))));
-        let measures = &self.observer.measures;
-        match &answer {
+        let started = self.observer.now();
+        let result = self.while_leading(leader, work.repeatable, remote(leader)).await;
+        let result = result.unwrap_or_else(|| Err(SubmitError::OutcomeUnknown(replaced(leader))));
+        let metrics = &self.observer.metrics;
+        match &result {
             // The write is forwarded over HTTP next, and is counted there.
-            Err(SubmitError::NotLeader { .. }) => return answer,
-            Err(SubmitError::OutcomeUnknown(_)) => measures.forwarded_unknown.increment(),
-            Ok(_) | Err(_) => measures.forwarded.increment(),
+            Err(SubmitError::NotLeader { .. }) => return result,
+            Err(SubmitError::OutcomeUnknown(_)) => metrics.forwarded_unknown.increment(),
+            Ok(_) | Err(_) => metrics.forwarded.increment(),
         }
-        work.note(|notes| notes.waited(StageName::Forwarded, begun, self.observer.now()));
-        answer
+        work.record_timing(|notes| notes.waited(StageName::Forwarded, started, self.observer.now()));
+        result
     }
 
     /// Forwards a write to the leader over HTTP. Returns `None` if it should be retried.
     async fn forward(
         &self,
-        work: &Work,
+        work: &PendingWrite,
         (leader, address): (NodeId, &str),
-        course: &mut Course,
-    ) -> Result<Option<Response>, Refusal> {
-        let begun = self.observer.now();
-        let to = (To::Leader, address);
-        let answer = forward::forward(&self.environment, work.time_max, to, &work.request);
-        let answer = self.while_leading(leader, work.repeatable, answer).await;
-        let forwarded = answer.unwrap_or_else(|| Forwarded::Unknown(replaced(leader)));
-        work.note(|notes| notes.waited(StageName::Forwarded, begun, self.observer.now()));
-        self.judge(work, address, forwarded, course)
+        retry: &mut RetryState,
+    ) -> Result<Option<Response>, ApiError> {
+        let started = self.observer.now();
+        let to = (Destination::Leader, address);
+        let result = forward::forward(&self.environment, work.time_max, to, &work.request);
+        let result = self.while_leading(leader, work.repeatable, result).await;
+        let forwarded = result.unwrap_or_else(|| Forwarded::Unknown(replaced(leader)));
+        work.record_timing(|notes| notes.waited(StageName::Forwarded, started, self.observer.now()));
+        self.handle_forwarded(work, address, forwarded, retry)
     }
 
     /// Returns the fence that names the successor cluster, if there is one and it handles this request.
     pub fn successor(&self, request: &Forward) -> Option<Fence> {
         let catalog = self.cluster.catalog();
         let fence = catalog.cluster.service.successor()?;
-        let is_own = request.from_peer || request.is_meant_here;
-        (!is_own && successor::answers(&request.target, false)).then(|| fence.clone())
+        let is_own = request.from_peer || request.targets_this_cluster;
+        (!is_own && successor::handles(&request.target, false)).then(|| fence.clone())
     }
 
     /// Forwards a write to a successor cluster that took over while the write was held. Returns `None` if it should be
     /// retried.
-    async fn pass_over(&self, work: &Work, fence: &Fence, course: &mut Course) -> Result<Option<Response>, Refusal> {
-        let address = successor::address(fence, course.holds);
-        let to = (To::Successor, address);
+    async fn forward_to_successor(
+        &self,
+        work: &PendingWrite,
+        fence: &Fence,
+        retry: &mut RetryState,
+    ) -> Result<Option<Response>, ApiError> {
+        let address = successor::address(fence, retry.holds);
+        let to = (Destination::Successor, address);
         let forwarded = forward::forward(&self.environment, work.time_max, to, &work.request).await;
-        let mut response = self.judge(work, address, forwarded, course)?;
+        let mut response = self.handle_forwarded(work, address, forwarded, retry)?;
         if let Some(response) = &mut response {
             // The index refers to the other cluster's log.
             response.headers_mut().remove(INDEX_HEADER);
@@ -247,35 +254,35 @@ impl Router {
     }
 
     /// Interprets the result of forwarding a write. Returns `None` if it should be retried.
-    fn judge(
+    fn handle_forwarded(
         &self,
-        work: &Work,
+        work: &PendingWrite,
         address: &str,
         forwarded: Forwarded,
-        course: &mut Course,
-    ) -> Result<Option<Response>, Refusal> {
-        let measures = &self.observer.measures;
+        retry: &mut RetryState,
+    ) -> Result<Option<Response>, ApiError> {
+        let metrics = &self.observer.metrics;
         match &forwarded {
-            Forwarded::Answered(_) => measures.forwarded.increment(),
-            Forwarded::NothingDone(_) => measures.forwarded_in_vain.increment(),
-            Forwarded::Unknown(_) => measures.forwarded_unknown.increment(),
+            Forwarded::Response(_) => metrics.forwarded.increment(),
+            Forwarded::NotApplied(_) => metrics.forwarded_not_executed.increment(),
+            Forwarded::Unknown(_) => metrics.forwarded_unknown.increment(),
         }
         match forwarded {
             // The leader's rejection of this attempt does not rule out that an earlier attempt was applied.
-            Forwarded::Answered(response) if course.doubt.is_some() && takes_nothing(&response) => {
-                let why = course.doubt.take().unwrap_or_default();
-                Err(codes::of_submit(&SubmitError::OutcomeUnknown(why)))
+            Forwarded::Response(response) if retry.maybe_applied.is_some() && is_rejected_unprocessed(&response) => {
+                let reason = retry.maybe_applied.take().unwrap_or_default();
+                Err(codes::from_submit_error(&SubmitError::OutcomeUnknown(reason)))
             }
-            Forwarded::Answered(response) => Ok(Some(response)),
-            Forwarded::NothingDone(why) => {
-                tracing::debug!(address, why, "the leader did not accept a forwarded request");
+            Forwarded::Response(response) => Ok(Some(response)),
+            Forwarded::NotApplied(reason) => {
+                tracing::debug!(address, reason, "the leader did not accept a forwarded request");
                 Ok(None)
             }
-            Forwarded::Unknown(why) if work.repeatable => {
-                course.doubt = Some(why);
+            Forwarded::Unknown(reason) if work.repeatable => {
+                retry.maybe_applied = Some(reason);
                 Ok(None)
             }
-            Forwarded::Unknown(why) => Err(codes::of_submit(&SubmitError::OutcomeUnknown(why))),
+            Forwarded::Unknown(reason) => Err(codes::from_submit_error(&SubmitError::OutcomeUnknown(reason))),
         }
     }
 
@@ -285,11 +292,11 @@ impl Router {
         &self,
         leader: impl Into<Option<NodeId>>,
         repeatable: bool,
-        answer: impl Future<Output = T>,
+        result: impl Future<Output = T>,
     ) -> Option<T> {
         // This node does not track the leader of another cluster.
         let Some(leader) = leader.into() else {
-            return Some(answer.await);
+            return Some(result.await);
         };
         let replaced = async {
             self.cluster.leader_known(Some(leader)).await;
@@ -297,21 +304,21 @@ impl Router {
                 self.environment.sleep(limits::REPLACED_TIME_MAX).await;
             }
         };
-        futures::pin_mut!(answer, replaced);
-        match futures::future::select(answer, replaced).await {
-            futures::future::Either::Left((answer, _)) => Some(answer),
+        futures::pin_mut!(result, replaced);
+        match futures::future::select(result, replaced).await {
+            futures::future::Either::Left((result, _)) => Some(result),
             futures::future::Either::Right(((), _)) => None,
         }
     }
 
     /// Returns the initial retry state for a write that arrives now.
-    pub fn begin(&self) -> Course {
-        Course {
+    pub fn begin(&self) -> RetryState {
+        RetryState {
             deadline: self.environment.clock.now() + self.hold_max,
             pause: limits::REROUTE_PAUSE,
             holds: 0,
-            doubt: None,
-            place: None,
+            maybe_applied: None,
+            permit: None,
         }
     }
 
@@ -320,21 +327,21 @@ impl Router {
     ///
     /// # Errors
     /// Fails if the limit on held bytes is reached, or if the write's deadline has passed.
-    pub async fn hold(&self, course: &mut Course, bytes: usize, avoid: Option<NodeId>) -> Result<(), Refusal> {
-        if course.place.is_none() {
-            course.place = Some(self.place(bytes).map_err(|refusal| course.refuse(refusal))?);
+    pub async fn hold(&self, retry: &mut RetryState, bytes: usize, avoid: Option<NodeId>) -> Result<(), ApiError> {
+        if retry.permit.is_none() {
+            retry.permit = Some(self.reserve(bytes).map_err(|refusal| retry.final_error(refusal))?);
         }
-        let measures = &self.observer.measures;
-        let _counted = (measures.held.hold(1), measures.held_bytes.hold(bytes as u64));
+        let metrics = &self.observer.metrics;
+        let _counted = (metrics.held.hold(1), metrics.held_bytes.hold(bytes as u64));
         let clock = &self.environment.clock;
-        let begun = clock.now();
-        let left = course.deadline - begun;
+        let started = clock.now();
+        let left = retry.deadline - started;
         if left.is_zero() {
-            return Err(course.refuse(self.no_leader()));
+            return Err(retry.final_error(self.no_leader()));
         }
         // The node that did not accept the write may still be the leader, and have just restarted or been elected.
-        let patience = match avoid {
-            Some(_) => left.min(course.pause),
+        let wait_max = match avoid {
+            Some(_) => left.min(retry.pause),
             None => left,
         };
         let known = async {
@@ -342,16 +349,16 @@ impl Router {
             // No node accepts the write during a takeover in either direction.
             self.cluster.decided().await;
         };
-        let _ = timeout(&self.environment, patience, known).await;
+        let _ = timeout(&self.environment, wait_max, known).await;
         // The first retry is immediate. Later ones back off, so that nodes that disagree about the leader do not cause
         // a busy loop.
-        if course.holds > 0 {
+        if retry.holds > 0 {
             self.environment
-                .sleep(course.pause - (clock.now() - begun).min(course.pause))
+                .sleep(retry.pause - (clock.now() - started).min(retry.pause))
                 .await;
-            course.pause = (course.pause * 2).min(limits::REROUTE_PAUSE_MAX);
+            retry.pause = (retry.pause * 2).min(limits::REROUTE_PAUSE_MAX);
         }
-        course.holds += 1;
+        retry.holds += 1;
         Ok(())
     }
 
@@ -365,11 +372,11 @@ impl Router {
         leader: Option<NodeId>,
         bytes: usize,
         limit: Duration,
-    ) -> Result<Option<String>, Refusal> {
+    ) -> Result<Option<String>, ApiError> {
         if let Some(address) = leader.and_then(|leader| self.address(leader)) {
             return Ok(Some(address));
         }
-        let _place = self.place(bytes)?;
+        let _place = self.reserve(bytes)?;
         let known = self.cluster.leader_known(None);
         let _ = timeout(&self.environment, limit, known).await;
         Ok(self.cluster.status().leader.and_then(|leader| self.address(leader)))
@@ -382,31 +389,31 @@ impl Router {
     }
 
     /// Returns the error for a write that this node may not forward although it is not the leader.
-    pub fn not_leader(&self, leader: Option<NodeId>) -> Refusal {
+    pub fn not_leader(&self, leader: Option<NodeId>) -> ApiError {
         let address = leader.and_then(|leader| self.address(leader));
-        codes::of_submit(&SubmitError::NotLeader { leader }).with_leader(address)
+        codes::from_submit_error(&SubmitError::NotLeader { leader }).with_leader(address)
     }
 
     /// Returns the error for a write for which no leader was found.
-    pub fn no_leader(&self) -> Refusal {
+    pub fn no_leader(&self) -> ApiError {
         if self.cluster.catalog().cluster.service.is_undecided() {
-            return Refusal::new(
+            return ApiError::new(
                 Code::NoLeader,
                 "a takeover is in progress and it is not yet decided which cluster serves, so nothing was done: \
                      retry after a pause; if this persists, `GET /v1/status` shows why",
             );
         }
-        Refusal::new(
+        ApiError::new(
             Code::NoLeader,
             "no leader accepted the request in time, and nothing was done: a majority of the voters must be \
                  running and able to reach each other; retry after a pause, and see `GET /v1/status` for the members",
         )
     }
 
-    fn place(&self, bytes: usize) -> Result<OwnedSemaphorePermit, Refusal> {
+    fn reserve(&self, bytes: usize) -> Result<OwnedSemaphorePermit, ApiError> {
         let permits = u32::try_from(bytes).unwrap_or(u32::MAX);
         self.held.clone().try_acquire_many_owned(permits).map_err(|_| {
-            codes::of_submit(&SubmitError::Overloaded(
+            codes::from_submit_error(&SubmitError::Overloaded(
                 "no leader is known, and this node has reached its limit of requests that wait for one".into(),
             ))
         })
@@ -418,15 +425,15 @@ pub(crate) fn replaced(leader: NodeId) -> String {
     format!("node {leader}, the former leader, is not responding, and another node is now the leader")
 }
 
-pub(crate) fn too_slow(limit: Duration) -> Refusal {
+pub(crate) fn too_slow(limit: Duration) -> ApiError {
     let waited = limit.as_secs();
-    codes::of_submit(&SubmitError::OutcomeUnknown(format!(
+    codes::from_submit_error(&SubmitError::OutcomeUnknown(format!(
         "the cluster did not respond within {waited} s"
     )))
 }
 
 /// Returns whether the response's status means that the request was rejected before it was processed.
-fn takes_nothing(response: &Response) -> bool {
+fn is_rejected_unprocessed(response: &Response) -> bool {
     use axum::http::StatusCode;
     [
         StatusCode::SERVICE_UNAVAILABLE,

@@ -30,7 +30,7 @@ pub(crate) enum Protocol {
 pub(crate) async fn sniff(stream: &mut dyn Stream) -> io::Result<(Protocol, Bytes)> {
     let mut read = BytesMut::with_capacity(MAGIC.len());
     loop {
-        if let Some(protocol) = judge(&read) {
+        if let Some(protocol) = detect(&read) {
             return Ok((protocol, read.freeze()));
         }
         let missing = MAGIC.len() - read.len();
@@ -49,7 +49,7 @@ pub(crate) async fn sniff(stream: &mut dyn Stream) -> io::Result<(Protocol, Byte
 
 /// Returns the protocol as soon as the bytes determine it, so that invalid input is rejected without waiting for eight
 /// bytes.
-pub(crate) fn judge(read: &[u8]) -> Option<Protocol> {
+pub(crate) fn detect(read: &[u8]) -> Option<Protocol> {
     let magic_so_far = MAGIC.starts_with(read);
     if read.len() == MAGIC.len() && magic_so_far {
         return Some(Protocol::Frames);
@@ -80,7 +80,7 @@ mod tests {
     #[test]
     fn detects_protocol_as_early_as_possible() {
         let check = |bytes: &[u8], expected: Option<&str>| {
-            let judged = judge(bytes).map(|protocol| match protocol {
+            let judged = detect(bytes).map(|protocol| match protocol {
                 Protocol::Frames => "frames",
                 Protocol::Http => "http",
                 Protocol::Secure => "secure",

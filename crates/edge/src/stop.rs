@@ -13,43 +13,43 @@ pub(crate) struct Stop(Arc<Shared>);
 
 #[derive(Default)]
 struct Shared {
-    said: AtomicBool,
-    heard: Notify,
+    triggered: AtomicBool,
+    notify: Notify,
 }
 
 impl Stop {
     /// Triggers the signal for all current and future waiters.
-    pub fn say(&self) {
-        self.0.said.store(true, Ordering::SeqCst);
-        self.0.heard.notify_waiters();
+    pub fn trigger(&self) {
+        self.0.triggered.store(true, Ordering::SeqCst);
+        self.0.notify.notify_waiters();
     }
 
     /// Returns whether the signal has been triggered.
-    pub fn is_said(&self) -> bool {
-        self.0.said.load(Ordering::SeqCst)
+    pub fn is_triggered(&self) -> bool {
+        self.0.triggered.load(Ordering::SeqCst)
     }
 
     /// Returns whether both handles refer to the same signal.
-    pub fn is(&self, other: &Stop) -> bool {
+    pub fn ptr_eq(&self, other: &Stop) -> bool {
         Arc::ptr_eq(&self.0, &other.0)
     }
 
     /// Runs `work` to completion, or returns `None` if the signal is triggered first.
-    pub async fn unless_said<T>(&self, work: impl Future<Output = T>) -> Option<T> {
-        match select(pin!(self.said()), pin!(work)).await {
+    pub async fn unless_triggered<T>(&self, work: impl Future<Output = T>) -> Option<T> {
+        match select(pin!(self.triggered()), pin!(work)).await {
             Either::Left(_) => None,
             Either::Right((done, _)) => Some(done),
         }
     }
 
     /// Waits until the signal is triggered.
-    pub async fn said(&self) {
+    pub async fn triggered(&self) {
         // Register the waiter before reading the flag, so that a trigger between the two steps is not missed.
-        let heard = self.0.heard.notified();
-        futures::pin_mut!(heard);
-        heard.as_mut().enable();
-        if !self.is_said() {
-            heard.await;
+        let notified = self.0.notify.notified();
+        futures::pin_mut!(notified);
+        notified.as_mut().enable();
+        if !self.is_triggered() {
+            notified.await;
         }
     }
 }

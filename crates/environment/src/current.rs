@@ -14,13 +14,13 @@ thread_local! {
 /// The simulator runs many environments in one process, and enters a task's environment before each poll.
 pub fn enter<R>(environment: &Environment, work: impl FnOnce() -> R) -> R {
     let before = ENTERED.replace(Some(environment.clone()));
-    let _leave = Leave(before);
+    let _leave = RestoreGuard(before);
     work()
 }
 
-struct Leave(Option<Environment>);
+struct RestoreGuard(Option<Environment>);
 
-impl Drop for Leave {
+impl Drop for RestoreGuard {
     fn drop(&mut self) {
         ENTERED.set(self.0.take());
     }

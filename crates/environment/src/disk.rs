@@ -107,14 +107,14 @@ impl dyn Disk {
     /// # Errors
     /// Returns any I/O error.
     pub fn write_whole(&self, path: &Path, bytes: &[u8]) -> io::Result<()> {
-        let fresh = path.with_extension("new");
-        if self.exists(&fresh)? {
-            self.remove_file(&fresh)?;
+        let temporary = path.with_extension("new");
+        if self.exists(&temporary)? {
+            self.remove_file(&temporary)?;
         }
-        let file = self.create_new(&fresh)?;
+        let file = self.create_new(&temporary)?;
         file.write_all_at(bytes, 0)?;
         file.sync_data()?;
-        self.rename(&fresh, path)?;
+        self.rename(&temporary, path)?;
         match path.parent() {
             Some(parent) => self.sync_dir(parent),
             None => Ok(()),

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 /// A per-host concurrency limit, which prevents one host from exhausting a resource. Clones share the counts.
 #[derive(Debug, Clone)]
 pub struct HostLimit {
-    most: usize,
+    max_per_host: usize,
     taken: Arc<Mutex<BTreeMap<IpAddr, usize>>>,
 }
 
@@ -21,16 +21,19 @@ impl HostLimit {
     #[must_use]
     pub fn new(most: usize) -> HostLimit {
         let taken = Arc::default();
-        HostLimit { most, taken }
+        HostLimit {
+            max_per_host: most,
+            taken,
+        }
     }
 
     /// Acquires a permit for `host`, or returns `None` if the host is at its limit.
     #[must_use]
     pub fn take(&self, host: IpAddr) -> Option<HostPermit> {
         let (host, mut taken) = (host.to_canonical(), self.taken());
-        let has = taken.get(&host).copied().unwrap_or(0);
-        (has < self.most).then(|| {
-            taken.insert(host, has + 1);
+        let count = taken.get(&host).copied().unwrap_or(0);
+        (count < self.max_per_host).then(|| {
+            taken.insert(host, count + 1);
             let limit = self.clone();
             HostPermit { limit, host }
         })
@@ -44,8 +47,8 @@ impl HostLimit {
 impl Drop for HostPermit {
     fn drop(&mut self) {
         let mut taken = self.limit.taken();
-        if let Some(has @ 2..) = taken.remove(&self.host) {
-            taken.insert(self.host, has - 1);
+        if let Some(count @ 2..) = taken.remove(&self.host) {
+            taken.insert(self.host, count - 1);
         }
     }
 }

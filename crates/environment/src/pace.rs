@@ -11,33 +11,33 @@ use crate::Moment;
 /// The consensus library's timeouts suit nodes with low latency between them. With higher latency, all timeouts must
 /// grow in proportion, and the latency is known only after the library has started.
 #[derive(Debug, Default)]
-pub struct Pace(RwLock<Course>);
+pub struct Pace(RwLock<Rate>);
 
 /// The rate of the scaled clock, and both clocks' readings at the last rate change.
 #[derive(Debug, Clone, Copy)]
-struct Course {
+struct Rate {
     /// Real duration as a percentage of scaled duration.
     percent: u32,
     since: Moment,
     /// The scaled time at `since`.
-    shown: Moment,
+    scaled: Moment,
 }
 
-impl Default for Course {
+impl Default for Rate {
     fn default() -> Self {
-        Course {
+        Rate {
             percent: 100,
             since: Moment::default(),
-            shown: Moment::default(),
+            scaled: Moment::default(),
         }
     }
 }
 
-impl Course {
+impl Rate {
     fn at(self, now: Moment) -> Moment {
         match self.percent {
-            100 => self.shown + (now - self.since),
-            slower => self.shown + (now - self.since).saturating_mul(100) / slower,
+            100 => self.scaled + (now - self.since),
+            slower => self.scaled + (now - self.since).saturating_mul(100) / slower,
         }
     }
 
@@ -51,40 +51,40 @@ impl Course {
 }
 
 impl Pace {
-    fn course(&self) -> Course {
+    fn rate(&self) -> Rate {
         *self.0.read().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Sets the slowdown from `now` on: a scaled duration takes `percent` percent as long in real time. Values below
     /// 100 are treated as 100.
     pub fn set(&self, percent: u32, now: Moment) {
-        let mut course = self.0.write().unwrap_or_else(PoisonError::into_inner);
-        *course = Course {
+        let mut rate = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        *rate = Rate {
             percent: percent.max(100),
             since: now,
-            shown: course.at(now),
+            scaled: rate.at(now),
         };
     }
 
     /// Returns the current slowdown, as a percentage. 100 means real time.
     pub fn percent(&self) -> u32 {
-        self.course().percent
+        self.rate().percent
     }
 
     /// Converts the real time `now` to scaled time.
     pub fn at(&self, now: Moment) -> Moment {
-        self.course().at(now)
+        self.rate().at(now)
     }
 
     /// Converts a scaled time to real time, assuming that the rate does not change.
-    pub fn when(&self, shown: Moment) -> Moment {
-        let course = self.course();
-        course.since + course.stretch(shown - course.shown)
+    pub fn when(&self, scaled: Moment) -> Moment {
+        let rate = self.rate();
+        rate.since + rate.stretch(scaled - rate.scaled)
     }
 
     /// Converts a scaled duration to a real duration.
     pub fn stretch(&self, time: Duration) -> Duration {
-        self.course().stretch(time)
+        self.rate().stretch(time)
     }
 }
 

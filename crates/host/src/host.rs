@@ -4,7 +4,7 @@ use std::sync::Arc;
 use machine::{Applications, Call, CallError, CallOutcome, Code, Context, Manifest};
 
 use crate::registry::Ready;
-use crate::told::{Teller, Told};
+use crate::told::{Diagnostics, GuestLogger};
 use crate::wasm::{Function, Instance, Module, with_guest_stack};
 use crate::{NativeApplication, Registry};
 
@@ -15,17 +15,17 @@ pub struct Host {
     /// The loaded code, by application name. In the entry at which a version switches, one application has two items.
     live: BTreeMap<String, Vec<Live>>,
     fuel_spent: u64,
-    fuel_spent_in_all: u64,
-    teller: Teller,
+    total_fuel_spent: u64,
+    logger: GuestLogger,
 }
 
 /// Code that has been called in the current entry.
 struct Live {
     code: Code,
-    runs: Runs,
+    runs: Runtime,
 }
 
-enum Runs {
+enum Runtime {
     Native(NativeApplication),
     Wasm(Box<Instances>),
 }
@@ -46,8 +46,8 @@ impl Host {
             registry,
             live: BTreeMap::new(),
             fuel_spent: 0,
-            fuel_spent_in_all: 0,
-            teller: Teller::default(),
+            total_fuel_spent: 0,
+            logger: GuestLogger::default(),
         }
     }
 
@@ -60,8 +60,8 @@ impl Host {
 
     /// Returns the total fuel that all calls have consumed, for metrics.
     #[must_use]
-    pub fn fuel_spent_in_all(&self) -> u64 {
-        self.fuel_spent_in_all
+    pub fn total_fuel_spent(&self) -> u64 {
+        self.total_fuel_spent
     }
 
     fn live(&mut self, manifest: &Manifest, code: &Code) -> Result<&mut Live, CallError> {
@@ -81,8 +81,8 @@ impl Host {
                     .find(manifest, code)
                     .ok_or_else(|| not_ready(manifest, code))?
                 {
-                    Ready::Native(application) => Runs::Native(application),
-                    Ready::Wasm(module) => Runs::Wasm(Box::new(Instances::of(module))),
+                    Ready::Native(application) => Runtime::Native(application),
+                    Ready::Wasm(module) => Runtime::Wasm(Box::new(Instances::of(module))),
                 };
                 codes.push(Live {
                     code: code.clone(),
@@ -104,17 +104,17 @@ impl Applications for Host {
         context: &mut dyn Context,
     ) -> Result<CallOutcome, CallError> {
         self.fuel_spent = 0;
-        let (outcome, told) = match &mut self.live(manifest, code)?.runs {
-            Runs::Native(application) => application.call(&call, context),
-            Runs::Wasm(instances) => {
-                let (outcome, told, fuel_spent) = with_guest_stack(|| instances.call(&call, context))?;
+        let (outcome, diagnostics) = match &mut self.live(manifest, code)?.runs {
+            Runtime::Native(application) => application.call(&call, context),
+            Runtime::Wasm(instances) => {
+                let (outcome, diagnostics, fuel_spent) = with_guest_stack(|| instances.call(&call, context))?;
                 self.fuel_spent = fuel_spent;
-                self.fuel_spent_in_all = self.fuel_spent_in_all.saturating_add(fuel_spent);
-                (outcome, told)
+                self.total_fuel_spent = self.total_fuel_spent.saturating_add(fuel_spent);
+                (outcome, diagnostics)
             }
         };
-        self.teller
-            .tell(manifest, &call, (context.index(), context.time()), &told);
+        self.logger
+            .log(manifest, &call, (context.index(), context.time()), &diagnostics);
         Ok(outcome)
     }
 
@@ -135,8 +135,8 @@ impl Live {
     fn is(&self, manifest: &Manifest, code: &Code) -> bool {
         self.code == *code
             && match &self.runs {
-                Runs::Native(application) => application.version() == manifest.version,
-                Runs::Wasm(_) => true,
+                Runtime::Native(application) => application.version() == manifest.version,
+                Runtime::Wasm(_) => true,
             }
     }
 }
@@ -152,25 +152,29 @@ impl Instances {
     }
 
     /// Runs the call in the instance for its kind. Returns the outcome, the diagnostics and the fuel consumed.
-    fn call(&mut self, call: &Call<'_>, context: &mut dyn Context) -> Result<(CallOutcome, Told, u64), CallError> {
-        let kept = match Function::of(call) {
+    fn call(
+        &mut self,
+        call: &Call<'_>,
+        context: &mut dyn Context,
+    ) -> Result<(CallOutcome, Diagnostics, u64), CallError> {
+        let slot = match Function::of(call) {
             Function::Apply => &mut self.apply,
             Function::Query => &mut self.query,
             Function::Migrate => &mut self.migrate,
         };
-        let mut instance = match kept.take() {
+        let mut instance = match slot.take() {
             Some(instance) => instance,
             None => Box::new(Instance::fresh(&self.module)?),
         };
         let outcome = instance.call(call, context)?;
         let fuel_spent = instance.fuel_spent();
-        let told = instance.told(&outcome, &self.module);
+        let diagnostics = instance.diagnostics(&outcome, &self.module);
         match outcome {
-            CallOutcome::Done(_) | CallOutcome::Refused(_) => *kept = Some(instance),
+            CallOutcome::Done(_) | CallOutcome::Refused(_) => *slot = Some(instance),
             // A trap can leave guest memory inconsistent, so the next call gets a new instance.
             CallOutcome::Trapped(_) => {}
         }
-        Ok((outcome, told, fuel_spent))
+        Ok((outcome, diagnostics, fuel_spent))
     }
 }
 

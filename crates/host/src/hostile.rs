@@ -10,7 +10,7 @@ use crate::mutations::{cases, hostile, mutated};
 use crate::wasm::{Module, instrument};
 
 /// Returns the checked-in modules of the example applications.
-fn kept() -> Vec<Vec<u8>> {
+fn example_modules() -> Vec<Vec<u8>> {
     static KEPT: std::sync::OnceLock<Vec<Vec<u8>>> = std::sync::OnceLock::new();
     let read = || {
         let apps = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../apps");
@@ -28,12 +28,15 @@ fn kept() -> Vec<Vec<u8>> {
 
 /// Returns the smallest module, in which a single byte has the most effect.
 fn small() -> Vec<u8> {
-    kept().into_iter().min_by_key(Vec::len).expect("there are some")
+    example_modules()
+        .into_iter()
+        .min_by_key(Vec::len)
+        .expect("there are some")
 }
 
 /// Returns the memory limit for instrumenting a module of `bytes` bytes. The meter parses the module into lists, and
 /// writes several output bytes per input byte.
-fn may_hold(bytes: usize) -> usize {
+fn memory_limit(bytes: usize) -> usize {
     (256 << 10) + 200 * bytes
 }
 
@@ -51,7 +54,7 @@ fn oversized_section_count_is_rejected_before_allocation() {
 
 fn metered(bytes: &[u8]) -> Result<Option<Vec<u8>>, TestCaseError> {
     let (answer, peak) = peak_bytes(|| instrument(bytes));
-    prop_assert!(peak <= may_hold(bytes.len()), "{peak} for {}", bytes.len());
+    prop_assert!(peak <= memory_limit(bytes.len()), "{peak} for {}", bytes.len());
     if let Err(error) = &answer {
         let defect = matches!(error, crate::ModuleError::Defect { .. });
         prop_assert!(!defect, "a guest caused a defect: {error}");
@@ -63,7 +66,7 @@ proptest! {
     #![proptest_config(cases(150))]
 
     #[test]
-    fn corrupted_modules_do_not_panic(bytes in hostile(kept())) {
+    fn corrupted_modules_do_not_panic(bytes in hostile(example_modules())) {
         metered(&bytes)?;
     }
 

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use machine::{Call, CallOutcome, Context, Digest, Misuse, Trap, Version};
 
 use crate::reply;
-use crate::told::{Told, Trapped};
+use crate::told::{Diagnostics, TrapDetails};
 
 /// One version of an application that is linked into the binary.
 ///
@@ -74,19 +74,19 @@ impl NativeApplication {
     }
 
     /// Runs a call, and returns its outcome and diagnostics.
-    pub(crate) fn call(&self, call: &Call<'_>, context: &mut dyn Context) -> (CallOutcome, Told) {
+    pub(crate) fn call(&self, call: &Call<'_>, context: &mut dyn Context) -> (CallOutcome, Diagnostics) {
         let mut adapter = Adapter {
             context,
             misuse: None,
             lines: String::new(),
         };
         // After a panic, only the adapter's `misuse` and log lines are read, and all effects of the call are discarded.
-        let answer = catch_unwind(AssertUnwindSafe(|| self.answer(call, &mut adapter)));
-        let mut told = Told {
+        let result = catch_unwind(AssertUnwindSafe(|| self.dispatch(call, &mut adapter)));
+        let mut diagnostics = Diagnostics {
             lines: adapter.lines,
             trap: None,
         };
-        let outcome = match (adapter.misuse, answer) {
+        let outcome = match (adapter.misuse, result) {
             // This applies even if the application caught the unwind and continued, because a module could not do so.
             (Some(Misuse::Stop(stop)), _) => Err(Trap::Stop(stop)),
             (Some(misuse @ Misuse::Failed(_)), _) => Err(Trap::Misuse(misuse)),
@@ -95,8 +95,8 @@ impl NativeApplication {
                 // The panic hook has printed the location. The message must not appear in a reply, because it can
                 // differ between binaries.
                 let text = panic.downcast_ref::<&str>().map(|text| (*text).to_owned());
-                told.trap = Some(Trapped {
-                    why: text.or_else(|| panic.downcast_ref().cloned()).unwrap_or_default(),
+                diagnostics.trap = Some(TrapDetails {
+                    reason: text.or_else(|| panic.downcast_ref().cloned()).unwrap_or_default(),
                     functions: Vec::new(),
                 });
                 Err(Trap::Guest)
@@ -106,10 +106,10 @@ impl NativeApplication {
                 reply::bounded(refused.into_bytes()).map(|bytes| CallOutcome::Refused(Bytes::from(bytes)))
             }
         };
-        (outcome.unwrap_or_else(CallOutcome::Trapped), told)
+        (outcome.unwrap_or_else(CallOutcome::Trapped), diagnostics)
     }
 
-    fn answer(&self, call: &Call<'_>, adapter: &mut Adapter<'_>) -> Result<Vec<u8>, sdk::Refusal> {
+    fn dispatch(&self, call: &Call<'_>, adapter: &mut Adapter<'_>) -> Result<Vec<u8>, sdk::Refusal> {
         match *call {
             Call::Apply {
                 command,
@@ -178,10 +178,10 @@ struct Adapter<'c> {
 }
 
 impl Adapter<'_> {
-    fn ask<R>(&mut self, question: impl FnOnce(&mut dyn Context) -> Result<R, Misuse>) -> R {
+    fn host_call<R>(&mut self, operation: impl FnOnce(&mut dyn Context) -> Result<R, Misuse>) -> R {
         if self.misuse.is_none() {
-            match question(self.context) {
-                Ok(answer) => return answer,
+            match operation(self.context) {
+                Ok(result) => return result,
                 Err(misuse) => self.misuse = Some(misuse),
             }
         }
@@ -191,7 +191,7 @@ impl Adapter<'_> {
 
 impl sdk::Host for Adapter<'_> {
     fn get(&mut self, table: &str, key: &[u8], document: &mut Vec<u8>) -> bool {
-        let found = self.ask(|context| context.get(table, key));
+        let found = self.host_call(|context| context.get(table, key));
         document.clear();
         match found {
             Some(found) => {
@@ -203,11 +203,11 @@ impl sdk::Host for Adapter<'_> {
     }
 
     fn put(&mut self, table: &str, key: &[u8], document: &[u8]) {
-        self.ask(|context| context.put(table, key, document));
+        self.host_call(|context| context.put(table, key, document));
     }
 
     fn delete(&mut self, table: &str, key: &[u8]) {
-        self.ask(|context| context.delete(table, key));
+        self.host_call(|context| context.delete(table, key));
     }
 
     fn scan(
@@ -219,24 +219,24 @@ impl sdk::Host for Adapter<'_> {
         reverse: bool,
         visit: &mut dyn FnMut(&[u8], &[u8]),
     ) {
-        let pairs = self.ask(|context| context.scan(table, start, end, limit as usize, reverse));
+        let pairs = self.host_call(|context| context.scan(table, start, end, limit as usize, reverse));
         pairs.iter().for_each(|(key, document)| visit(key, document));
     }
 
     fn emit(&mut self, stream: &str, key: Option<&[u8]>, value: &[u8]) {
-        self.ask(|context| context.emit(stream, key, value));
+        self.host_call(|context| context.emit(stream, key, value));
     }
 
     fn time(&mut self) -> u64 {
-        self.ask(|context| Ok(context.time().0))
+        self.host_call(|context| Ok(context.time().0))
     }
 
     fn index(&mut self) -> u64 {
-        self.ask(|context| Ok(context.index().0))
+        self.host_call(|context| Ok(context.index().0))
     }
 
     fn random(&mut self) -> u64 {
-        self.ask(|context| Ok(context.random()))
+        self.host_call(|context| Ok(context.random()))
     }
 
     fn log(&mut self, line: &str) {
@@ -338,8 +338,8 @@ mod tests {
         )
     }
 
-    fn done(answer: &[u8]) -> CallOutcome {
-        CallOutcome::Done(bytes::Bytes::copy_from_slice(answer))
+    fn done(result: &[u8]) -> CallOutcome {
+        CallOutcome::Done(bytes::Bytes::copy_from_slice(result))
     }
 
     #[test]

@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use machine::codec::{Codec, put_bytes};
 use machine::{
-    ApplicationVersion, Applications, ChangeId, End, Expected, Findings, Index, Miscast, NodeId, RehearsalPlan,
-    Rehearsed, Rehearser, Sample, Stop, Trial, limits,
+    ApplicationVersion, Applications, ChangeId, Expected, Findings, Index, NodeId, RehearsalPlan, Rehearser, Sample,
+    Stop, TransformError, Trial, TrialResult, WindowReport, limits,
 };
 use serde_json::Value;
 use tracing::warn;
@@ -25,14 +25,14 @@ pub struct RehearsalHost {
     /// A separate host for evaluating conditions, so that they do not consume the resources of the hosts above.
     conditions: Host,
     /// The open window of each change. Several applications can be rehearsed concurrently.
-    open: BTreeMap<ChangeId, Open>,
-    reports: Vec<Rehearsed>,
+    open: BTreeMap<ChangeId, OpenWindow>,
+    reports: Vec<WindowReport>,
     /// The changes whose rehearsal hit a bug in the server itself, each with the reason.
     faults: Vec<(ChangeId, String)>,
 }
 
 /// A window that this node is currently rehearsing.
-struct Open {
+struct OpenWindow {
     window: Index,
     plan: RehearsalPlan,
     findings: Findings,
@@ -56,7 +56,7 @@ impl RehearsalHost {
     }
 
     /// Returns the reports to propose for the windows that have closed since the last call.
-    pub fn take_reports(&mut self) -> Vec<Rehearsed> {
+    pub fn take_reports(&mut self) -> Vec<WindowReport> {
         std::mem::take(&mut self.reports)
     }
 
@@ -73,7 +73,7 @@ impl RehearsalHost {
     }
 
     /// Skips the rest of every open window, leaving it to other nodes.
-    pub fn pass_by(&mut self) {
+    pub fn skip_open_windows(&mut self) {
         for open in self.open.values_mut() {
             open.has_gap = true;
         }
@@ -83,7 +83,7 @@ impl RehearsalHost {
 impl Rehearser for RehearsalHost {
     fn open(&mut self, change: ChangeId, index: Index, nodes: &BTreeSet<NodeId>, plan: &RehearsalPlan) {
         let closed = self.open.remove(&change).filter(|open| !open.has_gap);
-        self.reports.extend(closed.map(|open| Rehearsed {
+        self.reports.extend(closed.map(|open| WindowReport {
             node: self.node,
             change,
             window: open.window,
@@ -94,7 +94,7 @@ impl Rehearser for RehearsalHost {
             self.open.pop_first();
         }
         if nodes.contains(&self.node) {
-            let open = Open {
+            let open = OpenWindow {
                 window: index,
                 plan: plan.clone(),
                 findings: Findings::default(),
@@ -111,7 +111,7 @@ impl Rehearser for RehearsalHost {
                 // The choice depends only on the count and the position, so that all nodes of the window rehearse the
                 // same commands.
                 && open.findings.commands < limits::REHEARSED_IN_WINDOW_MAX
-                && is_drawn(index, place, open.plan.one_in)
+                && is_sampled(index, place, open.plan.one_in)
         })
     }
 
@@ -123,17 +123,17 @@ impl Rehearser for RehearsalHost {
         let Some(open) = self.open.get_mut(&trial.change) else {
             return;
         };
-        let verdict = match judged(&trial, &open.plan.expected, &mut self.conditions) {
+        let verdict = match judge_trial(&trial, &open.plan.expected, &mut self.conditions) {
             Ok(verdict) => verdict,
             Err(stop) => return self.failed(trial.change, &stop),
         };
         let findings = &mut open.findings;
         findings.commands += 1;
-        findings.digest.chain(&bytes_of(&trial));
+        findings.digest.chain(&encode_effects(&trial));
         match verdict {
             Verdict::Equal => {}
             Verdict::AsExpected => findings.expected += 1,
-            Verdict::Otherwise { what, fails } => {
+            Verdict::Different { what, fails } => {
                 findings.differed += 1;
                 findings.trapped += u64::from(fails);
                 findings.samples.push(Sample {
@@ -142,7 +142,7 @@ impl Rehearser for RehearsalHost {
                     command: trial.command.to_owned(),
                     what,
                 });
-                findings.samples = Sample::telling_first(std::mem::take(&mut findings.samples));
+                findings.samples = Sample::most_informative(std::mem::take(&mut findings.samples));
             }
         }
     }
@@ -185,27 +185,27 @@ impl Judge {
     /// # Errors
     /// Fails if a local problem on this node prevents the evaluation of a condition.
     pub fn approves(&mut self, trial: &Trial<'_>) -> Result<bool, Stop> {
-        let verdict = judged(trial, &[], &mut self.conditions)?;
+        let verdict = judge_trial(trial, &[], &mut self.conditions)?;
         Ok(matches!(verdict, Verdict::Equal | Verdict::AsExpected))
     }
 }
 
 /// Compares the two results of a command, evaluating the conditions that the new version declares.
-fn judged(trial: &Trial<'_>, expected: &[Expected], conditions: &mut Host) -> Result<Verdict, Stop> {
+fn judge_trial(trial: &Trial<'_>, expected: &[Expected], conditions: &mut Host) -> Result<Verdict, Stop> {
     if !trial.declared.is_empty() {
         // Start with new instances, so that the conditions' results do not depend on other commands in the entry.
         conditions.end_entry();
     }
     let mut stopped = None;
-    let spent_before = conditions.fuel_spent_in_all();
+    let spent_before = conditions.total_fuel_spent();
     let mut judge = |condition: &str, both: &Value| {
-        let spent = conditions.fuel_spent_in_all().saturating_sub(spent_before);
+        let spent = conditions.total_fuel_spent().saturating_sub(spent_before);
         if spent >= CONDITIONS_FUEL {
             return Err("all the conditions of one command have used up their fuel".to_owned());
         }
-        holds(trial.transform, conditions, (condition, both)).map_err(|error| match error {
-            Miscast::Failed(why) => why.to_string(),
-            Miscast::Stop(stop) => stopped.insert(stop).reason().to_owned(),
+        evaluate_condition(trial.transform, conditions, (condition, both)).map_err(|error| match error {
+            TransformError::Failed(why) => why.to_string(),
+            TransformError::Stop(stop) => stopped.insert(stop).reason().to_owned(),
         })
     };
     let verdict = compare(trial, expected, &mut judge);
@@ -217,17 +217,17 @@ fn judged(trial: &Trial<'_>, expected: &[Expected], conditions: &mut Host) -> Re
 const CONDITIONS_FUEL: u64 = 200_000_000;
 
 /// Evaluates a jq condition on `both`, which contains the old and the new value.
-fn holds(
+fn evaluate_condition(
     transform: Option<&ApplicationVersion>,
     applications: &mut Host,
     (condition, both): (&str, &Value),
-) -> Result<bool, Miscast> {
-    let transform = transform.ok_or_else(|| Miscast::said("there is nothing that runs it"))?;
+) -> Result<bool, TransformError> {
+    let transform = transform.ok_or_else(|| TransformError::message("there is nothing that runs it"))?;
     let answer = machine::transform(transform, applications, condition, both.to_string().as_bytes())?;
     match &answer[..] {
         b"true" => Ok(true),
         b"false" => Ok(false),
-        other => Err(Miscast::said(format!(
+        other => Err(TransformError::message(format!(
             "it comes to {}, and not to true or false",
             compare::shown(other)
         ))),
@@ -235,11 +235,11 @@ fn holds(
 }
 
 /// Encodes all effects of the new version, so that the digest reveals any difference between two nodes.
-fn bytes_of(trial: &Trial<'_>) -> Vec<u8> {
+fn encode_effects(trial: &Trial<'_>) -> Vec<u8> {
     let mut bytes = Vec::new();
     trial.index.encode(&mut bytes);
     (trial.place as u64).encode(&mut bytes);
-    let End {
+    let TrialResult {
         outcome,
         events,
         rows,
@@ -273,7 +273,7 @@ fn bytes_of(trial: &Trial<'_>) -> Vec<u8> {
 
 /// Returns whether the command at this index and position is in a sample of one in `one_in`. Uses SplitMix64's
 /// finalizer as the hash.
-fn is_drawn(index: Index, place: usize, one_in: u64) -> bool {
+fn is_sampled(index: Index, place: usize, one_in: u64) -> bool {
     if one_in <= 1 {
         return true;
     }
@@ -288,7 +288,7 @@ mod tests {
     use std::collections::BTreeMap;
 
     use bytes::Bytes;
-    use machine::{DeclaredDifference, Failure, FailureCode, Lossy, Outcome};
+    use machine::{DeclaredDifference, Failure, FailureCode, LossyDocument, Outcome};
 
     use super::*;
     use crate::transform;
@@ -303,8 +303,8 @@ mod tests {
         }
     }
 
-    fn end(reply: &str) -> End {
-        End {
+    fn end(reply: &str) -> TrialResult {
+        TrialResult {
             outcome: Outcome::Applied(Bytes::from(reply.to_owned())),
             events: Vec::new(),
             rows: BTreeMap::new(),
@@ -334,7 +334,7 @@ mod tests {
         host
     }
 
-    fn next_window(host: &mut RehearsalHost) -> Vec<Rehearsed> {
+    fn next_window(host: &mut RehearsalHost) -> Vec<WindowReport> {
         host.open(ChangeId(5), Index(20), &[NodeId(3)].into(), &plan(1));
         host.take_reports()
     }
@@ -377,7 +377,7 @@ mod tests {
             "row \"ada\" could not be brought to shape 2",
         );
         let mut lossy = trial(90, "1");
-        lossy.lossy.push(Lossy {
+        lossy.lossy.push(LossyDocument {
             table: "accounts".into(),
             key: Bytes::from_static(b"ada"),
             wrote: Bytes::from_static(b"5"),
@@ -395,7 +395,7 @@ mod tests {
 
     /// Returns the findings for the results `old` and `new`, if the version declares a difference at `at` with the
     /// condition `when`.
-    fn declared(at: &str, when: &str, (old, new): (End, End)) -> Findings {
+    fn declared(at: &str, when: &str, (old, new): (TrialResult, TrialResult)) -> Findings {
         let registry = Registry::new(Vec::new());
         let transform = ApplicationVersion {
             manifest: transform::manifest(),
@@ -463,8 +463,9 @@ mod tests {
 
     #[test]
     fn condition_sees_outcome_and_missing_values() {
-        let is_expected = |at: &str, when: &str, ends: (End, End)| declared(at, when, ends).expected == 1;
-        let refused = End {
+        let is_expected =
+            |at: &str, when: &str, ends: (TrialResult, TrialResult)| declared(at, when, ends).expected == 1;
+        let refused = TrialResult {
             outcome: Outcome::Refused(Bytes::from_static(b"no")),
             ..end("")
         };
@@ -493,7 +494,7 @@ mod tests {
             let events = values
                 .iter()
                 .map(|value| ("log".to_owned(), key.map(Bytes::from), Bytes::from(*value)));
-            End {
+            TrialResult {
                 events: events.collect(),
                 ..end("1")
             }

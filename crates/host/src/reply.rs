@@ -7,12 +7,12 @@ use machine::{Misuse, Trap, limits};
 ///
 /// # Errors
 /// Returns a trap if the reply is too large.
-pub(crate) fn bounded<T: AsRef<[u8]>>(answer: T) -> Result<T, Trap> {
-    let bytes = answer.as_ref().len();
+pub(crate) fn bounded<T: AsRef<[u8]>>(reply: T) -> Result<T, Trap> {
+    let bytes = reply.as_ref().len();
     if bytes <= limits::COMMAND_BYTES_MAX {
-        return Ok(answer);
+        return Ok(reply);
     }
     Err(Trap::Misuse(Misuse::Failed(
-        Oversize::Answer { bytes: bytes as u64 }.failure(),
+        Oversize::Reply { bytes: bytes as u64 }.failure(),
     )))
 }

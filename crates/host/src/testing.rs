@@ -14,7 +14,7 @@ pub(crate) struct Memory {
     pub(crate) events: Vec<(Option<Vec<u8>>, Vec<u8>)>,
     pub(crate) index: Index,
     pub(crate) time: TimeMs,
-    pub(crate) chance: u64,
+    pub(crate) random_counter: u64,
     /// The number of host calls so far.
     pub(crate) calls: usize,
 }
@@ -83,7 +83,7 @@ impl Context for Memory {
 
     fn random(&mut self) -> u64 {
         self.calls += 1;
-        self.chance += 1;
-        self.chance
+        self.random_counter += 1;
+        self.random_counter
     }
 }

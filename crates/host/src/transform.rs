@@ -8,13 +8,14 @@
 use std::sync::LazyLock;
 
 use machine::{
-    ApplicationVersion, Applications, Code, Contract, Digest, Manifest, MeterNumber, Miscast, Stop, TRANSFORM, Version,
+    ApplicationVersion, Applications, Code, Contract, Digest, Manifest, MeterNumber, Stop, TRANSFORM, TransformError,
+    Version,
 };
 
 use crate::{Registry, meter};
 
 /// A description of each program in a contract, with the result of compiling it.
-pub type Compiled = Vec<(String, Result<(), Miscast>)>;
+pub type Compiled = Vec<(String, Result<(), TransformError>)>;
 
 /// The checked-in module.
 pub const MODULE: &[u8] = include_bytes!("../../../apps/transform/transform.wasm");
@@ -55,8 +56,8 @@ pub fn compile(transform: &ApplicationVersion, registry: &Registry, contract: &C
         let compiled = machine::compiles(transform, &mut host, program);
         host.end_entry();
         let plainly = |error| match error {
-            Miscast::Failed(why) => Miscast::said(reason(why.to_string())),
-            Miscast::Stop(stop) => Miscast::Stop(stop),
+            TransformError::Failed(why) => TransformError::message(reason(why.to_string())),
+            TransformError::Stop(stop) => TransformError::Stop(stop),
         };
         (what, compiled.map_err(plainly))
     };
@@ -66,7 +67,7 @@ pub fn compile(transform: &ApplicationVersion, registry: &Registry, contract: &C
 /// Compiles each program of a contract with the built-in module, for use before [`TRANSFORM`] is installed. This first
 /// compiles the module itself, which takes about a second of CPU time.
 #[must_use]
-pub fn compile_beforehand(contract: &Contract) -> Compiled {
+pub fn compile_with_builtin(contract: &Contract) -> Compiled {
     let transform = ApplicationVersion {
         manifest: manifest(),
         code: code(),
@@ -75,7 +76,7 @@ pub fn compile_beforehand(contract: &Contract) -> Compiled {
     match registry.prepare(&transform.manifest, &transform.code, Some(MODULE)) {
         Ok(_) => compile(&transform, &registry, contract),
         Err(error) => {
-            let untried = || Err(Miscast::Stop(Stop::Park(error.to_string())));
+            let untried = || Err(TransformError::Stop(Stop::Park(error.to_string())));
             contract.programs().map(|(what, _)| (what, untried())).collect()
         }
     }

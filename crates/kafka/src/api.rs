@@ -126,7 +126,7 @@ impl Header {
 
     /// Encodes the frame of the response to this request.
     #[must_use]
-    pub fn answer(&self, response: &impl Wire) -> Vec<u8> {
+    pub fn response_frame(&self, response: &impl Wire) -> Vec<u8> {
         with_length(&self.correlation, response, self.version)
     }
 }

@@ -1,10 +1,10 @@
 //! Record batches in format v2, as clients write and read them (<https://kafka.apache.org/documentation/#recordbatch>).
 
 use bytes::{BufMut, Bytes};
-use machine::kafka::{Code, Record, Refusal, Sequenced};
+use machine::kafka::{Code, KafkaError, Record, Sequenced};
 use machine::{Offset, TimeMs};
 
-use crate::compression::{Budget, unpack};
+use crate::compression::{Budget, decompress};
 use crate::limits::ELEMENTS_MAX;
 
 /// The byte offsets of the header fields. The length covers everything from the leader epoch on, and the checksum
@@ -32,7 +32,7 @@ const APPEND_TIME: u8 = 0b1000;
 pub struct Batch {
     bytes: Bytes,
     /// The decompressed records.
-    unpacked: Bytes,
+    decompressed: Bytes,
 }
 
 impl Batch {
@@ -40,7 +40,7 @@ impl Batch {
     ///
     /// # Errors
     /// Fails if the batch is corrupt or too large.
-    pub fn take(from: &mut Bytes) -> Result<Batch, Refusal> {
+    pub fn take(from: &mut Bytes) -> Result<Batch, KafkaError> {
         Batch::take_within(from, Budget::for_stored(&|| false))
     }
 
@@ -54,7 +54,7 @@ impl Batch {
     ///
     /// # Errors
     /// Returns the error to send to the producer.
-    pub fn take_within(from: &mut Bytes, budget: Budget<'_>) -> Result<Batch, Refusal> {
+    pub fn take_within(from: &mut Bytes, budget: Budget<'_>) -> Result<Batch, KafkaError> {
         if from.get(MAGIC).is_some_and(|magic| *magic < 2) {
             return Err(Code::UNSUPPORTED_FOR_MESSAGE_FORMAT
                 .because("unsupported record format: use format v2 (Kafka 0.11 or later)"));
@@ -70,8 +70,11 @@ impl Batch {
         let [0, attributes @ 0..16] = field(&bytes, ATTRIBUTES) else {
             return Err(Code::INVALID_RECORD.because("transactions are not supported: do not set transactional.id"));
         };
-        let unpacked = unpack(attributes & COMPRESSION, bytes.slice(RECORDS..), budget)?;
-        Ok(Batch { bytes, unpacked })
+        let unpacked = decompress(attributes & COMPRESSION, bytes.slice(RECORDS..), budget)?;
+        Ok(Batch {
+            bytes,
+            decompressed: unpacked,
+        })
     }
 
     /// Returns the record count from the header.
@@ -95,7 +98,7 @@ impl Batch {
     ///
     /// # Errors
     /// Fails if a record is malformed, or if the offset deltas are not consecutive from 0.
-    pub fn check(&self) -> Result<Option<TimeMs>, Refusal> {
+    pub fn check(&self) -> Result<Option<TimeMs>, KafkaError> {
         let (mut next, mut latest) = (0, None);
         self.each(|record| {
             (next, latest) = (next + 1, latest.max(record.time));
@@ -109,10 +112,10 @@ impl Batch {
     ///
     /// # Errors
     /// Fails if a record is malformed.
-    pub fn times(&self) -> Result<Vec<(Offset, TimeMs)>, Refusal> {
+    pub fn times(&self) -> Result<Vec<(Offset, TimeMs)>, KafkaError> {
         let mut times = Vec::new();
         self.each(|record| {
-            times.push(self.place(&record));
+            times.push(self.offset_and_time(&record));
             Some(())
         })?;
         Ok(times)
@@ -122,13 +125,13 @@ impl Batch {
     ///
     /// # Errors
     /// Fails if a record is malformed, or if there are too many records and headers.
-    pub fn records(&self) -> Result<Vec<(Offset, Record)>, Refusal> {
+    pub fn records(&self) -> Result<Vec<(Offset, Record)>, KafkaError> {
         let (mut records, mut elements) = (Vec::new(), 0);
-        let shared = |bytes| self.unpacked.slice_ref(bytes);
+        let shared = |bytes| self.decompressed.slice_ref(bytes);
         let read = self.each(|mut record| {
             elements += 1 + record.header_count;
             (elements <= ELEMENTS_MAX).then_some(())?;
-            let (offset, time) = self.place(&record);
+            let (offset, time) = self.offset_and_time(&record);
             let headers = std::iter::from_fn(|| record.headers.header());
             let headers = headers.map(|(name, value)| (shared(name), value.map(shared))).collect();
             records.push((
@@ -167,18 +170,18 @@ impl Batch {
         }
     }
 
-    fn place(&self, record: &RecordView<'_>) -> (Offset, TimeMs) {
+    fn offset_and_time(&self, record: &RecordView<'_>) -> (Offset, TimeMs) {
         let base = u64::from_be_bytes(field(&self.bytes, 0));
         (Offset(base.wrapping_add(record.delta)), record.time.unwrap_or_default())
     }
 
-    fn each<'b>(&'b self, mut visit: impl FnMut(RecordView<'b>) -> Option<()>) -> Result<(), Refusal> {
+    fn each<'b>(&'b self, mut visit: impl FnMut(RecordView<'b>) -> Option<()>) -> Result<(), KafkaError> {
         let time = |at| i64::from_be_bytes(field(&self.bytes, at));
         let (first, appended) = (
             time(TIME_FIRST),
             (self.bytes[ATTRIBUTES + 1] & APPEND_TIME != 0).then(|| time(TIME_MAX)),
         );
-        let mut rest = Cursor(&self.unpacked);
+        let mut rest = Cursor(&self.decompressed);
         for _ in 0..self.count() {
             let record = rest.record(|delta| appended.unwrap_or(first.saturating_add(delta)));
             record.and_then(&mut visit).ok_or_else(damaged)?;
@@ -244,7 +247,7 @@ fn field<const N: usize>(bytes: &[u8], at: usize) -> [u8; N] {
     bytes.get(at..).and_then(<[u8]>::first_chunk).copied().unwrap_or([0; N])
 }
 
-fn damaged() -> Refusal {
+fn damaged() -> KafkaError {
     Code::INVALID_RECORD.because("a record in the batch has an invalid length, count or offset")
 }
 

@@ -12,9 +12,9 @@ mod zstd;
 use std::io::{self, BufRead, Read};
 
 use bytes::Bytes;
-use machine::kafka::{Code, Refusal};
+use machine::kafka::{Code, KafkaError};
 
-use crate::limits::{GZIP_MEMBERS_MAX, UNPACKED_BYTES_MAX};
+use crate::limits::{DECOMPRESSED_BYTES_MAX, GZIP_MEMBERS_MAX};
 
 /// The magic of Java's (xerial) snappy streams. It is followed by two 4-byte versions, and then by length-prefixed
 /// blocks.
@@ -71,8 +71,8 @@ pub enum Error {
     Corrupt(String),
 }
 
-impl From<Error> for Refusal {
-    fn from(error: Error) -> Refusal {
+impl From<Error> for KafkaError {
+    fn from(error: Error) -> KafkaError {
         let (code, advice) = match error {
             Error::TooLarge(_) => (Code::MESSAGE_TOO_LARGE, "; send smaller batches"),
             Error::Expired => (Code::REQUEST_TIMED_OUT, "; retry with fewer or smaller batches"),
@@ -83,38 +83,38 @@ impl From<Error> for Refusal {
 }
 
 /// Decompresses by the codec number in a batch's attributes.
-pub(crate) fn unpack(codec: u8, packed: Bytes, budget: Budget<'_>) -> Result<Bytes, Refusal> {
+pub(crate) fn decompress(codec: u8, compressed: Bytes, budget: Budget<'_>) -> Result<Bytes, KafkaError> {
     let is_new = budget.origin == Origin::Client;
-    let unpacked = match codec {
-        0 => return Ok(packed),
+    let decompressed = match codec {
+        0 => return Ok(compressed),
         1..=4 if (budget.is_expired)() => Err(Error::Expired),
-        1 if is_new => decode(&packed, budget, gzip::single_member),
-        1 => gunzip(&packed, UNPACKED_BYTES_MAX, budget),
-        2 => snappy(&packed, budget.origin),
-        3 => decode(&packed, budget, |input, out| {
+        1 if is_new => decode(&compressed, budget, gzip::single_member),
+        1 => gunzip(&compressed, DECOMPRESSED_BYTES_MAX, budget),
+        2 => snappy(&compressed, budget.origin),
+        3 => decode(&compressed, budget, |input, out| {
             if is_new {
                 lz4::validate(input.rest)?;
             }
-            read_bounded(lz4_flex::frame::FrameDecoder::new(input), out, UNPACKED_BYTES_MAX)
+            read_bounded(lz4_flex::frame::FrameDecoder::new(input), out, DECOMPRESSED_BYTES_MAX)
         }),
-        4 => decode(&packed, budget, |input, out| {
+        4 => decode(&compressed, budget, |input, out| {
             zstd::decompress(input, out, budget.origin)
         }),
         _ => return Err(Code::UNSUPPORTED_COMPRESSION_TYPE.into()),
     };
-    Ok(unpacked?.into())
+    Ok(decompressed?.into())
 }
 
 /// Decompresses a sequence of gzip members into at most `bytes_max` bytes.
 ///
 /// # Errors
 /// See [`Error`].
-pub fn gunzip(packed: &[u8], bytes_max: usize, budget: Budget<'_>) -> Result<Vec<u8>, Error> {
+pub fn gunzip(compressed: &[u8], bytes_max: usize, budget: Budget<'_>) -> Result<Vec<u8>, Error> {
     let members_max = match budget.origin {
         Origin::Client => GZIP_MEMBERS_MAX,
         Origin::Stored => usize::MAX,
     };
-    decode(packed, budget, |input, out| {
+    decode(compressed, budget, |input, out| {
         for _ in 0..members_max {
             read_bounded(flate2::bufread::GzDecoder::new(&mut *input), out, bytes_max)?;
             if input.rest.is_empty() {
@@ -125,14 +125,14 @@ pub fn gunzip(packed: &[u8], bytes_max: usize, budget: Budget<'_>) -> Result<Vec
     })
 }
 
-/// Runs a streaming decoder, which must consume all of `packed`.
+/// Runs a streaming decoder, which must consume all of `compressed`.
 fn decode(
-    packed: &[u8],
+    compressed: &[u8],
     budget: Budget<'_>,
     decoder: impl FnOnce(&mut Input<'_>, &mut Vec<u8>) -> Result<(), Error>,
 ) -> Result<Vec<u8>, Error> {
     let mut input = Input {
-        rest: packed,
+        rest: compressed,
         until_check: CHECK_INTERVAL_BYTES,
         is_expired: budget.is_expired,
         was_interrupted: false,
@@ -192,19 +192,19 @@ impl Read for Input<'_> {
 
 /// Decompresses raw or xerial-framed snappy. It needs no time limit, because its work is linear in the sizes of the
 /// input and output.
-fn snappy(packed: &[u8], origin: Origin) -> Result<Vec<u8>, Error> {
+fn snappy(compressed: &[u8], origin: Origin) -> Result<Vec<u8>, Error> {
     let mut out = Vec::new();
     let mut add = |block: &[u8]| {
         let at = out.len();
         let end = at.saturating_add(snap::raw::decompress_len(block).map_err(corrupt)?);
-        check_size(end, UNPACKED_BYTES_MAX)?;
+        check_size(end, DECOMPRESSED_BYTES_MAX)?;
         out.resize(end, 0);
         snap::raw::Decoder::new()
             .decompress(block, &mut out[at..])
             .map_err(corrupt)
     };
-    let Some((versions, mut rest)) = packed.strip_prefix(XERIAL).and_then(<[u8]>::split_first_chunk) else {
-        return add(packed).map(|_| out);
+    let Some((versions, mut rest)) = compressed.strip_prefix(XERIAL).and_then(<[u8]>::split_first_chunk) else {
+        return add(compressed).map(|_| out);
     };
     // Java reads the first version as a signed integer, and ignores the second.
     let version = i64::from_be_bytes(*versions) >> 32;
@@ -217,9 +217,9 @@ fn snappy(packed: &[u8], origin: Origin) -> Result<Vec<u8>, Error> {
         let block = rest
             .split_first_chunk()
             .and_then(|(length, rest)| rest.split_at_checked(u32::from_be_bytes(*length) as usize));
-        let (block, behind) = block.ok_or_else(|| corrupt("a block is truncated"))?;
+        let (block, tail) = block.ok_or_else(|| corrupt("a block is truncated"))?;
         add(block)?;
-        rest = behind;
+        rest = tail;
     }
     Ok(out)
 }
@@ -231,8 +231,8 @@ fn check_size(bytes: usize, bytes_max: usize) -> Result<(), Error> {
     Ok(())
 }
 
-fn corrupt(why: impl std::fmt::Display) -> Error {
-    Error::Corrupt(why.to_string())
+fn corrupt(reason: impl std::fmt::Display) -> Error {
+    Error::Corrupt(reason.to_string())
 }
 
 #[cfg(test)]
@@ -244,11 +244,11 @@ mod tests {
 
     use super::*;
 
-    fn unpack(codec: u8, packed: Bytes) -> Result<Bytes, Refusal> {
-        super::unpack(codec, packed, Budget::for_client(&|| false))
+    fn unpack(codec: u8, compressed: Bytes) -> Result<Bytes, KafkaError> {
+        super::decompress(codec, compressed, Budget::for_client(&|| false))
     }
 
-    fn packed(bytes: &[u8]) -> [(u8, Vec<u8>); 5] {
+    fn compress_with_all_codecs(bytes: &[u8]) -> [(u8, Vec<u8>); 5] {
         let mut gzip = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
         gzip.write_all(bytes).unwrap();
         let mut lz4 = FrameEncoder::new(Vec::new());
@@ -271,13 +271,13 @@ mod tests {
     #[test]
     fn decompression_bomb_is_rejected_by_every_codec() {
         for (bytes, expected) in [
-            (UNPACKED_BYTES_MAX, Ok(UNPACKED_BYTES_MAX)),
-            (UNPACKED_BYTES_MAX + 1, Err(Code::MESSAGE_TOO_LARGE)),
+            (DECOMPRESSED_BYTES_MAX, Ok(DECOMPRESSED_BYTES_MAX)),
+            (DECOMPRESSED_BYTES_MAX + 1, Err(Code::MESSAGE_TOO_LARGE)),
         ] {
-            for (codec, packed) in packed(&vec![7; bytes]) {
-                let unpacked = unpack(codec, packed.into());
+            for (codec, compressed) in compress_with_all_codecs(&vec![7; bytes]) {
+                let decompressed = unpack(codec, compressed.into());
                 assert_eq!(
-                    unpacked.map(|bytes| bytes.len()).map_err(|refusal| refusal.code),
+                    decompressed.map(|bytes| bytes.len()).map_err(|refusal| refusal.code),
                     expected,
                     "{codec}"
                 );
@@ -290,13 +290,13 @@ mod tests {
     fn assert_only_stored(codec: u8, input: &[u8], content: &[u8]) {
         let input = Bytes::copy_from_slice(input);
         assert_eq!(Code::of(&unpack(codec, input.clone())), Code::INVALID_RECORD);
-        let stored = super::unpack(codec, input, Budget::for_stored(&|| false));
+        let stored = super::decompress(codec, input, Budget::for_stored(&|| false));
         assert_eq!(stored.unwrap(), content);
     }
 
     #[test]
     fn new_batch_has_one_gzip_member() {
-        let ([(_, member), ..], [(_, empty), ..]) = (packed(b"x"), packed(b""));
+        let ([(_, member), ..], [(_, empty), ..]) = (compress_with_all_codecs(b"x"), compress_with_all_codecs(b""));
         assert_only_stored(1, &member.repeat(2), b"xx");
         assert_only_stored(1, &[empty, member].concat(), b"x");
     }
@@ -311,7 +311,7 @@ mod tests {
 
     #[test]
     fn snappy_version_must_be_positive() {
-        let [_, _, (_, mut xerial), ..] = packed(b"x");
+        let [_, _, (_, mut xerial), ..] = compress_with_all_codecs(b"x");
         for version in [0, i32::MIN] {
             xerial[8..12].copy_from_slice(&version.to_be_bytes());
             assert_only_stored(2, &xerial, b"x");
@@ -395,19 +395,19 @@ mod tests {
     fn zstd_limit_applies_within_the_window() {
         // Each block repeats one byte 128 KiB times.
         let blocks = |count| [2, 0, 0x10, 7].repeat(count);
-        let blocks_max = UNPACKED_BYTES_MAX >> 17;
+        let blocks_max = DECOMPRESSED_BYTES_MAX >> 17;
         for header in [&[0, 0x88][..], &[0xa0, 0, 0, 0, 8]] {
             // The frame is truncated, which only a decoder that continues past the limit can notice.
             let input = [ZSTD_MAGIC, header, &blocks(blocks_max + 1)].concat();
             assert_eq!(Code::of(&unpack(4, input.into())), Code::MESSAGE_TOO_LARGE);
         }
         let largest = [ZSTD_MAGIC, &[0, 0x88], &blocks(blocks_max), &[1, 0, 0]].concat();
-        assert_eq!(unpack(4, largest.into()).unwrap().len(), UNPACKED_BYTES_MAX);
+        assert_eq!(unpack(4, largest.into()).unwrap().len(), DECOMPRESSED_BYTES_MAX);
     }
 
     #[test]
     fn gzip_members_are_limited_unless_stored() {
-        let [(_, member), ..] = packed(b"x");
+        let [(_, member), ..] = compress_with_all_codecs(b"x");
         let length = |members, budget| gunzip(&member.repeat(members), 1 << 20, budget).map(|out| out.len());
         let (client, stored) = (Budget::for_client(&|| false), Budget::for_stored(&|| false));
         assert_eq!(length(GZIP_MEMBERS_MAX, client), Ok(GZIP_MEMBERS_MAX));
@@ -429,25 +429,25 @@ mod tests {
         for (codec, input) in [(1, Bytes::from(gzip.concat())), (4, zstd.concat().into())] {
             assert_eq!(unpack(codec, input.clone()), Ok(Bytes::new()), "{codec}");
             let has_begun = Cell::new(false);
-            let stopped = super::unpack(codec, input, Budget::for_client(&|| has_begun.replace(true)));
+            let stopped = super::decompress(codec, input, Budget::for_client(&|| has_begun.replace(true)));
             assert_eq!(Code::of(&stopped), Code::REQUEST_TIMED_OUT, "{codec}");
         }
     }
 
     #[test]
     fn expired_budget_stops_every_codec() {
-        for (codec, input) in packed(b"records") {
-            let stopped = super::unpack(codec, input.into(), Budget::for_client(&|| true));
+        for (codec, input) in compress_with_all_codecs(b"records") {
+            let stopped = super::decompress(codec, input.into(), Budget::for_client(&|| true));
             assert_eq!(Code::of(&stopped), Code::REQUEST_TIMED_OUT, "{codec}");
         }
     }
 
     #[test]
     fn trailing_bytes_are_rejected() {
-        for (codec, packed) in packed(b"records") {
-            assert_eq!(unpack(codec, packed.clone().into()).unwrap(), "records");
+        for (codec, compressed) in compress_with_all_codecs(b"records") {
+            assert_eq!(unpack(codec, compressed.clone().into()).unwrap(), "records");
             assert!(
-                unpack(codec, [&packed[..], b"more"].concat().into()).is_err(),
+                unpack(codec, [&compressed[..], b"more"].concat().into()).is_err(),
                 "{codec}"
             );
         }

@@ -6,7 +6,7 @@ pub const REQUEST_BYTES_MAX: usize = 16 << 20;
 /// decoded.
 pub const ELEMENTS_MAX: usize = 100_000;
 /// The maximum size of a batch after decompression.
-pub const UNPACKED_BYTES_MAX: usize = 16 << 20;
+pub const DECOMPRESSED_BYTES_MAX: usize = 16 << 20;
 /// The maximum number of members in a gzip-compressed HTTP body. A new record batch may have only one.
 pub const GZIP_MEMBERS_MAX: usize = 4096;
 /// The maximum size of a request from a client that has not yet authenticated.

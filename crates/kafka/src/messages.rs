@@ -5,15 +5,15 @@
 #![expect(missing_docs, reason = "the Kafka protocol guide documents each field")]
 
 use bytes::Bytes;
-use machine::kafka::{Code, Refusal};
+use machine::kafka::{Code, KafkaError};
 
 use crate::wire::{Error, Reader, Wire, messages};
 
 /// A list of topic names, each with values for some of its partitions.
 pub type ByTopic<T> = Vec<(String, Vec<T>)>;
 
-impl<T> From<Result<T, Refusal>> for Outcome {
-    fn from(result: Result<T, Refusal>) -> Outcome {
+impl<T> From<Result<T, KafkaError>> for Outcome {
+    fn from(result: Result<T, KafkaError>) -> Outcome {
         Outcome {
             code: Code::of(&result),
             message: result.err().and_then(|refusal| refusal.reason),

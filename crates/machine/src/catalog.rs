@@ -12,9 +12,9 @@ use crate::kafka::{Topic, replies_of};
 use crate::timers::failed_timers_of;
 use crate::{
     Access, ArchiveSummary, Cause, Change, ChangeId, ClusterId, Code, CommandSchema, Contract, Conversions,
-    DeclaredDifference, Digest, EventContract, Feature, Feeds, GroupId, Guarded, Index, Indexes, Level, Manifest,
-    MemberCatalog, Moves, NodeId, ReadError, Rehearsal, RehearsalPlan, Safeguards, Security, Service, Setting, Skipped,
-    TableId, TableIndex, TableMove, TimeMs, Version, feed_of, record,
+    DeclaredDifference, Digest, EventContract, Feature, Feeds, GroupId, Index, Indexes, Level, Manifest, MemberCatalog,
+    Moves, NodeId, ReadError, Rehearsal, RehearsalPlan, SafeguardState, Safeguards, Security, Service, Setting,
+    Skipped, TableId, TableIndex, TableMove, TimeMs, Version, feed_of, record,
 };
 
 /// The complete catalog as of one log index.
@@ -37,7 +37,7 @@ pub struct Catalog {
     /// The next table's id.
     pub table_next: TableId,
     /// The safeguards of changes, and their state.
-    pub guarded: BTreeMap<ChangeId, Guarded>,
+    pub guarded: BTreeMap<ChangeId, SafeguardState>,
     /// Applications that were removed and are not purged yet.
     pub removed: BTreeMap<String, Removed>,
     /// Rehearsals that have started.
@@ -51,7 +51,7 @@ pub struct Catalog {
     /// The event version that each pinned consumer reads, by stream and consumer.
     pub pins: BTreeMap<String, BTreeMap<String, u16>>,
     /// Retired versions, by application. They were once active, and can no longer be called.
-    pub let_go: BTreeMap<String, BTreeSet<Version>>,
+    pub retired: BTreeMap<String, BTreeSet<Version>>,
     /// Retained tables that the active version does not declare, by application.
     pub kept_tables: BTreeMap<String, BTreeMap<String, TableId>>,
     /// For each change, the voters that it does not wait for. A voter counts again once it reports.
@@ -113,7 +113,7 @@ impl Codec for Catalog {
             skipped: _,
             contracts: _,
             pins: _,
-            let_go: _,
+            retired: _,
             kept_tables: _,
             absent: _,
             indexes: _,
@@ -158,52 +158,52 @@ impl Codec for Catalog {
             learners,
             modules,
             table_next,
-            guarded: or_nothing(reader)?,
-            removed: or_nothing(reader)?,
-            rehearsals: or_nothing(reader)?,
-            conversions: or_nothing(reader)?,
-            skipped: or_nothing(reader)?,
+            guarded: decode_or_default(reader)?,
+            removed: decode_or_default(reader)?,
+            rehearsals: decode_or_default(reader)?,
+            conversions: decode_or_default(reader)?,
+            skipped: decode_or_default(reader)?,
             contracts: read_contracts(reader)?,
-            pins: or_nothing(reader)?,
+            pins: decode_or_default(reader)?,
             ..Catalog::default()
         };
-        let schemas: OfVersions<Vec<CommandSchema>> = or_nothing(reader)?;
+        let schemas: OfVersions<Vec<CommandSchema>> = decode_or_default(reader)?;
         put_parts(&mut catalog.contracts, schemas, |contract, part| {
             contract.schemas = part
         });
-        let differences: OfVersions<Vec<DeclaredDifference>> = or_nothing(reader)?;
+        let differences: OfVersions<Vec<DeclaredDifference>> = decode_or_default(reader)?;
         put_parts(&mut catalog.contracts, differences, |contract, part| {
             contract.differences = part
         });
-        (catalog.let_go, catalog.kept_tables) = (or_nothing(reader)?, or_nothing(reader)?);
-        catalog.absent = or_nothing(reader)?;
+        (catalog.retired, catalog.kept_tables) = (decode_or_default(reader)?, decode_or_default(reader)?);
+        catalog.absent = decode_or_default(reader)?;
         if reader.left() > 0 {
             catalog.changes.extend(decode_others(reader, level)?);
         }
-        (catalog.cluster.settings, catalog.cluster.members) = (or_nothing(reader)?, or_nothing(reader)?);
-        let indexes: OfVersions<Vec<TableIndex>> = or_nothing(reader)?;
+        (catalog.cluster.settings, catalog.cluster.members) = (decode_or_default(reader)?, decode_or_default(reader)?);
+        let indexes: OfVersions<Vec<TableIndex>> = decode_or_default(reader)?;
         put_parts(&mut catalog.contracts, indexes, |contract, part| {
             contract.indexes = part
         });
-        catalog.indexes = or_nothing(reader)?;
-        catalog.feeds = or_nothing(reader)?;
-        let moves: OfVersions<Vec<TableMove>> = or_nothing(reader)?;
+        catalog.indexes = decode_or_default(reader)?;
+        catalog.feeds = decode_or_default(reader)?;
+        let moves: OfVersions<Vec<TableMove>> = decode_or_default(reader)?;
         put_parts(&mut catalog.contracts, moves, |contract, part| contract.moves = part);
-        catalog.moves = or_nothing(reader)?;
-        catalog.expiring = or_nothing(reader)?;
-        let configs: OfVersions<String> = or_nothing(reader)?;
+        catalog.moves = decode_or_default(reader)?;
+        catalog.expiring = decode_or_default(reader)?;
+        let configs: OfVersions<String> = decode_or_default(reader)?;
         put_parts(&mut catalog.contracts, configs, |contract, part| contract.config = part);
-        catalog.written = or_nothing(reader)?;
+        catalog.written = decode_or_default(reader)?;
         let cluster = &mut catalog.cluster;
-        (cluster.service, cluster.access) = (or_nothing(reader)?, or_nothing(reader)?);
-        cluster.security = or_nothing(reader)?;
-        catalog.topics = or_nothing(reader)?;
-        let internal: OfVersions<BTreeSet<String>> = or_nothing(reader)?;
+        (cluster.service, cluster.access) = (decode_or_default(reader)?, decode_or_default(reader)?);
+        cluster.security = decode_or_default(reader)?;
+        catalog.topics = decode_or_default(reader)?;
+        let internal: OfVersions<BTreeSet<String>> = decode_or_default(reader)?;
         put_parts(&mut catalog.contracts, internal, |contract, part| {
             contract.internal = part
         });
-        catalog.archived = or_nothing(reader)?;
-        catalog.group = GroupId::behind(reader)?;
+        catalog.archived = decode_or_default(reader)?;
+        catalog.group = GroupId::decode_trailing(reader)?;
         Ok(catalog)
     }
 }
@@ -223,7 +223,7 @@ impl Catalog {
             !self.pins.is_empty(),
             any_contract(|contract| !contract.schemas.is_empty()),
             any_contract(|contract| !contract.differences.is_empty()),
-            !self.let_go.is_empty(),
+            !self.retired.is_empty(),
             !self.kept_tables.is_empty(),
             !self.absent.is_empty(),
             self.changes.values().any(|change| change.upgrade().is_none()),
@@ -261,7 +261,7 @@ impl Catalog {
             &|out| self.pins.encode(out),
             &|out| parts(&self.contracts, |contract| contract.schemas.clone()).encode(out),
             &|out| parts(&self.contracts, |contract| contract.differences.clone()).encode(out),
-            &|out| self.let_go.encode(out),
+            &|out| self.retired.encode(out),
             &|out| self.kept_tables.encode(out),
             &|out| self.absent.encode(out),
             &|out| encode_others(&self.changes, self.cluster.level, out),
@@ -283,7 +283,7 @@ impl Catalog {
             &|out| self.archived.encode(out),
         ];
         parts.iter().take(self.later_parts_used()).for_each(|part| part(out));
-        self.group.encode_behind(out);
+        self.group.encode_trailing(out);
     }
 }
 
@@ -291,7 +291,7 @@ impl Catalog {
 type Part<'p> = &'p dyn Fn(&mut Vec<u8>);
 
 /// Decodes a part that was appended to the format later. Returns the default if the input ends before that part.
-fn or_nothing<T: Codec + Default>(reader: &mut Reader<'_>) -> Result<T, Error> {
+fn decode_or_default<T: Codec + Default>(reader: &mut Reader<'_>) -> Result<T, Error> {
     match reader.left() {
         0 => Ok(T::default()),
         _ => Codec::decode(reader),
@@ -323,8 +323,8 @@ fn put_parts<T>(contracts: &mut OfVersions<Contract>, parts: OfVersions<T>, put:
 }
 
 fn read_contracts(reader: &mut Reader<'_>) -> Result<OfVersions<Contract>, Error> {
-    let commands: OfVersions<CommandContract> = or_nothing(reader)?;
-    let events: OfVersions<EventContract> = or_nothing(reader)?;
+    let commands: OfVersions<CommandContract> = decode_or_default(reader)?;
+    let events: OfVersions<EventContract> = decode_or_default(reader)?;
     let mut contracts = OfVersions::new();
     put_parts(&mut contracts, commands, Contract::set_commands);
     put_parts(&mut contracts, events, |contract, part| contract.events = part);
@@ -354,7 +354,7 @@ record!(Removed {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Application {
     /// The active version. `None` before the first switch and after removal.
-    pub in_force: Option<Version>,
+    pub active: Option<Version>,
     /// Versions that are planned or have been active, except archived ones.
     pub versions: BTreeMap<Version, ApplicationVersion>,
     /// The active version's table ids, by name.
@@ -365,7 +365,7 @@ pub struct Application {
     pub history: Vec<(Index, Version)>,
 }
 record!(Application {
-    in_force,
+    active,
     versions,
     tables,
     reversible,
@@ -427,7 +427,7 @@ impl Application {
     /// Creates an application that has never had an active version.
     pub(crate) fn planned() -> Application {
         Application {
-            in_force: None,
+            active: None,
             versions: BTreeMap::new(),
             tables: BTreeMap::new(),
             reversible: None,
@@ -436,12 +436,12 @@ impl Application {
     }
 
     /// Returns whether `version` has ever been active.
-    pub(crate) fn has_answered(&self, version: Version) -> bool {
+    pub(crate) fn was_ever_active(&self, version: Version) -> bool {
         self.history.iter().any(|(_, number)| *number == version)
     }
 
     /// Returns the versions that have been active and are not archived, in ascending order.
-    pub fn in_force_so_far(&self) -> impl DoubleEndedIterator<Item = &ApplicationVersion> {
+    pub fn activated_versions(&self) -> impl DoubleEndedIterator<Item = &ApplicationVersion> {
         let numbers: BTreeSet<Version> = self.history.iter().map(|(_, number)| *number).collect();
         numbers.into_iter().filter_map(|number| self.versions.get(&number))
     }
@@ -450,14 +450,14 @@ impl Application {
 impl Catalog {
     /// Returns the application's active version.
     #[must_use]
-    pub fn in_force(&self, application: &str) -> Option<&ApplicationVersion> {
+    pub fn active_version(&self, application: &str) -> Option<&ApplicationVersion> {
         let application = self.applications.get(application)?;
-        application.versions.get(&application.in_force?)
+        application.versions.get(&application.active?)
     }
 
     /// Returns the error for a read from an application that has no active version.
     #[must_use]
-    pub fn no_answer(&self, name: &str) -> ReadError {
+    pub fn inactive_read_error(&self, name: &str) -> ReadError {
         let application = name.to_owned();
         match self.removed.get(name).cloned() {
             Some(removed) => ReadError::ApplicationRemoved { application, removed },
@@ -589,7 +589,7 @@ impl Catalog {
 
     /// Returns the application's revertible change, if that change has safeguards.
     #[must_use]
-    pub fn guard_of(&self, application: &str) -> Option<(ChangeId, &Guarded)> {
+    pub fn guard_of(&self, application: &str) -> Option<(ChangeId, &SafeguardState)> {
         let id = self.applications.get(application)?.reversible?;
         Some((id, self.guarded.get(&id)?))
     }

@@ -98,11 +98,11 @@ impl<'a> Reader<'a> {
                 self.at += 1;
                 Ok(u64::from(byte))
             }
-            Some(_) | None => self.varint_of_more_bytes(),
+            Some(_) | None => self.multibyte_varint(),
         }
     }
 
-    fn varint_of_more_bytes(&mut self) -> Result<u64, Error> {
+    fn multibyte_varint(&mut self) -> Result<u64, Error> {
         let mut value = 0_u64;
         let mut shift = 0;
         while shift < 64 {

@@ -90,12 +90,12 @@ pub(crate) type Refusal = (&'static str, String);
 
 /// The consumers, and the set of consumers that have changed since the last save.
 #[derive(Debug, Default)]
-pub(crate) struct KeptConsumers {
+pub(crate) struct ConsumerStore {
     shared: Arc<Consumers>,
     dirty: BTreeSet<(String, String)>,
 }
 
-impl KeptConsumers {
+impl ConsumerStore {
     pub(crate) fn shared(&self) -> &Arc<Consumers> {
         &self.shared
     }
@@ -182,7 +182,7 @@ impl KeptConsumers {
     }
 
     /// Loads all consumers from the system table.
-    pub(crate) fn load(rows: &dyn StateRead) -> Result<KeptConsumers, StateError> {
+    pub(crate) fn load(rows: &dyn StateRead) -> Result<ConsumerStore, StateError> {
         let mut consumers = Consumers::default();
         let mut failed = None;
         rows.scan(SYSTEM_TABLE, CONSUMER_PREFIX, None, false, &mut |key, row| {
@@ -197,7 +197,7 @@ impl KeptConsumers {
         })?;
         match failed {
             Some(error) => Err(error),
-            None => Ok(KeptConsumers {
+            None => Ok(ConsumerStore {
                 shared: Arc::new(consumers),
                 dirty: BTreeSet::new(),
             }),
@@ -268,7 +268,7 @@ mod tests {
     const STREAM: &str = "ledger.transfers";
 
     fn commit(
-        consumers: &mut KeptConsumers,
+        consumers: &mut ConsumerStore,
         offset: u64,
         expected: Option<u64>,
         reset: bool,
@@ -284,7 +284,7 @@ mod tests {
         done.map_err(|(code, _)| code)
     }
 
-    fn stands(consumers: &KeptConsumers) -> Option<u64> {
+    fn offset_of(consumers: &ConsumerStore) -> Option<u64> {
         consumers
             .shared()
             .get(STREAM, "audit")
@@ -293,18 +293,18 @@ mod tests {
 
     #[test]
     fn moving_backwards_requires_reset() {
-        let mut consumers = KeptConsumers::default();
+        let mut consumers = ConsumerStore::default();
         assert_eq!(commit(&mut consumers, 8, None, false), Ok(()));
         assert_eq!(commit(&mut consumers, 12, None, false), Ok(()));
         assert_eq!(commit(&mut consumers, 11, None, false), Err("consumer_goes_back"));
-        assert_eq!(stands(&consumers), Some(12), "nothing was changed");
+        assert_eq!(offset_of(&consumers), Some(12), "nothing was changed");
         assert_eq!(commit(&mut consumers, 11, None, true), Ok(()));
-        assert_eq!(stands(&consumers), Some(11));
+        assert_eq!(offset_of(&consumers), Some(11));
     }
 
     #[test]
     fn offset_must_be_within_stream() {
-        let mut consumers = KeptConsumers::default();
+        let mut consumers = ConsumerStore::default();
         assert_eq!(commit(&mut consumers, 21, None, true), Err("offset_past_end"));
         assert_eq!(commit(&mut consumers, 4, None, true), Err("events_trimmed"));
         assert_eq!(
@@ -317,7 +317,7 @@ mod tests {
 
     #[test]
     fn concurrent_commit_is_rejected() {
-        let mut consumers = KeptConsumers::default();
+        let mut consumers = ConsumerStore::default();
         assert_eq!(
             commit(&mut consumers, 8, Some(5), false),
             Err("consumer_moved"),
@@ -332,7 +332,7 @@ mod tests {
 
     #[test]
     fn invalid_names_and_excess_consumers_are_rejected() {
-        let mut consumers = KeptConsumers::default();
+        let mut consumers = ConsumerStore::default();
         let mut make = |name: &str| {
             let commit = Commit {
                 stream: STREAM,

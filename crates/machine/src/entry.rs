@@ -18,7 +18,7 @@ use crate::{
     StateDigest, TimeMs, limits, record,
 };
 
-pub use callers::{CalledRequest, RequestsBy};
+pub use callers::{RequestWithCaller, RequestsBy};
 pub use kinds::Body;
 pub(crate) use packed::Head;
 pub use packed::{PackedRequests, RequestView, pack};
@@ -54,14 +54,14 @@ record!(Genesis {
 
 /// Identifies a request within its session, so that a retry can be detected.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Claim {
+pub struct IdempotencyKey {
     pub session: SessionId,
     /// The request's sequence number within the session.
     pub sequence: Sequence,
     /// The client has received the replies to all sequence numbers below this one, and will not retry those requests.
     pub settled: Sequence,
 }
-record!(Claim {
+record!(IdempotencyKey {
     session,
     sequence,
     settled
@@ -73,7 +73,7 @@ pub struct Request {
     /// The authenticated client, or `None` if the client presented no credentials.
     pub caller: Option<Arc<Caller>>,
     /// The idempotency key. A request without a key is never retried.
-    pub claim: Option<Claim>,
+    pub claim: Option<IdempotencyKey>,
     /// The application's name.
     pub application: String,
     /// The command's name.

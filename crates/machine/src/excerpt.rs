@@ -2,7 +2,7 @@
 
 /// Shortens `text` to `bytes_max` bytes by replacing its middle with a marker that states how many bytes were omitted.
 #[must_use]
-pub fn both_ends(text: &str, bytes_max: usize) -> String {
+pub fn truncate_middle(text: &str, bytes_max: usize) -> String {
     if text.len() <= bytes_max {
         return text.to_owned();
     }
@@ -23,14 +23,14 @@ mod tests {
 
     #[test]
     fn long_string_is_truncated_in_middle() {
-        assert_eq!(both_ends("short", 5), "short");
+        assert_eq!(truncate_middle("short", 5), "short");
         let long = format!("row {} trapped", "é".repeat(200));
         assert_eq!(
-            both_ends(&long, 60),
+            truncate_middle(&long, 60),
             format!("row {} [… {} bytes …] {} trapped", "é".repeat(3), 200 * 2 - 6 - 2, "é")
         );
         for bytes_max in 0..long.len() {
-            assert!(both_ends(&long, bytes_max).len() <= bytes_max.max(MARK_BYTES_MAX));
+            assert!(truncate_middle(&long, bytes_max).len() <= bytes_max.max(MARK_BYTES_MAX));
         }
     }
 }

@@ -2,7 +2,7 @@
 //! formatted only for display (`words.rs`), so rewording a message cannot make nodes diverge.
 //!
 //! At level 1, nodes store and compare the messages themselves. At that level, a failure is converted to its message
-//! before it is stored ([`Failure::kept`]).
+//! before it is stored ([`Failure::into_stored`]).
 
 mod words;
 
@@ -10,21 +10,21 @@ use bytes::Bytes;
 
 use crate::codec::{Codec, Error, Reader, put_varint};
 use crate::{
-    Catalog, ChangeId, Claim, Feature, Index, Removed, Sequence, SessionId, Shape, Version, both_ends, limits,
-    numbered, record, variants,
+    Catalog, ChangeId, Feature, IdempotencyKey, Index, Removed, Sequence, SessionId, Shape, Version, limits, numbered,
+    record, truncate_middle, variants,
 };
 
 /// The reason why a command failed. It is identical on every node.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Failure {
     /// A formatted message, which is the form that level 1 stores.
-    Told {
+    Message {
         code: FailureCode,
         /// The human-readable message.
         text: String,
     },
     /// A structured cause. It is boxed because every host call can return a failure, but almost none does.
-    Known(Box<Cause>),
+    Structured(Box<Cause>),
 }
 
 impl Failure {
@@ -32,22 +32,22 @@ impl Failure {
     #[must_use]
     pub fn new(code: FailureCode, text: impl Into<String>) -> Self {
         let text = text.into();
-        Failure::Told { code, text }
+        Failure::Message { code, text }
     }
 
     /// Returns the failure's code.
     #[must_use]
     pub fn code(&self) -> FailureCode {
         match self {
-            Failure::Told { code, .. } => *code,
-            Failure::Known(cause) => cause.code(),
+            Failure::Message { code, .. } => *code,
+            Failure::Structured(cause) => cause.code(),
         }
     }
 
     /// Converts the failure to the form that the cluster's level stores. Below the level at which nodes compare only
     /// codes, that form is the formatted message.
     #[must_use]
-    pub(crate) fn kept(self, catalog: &Catalog) -> Failure {
+    pub(crate) fn into_stored(self, catalog: &Catalog) -> Failure {
         match catalog.has(Feature::WordlessDigests) {
             true => self.shortened(limits::CAUSE_BYTES_MAX),
             false => Failure::new(self.code(), self.to_string()),
@@ -58,64 +58,64 @@ impl Failure {
     #[must_use]
     pub(crate) fn shortened(mut self, bytes_max: usize) -> Failure {
         let text = match &mut self {
-            Failure::Told { text, .. } => text,
-            Failure::Known(cause) => match &mut **cause {
+            Failure::Message { text, .. } => text,
+            Failure::Structured(cause) => match &mut **cause {
                 Cause::Trapped { why: Some(text) }
-                | Cause::UnnamedTable { name: text }
-                | Cause::UnnamedStream { name: text }
+                | Cause::UndeclaredTable { name: text }
+                | Cause::UndeclaredStream { name: text }
                 | Cause::Unconverted {
                     row:
                         UnconvertedRow {
-                            why: NoRow::Said { text },
+                            why: ConversionFailure::Message { text },
                             ..
                         },
                 }
                 | Cause::Unmoved {
                     row:
                         UnmovedRow {
-                            why: NoDocument::Said { text },
+                            why: TransformFailure::Message { text },
                             ..
                         },
                 } => text,
                 _ => return self,
             },
         };
-        *text = both_ends(text, bytes_max);
+        *text = truncate_middle(text, bytes_max);
         self
     }
 }
 
 impl From<Cause> for Failure {
     fn from(cause: Cause) -> Self {
-        Failure::Known(Box::new(cause))
+        Failure::Structured(Box::new(cause))
     }
 }
 
 /// The value that is encoded instead of a failure code when a structured cause follows.
-const KNOWN: u64 = 0;
+const STRUCTURED: u64 = 0;
 
 impl Codec for Failure {
     fn encode(&self, out: &mut Vec<u8>) {
         match self {
-            Failure::Told { code, text } => {
+            Failure::Message { code, text } => {
                 code.encode(out);
                 text.encode(out);
             }
-            Failure::Known(cause) => {
-                put_varint(KNOWN, out);
+            Failure::Structured(cause) => {
+                put_varint(STRUCTURED, out);
                 cause.encode(out);
             }
         }
     }
     fn decode(reader: &mut Reader<'_>) -> Result<Self, Error> {
         let mut ahead = reader.clone();
-        if ahead.varint()? == KNOWN {
+        if ahead.varint()? == STRUCTURED {
             *reader = ahead;
-            return Ok(Failure::Known(Box::new(Codec::decode(reader)?)));
+            return Ok(Failure::Structured(Box::new(Codec::decode(reader)?)));
         }
         let code = Codec::decode(reader)?;
         let text = Codec::decode(reader)?;
-        Ok(Failure::Told { code, text })
+        Ok(Failure::Message { code, text })
     }
 }
 
@@ -219,7 +219,7 @@ pub enum Cause {
         version: Version,
         command: String,
         /// The requested version of the command.
-        asked: u16,
+        requested: u16,
         /// The accepted versions of the command.
         taken: Vec<u16>,
     },
@@ -246,9 +246,9 @@ pub enum Cause {
         reason: String,
     },
     /// The application's manifest does not declare the table.
-    UnnamedTable { name: String },
+    UndeclaredTable { name: String },
     /// The application's manifest does not declare the stream.
-    UnnamedStream { name: String },
+    UndeclaredStream { name: String },
     /// A query tried to write a row or emit an event.
     WritingQuery,
     /// A function that must be pure (`migrate` or `transform`) made a host call.
@@ -260,14 +260,14 @@ pub enum Cause {
     /// A size limit was exceeded.
     TooLarge { what: Oversize },
     /// A module made an invalid host call.
-    Misdeed { done: Misdeed },
+    InvalidHostCall { done: InvalidHostCall },
     /// The bounds of an index scan are malformed.
-    UnreadBounds {
+    InvalidBounds {
         /// The index, as `TABLE/INDEX`.
         index: String,
     },
     /// The application passed a malformed timer.
-    UnreadTimer,
+    InvalidTimer,
     /// The application is being migrated from another cluster, which still serves it.
     Arriving {
         application: String,
@@ -279,31 +279,31 @@ pub enum Cause {
         /// The principal's name.
         name: String,
         /// A description of the denied action.
-        wish: String,
+        action: String,
     },
 }
 variants!(Cause {
     1 UnknownApplication { name, removed },
     2 UnknownCommand { application, version, command, taken },
-    3 UnknownCommandVersion { application, version, command, asked, taken },
+    3 UnknownCommandVersion { application, version, command, requested, taken },
     4 SequenceReused { session, sequence },
     5 Upcast { failed },
     6 Trapped { why },
     7 OutOfFuel {},
     8 TooDeep {},
     9 Skipped { index, by, reason },
-    10 UnnamedTable { name },
-    11 UnnamedStream { name },
+    10 UndeclaredTable { name },
+    11 UndeclaredStream { name },
     12 WritingQuery {},
     13 Impure {},
     14 Unconverted { row },
     15 TooLarge { what },
-    16 Misdeed { done },
-    17 UnreadBounds { index },
-    18 UnreadTimer {},
+    16 InvalidHostCall { done },
+    17 InvalidBounds { index },
+    18 InvalidTimer {},
     19 Unmoved { row },
     20 Arriving { application, change },
-    21 Denied { name, wish },
+    21 Denied { name, action },
 });
 
 impl Cause {
@@ -322,34 +322,34 @@ impl Cause {
             Cause::OutOfFuel => FailureCode::FuelExhausted,
             Cause::TooDeep => FailureCode::DepthExhausted,
             Cause::Skipped { .. } => FailureCode::EntrySkipped,
-            Cause::UnnamedTable { .. }
-            | Cause::UnnamedStream { .. }
+            Cause::UndeclaredTable { .. }
+            | Cause::UndeclaredStream { .. }
             | Cause::WritingQuery
             | Cause::Impure
-            | Cause::UnreadBounds { .. }
-            | Cause::UnreadTimer
-            | Cause::Misdeed { .. } => FailureCode::Misuse,
+            | Cause::InvalidBounds { .. }
+            | Cause::InvalidTimer
+            | Cause::InvalidHostCall { .. } => FailureCode::Misuse,
             Cause::Unconverted { .. } | Cause::Unmoved { .. } => FailureCode::MigrationFailed,
             Cause::TooLarge { .. } => FailureCode::TooLarge,
         }
     }
 
-    pub(crate) fn sequence_reused(claim: &Claim) -> Failure {
-        let Claim { session, sequence, .. } = *claim;
+    pub(crate) fn sequence_reused(claim: &IdempotencyKey) -> Failure {
+        let IdempotencyKey { session, sequence, .. } = *claim;
         Cause::SequenceReused { session, sequence }.into()
     }
 
-    pub(crate) fn unnamed_table(name: &str) -> Failure {
+    pub(crate) fn undeclared_table(name: &str) -> Failure {
         let name = name.to_owned();
-        Cause::UnnamedTable { name }.into()
+        Cause::UndeclaredTable { name }.into()
     }
 
-    pub(crate) fn unnamed_stream(name: &str) -> Failure {
+    pub(crate) fn undeclared_stream(name: &str) -> Failure {
         let name = name.to_owned();
-        Cause::UnnamedStream { name }.into()
+        Cause::UndeclaredStream { name }.into()
     }
 
-    pub(crate) fn unconverted(table: &str, key: &[u8], (from, to): (Shape, Shape), why: NoRow) -> Failure {
+    pub(crate) fn unconverted(table: &str, key: &[u8], (from, to): (Shape, Shape), why: ConversionFailure) -> Failure {
         let (table, key) = (table.to_owned(), Bytes::copy_from_slice(key));
         let row = UnconvertedRow {
             table,
@@ -373,7 +373,7 @@ pub struct FailedUpcast {
     /// The received payload.
     pub payload: String,
     /// The reason why the program produced no result.
-    pub why: NoDocument,
+    pub why: TransformFailure,
     /// The source of the upcast program.
     pub program: String,
 }
@@ -395,7 +395,7 @@ pub struct UnconvertedRow {
     pub from: Shape,
     /// The requested shape.
     pub to: Shape,
-    pub why: NoRow,
+    pub why: ConversionFailure,
 }
 record!(UnconvertedRow {
     table,
@@ -413,7 +413,7 @@ pub struct UnmovedRow {
     /// The target table.
     pub to: String,
     pub key: Bytes,
-    pub why: NoDocument,
+    pub why: TransformFailure,
 }
 record!(UnmovedRow { from, to, key, why });
 
@@ -429,14 +429,14 @@ pub enum Oversize {
     /// The total writes and events of one command.
     Effects,
     /// The application's reply.
-    Answer { bytes: u64 },
+    Reply { bytes: u64 },
 }
 variants!(Oversize {
     1 Key { bytes },
     2 Document { bytes },
     3 Event { bytes },
     4 Effects {},
-    5 Answer { bytes },
+    5 Reply { bytes },
 });
 
 impl Oversize {
@@ -449,9 +449,9 @@ impl Oversize {
 
 /// The reason why a transform program produced no document.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum NoDocument {
+pub enum TransformFailure {
     /// An error message from the program or from its interpreter.
-    Said { text: String },
+    Message { text: String },
     /// The application that runs transform programs is not installed.
     NoTransform {
         /// The name of the missing application.
@@ -466,8 +466,8 @@ pub enum NoDocument {
     /// The program trapped.
     Trapped,
 }
-variants!(NoDocument {
-    1 Said { text },
+variants!(TransformFailure {
+    1 Message { text },
     2 NoTransform { application },
     3 TooLarge { bytes },
     4 OutOfFuel {},
@@ -477,9 +477,9 @@ variants!(NoDocument {
 
 /// The reason why a row could not be converted to another shape.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum NoRow {
+pub enum ConversionFailure {
     /// An error message from the application.
-    Said { text: String },
+    Message { text: String },
     /// No available version converts between the two shapes.
     NoConverter,
     /// The result is too large.
@@ -487,8 +487,8 @@ pub enum NoRow {
     /// A version trapped while converting the row.
     Trapped { version: Version },
 }
-variants!(NoRow {
-    1 Said { text },
+variants!(ConversionFailure {
+    1 Message { text },
     2 NoConverter {},
     3 TooLarge {},
     4 Trapped { version },
@@ -496,16 +496,16 @@ variants!(NoRow {
 
 /// An invalid host call by a module.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Misdeed {
+pub enum InvalidHostCall {
     /// The module passed a name that is not UTF-8.
-    NotText {
+    NotUtf8 {
         /// The invalid argument.
-        what: Given,
+        what: HostArgument,
     },
     /// The module passed a range that is outside its memory.
-    Outside {
+    OutOfBounds {
         /// The invalid argument.
-        what: Given,
+        what: HostArgument,
         /// The start of the range.
         pointer: u32,
         /// The length of the range in bytes.
@@ -516,15 +516,15 @@ pub enum Misdeed {
     /// The module called the host from its start function, `abi_version` or `buffer`.
     TooEarly,
 }
-variants!(Misdeed {
-    1 NotText { what },
-    2 Outside { what, pointer, length, memory },
+variants!(InvalidHostCall {
+    1 NotUtf8 { what },
+    2 OutOfBounds { what, pointer, length, memory },
     3 TooEarly {},
 });
 
 /// An argument of a host call: either an input or an output buffer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Given {
+pub enum HostArgument {
     /// A table's name.
     Table,
     /// A stream's name.
@@ -542,11 +542,11 @@ pub enum Given {
     /// The end bound of a scan.
     ScanEnd,
     /// The output buffer for a document.
-    DocumentPlace,
+    DocumentBuffer,
     /// The output buffer for rows.
-    RowsPlace,
+    RowsBuffer,
 }
-numbered!(Given {
+numbered!(HostArgument {
     Table = 1,
     Stream = 2,
     Key = 3,
@@ -555,6 +555,6 @@ numbered!(Given {
     EventValue = 6,
     ScanStart = 7,
     ScanEnd = 8,
-    DocumentPlace = 9,
-    RowsPlace = 10,
+    DocumentBuffer = 9,
+    RowsBuffer = 10,
 });

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use crate::apply::{Author, Effects, Tables};
+use crate::apply::{Effects, Tables, WriteOrigin};
 use crate::codec::Codec;
 use crate::machine::Machine;
 use crate::refusal::refused;
@@ -75,7 +75,7 @@ impl Catalog {
 
     /// Reattaches an application's feeds to their table names when another version becomes active at `index`. If a name
     /// now refers to a different table, its feed restarts at `index`, and readers must read the rows again.
-    pub(crate) fn follow_names(&mut self, application: &str, index: Index) {
+    pub(crate) fn rebind_feeds(&mut self, application: &str, index: Index) {
         let tables = self.applications.get(application).map(|known| &known.tables);
         let Some((feeds, tables)) = self.feeds.get_mut(application).zip(tables) else {
             return;
@@ -90,9 +90,9 @@ impl Catalog {
 
 impl Machine {
     /// Enables or disables a feed. Refuses the request if the application has no such table.
-    pub(crate) fn switch_feed(&mut self, index: Index, asked: &SwitchFeed) -> Decision {
-        let SwitchFeed { application, table, on } = asked;
-        let in_force = self.catalog.in_force(application).is_some();
+    pub(crate) fn switch_feed(&mut self, index: Index, request: &SwitchFeed) -> Decision {
+        let SwitchFeed { application, table, on } = request;
+        let in_force = self.catalog.active_version(application).is_some();
         let tables = self.catalog.applications.get(application).map(|known| &known.tables);
         let Some(id) = tables
             .filter(|_| in_force)
@@ -135,7 +135,7 @@ impl Machine {
         &self,
         effects: &Effects,
         tables: &Tables<'_>,
-        author: &Author<'_>,
+        author: &WriteOrigin<'_>,
         state: &dyn StateRead,
     ) -> Result<Vec<(String, Bytes, Vec<u8>)>, StateError> {
         let application = &tables.version.manifest.application;
@@ -153,7 +153,7 @@ impl Machine {
             }
             let change = RowChange {
                 index: author.index,
-                place: author.place as u64,
+                place: author.position as u64,
                 command: author.command.to_owned(),
                 shape: row.as_ref().map_or(Shape(0), |row| row.shape),
                 document: row.as_ref().map(|row| row.document.clone()),

@@ -36,7 +36,7 @@ fn check<T: Codec + PartialEq + Debug>(bytes: &[u8]) -> Result<(), TestCaseError
 fn entries() -> Vec<Vec<u8>> {
     let request = Request {
         caller: None,
-        claim: Some(Claim {
+        claim: Some(IdempotencyKey {
             session: SessionId(300),
             sequence: Sequence(2),
             settled: Sequence(1),
@@ -86,7 +86,7 @@ fn catalog() -> Catalog {
         code,
     };
     let application = Application {
-        in_force: Some(Version(1)),
+        active: Some(Version(1)),
         versions: [(Version(1), version.clone()), (Version(2), version)].into(),
         tables: [("accounts".to_owned(), TableId(17))].into(),
         reversible: Some(ChangeId(300)),
@@ -95,7 +95,7 @@ fn catalog() -> Catalog {
     let event = ChangeEvent {
         index: Index(300),
         time: TimeMs(5),
-        what: Happened::Told { text: "planned".into() },
+        what: ChangeEventKind::Told { text: "planned".into() },
         reason: String::new(),
     };
     let change = Change {
@@ -154,7 +154,7 @@ fn session() -> Vec<u8> {
     let mut sessions = Sessions::default();
     sessions.open(SessionId(7), None, TimeMs(1000));
     for (sequence, outcome) in (1..).zip(outcomes) {
-        let claim = Claim {
+        let claim = IdempotencyKey {
             session: SessionId(7),
             sequence: Sequence(sequence),
             settled: Sequence(1),

@@ -87,28 +87,28 @@ impl GroupId {
 
     /// Decodes a group from a fixed-width field, in which 0 denotes the first group.
     #[must_use]
-    pub fn at_place(number: u16) -> GroupId {
+    pub fn from_zero_based(number: u16) -> GroupId {
         GroupId(number.saturating_add(1))
     }
 
     /// Returns the value for a fixed-width field, in which 0 denotes the first group.
     #[must_use]
-    pub fn place(self) -> u16 {
+    pub fn to_zero_based(self) -> u16 {
         self.0.saturating_sub(1)
     }
 
     /// Appends the group as the last field of a record. The first group is omitted.
-    pub fn encode_behind(self, out: &mut Vec<u8>) {
+    pub fn encode_trailing(self, out: &mut Vec<u8>) {
         if self != GroupId::FIRST {
             self.0.encode(out);
         }
     }
 
-    /// Decodes a group that [`GroupId::encode_behind`] wrote.
+    /// Decodes a group that [`GroupId::encode_trailing`] wrote.
     ///
     /// # Errors
     /// See [`Error`].
-    pub fn behind(reader: &mut Reader<'_>) -> Result<GroupId, Error> {
+    pub fn decode_trailing(reader: &mut Reader<'_>) -> Result<GroupId, Error> {
         match reader.left() {
             0 => Ok(GroupId::FIRST),
             _ => Ok(GroupId(Codec::decode(reader)?)),

@@ -7,7 +7,7 @@ use std::borrow::Cow;
 
 /// Returns the suffix of `document` that starts with the value at a JSON pointer (RFC 6901).
 pub(crate) fn find<'d>(document: &'d [u8], pointer: &str) -> Option<&'d [u8]> {
-    let mut value = behind_blanks(document);
+    let mut value = skip_whitespace(document);
     for name in pointer.split('/').skip(1) {
         value = match value.first()? {
             b'{' => {
@@ -24,7 +24,7 @@ pub(crate) fn find<'d>(document: &'d [u8], pointer: &str) -> Option<&'d [u8]> {
 
 /// Returns the value of an object's member.
 pub(crate) fn member<'d>(object: &'d [u8], name: &str) -> Option<&'d [u8]> {
-    let object = behind_blanks(object);
+    let object = skip_whitespace(object);
     let mut members = Items::of(object.starts_with(b"{").then_some(object)?);
     Some(value(members.find(|member| member.is_named(name))?.value))
 }
@@ -44,7 +44,7 @@ pub(crate) fn unescaped(name: &str) -> Cow<'_, str> {
 }
 
 /// Returns whether `text` is exactly one value, with nothing after it. The contents of the value are not validated.
-pub(crate) fn is_one(text: &[u8]) -> bool {
+pub(crate) fn is_single_value(text: &[u8]) -> bool {
     let text = text.trim_ascii();
     !text.is_empty() && length(text) == text.len()
 }
@@ -54,7 +54,7 @@ pub(crate) fn is_object(text: &[u8]) -> bool {
     let text = text.trim_ascii();
     let mut members = Items::of(text);
     members.by_ref().for_each(drop);
-    text.starts_with(b"{") && is_one(text) && members.is_through()
+    text.starts_with(b"{") && is_single_value(text) && members.reached_end()
 }
 
 /// Returns the first value of `text`, without anything that follows it.
@@ -86,13 +86,13 @@ impl<'d> Items<'d> {
     /// Iterates over the object or array at the start of `value`.
     pub(crate) fn of(value: &'d [u8]) -> Items<'d> {
         Items {
-            left: behind_blanks(value.get(1..).unwrap_or_default()),
+            left: skip_whitespace(value.get(1..).unwrap_or_default()),
             named: value.first() == Some(&b'{'),
         }
     }
 
     /// Returns whether iteration reached the closing bracket, rather than stopping at a malformed item.
-    pub(crate) fn is_through(&self) -> bool {
+    pub(crate) fn reached_end(&self) -> bool {
         let end = if self.named { b'}' } else { b']' };
         self.left.first() == Some(&end)
     }
@@ -104,22 +104,22 @@ impl<'d> Iterator for Items<'d> {
     fn next(&mut self) -> Option<Item<'d>> {
         let mut name: &[u8] = &[];
         if self.named {
-            let (before, behind) = self.left.split_at(length(self.left));
+            let (before, rest) = self.left.split_at(length(self.left));
             name = before;
-            self.left = behind_blanks(behind_blanks(behind).strip_prefix(b":")?);
+            self.left = skip_whitespace(skip_whitespace(rest).strip_prefix(b":")?);
         }
         let value = self.left;
         let length = length(value);
         if length == 0 {
             return None;
         }
-        let behind = behind_blanks(&value[length..]);
-        self.left = behind.strip_prefix(b",").map_or(behind, behind_blanks);
+        let rest = skip_whitespace(&value[length..]);
+        self.left = rest.strip_prefix(b",").map_or(rest, skip_whitespace);
         Some(Item { name, value })
     }
 }
 
-fn behind_blanks(text: &[u8]) -> &[u8] {
+fn skip_whitespace(text: &[u8]) -> &[u8] {
     let blanks = text.iter().take_while(|byte| b" \t\r\n".contains(byte)).count();
     &text[blanks..]
 }
@@ -169,31 +169,31 @@ pub(crate) fn text(quoted: &[u8]) -> Option<Cow<'_, [u8]>> {
     if !inside.contains(&b'\\') {
         return Some(Cow::Borrowed(inside));
     }
-    let mut said = Vec::with_capacity(inside.len());
+    let mut decoded = Vec::with_capacity(inside.len());
     let mut left = inside;
-    while let Some((byte, behind)) = left.split_first() {
-        left = behind;
+    while let Some((byte, rest)) = left.split_first() {
+        left = rest;
         if *byte != b'\\' {
-            said.push(*byte);
+            decoded.push(*byte);
             continue;
         }
-        let (escape, behind) = left.split_first()?;
-        left = behind;
+        let (escape, rest) = left.split_first()?;
+        left = rest;
         match escape {
-            b'b' => said.push(8),
-            b'f' => said.push(12),
-            b'n' => said.push(b'\n'),
-            b'r' => said.push(b'\r'),
-            b't' => said.push(b'\t'),
-            b'"' | b'\\' | b'/' => said.push(*escape),
+            b'b' => decoded.push(8),
+            b'f' => decoded.push(12),
+            b'n' => decoded.push(b'\n'),
+            b'r' => decoded.push(b'\r'),
+            b't' => decoded.push(b'\t'),
+            b'"' | b'\\' | b'/' => decoded.push(*escape),
             b'u' => {
                 let character = character(&mut left)?;
-                said.extend_from_slice(character.encode_utf8(&mut [0; 4]).as_bytes());
+                decoded.extend_from_slice(character.encode_utf8(&mut [0; 4]).as_bytes());
             }
             _ => return None,
         }
     }
-    Some(Cow::Owned(said))
+    Some(Cow::Owned(decoded))
 }
 
 /// Consumes the digits of a `\u` escape and returns the character. For a character above U+FFFF, also consumes the
@@ -209,8 +209,8 @@ fn character(text: &mut &[u8]) -> Option<char> {
 }
 
 fn digits(text: &mut &[u8]) -> Option<u32> {
-    let (digits, behind) = text.split_at_checked(4)?;
-    *text = behind;
+    let (digits, rest) = text.split_at_checked(4)?;
+    *text = rest;
     let value = |byte: &u8| char::from(*byte).to_digit(16);
     digits.iter().try_fold(0, |sum, digit| Some(sum << 4 | value(digit)?))
 }
@@ -280,13 +280,13 @@ mod tests {
             ("{},\"target\":{}", false),
             ("\"a\",\"b\"", false),
         ] {
-            assert_eq!(is_one(text.as_bytes()), is_one_value, "{text}");
+            assert_eq!(is_single_value(text.as_bytes()), is_one_value, "{text}");
         }
     }
 
     #[test]
     fn string_escapes_are_decoded() {
-        let says = |quoted: &str| text(quoted.as_bytes()).map(|said| String::from_utf8_lossy(&said).into_owned());
+        let says = |quoted: &str| text(quoted.as_bytes()).map(|decoded| String::from_utf8_lossy(&decoded).into_owned());
         assert_eq!(says(r#""a\n\u00e9\ud83d\ude00\/""#).as_deref(), Some("a\né😀/"));
         for broken in [
             r#""\x""#,

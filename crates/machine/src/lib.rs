@@ -50,46 +50,53 @@ mod hostile;
 mod mutations;
 
 pub use access::{
-    ANONYMOUS, AUDIT_STREAM, Access, Asked, Asker, BUILT_IN, Caller, ChangeAccess, DOCUMENTS, Grant, Holder, OWNER,
-    Pattern, Permission, Right, ScramKeys, Token, TokenId, UnreadGrant, Verdict, Wish, upload_name,
+    ANONYMOUS, AUDIT_STREAM, Access, Action, Attributed, BUILT_IN, Caller, ChangeAccess, DOCUMENTS, Grant, Holder,
+    OWNER, ParseGrantError, Pattern, Permission, Requester, Right, ScramKeys, Token, TokenId, Verdict, upload_name,
 };
 pub use catalog::{Application, ApplicationVersion, Catalog, ClusterCatalog, Module, Node, Removed};
 pub use change::application::PurgeTable;
 pub use change::application::archive::{ArchiveSummary, ArchivedVersion};
-pub use change::application::collection::{DropModule, LetGo};
-pub use change::application::contract::events::{Downcast, EVENT_VERSION_FIRST, EventContract, WayDown, bring_down};
-pub use change::application::contract::{CommandSchema, Contract, Miscast, TRANSFORM, Upcast, compiles, transform};
+pub use change::application::collection::{DropModule, RetireVersion};
+pub use change::application::contract::events::{
+    Downcast, DowncastChain, EVENT_VERSION_FIRST, EventContract, apply_downcasts,
+};
+pub use change::application::contract::{
+    CommandSchema, Contract, TRANSFORM, TransformError, Upcast, compiles, transform,
+};
 pub use change::application::conversion::{
-    Conversion, Conversions, ConvertRows, SteerConversion, Unconverted, next_batch,
+    ControlConversion, Conversion, Conversions, ConvertRows, Unconverted, next_batch,
 };
 pub use change::application::rehearsal::{
-    Aspect, DeclaredDifference, Expected, Findings, OpenWindow, Rehearsal, RehearsalPlan, Rehearsed, Sample, Window,
+    Aspect, DeclaredDifference, Expected, Findings, OpenWindow, Rehearsal, RehearsalPlan, Sample, Window, WindowReport,
 };
-pub use change::application::verification::{AssignVerification, Verification, Verified, VerifiedRows, verify_rows};
-pub use change::application::{AutomaticRevert, Break, Guarded, RevertCause, RowTally, Safeguards, Tally};
+pub use change::application::verification::{
+    AssignVerification, Verification, VerificationReport, VerifiedRows, verify_rows,
+};
+pub use change::application::{AutomaticRevert, Break, RevertCause, RowTally, SafeguardState, Safeguards, Tally};
 pub use change::level::features::Feature;
-pub use change::{ActiveConfig, CarriedRow, PlanTakeover, StepTakeover, Takeover, TakeoverStep};
+pub use change::{ActiveConfig, ClientStateRow, PlanTakeover, StepTakeover, Takeover, TakeoverStep};
 pub use change::{
-    ArrivalAhead, Arrived, ArrivedEvent, ArrivedEvents, ArrivedRow, Migration, MigrationTable, PlanMigration,
-    SteerMigration, TakeEvents, TakeRows,
+    Blocker, BlockerKind, Caution, Change, ChangeEvent, ChangeEventKind, FaultTolerance, FaultTolerancePhase,
+    MemberAttributes, MemberCatalog, MemberNote, MembershipOptions, NamedNode, Newcomer, NextLevel, NoteMember,
+    PlanMembers, Raise, Recover, Recovered, Report, Roster, Stage, Subject, Trigger, UNNAMED, Upgrade, Way, When,
+    may_fail, next_level,
 };
 pub use change::{
-    Awaited, Beside, Blocker, Caution, Change, ChangeEvent, Happened, MemberCatalog, MemberNote, MemberNotes, Named,
-    Newcomer, NextLevel, NoteMember, Outlook, OutlookStep, PlanMembers, Raise, Recover, Recovered, Report, Roster,
-    Stage, Subject, Trigger, UNNAMED, Upgrade, Way, When, may_fail, next_level,
+    ControlMigration, ImportEvents, ImportRows, ImportedEvent, ImportedRow, Migration, MigrationTable, PendingImport,
+    PlanMigration, StreamProgress, TableProgress,
 };
-pub use change::{PlanSecurity, Securing, Security};
+pub use change::{PlanSecurity, Security, SecurityChange};
 pub use comparison::{Comparison, Difference};
 pub use consumers::{Consumer, Consumers};
 pub use digest::{RowHash, StateDigest};
 pub use entry::{
-    Body, CalledRequest, ChangeStep, Claim, Code, CommitConsumer, ENTRY_FORMAT, Entry, Genesis, GoOnWithout,
-    ModuleChunk, NodeReady, PackedRequests, PinConsumer, PlanApplication, PlanGuarded, PurgeApplication, RaiseWithout,
-    Readiness, RegisterNode, RemoveApplication, RemoveConsumer, ReportDigest, Request, RequestView, RequestsBy,
+    Body, ChangeStep, Code, CommitConsumer, ENTRY_FORMAT, Entry, Genesis, GoOnWithout, IdempotencyKey, ModuleChunk,
+    NodeReady, PackedRequests, PinConsumer, PlanApplication, PlanGuarded, PurgeApplication, RaiseWithout, Readiness,
+    RegisterNode, RemoveApplication, RemoveConsumer, ReportDigest, Request, RequestView, RequestWithCaller, RequestsBy,
     RunTimers, Step, TrimStreams, pack,
 };
-pub use excerpt::both_ends;
-pub use failure::{Cause, Failure, FailureCode, NoDocument};
+pub use excerpt::truncate_middle;
+pub use failure::{Cause, Failure, FailureCode, TransformFailure};
 pub use feeds::{Feed, Feeds, RowChange, SwitchFeed, feed_of};
 pub use history::HistoryId;
 pub use ids::{
@@ -97,27 +104,29 @@ pub use ids::{
     TableId, Term, TimeMs, Version,
 };
 pub use indexes::{
-    DropIndex, FillIndex, IndexAhead, Indexes, StoredIndex, TableIndex, Unfit, covers, name_of, next_drop, next_fill,
-    row_key,
+    DropIndex, FillIndex, Indexes, PendingIndex, RowViolation, StoredIndex, TableIndex, covers, name_of, next_drop,
+    next_fill, row_key,
 };
 pub use machine::{LEVEL_MAX, Machine, NODE_TABLE, Output, SYSTEM_TABLE, Stop, World};
 pub use manifest::Manifest;
-pub use moves::{Direction, FillTable, MoveAhead, MoveProgram, Moves, Moving, StoredMove, TableMove, next_move};
+pub use moves::{
+    Direction, FillTable, MoveProgram, Moves, PendingMove, RunningMoves, StoredMove, TableMove, next_move,
+};
 pub use ports::{
-    Applications, BatchPage, Call, CallError, CallOutcome, Carried, ChangePage, ChangesFrom, Cluster, Commands,
-    Consistency, Context, Copies, CopyId, CopyListing, CopySnapshot, Decision, Disks, End, Event, EventPage, EventView,
-    Fetched, Lossy, MemberStatus, Misuse, Overview, Pair, Passing, Pending, Read, ReadAnswer, ReadError, ReadValue,
-    Reads, Rehearser, Role, Row, Scanned, SnapshotFile, SnapshotListing, StageTimes, StateError, StateRead, StateTxn,
-    Status, StreamStatus, Streams, SubmitError, TOGETHER_BYTES_MAX, TOGETHER_COMMANDS_MAX, TableChange, TimedReply,
-    Topics, Trap, Trial, WantedChanges,
+    ATOMIC_BATCH_BYTES_MAX, ATOMIC_BATCH_COMMANDS_MAX, Applications, BatchPage, Call, CallError, CallOutcome,
+    ChangePage, ChangesFrom, ChangesRequest, ClientStatePage, Cluster, Commands, Consistency, Context, Copies, CopyId,
+    CopyListing, CopySnapshot, Decision, Disks, Event, EventPage, EventView, Fetched, Forwarding, LossyDocument,
+    MemberStatus, Misuse, Overview, Pair, Pending, Read, ReadError, ReadResponse, ReadValue, Reads, Rehearser, Role,
+    Row, Scanned, SnapshotFile, SnapshotListing, StageTimes, StateError, StateRead, StateTxn, Status, StreamStatus,
+    Streams, SubmitError, TableChange, TimedReply, Topics, Trap, Trial, TrialResult,
 };
 pub use ports::{Schedule, TimerBacklog};
-pub use refound::{catalog_in, level_in, refound};
+pub use refound::{catalog_in, level_in, restore_row};
 pub use refusal::refused;
 pub use reply::{Outcome, Reply};
-pub use service::{Fence, HandOver, HandoverStep, Heirs, Service, Serving};
+pub use service::{Fence, HandOver, HandoverStep, Service, Serving, Successors};
 pub use settings::{ChangeSetting, Setting};
 pub use skip::{SkipEntry, Skipped, skip_in};
-pub use standing::{RowSums, Standing};
+pub use standing::{CheckpointMeta, RowSums};
 pub use timers::{EXPIRY, FAILED_TIMERS, ResolveTimers, TIMER_VERSION_PREFIX, TIMERS, TimerAction, timer_command};
 pub use usage::Usage;

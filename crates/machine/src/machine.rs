@@ -8,10 +8,10 @@ use bytes::Bytes;
 
 use crate::apply::Effects;
 use crate::codec::Codec;
-use crate::consumers::{Consumers, KeptConsumers};
+use crate::consumers::{ConsumerStore, Consumers};
 use crate::sessions::Sessions;
 use crate::timers::next_due;
-use crate::usage::KeptUsage;
+use crate::usage::UsageStore;
 use crate::{
     Applications, Catalog, Comparison, Decision, Index, Level, NodeId, Offset, Outcome, Rehearser, Reply, Request, Row,
     Shape, StateDigest, StateError, StateRead, StateTxn, TableId, TimeMs, record,
@@ -101,8 +101,8 @@ impl Stop {
     ///
     /// # Errors
     /// Returns the error of `work`, or [`Stop::Fault`] if it panics.
-    pub fn caught<T>(work: impl FnOnce() -> Result<T, Stop>) -> Result<T, Stop> {
-        catch_unwind(AssertUnwindSafe(work)).unwrap_or_else(|panic| Err(Stop::Fault(said(&*panic))))
+    pub fn catch_panic<T>(work: impl FnOnce() -> Result<T, Stop>) -> Result<T, Stop> {
+        catch_unwind(AssertUnwindSafe(work)).unwrap_or_else(|panic| Err(Stop::Fault(panic_message(&*panic))))
     }
 
     /// Returns the human-readable reason.
@@ -115,7 +115,7 @@ impl Stop {
 }
 
 /// Returns the message of a panic.
-fn said(panic: &(dyn std::any::Any + Send)) -> String {
+fn panic_message(panic: &(dyn std::any::Any + Send)) -> String {
     let text = panic.downcast_ref::<&str>().copied();
     let text = text.or_else(|| panic.downcast_ref::<String>().map(String::as_str));
     format!("a panic: {}", text.unwrap_or("it says nothing"))
@@ -148,8 +148,8 @@ pub struct Machine {
     pub(crate) position: Position,
     pub(crate) catalog: Arc<Catalog>,
     pub(crate) sessions: Sessions,
-    pub(crate) consumers: KeptConsumers,
-    pub(crate) usage: KeptUsage,
+    pub(crate) consumers: ConsumerStore,
+    pub(crate) usage: UsageStore,
     pub(crate) kafka: crate::kafka::State,
     starts: Arc<BTreeMap<String, Offset>>,
     starts_dirty: bool,
@@ -163,8 +163,8 @@ pub struct Machine {
     pub(crate) deadline: Option<TimeMs>,
     /// Caches [`Catalog::is_rehearsing`], which is checked for every entry.
     pub(crate) rehearsing: bool,
-    /// Caches whether [`Catalog::arriving`] returns any application, which is checked for every entry.
-    pub(crate) some_arrives: bool,
+    /// Caches whether [`Catalog::importing_applications`] returns any application, which is checked for every entry.
+    pub(crate) has_incoming_migration: bool,
     /// The due time of the next timer.
     pub(crate) timer_next: Option<TimeMs>,
     /// The due time of the timer whose command is running. `None` between commands.
@@ -173,7 +173,7 @@ pub struct Machine {
     pub(crate) commands_run: Vec<(Request, Outcome)>,
     /// The time until which tables count as recently written, and the tables that the catalog has already recorded for
     /// this hour.
-    pub(crate) written_lately: (TimeMs, Vec<TableId>),
+    pub(crate) recently_written: (TimeMs, Vec<TableId>),
     /// The bytes to chain into the digest at the end of the entry. The buffer is reused to avoid an allocation.
     pub(crate) trail: Vec<u8>,
     /// The effects of the running command. It is empty between commands, and is reused to avoid allocations.
@@ -188,8 +188,8 @@ impl Machine {
     pub fn load(rows: &dyn StateRead) -> Result<Machine, StateError> {
         let mut machine = Machine {
             sessions: Sessions::load(rows)?,
-            consumers: KeptConsumers::load(rows)?,
-            usage: KeptUsage::load(rows)?,
+            consumers: ConsumerStore::load(rows)?,
+            usage: UsageStore::load(rows)?,
             kafka: crate::kafka::State::load(rows)?,
             timer_next: next_due(rows)?,
             ..Machine::default()
@@ -201,7 +201,7 @@ impl Machine {
             machine.catalog = Arc::new(catalog);
             machine.deadline = machine.catalog.deadline();
             machine.rehearsing = machine.catalog.is_rehearsing();
-            machine.some_arrives = machine.catalog.arriving().next().is_some();
+            machine.has_incoming_migration = machine.catalog.importing_applications().next().is_some();
         }
         if let Some(comparison) = system_row(rows, COMPARISON_KEY)? {
             machine.comparison = Arc::new(comparison);

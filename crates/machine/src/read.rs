@@ -34,7 +34,7 @@ impl Machine {
         applications: &mut dyn Applications,
         converter: &mut dyn Applications,
     ) -> (Result<ReadValue, ReadError>, bool) {
-        if let Some(archived) = crate::change::application::archive::answer(read, state) {
+        if let Some(archived) = crate::change::application::archive::serve_read(read, state) {
             return (archived, false);
         }
         let (Read::Get { application, .. }
@@ -44,7 +44,7 @@ impl Machine {
         | Read::QueryWithKeptTable { application, .. }) = read;
         let restored = self.catalog.with_kept_table(read);
         let Some(tables) = Tables::of(restored.as_ref().unwrap_or(&*self.catalog), application) else {
-            return (Err(self.catalog.no_answer(application)), false);
+            return (Err(self.catalog.inactive_read_error(application)), false);
         };
         if let Read::Scan {
             table,

@@ -30,7 +30,7 @@ pub fn catalog_in(table: TableId, key: &[u8], row: &Row) -> Option<Catalog> {
 ///
 /// # Errors
 /// Fails if the catalog cannot be decoded.
-pub fn refound(
+pub fn restore_row(
     table: TableId,
     key: &[u8],
     row: Row,
@@ -64,7 +64,7 @@ pub fn refound(
     // The new cluster does not inherit the old cluster's predecessors. However, a cluster that took over from the old
     // one, or may have done so since the backup, may be serving.
     let before = std::mem::take(&mut catalog.cluster.service);
-    catalog.cluster.service = before.refounded(own);
+    catalog.cluster.service = before.restored(own);
     // Changes that concern the old cluster's members or its relation to other clusters do not apply to the new cluster.
     for change in catalog.changes.values_mut().filter(|change| !change.stage.is_final()) {
         change.stage = match &change.subject {

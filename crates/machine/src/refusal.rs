@@ -99,7 +99,7 @@ pub fn refused(code: &'static str, reason: impl Into<String>) -> Decision {
 
 /// Returns the static code for a name that another node sent, or [`OTHER`] if the name is unknown.
 pub(crate) fn known(name: &str) -> &'static str {
-    NAMES.binary_search(&name).map_or(OTHER, |place| NAMES[place])
+    NAMES.binary_search(&name).map_or(OTHER, |position| NAMES[position])
 }
 
 #[cfg(test)]

@@ -29,11 +29,11 @@ pub enum Outcome {
 }
 
 impl Outcome {
-    /// Converts the outcome to the form that the cluster's level stores ([`Failure::kept`]).
+    /// Converts the outcome to the form that the cluster's level stores ([`Failure::into_stored`]).
     #[must_use]
-    pub(crate) fn kept(self, catalog: &Catalog) -> Outcome {
+    pub(crate) fn into_stored(self, catalog: &Catalog) -> Outcome {
         match self {
-            Outcome::Failed(failure) => Outcome::Failed(failure.kept(catalog)),
+            Outcome::Failed(failure) => Outcome::Failed(failure.into_stored(catalog)),
             outcome => outcome,
         }
     }
@@ -42,7 +42,7 @@ impl Outcome {
 impl Reply {
     /// Appends the part of the reply that nodes compare. Failure messages are excluded if the cluster's level allows
     /// it.
-    pub(crate) fn compared(&self, catalog: &Catalog, out: &mut Vec<u8>) {
+    pub(crate) fn encode_for_digest(&self, catalog: &Catalog, out: &mut Vec<u8>) {
         match &self.outcome {
             Outcome::Failed(failure) if catalog.has(Feature::WordlessDigests) => {
                 let failure = Failure::new(failure.code(), "");

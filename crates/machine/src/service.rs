@@ -20,17 +20,17 @@ pub struct Service {
     /// enters the log after it.
     pub fences: u64,
     /// The other clusters that may take over from this one.
-    pub heirs: Heirs,
+    pub successors: Successors,
 }
 record!(Service {
     serving,
     predecessors,
     fences,
-    heirs
+    successors
 });
 
 /// The HTTP addresses of the nodes of each cluster.
-pub type Heirs = BTreeMap<ClusterId, Vec<String>>;
+pub type Successors = BTreeMap<ClusterId, Vec<String>>;
 
 /// The cluster that serves this cluster's clients, if any.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -54,9 +54,9 @@ pub enum Serving {
     },
     /// No cluster serves until it is known whether another cluster has taken over. This cluster's state may predate
     /// such a takeover.
-    Doubtful {
+    Unresolved {
         /// The clusters that may have taken over, and have not yet responded.
-        unheard: Heirs,
+        pending: Successors,
         /// The cluster that they may have taken over from: this one, or the one from whose backup it was restored.
         own: ClusterId,
         /// The index at which this state began.
@@ -68,7 +68,7 @@ variants!(Serving {
     2 Fenced { fence },
     3 HandedOver { fence, index },
     4 TakingOver { change },
-    5 Doubtful { unheard, own, index },
+    5 Unresolved { pending, own, index },
 });
 
 /// The point at which a cluster stops serving, so that another cluster can take over.
@@ -146,7 +146,7 @@ impl Serving {
     /// Returns whether the same cluster has been serving since the same entry as in `before`, ignoring changes of its
     /// addresses.
     #[must_use]
-    pub(crate) fn is_still(&self, before: &Serving) -> bool {
+    pub(crate) fn is_unchanged(&self, before: &Serving) -> bool {
         match (self, before) {
             (
                 Serving::HandedOver { fence, index },
@@ -166,56 +166,62 @@ impl Service {
     pub fn successor(&self) -> Option<&Fence> {
         match &self.serving {
             Serving::HandedOver { fence, .. } => Some(fence),
-            Serving::Here | Serving::Fenced { .. } | Serving::TakingOver { .. } | Serving::Doubtful { .. } => None,
+            Serving::Here | Serving::Fenced { .. } | Serving::TakingOver { .. } | Serving::Unresolved { .. } => None,
         }
     }
 
     /// Returns the clusters that have taken over, or may have.
     #[must_use]
-    pub fn others(&self) -> Heirs {
+    pub fn others(&self) -> Successors {
         match &self.serving {
-            Serving::HandedOver { fence, .. } => Heirs::from([(fence.to, fence.addresses.clone())]),
-            Serving::Doubtful { unheard, .. } => unheard.clone(),
-            Serving::Here | Serving::Fenced { .. } | Serving::TakingOver { .. } => Heirs::new(),
+            Serving::HandedOver { fence, .. } => Successors::from([(fence.to, fence.addresses.clone())]),
+            Serving::Unresolved { pending: unheard, .. } => unheard.clone(),
+            Serving::Here | Serving::Fenced { .. } | Serving::TakingOver { .. } => Successors::new(),
         }
     }
 
     /// Records that entries of the cluster `own` may have been lost. If those entries could have contained a handover,
     /// stops serving until that is resolved.
-    pub(crate) fn doubt(&mut self, own: ClusterId, index: Index) {
-        if let (false, Serving::Here | Serving::Fenced { .. }) = (self.heirs.is_empty(), &self.serving) {
-            let unheard = self.heirs.clone();
+    pub(crate) fn mark_unresolved(&mut self, own: ClusterId, index: Index) {
+        if let (false, Serving::Here | Serving::Fenced { .. }) = (self.successors.is_empty(), &self.serving) {
+            let unheard = self.successors.clone();
             self.fences += 1;
-            self.serving = Serving::Doubtful { unheard, own, index };
+            self.serving = Serving::Unresolved {
+                pending: unheard,
+                own,
+                index,
+            };
         }
     }
 
     /// Returns the initial state of a cluster that is restored from a backup of the cluster `own`.
     #[must_use]
-    pub(crate) fn refounded(self, own: ClusterId) -> Service {
+    pub(crate) fn restored(self, own: ClusterId) -> Service {
         let (heirs, own) = match self.serving {
-            Serving::Doubtful { unheard, own, .. } => (unheard, own),
-            _ => (self.others().into_iter().chain(self.heirs).collect(), own),
+            Serving::Unresolved {
+                pending: unheard, own, ..
+            } => (unheard, own),
+            _ => (self.others().into_iter().chain(self.successors).collect(), own),
         };
         let mut service = Service {
-            heirs,
+            successors: heirs,
             ..Service::default()
         };
-        service.doubt(own, Index::default());
+        service.mark_unresolved(own, Index::default());
         service
     }
 
     /// Returns whether the clients' latest writes may be in another cluster that is not known to continue serving.
     #[must_use]
-    pub fn is_behind(&self) -> bool {
-        matches!(self.serving, Serving::TakingOver { .. } | Serving::Doubtful { .. })
+    pub fn may_lack_writes(&self) -> bool {
+        matches!(self.serving, Serving::TakingOver { .. } | Serving::Unresolved { .. })
     }
 
     /// Returns whether a read reflects all writes that preceded it. `fences` is the value of [`Service::fences`] when
     /// the read began.
     #[must_use]
     pub fn is_latest(&self, fences: u64) -> bool {
-        self.fences == fences && !self.is_behind()
+        self.fences == fences && !self.may_lack_writes()
     }
 
     /// Returns whether client requests must wait until it is decided which cluster serves.
@@ -244,18 +250,20 @@ impl Catalog {
     /// Returns whether an entry must wait until it is decided which cluster serves. This applies to client requests,
     /// and to application changes, which the other cluster would miss.
     #[must_use]
-    pub fn holds_up(&self, body: &Body) -> bool {
+    pub fn must_defer(&self, body: &Body) -> bool {
         match &self.cluster.service.serving {
             Serving::Here => false,
-            Serving::HandedOver { .. } | Serving::Doubtful { .. } => body.is_clients(),
-            Serving::Fenced { .. } | Serving::TakingOver { .. } => body.is_clients() || body.changes_applications(),
+            Serving::HandedOver { .. } | Serving::Unresolved { .. } => body.is_client_request(),
+            Serving::Fenced { .. } | Serving::TakingOver { .. } => {
+                body.is_client_request() || body.changes_applications()
+            }
         }
     }
 }
 
 impl Machine {
     /// Advances past a request entry that follows a fence, without applying it.
-    pub(crate) fn pass_by(&mut self, index: Index, time: TimeMs) -> Output {
+    pub(crate) fn discard_fenced(&mut self, index: Index, time: TimeMs) -> Output {
         self.advance_time(time);
         self.trail.clear();
         crate::codec::Codec::encode(&index, &mut self.trail);
@@ -267,32 +275,37 @@ impl Machine {
     /// Returns a refusal if the entry must wait until it is decided which cluster serves.
     pub(crate) fn not_serving(&self, body: &Body) -> Option<Decision> {
         let reason = "this cluster does not serve now: nothing was done";
-        self.catalog.holds_up(body).then(|| refused("not_serving", reason))
+        self.catalog.must_defer(body).then(|| refused("not_serving", reason))
     }
 
     /// Applies or refuses a step of a handover.
-    pub(crate) fn hand_over(&mut self, index: Index, asked: HandOver, world: &mut World<'_>) -> Result<Decision, Stop> {
+    pub(crate) fn hand_over(
+        &mut self,
+        index: Index,
+        request: HandOver,
+        world: &mut World<'_>,
+    ) -> Result<Decision, Stop> {
         let at = (index, self.position.time);
         let others = self.catalog.cluster.service.others();
-        match asked.step {
+        match request.step {
             HandoverStep::Reopen if !others.is_empty() && self.catalog.takeover().is_none() => {
                 self.reopen(at, &others, world)?;
                 Ok(Decision::Done { index })
             }
-            _ => Ok(hand_over(self.catalog_mut(), at, asked)),
+            _ => Ok(hand_over(self.catalog_mut(), at, request)),
         }
     }
 
     /// Resumes serving after the other cluster has been lost. Its activity since the handover is unknown, so anything
     /// that it may have executed must not run again. All sessions are therefore expired, and timers that became due in
     /// the meantime are deleted.
-    fn reopen(&mut self, at: (Index, TimeMs), others: &Heirs, world: &mut World<'_>) -> Result<(), Stop> {
+    fn reopen(&mut self, at: (Index, TimeMs), others: &Successors, world: &mut World<'_>) -> Result<(), Stop> {
         self.sessions.forget_all();
         self.forget_timers_due(world)?;
         let catalog = self.catalog_mut();
         catalog.cluster.service.fences += 1;
         catalog.cluster.service.serving = Serving::Here;
-        catalog.cluster.service.heirs.clear();
+        catalog.cluster.service.successors.clear();
         for other in others.keys() {
             change::migration::end_from(catalog, *other, at);
         }
@@ -300,11 +313,11 @@ impl Machine {
     }
 }
 
-fn hand_over(catalog: &mut Catalog, (index, time): (Index, TimeMs), asked: HandOver) -> Decision {
-    if let Some(decision) = settle_doubt(catalog, (index, time), &asked) {
+fn hand_over(catalog: &mut Catalog, (index, time): (Index, TimeMs), request: HandOver) -> Decision {
+    if let Some(decision) = resolve_ownership(catalog, (index, time), &request) {
         return decision;
     }
-    let HandOver { to, change, step } = asked;
+    let HandOver { to, change, step } = request;
     let is_its = |fence: &Fence| fence.to == to && fence.change == change;
     let serving = catalog.cluster.service.serving.clone();
     match (step, serving) {
@@ -322,11 +335,11 @@ fn hand_over(catalog: &mut Catalog, (index, time): (Index, TimeMs), asked: HandO
                 addresses,
                 until,
             };
-            stop_for(catalog, fence, serving)
+            set_fence(catalog, fence, serving)
         }
         (HandoverStep::Commit { fence: at }, Serving::Fenced { fence }) if is_its(&fence) && fence.index == at => {
             catalog.cluster.service.serving = Serving::HandedOver { fence, index };
-            change::takeover::returned(catalog, (index, time), to);
+            change::takeover::mark_reverted(catalog, (index, time), to);
             Decision::Done { index }
         }
         (HandoverStep::Commit { fence: at }, Serving::HandedOver { fence, index })
@@ -363,7 +376,7 @@ fn not_elsewhere() -> Decision {
 
 fn announce(catalog: &mut Catalog, index: Index, (to, addresses): (ClusterId, Vec<String>)) -> Decision {
     let own = catalog.cluster.id;
-    let heirs = &mut catalog.cluster.service.heirs;
+    let heirs = &mut catalog.cluster.service.successors;
     if addresses.is_empty() {
         heirs.remove(&to);
         return Decision::Done { index };
@@ -383,23 +396,23 @@ fn announce(catalog: &mut Catalog, index: Index, (to, addresses): (ClusterId, Ve
 }
 
 /// Sets a fence for another cluster. If the fence already exists, returns its index.
-fn stop_for(catalog: &mut Catalog, asked: Fence, serving: Serving) -> Decision {
-    let is_its = |fence: &Fence| fence.to == asked.to && fence.change == asked.change;
+fn set_fence(catalog: &mut Catalog, request: Fence, serving: Serving) -> Decision {
+    let is_its = |fence: &Fence| fence.to == request.to && fence.change == request.change;
     let is_free = catalog.takeover().is_none();
     let service = &mut catalog.cluster.service;
     match serving {
         Serving::Here if is_free => {
-            let index = asked.index;
+            let index = request.index;
             service.fences += 1;
-            service.heirs.insert(asked.to, asked.addresses.clone());
-            service.serving = Serving::Fenced { fence: asked };
+            service.successors.insert(request.to, request.addresses.clone());
+            service.serving = Serving::Fenced { fence: request };
             Decision::Done { index }
         }
         Serving::Fenced { fence } if is_its(&fence) => Decision::Done { index: fence.index },
         // The other cluster's addresses have changed, or it has lost the record of its takeover and is repeating it.
-        Serving::HandedOver { fence, index } if fence.to == asked.to => {
+        Serving::HandedOver { fence, index } if fence.to == request.to => {
             let at = fence.index;
-            let Fence { change, addresses, .. } = asked;
+            let Fence { change, addresses, .. } = request;
             let fence = Fence {
                 change,
                 addresses,
@@ -417,10 +430,10 @@ fn stop_for(catalog: &mut Catalog, asked: Fence, serving: Serving) -> Decision {
 
 /// Applies another cluster's response to the question of which cluster serves. Returns `None` if the entry is not a
 /// response for the current unresolved period.
-fn settle_doubt(catalog: &mut Catalog, (index, time): (Index, TimeMs), asked: &HandOver) -> Option<Decision> {
+fn resolve_ownership(catalog: &mut Catalog, (index, time): (Index, TimeMs), request: &HandOver) -> Option<Decision> {
     let (id, service) = (catalog.cluster.id, &mut catalog.cluster.service);
-    let Serving::Doubtful {
-        unheard,
+    let Serving::Unresolved {
+        pending: unheard,
         own,
         index: since,
     } = &mut service.serving
@@ -428,7 +441,7 @@ fn settle_doubt(catalog: &mut Catalog, (index, time): (Index, TimeMs), asked: &H
         return None;
     };
     let (is_same, since) = (*own == id, *since);
-    let serves = match asked.step {
+    let serves = match request.step {
         HandoverStep::Commit { fence } if fence == since => true,
         HandoverStep::Lift { fence: Some(fence) } if fence == since => false,
         _ => return None,
@@ -437,24 +450,24 @@ fn settle_doubt(catalog: &mut Catalog, (index, time): (Index, TimeMs), asked: &H
         let reason = "it has taken over from the cluster whose backup this one began with, and not from this one";
         return Some(refused("handover_invalid", reason));
     }
-    let addresses = unheard.remove(&asked.to)?;
+    let addresses = unheard.remove(&request.to)?;
     if serves {
         let fence = Fence {
             index: since,
-            to: asked.to,
-            change: asked.change,
+            to: request.to,
+            change: request.change,
             addresses,
             until: time,
         };
         service.serving = Serving::HandedOver { fence, index };
-        change::takeover::returned(catalog, (index, time), asked.to);
+        change::takeover::mark_reverted(catalog, (index, time), request.to);
         return Some(Decision::Done { index });
     }
     if unheard.is_empty() {
         service.serving = Serving::Here;
     }
     if !is_same {
-        service.heirs.remove(&asked.to);
+        service.successors.remove(&request.to);
     }
     Some(Decision::Done { index })
 }

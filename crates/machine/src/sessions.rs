@@ -10,7 +10,7 @@ use replies::Replies;
 pub(crate) use request_hash::RequestHash;
 
 use crate::codec::{Codec, Error, Reader};
-use crate::{Claim, Reply, Sequence, SessionId, StateError, StateRead, TimeMs, limits};
+use crate::{IdempotencyKey, Reply, Sequence, SessionId, StateError, StateRead, TimeMs, limits};
 
 /// The retained state of one client's requests.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -57,17 +57,17 @@ impl Codec for Session {
 
 /// The result of looking up a request in its session.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Known {
+pub(crate) enum SessionLookup {
     /// The request is new. Apply it, and pass the reply to [`Sessions::remember`].
     New,
     /// The request has already been applied, with this reply.
     Repeat(Reply),
     /// A different request has already used the sequence number.
-    Other,
+    SequenceReused,
     /// It is unknown whether the request has been applied, so it must not be applied now.
     Expired,
     /// The session belongs to another principal.
-    Anothers,
+    WrongOwner,
 }
 
 /// All sessions of a cluster.
@@ -108,35 +108,35 @@ impl Sessions {
     /// a sequence number counts as a retry.
     pub(crate) fn look_up(
         &mut self,
-        (claim, caller): (&Claim, Option<&str>),
+        (claim, caller): (&IdempotencyKey, Option<&str>),
         request: Option<RequestHash>,
         now: TimeMs,
-    ) -> Known {
+    ) -> SessionLookup {
         let Some(session) = self.open.get_mut(&claim.session) else {
-            return Known::Expired;
+            return SessionLookup::Expired;
         };
         if is_idle(session, now) {
             self.forget(claim.session);
-            return Known::Expired;
+            return SessionLookup::Expired;
         }
         if session.owner.is_some() && session.owner.as_deref() != caller {
-            return Known::Anothers;
+            return SessionLookup::WrongOwner;
         }
         session.used = now;
         self.dirty.insert(claim.session);
         if claim.sequence < session.floor {
-            return Known::Expired;
+            return SessionLookup::Expired;
         }
         match session.replies.get(claim.sequence) {
-            Some(kept) if kept.is_of_another(request) => Known::Other,
-            Some(kept) => Known::Repeat(kept.reply.clone()),
-            None => Known::New,
+            Some(cached) if cached.is_for_other_request(request) => SessionLookup::SequenceReused,
+            Some(cached) => SessionLookup::Repeat(cached.reply.clone()),
+            None => SessionLookup::New,
         }
     }
 
-    /// Caches the reply to a request that was [`Known::New`], and discards the replies that are settled or exceed the
+    /// Caches the reply to a request that was [`SessionLookup::New`], and discards the replies that are settled or exceed the
     /// limits.
-    pub(crate) fn remember(&mut self, claim: &Claim, request: Option<RequestHash>, reply: Reply) {
+    pub(crate) fn remember(&mut self, claim: &IdempotencyKey, request: Option<RequestHash>, reply: Reply) {
         let Some(session) = self.open.get_mut(&claim.session) else {
             return;
         };
@@ -155,7 +155,7 @@ impl Sessions {
     }
 
     /// Returns the sessions from `start` on, in order of id.
-    pub(crate) fn behind(&self, start: Bound<SessionId>) -> impl Iterator<Item = (SessionId, &Session)> {
+    pub(crate) fn iter_from(&self, start: Bound<SessionId>) -> impl Iterator<Item = (SessionId, &Session)> {
         let range = self.open.range((start, Bound::Unbounded));
         range.map(|(id, session)| (*id, session))
     }
@@ -165,7 +165,7 @@ impl Sessions {
         self.open.contains_key(&id)
     }
 
-    /// Imports a session of another cluster, in the encoding of [`Session::carried`].
+    /// Imports a session of another cluster, in the encoding of [`Session::encode_for_transfer`].
     ///
     /// # Errors
     /// Fails if the session cannot be decoded.
@@ -228,7 +228,7 @@ impl Sessions {
 
 impl Session {
     /// Encodes the session for transfer to another cluster, omitting its oldest replies if it is too large.
-    pub(crate) fn carried(&self) -> Vec<u8> {
+    pub(crate) fn encode_for_transfer(&self) -> Vec<u8> {
         let mut bytes = self.to_bytes();
         let (mut session, mut most) = (self.clone(), self.bytes);
         while bytes.len() as u64 > limits::CARRIED_REPLY_BYTES_MAX {
@@ -244,12 +244,12 @@ impl Session {
     /// whose reply was discarded can no longer be retried.
     fn shrink(&mut self, floor: Sequence, bytes_max: u64) {
         self.floor = self.floor.max(floor);
-        while let Some(kept) = self.replies.first() {
-            if kept.sequence >= self.floor && self.bytes <= bytes_max {
+        while let Some(cached) = self.replies.first() {
+            if cached.sequence >= self.floor && self.bytes <= bytes_max {
                 break;
             }
-            self.bytes -= reply_bytes(&kept.reply, kept.has_request());
-            self.floor = self.floor.max(Sequence(kept.sequence.0 + 1));
+            self.bytes -= reply_bytes(&cached.reply, cached.has_request());
+            self.floor = self.floor.max(Sequence(cached.sequence.0 + 1));
             self.replies.forget_first();
         }
     }
@@ -288,15 +288,15 @@ mod tests {
         }
     }
 
-    fn claim(sequence: u64, settled: u64) -> Claim {
-        Claim {
+    fn claim(sequence: u64, settled: u64) -> IdempotencyKey {
+        IdempotencyKey {
             session: SessionId(7),
             sequence: Sequence(sequence),
             settled: Sequence(settled),
         }
     }
 
-    fn look_up(sessions: &mut Sessions, claim: &Claim, now: TimeMs) -> Known {
+    fn look_up(sessions: &mut Sessions, claim: &IdempotencyKey, now: TimeMs) -> SessionLookup {
         sessions.look_up((claim, None), None, now)
     }
 
@@ -307,14 +307,18 @@ mod tests {
         let hash = |payload: &[u8]| Some(RequestHash::of("ledger", "open", payload));
         sessions.remember(&claim(1, 1), hash(b"one"), reply(1));
         let known = |sessions: &mut Sessions, hash| sessions.look_up((&claim(1, 1), None), hash, TimeMs(1));
-        assert_eq!(known(&mut sessions, hash(b"one")), Known::Repeat(reply(1)));
-        assert_eq!(known(&mut sessions, hash(b"two")), Known::Other);
-        assert_eq!(known(&mut sessions, None), Known::Repeat(reply(1)), "as before level 2");
+        assert_eq!(known(&mut sessions, hash(b"one")), SessionLookup::Repeat(reply(1)));
+        assert_eq!(known(&mut sessions, hash(b"two")), SessionLookup::SequenceReused);
+        assert_eq!(
+            known(&mut sessions, None),
+            SessionLookup::Repeat(reply(1)),
+            "as before level 2"
+        );
         // A reply from before the level was raised has no hash, so reuse cannot be detected.
         sessions.remember(&claim(2, 1), None, reply(2));
         assert_eq!(
             sessions.look_up((&claim(2, 1), None), hash(b"two"), TimeMs(1)),
-            Known::Repeat(reply(2))
+            SessionLookup::Repeat(reply(2))
         );
     }
 
@@ -322,14 +326,14 @@ mod tests {
     fn retry_returns_original_reply() {
         let mut sessions = Sessions::default();
         sessions.open(SessionId(7), None, TimeMs(0));
-        assert_eq!(look_up(&mut sessions, &claim(2, 1), TimeMs(1)), Known::New);
+        assert_eq!(look_up(&mut sessions, &claim(2, 1), TimeMs(1)), SessionLookup::New);
         sessions.remember(&claim(2, 1), None, reply(20));
         assert_eq!(
             look_up(&mut sessions, &claim(2, 1), TimeMs(2)),
-            Known::Repeat(reply(20))
+            SessionLookup::Repeat(reply(20))
         );
         // An earlier request that arrives late is still new.
-        assert_eq!(look_up(&mut sessions, &claim(1, 1), TimeMs(3)), Known::New);
+        assert_eq!(look_up(&mut sessions, &claim(1, 1), TimeMs(3)), SessionLookup::New);
     }
 
     #[test]
@@ -340,11 +344,14 @@ mod tests {
             sessions.remember(&claim(sequence, 1), None, reply(sequence));
         }
         sessions.remember(&claim(4, 3), None, reply(4));
-        assert_eq!(look_up(&mut sessions, &claim(2, 1), TimeMs(1)), Known::Expired);
-        assert_eq!(look_up(&mut sessions, &claim(3, 1), TimeMs(1)), Known::Repeat(reply(3)));
+        assert_eq!(look_up(&mut sessions, &claim(2, 1), TimeMs(1)), SessionLookup::Expired);
+        assert_eq!(
+            look_up(&mut sessions, &claim(3, 1), TimeMs(1)),
+            SessionLookup::Repeat(reply(3))
+        );
         sessions.remember(&claim(4 + limits::SESSION_WINDOW, 1), None, reply(9));
-        assert_eq!(look_up(&mut sessions, &claim(4, 1), TimeMs(1)), Known::Expired);
-        assert_eq!(look_up(&mut sessions, &claim(5, 1), TimeMs(1)), Known::New);
+        assert_eq!(look_up(&mut sessions, &claim(4, 1), TimeMs(1)), SessionLookup::Expired);
+        assert_eq!(look_up(&mut sessions, &claim(5, 1), TimeMs(1)), SessionLookup::New);
     }
 
     #[test]
@@ -352,10 +359,10 @@ mod tests {
         let mut sessions = Sessions::default();
         sessions.open(SessionId(7), None, TimeMs(0));
         let late = TimeMs(limits::SESSION_IDLE_MS_MAX + 1);
-        assert_eq!(look_up(&mut sessions, &claim(1, 1), late), Known::Expired);
+        assert_eq!(look_up(&mut sessions, &claim(1, 1), late), SessionLookup::Expired);
         assert_eq!(
             look_up(&mut sessions, &claim(1, 1), TimeMs(1)),
-            Known::Expired,
+            SessionLookup::Expired,
             "it is forgotten"
         );
     }
@@ -365,7 +372,10 @@ mod tests {
         let mut sessions = Sessions::default();
         sessions.open(SessionId(7), None, TimeMs(0));
         sessions.remember(&claim(1, 900), None, reply(1));
-        assert_eq!(look_up(&mut sessions, &claim(1, 1), TimeMs(1)), Known::Repeat(reply(1)));
+        assert_eq!(
+            look_up(&mut sessions, &claim(1, 1), TimeMs(1)),
+            SessionLookup::Repeat(reply(1))
+        );
     }
 
     #[test]
@@ -380,10 +390,10 @@ mod tests {
             };
             sessions.remember(&claim(sequence, 1), None, reply);
         }
-        assert_eq!(look_up(&mut sessions, &claim(1, 1), TimeMs(1)), Known::Expired);
+        assert_eq!(look_up(&mut sessions, &claim(1, 1), TimeMs(1)), SessionLookup::Expired);
         assert!(matches!(
             look_up(&mut sessions, &claim(100, 1), TimeMs(1)),
-            Known::Repeat(_)
+            SessionLookup::Repeat(_)
         ));
     }
 
@@ -404,7 +414,7 @@ mod tests {
         let fit = limits::SESSIONS_REPLY_BYTES_MAX / limits::SESSION_REPLY_BYTES_MAX;
         for id in 1..=fit + 1 {
             sessions.open(SessionId(id), None, TimeMs(id));
-            let claim = Claim {
+            let claim = IdempotencyKey {
                 session: SessionId(id),
                 ..claim(1, 1)
             };

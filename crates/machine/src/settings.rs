@@ -111,8 +111,8 @@ pub struct ChangeSetting {
 record!(ChangeSetting { setting, value });
 
 /// Changes a setting. Refuses a value that is out of range.
-pub(crate) fn change(catalog: &mut Catalog, index: Index, asked: &ChangeSetting) -> Decision {
-    let ChangeSetting { setting, value } = asked;
+pub(crate) fn change(catalog: &mut Catalog, index: Index, request: &ChangeSetting) -> Decision {
+    let ChangeSetting { setting, value } = request;
     let range = setting.range();
     match value {
         Some(value) if !range.contains(value) => {

@@ -52,7 +52,7 @@ pub fn skip_in(payload: &[u8]) -> Option<SkipEntry> {
     if reader.byte() != Ok(ENTRY_FORMAT) || !matches!(reader.varint(), Ok(SKIP_ENTRY | Body::ASKED)) {
         return None;
     }
-    match Entry::from_bytes(payload).ok()?.body.apart().1 {
+    match Entry::from_bytes(payload).ok()?.body.split_requester().1 {
         Body::SkipEntry(skip) => Some(skip),
         _ => None,
     }
@@ -104,10 +104,10 @@ impl Machine {
                 let skipped = || Outcome::Failed(cause.clone().into());
                 let replies = requests
                     .iter()
-                    .map(|request| self.once(index, request, |_| Ok(skipped())));
+                    .map(|request| self.run_once(index, request, |_| Ok(skipped())));
                 let replies: Vec<Reply> = replies.collect::<Result<_, _>>()?;
                 let (catalog, trail) = (&self.catalog, &mut self.trail);
-                replies.iter().for_each(|reply| reply.compared(catalog, trail));
+                replies.iter().for_each(|reply| reply.encode_for_digest(catalog, trail));
                 Output::Replies(replies)
             }
             None => Output::Decision(crate::refusal::refused("entry_skipped", cause.to_string())),
@@ -163,8 +163,8 @@ impl SkipEntry {
 mod tests {
     use super::*;
     use crate::entry::tests::one_of_each;
-    use crate::sessions::Known;
-    use crate::{Claim, FailureCode, LEVEL_MAX, Request, Sequence, SessionId};
+    use crate::sessions::SessionLookup;
+    use crate::{FailureCode, IdempotencyKey, LEVEL_MAX, Request, Sequence, SessionId};
 
     fn decision(entry: u64) -> SkipEntry {
         SkipEntry {
@@ -185,7 +185,7 @@ mod tests {
     fn entry(claims: &[Option<u64>]) -> Vec<u8> {
         let request = |sequence: &Option<u64>| Request {
             caller: None,
-            claim: sequence.map(|sequence| Claim {
+            claim: sequence.map(|sequence| IdempotencyKey {
                 session: SessionId(3),
                 sequence: Sequence(sequence),
                 settled: Sequence(1),
@@ -224,14 +224,14 @@ mod tests {
         let replies = replies.expect("it is passed by");
         assert!(replies.len() == 2 && replies.iter().all(is_skipped), "{replies:?}");
         assert_eq!((machine.applied(), machine.time()), (Index(7), TimeMs(2000)));
-        let claim = Claim {
+        let claim = IdempotencyKey {
             session: SessionId(3),
             sequence: Sequence(1),
             settled: Sequence(1),
         };
         let known = machine.sessions.look_up((&claim, None), None, TimeMs(2001));
         assert!(
-            matches!(&known, Known::Repeat(reply) if reply.index == Index(7) && is_skipped(&reply.outcome)),
+            matches!(&known, SessionLookup::Repeat(reply) if reply.index == Index(7) && is_skipped(&reply.outcome)),
             "{known:?}"
         );
         let kept = &machine.catalog().skipped[&Index(7)];

@@ -7,7 +7,7 @@ use crate::{Index, Offset, Row, RowHash, StateDigest, StateError, StateRead, Tab
 
 /// The position of the state on disk, and the digest that its rows must match.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Standing {
+pub struct CheckpointMeta {
     /// The last applied index.
     pub applied: Index,
     /// The digest as of `applied`.
@@ -16,7 +16,7 @@ pub struct Standing {
     pub streams: BTreeMap<String, Offset>,
 }
 
-/// The sums of the hashes of the rows on disk, for comparison with their [`Standing`].
+/// The sums of the hashes of the rows on disk, for comparison with their [`CheckpointMeta`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct RowSums {
     /// The sum for the rows that the digest covers.
@@ -50,14 +50,14 @@ impl RowSums {
     }
 }
 
-impl Standing {
+impl CheckpointMeta {
     /// Reads the metadata from the system table. Returns `None` if no checkpoint has been written.
     ///
     /// # Errors
     /// Fails on an I/O error, or if the row cannot be decoded.
-    pub fn of(rows: &dyn StateRead) -> Result<Option<Standing>, StateError> {
+    pub fn of(rows: &dyn StateRead) -> Result<Option<CheckpointMeta>, StateError> {
         let position: Option<Position> = system_row(rows, POSITION_KEY)?;
-        Ok(position.map(|position| Standing {
+        Ok(position.map(|position| CheckpointMeta {
             applied: position.applied,
             digest: position.digest,
             streams: position.streams,

@@ -49,8 +49,8 @@ const RECENT: usize = 8;
 
 /// The usage counts, and the set of counts that have changed since the last save.
 #[derive(Debug, Default)]
-pub(crate) struct KeptUsage {
-    kept: BTreeMap<Vec<u8>, Usage>,
+pub(crate) struct UsageStore {
+    totals: BTreeMap<Vec<u8>, Usage>,
     /// The increments that have not yet been added to the totals.
     recent: Vec<Usage>,
     /// The position in `recent` of the last match.
@@ -58,16 +58,16 @@ pub(crate) struct KeptUsage {
     dirty: BTreeSet<Vec<u8>>,
 }
 
-impl KeptUsage {
-    pub(crate) fn load(rows: &dyn StateRead) -> Result<KeptUsage, StateError> {
-        let mut usage = KeptUsage::default();
+impl UsageStore {
+    pub(crate) fn load(rows: &dyn StateRead) -> Result<UsageStore, StateError> {
+        let mut usage = UsageStore::default();
         let mut failed = None;
         rows.scan(SYSTEM_TABLE, USAGE_PREFIX, None, false, &mut |key, row| {
             if !key.starts_with(USAGE_PREFIX) {
                 return false;
             }
             match Usage::from_bytes(&row.document) {
-                Ok(one) => drop(usage.kept.insert(key.to_vec(), one)),
+                Ok(one) => drop(usage.totals.insert(key.to_vec(), one)),
                 Err(error) => {
                     failed = Some(StateError::Damaged(format!(
                         "a count of commands cannot be read: {error}"
@@ -92,7 +92,7 @@ impl KeptUsage {
             let place = self.recent.iter().position(|one| one.is(application, command, version));
             self.at = place.unwrap_or_else(|| {
                 if self.recent.len() == RECENT {
-                    self.settle();
+                    self.flush_recent();
                 }
                 self.recent.push(Usage {
                     application: application.to_owned(),
@@ -111,13 +111,13 @@ impl KeptUsage {
     }
 
     /// Adds the recent increments to the totals.
-    fn settle(&mut self) {
+    fn flush_recent(&mut self) {
         for one in self.recent.drain(..) {
             let key = one.key();
             self.dirty.insert(key.clone());
-            match self.kept.get_mut(&key) {
+            match self.totals.get_mut(&key) {
                 Some(kept) => add(kept, &one),
-                None => drop(self.kept.insert(key, one)),
+                None => drop(self.totals.insert(key, one)),
             }
         }
         self.at = 0;
@@ -125,7 +125,7 @@ impl KeptUsage {
 
     /// Returns an application's usage, by command and version.
     pub(crate) fn of(&self, application: &str) -> Vec<Usage> {
-        let mut all = self.kept.clone();
+        let mut all = self.totals.clone();
         all.retain(|_, one| one.application == application);
         for one in self.recent.iter().filter(|one| one.application == application) {
             match all.get_mut(&one.key()) {
@@ -138,15 +138,15 @@ impl KeptUsage {
 
     /// Removes an application's usage counts.
     pub(crate) fn forget(&mut self, application: &str) {
-        self.settle();
+        self.flush_recent();
         let keys: Vec<_> = self
-            .kept
+            .totals
             .iter()
             .filter(|(_, one)| one.application == application)
             .collect();
         let keys: Vec<Vec<u8>> = keys.into_iter().map(|(key, _)| key.clone()).collect();
         for key in keys {
-            self.kept.remove(&key);
+            self.totals.remove(&key);
             self.dirty.insert(key);
         }
     }
@@ -154,11 +154,11 @@ impl KeptUsage {
     /// Returns the keys and values of the rows that have changed since the last call. The value of a removed count is
     /// `None`.
     pub(crate) fn take_dirty(&mut self) -> Vec<(Vec<u8>, Option<Vec<u8>>)> {
-        self.settle();
+        self.flush_recent();
         let dirty = std::mem::take(&mut self.dirty).into_iter();
         dirty
             .map(|key| {
-                let row = self.kept.get(&key).map(Codec::to_bytes);
+                let row = self.totals.get(&key).map(Codec::to_bytes);
                 (key, row)
             })
             .collect()
@@ -174,7 +174,7 @@ fn add(kept: &mut Usage, more: &Usage) {
 mod tests {
     use super::*;
 
-    fn shown(usage: &KeptUsage, application: &str) -> Vec<String> {
+    fn shown(usage: &UsageStore, application: &str) -> Vec<String> {
         let all = usage.of(application).into_iter();
         all.map(|one| format!("{}@{} {} last {}", one.command, one.version, one.count, one.last.0))
             .collect()
@@ -182,7 +182,7 @@ mod tests {
 
     #[test]
     fn commands_and_versions_are_counted_separately() {
-        let mut usage = KeptUsage::default();
+        let mut usage = UsageStore::default();
         for round in 0..3 {
             for number in 0..RECENT as u16 + 3 {
                 usage.count("notes", "put", number, TimeMs(round * 100 + u64::from(number)));

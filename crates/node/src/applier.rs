@@ -18,16 +18,16 @@ use store::streams::{Streams, Trimmed};
 use tracing::info;
 
 use crate::checkpoint::{self, Done, MembersRow, Plan};
-use crate::limits::{APPEND_BYTES_MAX, APPLY_BATCH_MAX, CHECKPOINT_INTERVAL, PARK_RETRY, REHEARSAL_BEHIND};
-use crate::measures::Measures;
+use crate::limits::{APPEND_BYTES_MAX, APPLY_BATCH_MAX, CHECKPOINT_INTERVAL, PARK_RETRY, REHEARSAL_BACKLOG_MAX};
+use crate::measures::Metrics;
 use crate::progress::Progress;
-use crate::published::{Facts, Published};
+use crate::published::{AppliedState, AppliedSummary};
 use crate::quarantine::Quarantine;
-use crate::raft::{Applied, Batch, Committed, Queue, Responder, What};
-use crate::snapshots::{Keeper, Trouble};
+use crate::raft::{Applied, Batch, Committed, CommittedPayload, Queue, Responder};
+use crate::snapshots::{SnapshotStore, StorageProblem};
 
 /// The state machine and its tables. Only the applier writes to them, and many tasks read them.
-pub struct Held {
+pub struct SharedState {
     /// The deterministic state machine.
     pub machine: Machine,
     /// The state machine's tables.
@@ -39,7 +39,7 @@ pub struct Applier {
     /// Clock, tasks and I/O.
     pub environment: Environment,
     /// The state machine and its tables.
-    pub held: Arc<RwLock<Held>>,
+    pub shared: Arc<RwLock<SharedState>>,
     /// The writer for all streams.
     pub streams: Streams,
     /// The log, from which entries are read back if they did not fit in the queue.
@@ -47,7 +47,7 @@ pub struct Applier {
     /// Highest index that is durable in the local log.
     pub flushed: Arc<Progress>,
     /// The applied state that is published to other tasks.
-    pub published: Arc<Published>,
+    pub published: Arc<AppliedState>,
     /// Committed entries that are waiting to be applied.
     pub queue: Queue,
     /// The host that runs commands.
@@ -59,40 +59,40 @@ pub struct Applier {
     /// Highest level that this node supports.
     pub level_max: Level,
     /// Highest level recorded in the data directory.
-    pub level_noted: Level,
+    pub level_recorded: Level,
     /// The membership as of the last applied membership entry.
     pub members: Option<MembersRow>,
     /// Records an entry that crashed this node, so that it does not cause a crash loop.
     pub quarantine: Quarantine,
     /// The reason why the node is parked, if it is.
-    pub parked_for: Option<String>,
+    pub park_reason: Option<String>,
     /// Thresholds that trigger a checkpoint: dirty bytes, and time spent applying entries.
     pub checkpoint_after: (usize, Duration),
     /// Checksums of the state machine's internal rows on disk.
     pub sums: RowSums,
     /// The snapshot store.
-    pub keeper: Keeper,
+    pub keeper: SnapshotStore,
     /// Total size in bytes of the entries applied since startup.
     pub applied_bytes: Arc<AtomicU64>,
     /// The node's metrics.
-    pub measures: Arc<Measures>,
+    pub measures: Arc<Metrics>,
 }
 
 /// A view of all rows, and the index of the last entry that it reflects.
 pub type RowsAsOf = (Index, Arc<dyn View>);
 
 /// A control message for the applier.
-pub enum Order {
+pub enum ApplierMessage {
     /// A checkpoint has completed or failed.
     Checkpointed(Result<Done, String>),
     /// Create a snapshot from the next checkpoint.
-    Snapshot(oneshot::Sender<Result<Arc<Header>, Trouble>>),
+    Snapshot(oneshot::Sender<Result<Arc<Header>, StorageProblem>>),
     /// Verify all data on disk as of the next checkpoint.
-    Scan(oneshot::Sender<Result<Scanned, Trouble>>),
+    Scan(oneshot::Sender<Result<Scanned, StorageProblem>>),
     /// Return a view of the rows as of the next checkpoint.
-    View(oneshot::Sender<Result<RowsAsOf, Trouble>>),
+    View(oneshot::Sender<Result<RowsAsOf, StorageProblem>>),
     /// A snapshot or scrub has finished and no longer needs the stream files.
-    Looked,
+    ListingReleased,
     /// Write a checkpoint and stop.
     Stop(oneshot::Sender<()>),
 }
@@ -107,26 +107,26 @@ impl Applier {
     /// Runs the apply loop until it is asked to stop. Returns the reason as an error if the node must halt.
     pub async fn run(
         mut self,
-        mut orders: mpsc::UnboundedReceiver<Order>,
-        orders_back: mpsc::UnboundedSender<Order>,
+        mut messages: mpsc::UnboundedReceiver<ApplierMessage>,
+        message_sender: mpsc::UnboundedSender<ApplierMessage>,
     ) -> Result<(), String> {
         let mut checkpoints = Checkpoints {
             running: false,
             last: self.environment.clock.now(),
             applying: Duration::ZERO,
             trimmed: Trimmed::default(),
-            orders: orders_back,
-            wishes: Wishes::default(),
+            sender: message_sender,
+            requests: CheckpointRequests::default(),
         };
         let queue = self.queue.clone();
         loop {
             let end = futures::select_biased! {
-                order = futures::FutureExt::fuse(orders.recv()) => match order {
-                    Some(order) => self.obey(order, &mut checkpoints).await,
+                message = futures::FutureExt::fuse(messages.recv()) => match message {
+                    Some(message) => self.handle_message(message, &mut checkpoints).await,
                     None => Some(End::Stopped),
                 },
                 batch = futures::FutureExt::fuse(Box::pin(queue.next(APPLY_BATCH_MAX))) => {
-                    self.apply_batch(batch, &mut orders, &mut checkpoints).await
+                    self.apply_batch(batch, &mut messages, &mut checkpoints).await
                 },
             };
             match end {
@@ -142,18 +142,18 @@ impl Applier {
     async fn apply_batch(
         &mut self,
         batch: Batch,
-        orders: &mut mpsc::UnboundedReceiver<Order>,
+        messages: &mut mpsc::UnboundedReceiver<ApplierMessage>,
         checkpoints: &mut Checkpoints,
     ) -> Option<End> {
         let last = match &batch {
             Batch::Entries(entries) => entries.last().map(|committed| committed.index).unwrap_or_default(),
             Batch::InLog(_, last) => *last,
         };
-        if let Some(end) = self.wait_for_log(last, orders, checkpoints).await {
+        if let Some(end) = self.wait_for_log(last, messages, checkpoints).await {
             return Some(end);
         }
-        if self.rehearsal.is_open() && self.queue.waiting().0 > REHEARSAL_BEHIND {
-            self.rehearsal.pass_by();
+        if self.rehearsal.is_open() && self.queue.waiting().0 > REHEARSAL_BACKLOG_MAX {
+            self.rehearsal.skip_open_windows();
         }
         let mut rest = match self.entries_of(batch) {
             Ok(entries) => entries,
@@ -165,7 +165,7 @@ impl Applier {
             checkpoints.applying += self.environment.clock.now() - begun;
             match applied {
                 Ok(()) => {
-                    if self.parked_for.take().is_some() {
+                    if self.park_reason.take().is_some() {
                         self.measures.applying_again(last);
                     }
                     return None;
@@ -173,15 +173,15 @@ impl Applier {
                 Err(Stop::Halt(reason)) => return Some(End::Halted(reason)),
                 Err(Stop::Fault(reason)) => {
                     let index = rest.first().map(|committed| committed.index).unwrap_or_default();
-                    self.quarantine.note(index, &reason);
+                    self.quarantine.record_failure(index, &reason);
                     return Some(End::Halted(format!("this program failed at entry {index}: {reason}")));
                 }
                 Err(Stop::Diverged { entry, by, reason }) => {
-                    return Some(match self.quarantine.note_skip(entry, by) {
+                    return Some(match self.quarantine.record_skip(entry, by) {
                         // Record the skip first. After the rebuild, the node may reach this entry again and must not
                         // apply it.
                         Ok(()) => {
-                            self.quarantine.condition().diverged(&reason);
+                            self.quarantine.lifecycle().diverged(&reason);
                             End::Stopped
                         }
                         Err(error) => {
@@ -190,7 +190,7 @@ impl Applier {
                     });
                 }
                 Err(Stop::Park(reason)) => {
-                    if let Some(end) = self.park(reason, orders, checkpoints).await {
+                    if let Some(end) = self.park(reason, messages, checkpoints).await {
                         return Some(end);
                     }
                 }
@@ -226,7 +226,7 @@ impl Applier {
     async fn wait_for_log(
         &mut self,
         last: Index,
-        orders: &mut mpsc::UnboundedReceiver<Order>,
+        messages: &mut mpsc::UnboundedReceiver<ApplierMessage>,
         checkpoints: &mut Checkpoints,
     ) -> Option<End> {
         while self.flushed.get() < last {
@@ -234,16 +234,16 @@ impl Applier {
                 return Some(End::Halted("the log could not be written".to_owned()));
             }
             let flushed = self.flushed.clone();
-            let order = {
-                let (reached, order) = (flushed.reach(last), orders.recv());
-                futures::pin_mut!(reached, order);
-                match futures::future::select(reached, order).await {
+            let message = {
+                let (reached, message) = (flushed.reach(last), messages.recv());
+                futures::pin_mut!(reached, message);
+                match futures::future::select(reached, message).await {
                     futures::future::Either::Left(_) => continue,
-                    futures::future::Either::Right((order, _)) => order,
+                    futures::future::Either::Right((message, _)) => message,
                 }
             };
-            let end = match order {
-                Some(order) => self.obey(order, checkpoints).await,
+            let end = match message {
+                Some(message) => self.handle_message(message, checkpoints).await,
                 None => Some(End::Stopped),
             };
             if end.is_some() {
@@ -256,17 +256,17 @@ impl Applier {
     /// Applies and removes entries from the front of `rest` while holding the write lock. If an entry fails, it stays
     /// at the front.
     fn apply_some(&mut self, rest: &mut Vec<Committed>) -> Result<(), Stop> {
-        let mut answers: Vec<(Responder, Applied)> = Vec::with_capacity(rest.len());
+        let mut replies: Vec<(Responder, Applied)> = Vec::with_capacity(rest.len());
         let mut applied = 0;
-        let held = self.held.clone();
-        let mut guard = held.write();
+        let shared = self.shared.clone();
+        let mut guard = shared.write();
         let mut stopped = Ok(());
         let mut begun = self.measures.clock.now();
         for committed in rest.iter_mut() {
             match self.apply_one(&mut guard, committed) {
-                Ok(answer) => {
-                    begun = self.measures.entry_applied(committed, begun, &answer);
-                    answers.push((std::mem::replace(&mut committed.responder, Responder::nobody()), answer));
+                Ok(reply) => {
+                    begun = self.measures.entry_applied(committed, begun, &reply);
+                    replies.push((std::mem::replace(&mut committed.responder, Responder::none()), reply));
                     applied += 1;
                 }
                 Err(stop) => {
@@ -277,7 +277,7 @@ impl Applier {
         }
         rest.drain(..applied);
         self.measures.apply.batch.size(applied);
-        self.measures.apply.fuel.set(self.applications.fuel_spent_in_all());
+        self.measures.apply.fuel.set(self.applications.total_fuel_spent());
         self.published.publish_append_times(guard.machine.kafka());
         // Flush before replying, so that a command's events are readable once it is acknowledged.
         if let Err(error) = self.streams.flush() {
@@ -289,14 +289,14 @@ impl Applier {
         };
         let rehearsed = self.rehearsal.take_reports();
         if !rehearsed.is_empty() {
-            self.published.keep_rehearsed(rehearsed);
+            self.published.queue_rehearsed(rehearsed);
         }
         for (change, why) in self.rehearsal.take_faults() {
             let why = format!("it could not be rehearsed on this node: {why}");
-            self.published.found_unfit(change, &why);
+            self.published.mark_unfit(change, &why);
         }
         let machine = &guard.machine;
-        let facts = Facts {
+        let facts = AppliedSummary {
             applied: machine.applied(),
             time: machine.time(),
             digest: machine.digest(),
@@ -307,52 +307,52 @@ impl Applier {
             marked: machine.marked(),
             timer_next: machine.timer_next(),
             failed_at: Some(machine.applied().next())
-                .filter(|next| parked.is_some() && self.quarantine.stands_at(*next)),
+                .filter(|next| parked.is_some() && self.quarantine.is_quarantined(*next)),
             parked,
         };
         drop(guard);
         if !matches!(stopped, Err(Stop::Halt(_) | Stop::Fault(_) | Stop::Diverged { .. })) {
             self.published.publish(facts);
-            for (responder, answer) in answers {
-                responder.send(|| answer);
+            for (responder, reply) in replies {
+                responder.send(|| reply);
             }
         }
         stopped
     }
 
-    fn apply_one(&mut self, held: &mut Held, committed: &mut Committed) -> Result<Applied, Stop> {
+    fn apply_one(&mut self, shared: &mut SharedState, committed: &mut Committed) -> Result<Applied, Stop> {
         let (index, term) = (committed.index, committed.term);
-        let machine = &mut held.machine;
+        let machine = &mut shared.machine;
         if index <= machine.applied() {
             // After a restart from an older saved position, Raft delivers some entries again.
             return Ok(Applied::Unknown(format!("entry {index} was already applied")));
         }
-        if let What::Machine(payload) = &committed.what {
+        if let CommittedPayload::Machine(payload) = &committed.what {
             self.applied_bytes.fetch_add(payload.len() as u64, Ordering::Relaxed);
         }
         match &committed.what {
-            What::Blank => {
+            CommittedPayload::Blank => {
                 machine.apply_blank(index);
                 Ok(Applied::Nothing)
             }
-            What::Members(membership) => {
+            CommittedPayload::Members(membership) => {
                 let row = checkpoint::members_row(index, term, membership.clone());
                 let (voters, learners) = checkpoint::members_of(membership);
                 machine.apply_members(index, voters, learners);
                 self.members = row;
                 Ok(Applied::Nothing)
             }
-            What::Machine(payload) => {
+            CommittedPayload::Machine(payload) => {
                 let payload = payload.clone();
-                let output = self.apply_machine(held, index, &payload)?;
+                let output = self.apply_machine(shared, index, &payload)?;
                 Ok(Applied::Output(output))
             }
         }
     }
 
-    fn apply_machine(&mut self, held: &mut Held, index: Index, payload: &[u8]) -> Result<Output, Stop> {
-        let mut txn = EntryTxn::new(&mut held.state);
-        if held.machine.catalog().has(machine::Feature::Topics) {
+    fn apply_machine(&mut self, shared: &mut SharedState, index: Index, payload: &[u8]) -> Result<Output, Stop> {
+        let mut txn = EntryTxn::new(&mut shared.state);
+        if shared.machine.catalog().has(machine::Feature::Topics) {
             txn.split_batches();
         }
         let mut world = World {
@@ -362,7 +362,7 @@ impl Applier {
             rehearser: Some(&mut self.rehearsal),
             level_max: self.level_max,
         };
-        let machine = &mut held.machine;
+        let machine = &mut shared.machine;
         let output = match self.queue.skip_of(index) {
             Some((by, skip)) => self
                 .quarantine
@@ -371,10 +371,10 @@ impl Applier {
                 .quarantine
                 .guard(index, || machine.apply(index, payload, &mut world))?,
         };
-        self.quarantine.passed(index);
-        txn.append_events(held.machine.time(), &mut self.streams)
+        self.quarantine.mark_applied(index);
+        txn.append_events(shared.machine.time(), &mut self.streams)
             .map_err(|error| Stop::Halt(error.to_string()))?;
-        self.streams.trim(held.machine.stream_starts());
+        self.streams.trim(shared.machine.stream_starts());
         Ok(output)
     }
 
@@ -383,13 +383,13 @@ impl Applier {
     async fn park(
         &mut self,
         reason: String,
-        orders: &mut mpsc::UnboundedReceiver<Order>,
+        messages: &mut mpsc::UnboundedReceiver<ApplierMessage>,
         checkpoints: &mut Checkpoints,
     ) -> Option<End> {
         // Report each reason once, regardless of the number of retries.
-        if self.parked_for.as_ref() != Some(&reason) {
+        if self.park_reason.as_ref() != Some(&reason) {
             self.measures.parked(self.published.facts().applied, &reason);
-            self.parked_for = Some(reason);
+            self.park_reason = Some(reason);
         }
         let published = self.published.clone();
         let seen = published.changed.get();
@@ -401,24 +401,24 @@ impl Applier {
             futures::future::select(woken, sleep).await;
         };
         futures::pin_mut!(waited);
-        let order = orders.recv();
-        futures::pin_mut!(order);
-        match futures::future::select(waited, order).await {
+        let message = messages.recv();
+        futures::pin_mut!(message);
+        match futures::future::select(waited, message).await {
             futures::future::Either::Left(_) => None,
-            futures::future::Either::Right((Some(order), _)) => self.obey(order, checkpoints).await,
+            futures::future::Either::Right((Some(message), _)) => self.handle_message(message, checkpoints).await,
             futures::future::Either::Right((None, _)) => Some(End::Stopped),
         }
     }
 
-    async fn obey(&mut self, order: Order, checkpoints: &mut Checkpoints) -> Option<End> {
-        match order {
-            Order::Checkpointed(Ok(Done { written, plan })) => {
+    async fn handle_message(&mut self, message: ApplierMessage, checkpoints: &mut Checkpoints) -> Option<End> {
+        match message {
+            ApplierMessage::Checkpointed(Ok(Done { written, plan })) => {
                 match plan {
-                    Some(plan) => self.look_at(checkpoints, plan, written.view()),
+                    Some(plan) => self.serve_checkpoint_requests(checkpoints, plan, written.view()),
                     // No entry has been applied yet, so there is no checkpoint to read.
-                    None => std::mem::take(&mut checkpoints.wishes.under_way).fail(),
+                    None => std::mem::take(&mut checkpoints.requests.in_progress).fail(),
                 }
-                let retired = self.held.write().state.finish(written);
+                let retired = self.shared.write().state.finish(written);
                 let removal = self.streams.remove_trimmed(&std::mem::take(&mut checkpoints.trimmed));
                 // Freeing a large checkpoint and deleting files are too slow for the apply thread.
                 self.environment.spawn_worker("retire", async move {
@@ -428,16 +428,16 @@ impl Applier {
                 checkpoints.running = false;
                 checkpoints.last = self.environment.clock.now();
             }
-            Order::Checkpointed(Err(reason)) => return Some(End::Halted(reason)),
-            Order::Snapshot(done) => checkpoints.wishes.waiting.snapshots.push(done),
-            Order::Looked => {
+            ApplierMessage::Checkpointed(Err(reason)) => return Some(End::Halted(reason)),
+            ApplierMessage::Snapshot(done) => checkpoints.requests.waiting.snapshots.push(done),
+            ApplierMessage::ListingReleased => {
                 let removal = self.streams.remove_postponed();
                 self.environment
                     .spawn_worker("retire", async move { checkpoint::remove(removal) });
             }
-            Order::Scan(done) => checkpoints.wishes.waiting.scans.push(done),
-            Order::View(done) => checkpoints.wishes.waiting.views.push(done),
-            Order::Stop(done) => {
+            ApplierMessage::Scan(done) => checkpoints.requests.waiting.scans.push(done),
+            ApplierMessage::View(done) => checkpoints.requests.waiting.views.push(done),
+            ApplierMessage::Stop(done) => {
                 let end = match self.last_checkpoint(checkpoints) {
                     Ok(()) => End::Stopped,
                     Err(reason) => End::Halted(reason),
@@ -451,32 +451,32 @@ impl Applier {
     }
 
     /// Serves the view, snapshot and scrub requests for a completed checkpoint on a worker thread.
-    fn look_at(&self, checkpoints: &mut Checkpoints, plan: Plan, view: Arc<dyn View>) {
-        let wished = std::mem::take(&mut checkpoints.wishes.under_way);
+    fn serve_checkpoint_requests(&self, checkpoints: &mut Checkpoints, plan: Plan, view: Arc<dyn View>) {
+        let requested = std::mem::take(&mut checkpoints.requests.in_progress);
         let (keeper, log) = (self.keeper.clone(), self.log.clone());
-        let backend = self.held.read().state.backend();
+        let backend = self.shared.read().state.backend();
         let disk = self.environment.disk.clone();
-        let orders = checkpoints.orders.clone();
+        let messages = checkpoints.sender.clone();
         self.environment.spawn_worker("snapshot", async move {
             // The requester may have stopped waiting.
-            for done in wished.views {
+            for done in requested.views {
                 done.send(Ok((plan.index, view.clone()))).ok();
             }
-            if !wished.snapshots.is_empty() {
+            if !requested.snapshots.is_empty() {
                 let made = keeper.make(&plan, &*view);
-                for done in wished.snapshots {
+                for done in requested.snapshots {
                     done.send(made.clone()).ok();
                 }
             }
-            if !wished.scans.is_empty() {
+            if !requested.scans.is_empty() {
                 let scanned = scan(&plan, &*view, &*backend, &log, &*disk);
-                for done in wished.scans {
+                for done in requested.scans {
                     done.send(scanned.clone()).ok();
                 }
             }
             drop(plan);
             // The applier may have stopped in the meantime.
-            orders.send(Order::Looked).ok();
+            messages.send(ApplierMessage::ListingReleased).ok();
         });
     }
 
@@ -484,10 +484,10 @@ impl Applier {
         if checkpoints.running {
             return Ok(());
         }
-        let bytes = self.held.read().state.dirty_bytes();
+        let bytes = self.shared.read().state.dirty_bytes();
         self.measures.apply.dirty_bytes.set(bytes as u64);
         let waited = self.environment.clock.now() - checkpoints.last;
-        let wished = !checkpoints.wishes.waiting.is_empty();
+        let requested = !checkpoints.requests.waiting.is_empty();
         let (bytes_max, applying_max) = self.checkpoint_after;
         // Dirty bytes alone do not bound the replay time: a row that is overwritten repeatedly counts once, but all of
         // its commands would be replayed.
@@ -495,33 +495,33 @@ impl Applier {
         let is_due = is_large || (bytes > 0 && waited >= CHECKPOINT_INTERVAL);
         // A trim triggers a checkpoint. Its purpose is to free disk space, and no further writes may arrive for a long
         // time.
-        if !wished && !is_due && !self.streams.is_trimmed_anew() {
+        if !requested && !is_due && !self.streams.has_new_trims() {
             return Ok(());
         }
-        let Some(job) = self.begin_checkpoint(wished)? else {
+        let Some(job) = self.begin_checkpoint(requested)? else {
             return Ok(());
         };
-        if wished {
-            checkpoints.wishes.under_way = std::mem::take(&mut checkpoints.wishes.waiting);
+        if requested {
+            checkpoints.requests.in_progress = std::mem::take(&mut checkpoints.requests.waiting);
         }
         checkpoints.running = true;
         checkpoints.applying = Duration::ZERO;
         checkpoints.trimmed = self.streams.trimmed();
-        let (orders, measures) = (checkpoints.orders.clone(), self.measures.clone());
+        let (messages, measures) = (checkpoints.sender.clone(), self.measures.clone());
         self.environment.spawn_worker("checkpoint", async move {
             // If the applier has stopped in the meantime, the result is not needed.
             let written = measures.checkpoint(|| job.write());
-            orders.send(Order::Checkpointed(written)).ok();
+            messages.send(ApplierMessage::Checkpointed(written)).ok();
         });
         Ok(())
     }
 
     fn begin_checkpoint(&mut self, planned: bool) -> Result<Option<checkpoint::Job>, String> {
-        self.note_level()?;
+        self.record_level()?;
         let applied = self.published.facts().applied;
         let term = self.log.term_at(applied).filter(|_| planned);
         checkpoint::begin(
-            &self.held,
+            &self.shared,
             &mut self.streams,
             self.members.as_ref(),
             &mut self.sums,
@@ -531,13 +531,13 @@ impl Applier {
 
     /// Records the cluster's level in the data directory. This must precede any data written at a new level, so that an
     /// older binary detects that it cannot read the data.
-    fn note_level(&mut self) -> Result<(), String> {
+    fn record_level(&mut self) -> Result<(), String> {
         let level = self.published.facts().catalog.cluster.level;
-        if level > self.level_noted {
-            let condition = self.quarantine.condition();
+        if level > self.level_recorded {
+            let condition = self.quarantine.lifecycle();
             let noted = identity::raise(&*self.environment.disk, condition.data(), level);
             noted.map_err(|error| error.to_string())?;
-            self.level_noted = level;
+            self.level_recorded = level;
         }
         Ok(())
     }
@@ -551,7 +551,7 @@ impl Applier {
         match self.begin_checkpoint(false)? {
             Some(job) => {
                 let done = self.measures.checkpoint(|| job.write())?;
-                drop(self.held.write().state.finish(done.written));
+                drop(self.shared.write().state.finish(done.written));
                 let trimmed = self.streams.trimmed();
                 checkpoint::remove(self.streams.remove_trimmed(&trimmed));
                 Ok(())
@@ -562,19 +562,25 @@ impl Applier {
 }
 
 /// Reads and verifies all data on disk as of a checkpoint.
-fn scan(plan: &Plan, view: &dyn View, backend: &dyn Backend, log: &Log, disk: &dyn Disk) -> Result<Scanned, Trouble> {
+fn scan(
+    plan: &Plan,
+    view: &dyn View,
+    backend: &dyn Backend,
+    log: &Log,
+    disk: &dyn Disk,
+) -> Result<Scanned, StorageProblem> {
     let (_, sums) = checkpoint::check_rows(view)?;
     backend.check_files()?;
     plan.streams.check(disk)?;
     log.check().map_err(|error| match error {
         store::log::Error::Disk { .. } | store::log::Error::Format(store::format::Error::Disk { .. }) => {
-            Trouble::Failed(error.to_string())
+            StorageProblem::Failed(error.to_string())
         }
         store::log::Error::Format(_)
         | store::log::Error::Damaged { .. }
         | store::log::Error::Missing { .. }
         | store::log::Error::Purged { .. }
-        | store::log::Error::Options(_) => Trouble::LogDamaged(error.to_string()),
+        | store::log::Error::Options(_) => StorageProblem::LogDamaged(error.to_string()),
     })?;
     Ok(Scanned {
         index: plan.index,
@@ -589,29 +595,29 @@ struct Checkpoints {
     applying: Duration,
     /// The stream start offsets that the running checkpoint makes durable.
     trimmed: Trimmed,
-    orders: mpsc::UnboundedSender<Order>,
-    wishes: Wishes,
+    sender: mpsc::UnboundedSender<ApplierMessage>,
+    requests: CheckpointRequests,
 }
 
 /// Pending requests that need a checkpoint.
 #[derive(Default)]
-struct Wishes {
+struct CheckpointRequests {
     /// Requests for the next checkpoint.
-    waiting: Wished,
+    waiting: RequestSet,
     /// Requests for the checkpoint that is being written.
-    under_way: Wished,
+    in_progress: RequestSet,
 }
 
 #[derive(Default)]
-struct Wished {
-    snapshots: Vec<oneshot::Sender<Result<Arc<Header>, Trouble>>>,
-    scans: Vec<oneshot::Sender<Result<Scanned, Trouble>>>,
-    views: Vec<oneshot::Sender<Result<RowsAsOf, Trouble>>>,
+struct RequestSet {
+    snapshots: Vec<oneshot::Sender<Result<Arc<Header>, StorageProblem>>>,
+    scans: Vec<oneshot::Sender<Result<Scanned, StorageProblem>>>,
+    views: Vec<oneshot::Sender<Result<RowsAsOf, StorageProblem>>>,
 }
 
-impl Wished {
+impl RequestSet {
     fn fail(self) {
-        let nothing = || Trouble::Failed("this node has not applied any entries yet".to_owned());
+        let nothing = || StorageProblem::Failed("this node has not applied any entries yet".to_owned());
         // The requester may have stopped waiting.
         for done in self.snapshots {
             done.send(Err(nothing())).ok();

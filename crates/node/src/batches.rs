@@ -14,7 +14,7 @@ use machine::codec::Codec;
 use machine::{Cluster, NodeId, Outcome, Pending, Reply, Request, RequestsBy, SubmitError, record};
 use parking_lot::Mutex;
 
-use crate::calls::{LeaderCalls, Passed, elsewhere};
+use crate::calls::{Forwarded, LeaderCalls, map_leader_error};
 use crate::limits::{BATCH_IDLE_MAX, BATCH_PART_BYTES, BATCHES_MAX, PEER_SUBMIT_TIMEOUT};
 use crate::peer::caller::Error as CallError;
 use crate::peer::frames::Kind;
@@ -25,7 +25,7 @@ pub struct Part {
     /// The batch id, which is used to request further replies.
     batch: u64,
     /// Never empty.
-    answers: Vec<Passed<Reply>>,
+    answers: Vec<Forwarded<Reply>>,
 }
 record!(Part { batch, answers });
 
@@ -45,7 +45,7 @@ struct Running {
 
 /// Replies that the forwarding node has not requested yet.
 struct Waiting {
-    answers: mpsc::Receiver<Passed<Reply>>,
+    answers: mpsc::Receiver<Forwarded<Reply>>,
     /// Number of replies that have not been sent to the forwarding node.
     left: usize,
 }
@@ -83,7 +83,7 @@ impl Batches {
         self.environment.spawn("passed batch", async move {
             for answer in cluster.submit_in_order(requests) {
                 // The receiver is gone. Commands that are already in the log are still applied.
-                if sender.send(Passed(answer.await)).await.is_err() {
+                if sender.send(Forwarded(answer.await)).await.is_err() {
                     return;
                 }
             }
@@ -98,7 +98,7 @@ impl Batches {
         let first = self.next(batch).await;
         Ok(first.unwrap_or_else(|why| Part {
             batch,
-            answers: vec![Passed(Err(SubmitError::OutcomeUnknown(why)))],
+            answers: vec![Forwarded(Err(SubmitError::OutcomeUnknown(why)))],
         }))
     }
 
@@ -128,7 +128,7 @@ impl Batches {
 }
 
 /// Returns the approximate encoded size of a reply.
-fn bytes_of(answer: &Passed<Reply>) -> usize {
+fn bytes_of(answer: &Forwarded<Reply>) -> usize {
     match &answer.0 {
         Ok(Reply {
             outcome: Outcome::Applied(bytes) | Outcome::Refused(bytes),
@@ -139,60 +139,60 @@ fn bytes_of(answer: &Passed<Reply>) -> usize {
 }
 
 /// Forwards requests to the leader, with the same semantics as [`Commands::submit_in_order`].
-pub fn pass(
+pub fn forward(
     calls: &LeaderCalls,
     leader: NodeId,
     requests: Vec<Request>,
 ) -> Vec<Pending<'static, Result<Reply, SubmitError>>> {
     let count = requests.len();
-    let ahead = Ahead {
+    let forwarded = ForwardedBatch {
         calls: calls.clone(),
         leader,
-        way: Way::Fresh(RequestsBy(requests).to_bytes()),
-        came: 0,
+        phase: Phase::Unsent(RequestsBy(requests).to_bytes()),
+        received: 0,
         answers: BTreeMap::new(),
     };
-    let ahead = Arc::new(Turns::new(ahead));
-    let answer = |place| -> Pending<'static, _> {
-        let ahead = ahead.clone();
-        Box::pin(async move { ahead.lock().await.answer(place).await })
+    let forwarded = Arc::new(Turns::new(forwarded));
+    let answer = |position| -> Pending<'static, _> {
+        let forwarded = forwarded.clone();
+        Box::pin(async move { forwarded.lock().await.answer(position).await })
     };
     (0..count).map(answer).collect()
 }
 
 /// The forwarding node's state for a batch that it sends to the leader.
-struct Ahead {
+struct ForwardedBatch {
     calls: LeaderCalls,
     leader: NodeId,
-    way: Way,
+    phase: Phase,
     /// Number of replies received.
-    came: usize,
+    received: usize,
     /// Replies that were received but not consumed yet, by position in the batch.
     answers: BTreeMap<usize, Result<Reply, SubmitError>>,
 }
 
 /// The phase of a forwarded batch, which determines how the next replies are requested.
-enum Way {
+enum Phase {
     /// The commands have not been sent yet. The first replies arrive in response to them.
-    Fresh(Vec<u8>),
+    Unsent(Vec<u8>),
     /// Further replies are requested by batch id.
     Begun(u64),
     /// No more replies will arrive.
     Ended(SubmitError),
 }
 
-impl Ahead {
-    async fn answer(&mut self, place: usize) -> Result<Reply, SubmitError> {
+impl ForwardedBatch {
+    async fn answer(&mut self, position: usize) -> Result<Reply, SubmitError> {
         loop {
-            if let Some(answer) = self.answers.remove(&place) {
+            if let Some(answer) = self.answers.remove(&position) {
                 return answer;
             }
             let part = self.next().await?;
-            self.way = Way::Begun(part.batch);
-            for Passed(answer) in part.answers {
-                let answer = answer.map_err(|error| elsewhere(self.leader, error));
-                self.answers.insert(self.came, answer);
-                self.came += 1;
+            self.phase = Phase::Begun(part.batch);
+            for Forwarded(answer) in part.answers {
+                let answer = answer.map_err(|error| map_leader_error(self.leader, error));
+                self.answers.insert(self.received, answer);
+                self.received += 1;
             }
         }
     }
@@ -200,24 +200,24 @@ impl Ahead {
     async fn next(&mut self) -> Result<Part, SubmitError> {
         // If this future is cancelled, the replies in flight are lost, so the batch stays in the ended phase.
         let given_up = SubmitError::OutcomeUnknown("the wait for the reply was cancelled".to_owned());
-        let way = mem::replace(&mut self.way, Way::Ended(given_up));
-        let answer = match way {
-            Way::Fresh(requests) => self.ask(Kind::Batch, requests).await.map_err(|error| match error {
+        let phase = mem::replace(&mut self.phase, Phase::Ended(given_up));
+        let answer = match phase {
+            Phase::Unsent(requests) => self.ask(Kind::Batch, requests).await.map_err(|error| match error {
                 CallError::Lost | CallError::Slow(_) => SubmitError::OutcomeUnknown(error.to_string()),
                 CallError::Unreachable(_) | CallError::Failed(_) => SubmitError::NotLeader {
                     leader: Some(self.leader),
                 },
             }),
-            Way::Begun(batch) => {
+            Phase::Begun(batch) => {
                 let answer = self.ask(Kind::BatchNext, batch.to_bytes()).await;
                 answer.map_err(|error| SubmitError::OutcomeUnknown(error.to_string()))
             }
-            Way::Ended(error) => Err(error),
+            Phase::Ended(error) => Err(error),
         };
         let part = answer.and_then(|answer| {
             Part::from_bytes(&answer).map_err(|error| SubmitError::OutcomeUnknown(error.to_string()))
         });
-        part.inspect_err(|error| self.way = Way::Ended(error.clone()))
+        part.inspect_err(|error| self.phase = Phase::Ended(error.clone()))
     }
 
     async fn ask(&self, kind: Kind, body: Vec<u8>) -> Result<Bytes, CallError> {

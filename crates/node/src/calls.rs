@@ -7,8 +7,9 @@ use bytes::Bytes;
 use environment::{Environment, timeout};
 use machine::codec::{Codec, Reader};
 use machine::{
-    Body, CalledRequest, Catalog, Cluster, Decision, Entry, Feature, Index, MemberNote, NodeId, NoteMember, Outlook,
-    Pending, PlanMembers, RegisterNode, Request, RequestsBy, Role, SubmitError, TimeMs, TimedReply, record, variants,
+    Body, Catalog, Cluster, Decision, Entry, FaultTolerance, Feature, Index, MemberNote, NodeId, NoteMember, Pending,
+    PlanMembers, RegisterNode, Request, RequestWithCaller, RequestsBy, Role, SubmitError, TimeMs, TimedReply, record,
+    variants,
 };
 
 use crate::batches::Batches;
@@ -22,7 +23,7 @@ use crate::peer::server::Calls;
 use crate::raft::{Group, GroupError};
 use crate::repair::Front;
 use crate::snapshots;
-use crate::upkeep::Upkeep;
+use crate::upkeep::Maintenance;
 
 /// The leader's response to a proposed control entry, in its wire form.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -78,38 +79,38 @@ impl From<Decision> for Proposed {
 
 /// The result of a request that another node forwarded, in its wire form.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Passed<T>(pub Result<T, SubmitError>);
+pub struct Forwarded<T>(pub Result<T, SubmitError>);
 
-impl<T: Codec> Codec for Passed<T> {
+impl<T: Codec> Codec for Forwarded<T> {
     fn encode(&self, out: &mut Vec<u8>) {
-        let (number, why) = match &self.0 {
+        let (number, reason) = match &self.0 {
             Ok(answer) => {
                 out.push(1);
                 return answer.encode(out);
             }
             Err(SubmitError::NotLeader { .. }) => (2, ""),
-            Err(SubmitError::OutcomeUnknown(why)) => (3, why.as_str()),
-            Err(SubmitError::Overloaded(why)) => (4, why.as_str()),
-            Err(SubmitError::TooLarge(why)) => (5, why.as_str()),
-            Err(SubmitError::DiskFull(why)) => (6, why.as_str()),
-            Err(SubmitError::Unavailable(why)) => (7, why.as_str()),
+            Err(SubmitError::OutcomeUnknown(reason)) => (3, reason.as_str()),
+            Err(SubmitError::Overloaded(reason)) => (4, reason.as_str()),
+            Err(SubmitError::TooLarge(reason)) => (5, reason.as_str()),
+            Err(SubmitError::DiskFull(reason)) => (6, reason.as_str()),
+            Err(SubmitError::Unavailable(reason)) => (7, reason.as_str()),
         };
         out.push(number);
-        why.to_owned().encode(out);
+        reason.to_owned().encode(out);
     }
     fn decode(reader: &mut Reader<'_>) -> Result<Self, machine::codec::Error> {
         let number = reader.byte()?;
         if number == 1 {
-            return Ok(Passed(Ok(Codec::decode(reader)?)));
+            return Ok(Forwarded(Ok(Codec::decode(reader)?)));
         }
-        let why = String::decode(reader)?;
-        Ok(Passed(Err(match number {
+        let reason = String::decode(reader)?;
+        Ok(Forwarded(Err(match number {
             2 => SubmitError::NotLeader { leader: None },
-            3 => SubmitError::OutcomeUnknown(why),
-            4 => SubmitError::Overloaded(why),
-            5 => SubmitError::TooLarge(why),
-            6 => SubmitError::DiskFull(why),
-            7 => SubmitError::Unavailable(why),
+            3 => SubmitError::OutcomeUnknown(reason),
+            4 => SubmitError::Overloaded(reason),
+            5 => SubmitError::TooLarge(reason),
+            6 => SubmitError::DiskFull(reason),
+            7 => SubmitError::Unavailable(reason),
             number => return Err(reader.unknown("response to a forwarded request", u64::from(number))),
         })))
     }
@@ -117,19 +118,19 @@ impl<T: Codec> Codec for Passed<T> {
 
 /// The reason why a leader is looking for a successor, for cases in which the peer's response depends on it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Unfit {
+pub enum TransferReason {
     /// The leader is slow.
     Slow {
         /// The leader's slowness, as a percentage of the permitted maximum.
         slowness: u64,
     },
     /// Clients may be unable to reach the leader. Each peer reports whether it can reach the leader's client address.
-    OutOfReach,
+    Unreachable,
 }
 
-variants!(Unfit {
+variants!(TransferReason {
     1 Slow { slowness },
-    2 OutOfReach {},
+    2 Unreachable {},
 });
 
 /// A snapshot offer, sent when the leader has purged entries that a node needs.
@@ -143,7 +144,7 @@ pub struct Offer {
 record!(Offer { index, from });
 
 /// The handler for incoming peer RPCs.
-pub struct Answers {
+pub struct PeerCallHandler {
     /// The local interface to the cluster.
     pub cluster: Arc<dyn Cluster>,
     /// The Raft group.
@@ -151,7 +152,7 @@ pub struct Answers {
     /// Forwards requests that only the leader can handle.
     pub leader: LeaderCalls,
     /// Creates and reads snapshots, and accepts snapshot offers.
-    pub upkeep: Upkeep,
+    pub upkeep: Maintenance,
     /// Command batches that other nodes have forwarded.
     pub batches: Batches,
     /// Clock, tasks and I/O.
@@ -162,8 +163,8 @@ pub struct Answers {
     pub fitness: Fitness,
 }
 
-impl Calls for Answers {
-    fn answer(&self, caller: NodeId, kind: Kind, body: Bytes) -> Pending<'_, Result<Vec<u8>, String>> {
+impl Calls for PeerCallHandler {
+    fn handle_call(&self, caller: NodeId, kind: Kind, body: Bytes) -> Pending<'_, Result<Vec<u8>, String>> {
         Box::pin(async move {
             match kind {
                 Kind::ReadIndex => {
@@ -172,19 +173,19 @@ impl Calls for Answers {
                 }
                 Kind::Propose => {
                     let entry = Entry::from_bytes(&body).map_err(|error| error.to_string())?;
-                    self.propose(nodes_own(entry.body)?)
+                    self.propose(require_node_entry(entry.body)?)
                         .await
                         .map(|proposed| proposed.to_bytes())
                 }
-                Kind::Join => self.let_join(&body).await,
+                Kind::Join => self.handle_join(&body).await,
                 Kind::Submit => {
-                    let CalledRequest(request) = Codec::from_bytes(&body).map_err(|error| error.to_string())?;
-                    self.fitness.passed(1);
-                    Ok(Passed(self.cluster.submit(request).await).to_bytes())
+                    let RequestWithCaller(request) = Codec::from_bytes(&body).map_err(|error| error.to_string())?;
+                    self.fitness.count_forwarded(1);
+                    Ok(Forwarded(self.cluster.submit(request).await).to_bytes())
                 }
                 Kind::Batch => {
                     let RequestsBy(requests) = Codec::from_bytes(&body).map_err(|error| error.to_string())?;
-                    self.fitness.passed(requests.len());
+                    self.fitness.count_forwarded(requests.len());
                     Ok(self.batches.begin(requests).await?.to_bytes())
                 }
                 Kind::BatchNext => {
@@ -193,18 +194,18 @@ impl Calls for Answers {
                 }
                 Kind::MayLead => self.may_lead(&body).await,
                 Kind::Outlook => self.outlook(&body).await,
-                Kind::Held => self.held_by(&body).await,
+                Kind::Held => self.last_stored_by(&body).await,
                 Kind::SubmitTimed => {
-                    let CalledRequest(request) = Codec::from_bytes(&body).map_err(|error| error.to_string())?;
-                    self.fitness.passed(1);
-                    Ok(Passed(self.submit_timed(request).await).to_bytes())
+                    let RequestWithCaller(request) = Codec::from_bytes(&body).map_err(|error| error.to_string())?;
+                    self.fitness.count_forwarded(1);
+                    Ok(Forwarded(self.submit_timed(request).await).to_bytes())
                 }
                 Kind::Control => {
                     let entry = Entry::from_bytes(&body).map_err(|error| error.to_string())?;
                     if let Body::Requests(_) | Body::RequestsBy(_) = entry.body.bare() {
                         return Err("commands cannot be sent as a control entry".to_owned());
                     }
-                    Ok(Passed(self.cluster.propose(entry.body).await).to_bytes())
+                    Ok(Forwarded(self.cluster.propose(entry.body).await).to_bytes())
                 }
                 Kind::SnapshotOffer => {
                     let offer = Offer::from_bytes(&body).map_err(|error| error.to_string())?;
@@ -214,11 +215,11 @@ impl Calls for Answers {
                     let at_least = Index::from_bytes(&body).map_err(|error| error.to_string())?;
                     self.snapshot_for(caller, at_least).await
                 }
-                Kind::SnapshotRead => self.piece_for(caller, &body).await,
+                Kind::SnapshotRead => self.read_snapshot_chunk(caller, &body).await,
                 Kind::Front => self.front().await.map(|front| front.to_bytes()),
                 Kind::WhoLeads => self.leader.address().map(|address| address.to_bytes()),
                 Kind::Clock => Ok(self.environment.clock.wall_ms().to_bytes()),
-                Kind::Whereabouts => Ok(self.leader.peers().whereabouts().to_bytes()),
+                Kind::Whereabouts => Ok(self.leader.peers().address_book().to_bytes()),
                 Kind::Hello
                 | Kind::Welcome
                 | Kind::Refusal
@@ -246,25 +247,25 @@ pub async fn reaches(environment: &Environment, catalog: &Catalog, member: NodeI
 
 /// Computes the current fault tolerance by probing the members. Heartbeats are not sufficient, because a member that
 /// has just died still appears alive.
-pub async fn outlook(group: &Group, catalog: &Catalog, plan: Option<&PlanMembers>) -> Outlook {
-    let answers = answering(group).await;
-    Outlook::of(catalog, plan, |node| answers.contains(&node))
+pub async fn outlook(group: &Group, catalog: &Catalog, plan: Option<&PlanMembers>) -> FaultTolerance {
+    let answers = responsive_members(group).await;
+    FaultTolerance::of(catalog, plan, |node| answers.contains(&node))
 }
 
 /// Returns the members that currently respond to a probe, including this node.
-pub async fn answering(group: &Group) -> BTreeSet<NodeId> {
+pub async fn responsive_members(group: &Group) -> BTreeSet<NodeId> {
     let (members, me) = (group.view().members, group.node());
     let alive = members.iter().filter(|member| member.node != me && member.alive);
-    let asked = alive.map(|member| async {
+    let request = alive.map(|member| async {
         let caller = group.caller(member.node);
         let answer = caller.call(Kind::Clock, Vec::new(), CLOCK_CALL_TIMEOUT).await;
         answer.is_ok().then_some(member.node)
     });
-    let answered = futures::future::join_all(asked).await;
+    let answered = futures::future::join_all(request).await;
     answered.into_iter().flatten().chain([me]).collect()
 }
 
-impl Answers {
+impl PeerCallHandler {
     /// Returns the end of this node's log, after a quorum has confirmed that this node is the leader.
     async fn front(&self) -> Result<Front, String> {
         self.group.read_index().await.map_err(|error| error.to_string())?;
@@ -282,14 +283,14 @@ impl Answers {
     async fn snapshot_for(&self, caller: NodeId, at_least: Index) -> Result<Vec<u8>, String> {
         let header = self.upkeep.snapshot(at_least).await?;
         let bytes = self.upkeep.bytes_of(&header).await;
-        self.followers.copies(caller, header.index, bytes);
+        self.followers.snapshot_started(caller, header.index, bytes);
         Ok(header.to_bytes())
     }
 
-    async fn piece_for(&self, caller: NodeId, asked: &[u8]) -> Result<Vec<u8>, String> {
-        let piece = self.upkeep.read(snapshots::read_piece(asked)?).await?;
-        self.followers.copied(caller, piece.len() as u64);
-        Ok(piece)
+    async fn read_snapshot_chunk(&self, caller: NodeId, request: &[u8]) -> Result<Vec<u8>, String> {
+        let chunk = self.upkeep.read(snapshots::decode_chunk_request(request)?).await?;
+        self.followers.snapshot_progressed(caller, chunk.len() as u64);
+        Ok(chunk)
     }
 
     async fn submit_timed(&self, request: Request) -> Result<TimedReply, SubmitError> {
@@ -297,12 +298,12 @@ impl Answers {
         let received = clock.now();
         let reply = self.cluster.submit(request).await?;
         let times = self.leader.peers().measures().entries.times(reply.index);
-        let times = times.told(received, clock.now());
+        let times = times.relative_to(received, clock.now());
         Ok(TimedReply { reply, times })
     }
 
     /// Handles a join request: a registration, optionally followed by the flags `learner` and `named`.
-    async fn let_join(&self, body: &[u8]) -> Result<Vec<u8>, String> {
+    async fn handle_join(&self, body: &[u8]) -> Result<Vec<u8>, String> {
         let mut reader = Reader::new(body);
         let register = RegisterNode::decode(&mut reader).map_err(|error| error.to_string())?;
         let mut flag = || match reader.left() {
@@ -314,8 +315,8 @@ impl Answers {
         match self.admit(register, learner, named).await {
             Ok(joined) => Ok(joined.to_bytes()),
             // The caller interprets a failure as "`named` is not supported" and would repeat the request without it.
-            Err(why) if named => Ok(Proposed::Refused(why).to_bytes()),
-            Err(why) => Err(why),
+            Err(reason) if named => Ok(Proposed::Refused(reason).to_bytes()),
+            Err(reason) => Err(reason),
         }
     }
 
@@ -337,33 +338,33 @@ impl Answers {
         ];
         for what in notes.into_iter().flatten() {
             let noted = Body::NoteMember(NoteMember { node, what });
-            if let Proposed::Refused(why) = self.leader.propose(&*self.cluster, noted).await.map_err(text)? {
-                return Err(why);
+            if let Proposed::Refused(reason) = self.leader.propose(&*self.cluster, noted).await.map_err(text)? {
+                return Err(reason);
             }
         }
         Ok(joined)
     }
 
     /// Checks whether this node can take over as leader. The error is the reason why it should not.
-    async fn may_lead(&self, asked: &[u8]) -> Result<Vec<u8>, String> {
+    async fn may_lead(&self, request: &[u8]) -> Result<Vec<u8>, String> {
         let status = self.cluster.status();
-        if let Some(why) = status.refuses.or(status.parked) {
-            return Err(why);
+        if let Some(reason) = status.refuses.or(status.parked) {
+            return Err(reason);
         }
         if let Some(from) = self.upkeep.condition().votes_from() {
             return Err(format!("it cannot vote until it has received entry {from} again"));
         }
         // An empty body requests no further checks. A parked leader sends one, for example.
-        let why = match asked {
+        let reason = match request {
             [] => return Ok(Vec::new()),
-            asked => Unfit::from_bytes(asked).map_err(|error| error.to_string())?,
+            request => TransferReason::from_bytes(request).map_err(|error| error.to_string())?,
         };
-        match why {
-            Unfit::Slow { slowness } if !self.fitness.is_faster_than(slowness) => {
+        match reason {
+            TransferReason::Slow { slowness } if !self.fitness.is_faster_than(slowness) => {
                 Err("it is as slow as the leader".to_owned())
             }
-            Unfit::Slow { .. } => Ok(Vec::new()),
-            Unfit::OutOfReach => {
+            TransferReason::Slow { .. } => Ok(Vec::new()),
+            TransferReason::Unreachable => {
                 let leader = self.group.other_leader().ok_or("the leader has changed")?;
                 Ok(reaches(&self.environment, &self.cluster.catalog(), leader)
                     .await
@@ -374,25 +375,25 @@ impl Answers {
 
     /// Returns the last entry that a member is known to have stored. The leader knows the exact index. Other nodes know
     /// it as of the last digest comparison.
-    async fn held_by(&self, asked: &[u8]) -> Result<Vec<u8>, String> {
-        let mut reader = Reader::new(asked);
+    async fn last_stored_by(&self, request: &[u8]) -> Result<Vec<u8>, String> {
+        let mut reader = Reader::new(request);
         let node = NodeId::decode(&mut reader).map_err(|error| error.to_string())?;
         let members = self.group.view().members;
         let matched = members
             .into_iter()
             .find(|member| member.node == node)
             .and_then(|member| member.matched);
-        let mut held = self.leader.peers().compared(node).max(matched.unwrap_or_default());
+        let mut stored = self.leader.peers().compared(node).max(matched.unwrap_or_default());
         // The caller may not know the leader, so ask the leader on its behalf. The trailing byte marks a forwarded
         // request, which is not forwarded again.
         if let Some(leader) = self.group.other_leader().filter(|_| reader.left() == 0) {
             let question = [node.to_bytes(), vec![1]].concat();
             let caller = self.leader.caller(leader);
             if let Ok(answer) = caller.call(Kind::Held, question, PEER_CALL_TIMEOUT).await {
-                held = held.max(Index::from_bytes(&answer).unwrap_or_default());
+                stored = stored.max(Index::from_bytes(&answer).unwrap_or_default());
             }
         }
-        Ok(held.to_bytes())
+        Ok(stored.to_bytes())
     }
 
     async fn outlook(&self, plan: &[u8]) -> Result<Vec<u8>, String> {
@@ -412,8 +413,8 @@ impl Answers {
 }
 
 /// Rejects any entry other than a node's own reports and registration.
-fn nodes_own(body: Body) -> Result<Body, String> {
-    match body.is_nodes_own() {
+fn require_node_entry(body: Body) -> Result<Body, String> {
+    match body.any_node_may_submit() {
         true => Ok(body),
         false => Err("a node may only report and register itself".to_owned()),
     }
@@ -421,7 +422,7 @@ fn nodes_own(body: Body) -> Result<Body, String> {
 
 /// Maps the errors of a stopping or deposed leader to `NotLeader`. The request was not accepted, so it can be retried
 /// on the next leader.
-pub fn elsewhere(leader: NodeId, error: SubmitError) -> SubmitError {
+pub fn map_leader_error(leader: NodeId, error: SubmitError) -> SubmitError {
     match error {
         SubmitError::Unavailable(_) | SubmitError::NotLeader { .. } => SubmitError::NotLeader { leader: Some(leader) },
         SubmitError::OutcomeUnknown(_)
@@ -492,7 +493,7 @@ impl LeaderCalls {
                 Err(error) => return Err(error.to_string()),
             }
             let leader = self.group.other_leader().ok_or("no leader is known")?;
-            let Some(answer) = self.ask(leader, Kind::ReadIndex, Vec::new()).await else {
+            let Some(answer) = self.call_leader(leader, Kind::ReadIndex, Vec::new()).await else {
                 continue;
             };
             let answer = answer.map_err(|error| format!("{}: {error}", self.peers.address(leader, "the leader")))?;
@@ -502,7 +503,7 @@ impl LeaderCalls {
 
     /// Calls the leader and waits for its response. Returns `None` if another node becomes leader first. A hung leader
     /// keeps its connections open, so a leader change is the only early sign that no response will arrive.
-    async fn ask(&self, leader: NodeId, kind: Kind, body: Vec<u8>) -> Option<Result<Bytes, CallError>> {
+    async fn call_leader(&self, leader: NodeId, kind: Kind, body: Vec<u8>) -> Option<Result<Bytes, CallError>> {
         let caller = self.caller(leader);
         let (answer, replaced) = (caller.call(kind, body, PEER_CALL_TIMEOUT), self.group.replaced(leader));
         futures::pin_mut!(answer, replaced);
@@ -515,8 +516,8 @@ impl LeaderCalls {
     /// Forwards a client request to the leader over the peer connection.
     ///
     /// # Errors
-    /// See [`machine::Passing`].
-    pub async fn pass<T: Codec>(&self, leader: NodeId, kind: Kind, body: Vec<u8>) -> Result<T, SubmitError> {
+    /// See [`machine::Forwarding`].
+    pub async fn forward<T: Codec>(&self, leader: NodeId, kind: Kind, body: Vec<u8>) -> Result<T, SubmitError> {
         let not_taken = || SubmitError::NotLeader { leader: Some(leader) };
         let caller = self.caller(leader);
         let call = caller.call(kind, body, PEER_SUBMIT_TIMEOUT);
@@ -524,8 +525,8 @@ impl LeaderCalls {
             CallError::Lost | CallError::Slow(_) => SubmitError::OutcomeUnknown(error.to_string()),
             CallError::Unreachable(_) | CallError::Failed(_) => not_taken(),
         })?;
-        match Passed::from_bytes(&answer) {
-            Ok(Passed(answer)) => answer.map_err(|error| elsewhere(leader, error)),
+        match Forwarded::from_bytes(&answer) {
+            Ok(Forwarded(answer)) => answer.map_err(|error| map_leader_error(leader, error)),
             Err(error) => Err(SubmitError::OutcomeUnknown(error.to_string())),
         }
     }
@@ -543,7 +544,7 @@ impl LeaderCalls {
             return Err(SubmitError::NotLeader { leader: None });
         };
         let entry = Entry { time: TimeMs(0), body };
-        let answer = self.ask(leader, Kind::Propose, entry.to_bytes()).await;
+        let answer = self.call_leader(leader, Kind::Propose, entry.to_bytes()).await;
         match answer.unwrap_or(Err(CallError::Lost)) {
             Ok(answer) => Proposed::from_bytes(&answer).map_err(|error| SubmitError::OutcomeUnknown(error.to_string())),
             Err(error @ (CallError::Lost | CallError::Slow(_))) => Err(SubmitError::OutcomeUnknown(error.to_string())),

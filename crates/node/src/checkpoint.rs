@@ -7,7 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use machine::codec::{Codec, Error, Reader};
 use machine::{
-    EventView, GroupId, Index, NODE_TABLE, NodeId, Row, RowSums, SYSTEM_TABLE, Shape, Standing, StateDigest,
+    CheckpointMeta, EventView, GroupId, Index, NODE_TABLE, NodeId, Row, RowSums, SYSTEM_TABLE, Shape, StateDigest,
     StateError, StateRead, StateTxn, TableId, Term,
 };
 use parking_lot::RwLock;
@@ -16,9 +16,9 @@ use store::state::{Checkpoint, State, View, Written};
 use store::streams::{Listing, Removal, Streams, SyncJob};
 use tracing::warn;
 
-use crate::applier::Held;
+use crate::applier::SharedState;
 use crate::raft::{self, Membership};
-use crate::snapshots::Trouble;
+use crate::snapshots::StorageProblem;
 
 /// Key of the membership row. Node-local rows are not part of the state machine or of any digest.
 const MEMBERS_KEY: &[u8] = b"members";
@@ -110,7 +110,7 @@ fn stored_sum(rows: &dyn StateRead) -> Result<Option<u128>, StateError> {
 }
 
 /// Returns the node-local rows to write together with the rows of a snapshot.
-pub fn own_rows(members: &[u8], sums: &RowSums) -> Vec<(TableId, Bytes, Option<Row>)> {
+pub fn node_rows(members: &[u8], sums: &RowSums) -> Vec<(TableId, Bytes, Option<Row>)> {
     let row = |document: Vec<u8>| {
         Some(Row {
             shape: Shape(0),
@@ -127,9 +127,9 @@ pub fn own_rows(members: &[u8], sums: &RowSums) -> Vec<(TableId, Bytes, Option<R
 /// Reads every row and verifies the digest and the internal checksum.
 ///
 /// # Errors
-/// See [`Trouble`].
-pub fn check_rows(view: &dyn View) -> Result<(Option<Standing>, RowSums), Trouble> {
-    let standing = Standing::of(view)?;
+/// See [`StorageProblem`].
+pub fn check_rows(view: &dyn View) -> Result<(Option<CheckpointMeta>, RowSums), StorageProblem> {
+    let standing = CheckpointMeta::of(view)?;
     let mut sums = RowSums::default();
     let add = &mut |table, key: &[u8], row: &Row| {
         sums.add(table, key, row);
@@ -139,7 +139,7 @@ pub fn check_rows(view: &dyn View) -> Result<(Option<Standing>, RowSums), Troubl
     let digest = standing.as_ref().map(|standing| standing.digest).unwrap_or_default();
     let applied = standing.as_ref().map(|standing| standing.applied).unwrap_or_default();
     if sums.digested != digest.rows {
-        return Err(Trouble::Damaged(format!(
+        return Err(StorageProblem::Damaged(format!(
             "the state's rows at entry {applied} have checksum {:032x}, expected {:032x}",
             sums.digested, digest.rows
         )));
@@ -151,10 +151,10 @@ pub fn check_rows(view: &dyn View) -> Result<(Option<Standing>, RowSums), Troubl
 /// Compares the checksum of the state machine's internal rows with the stored checksum.
 ///
 /// # Errors
-/// See [`Trouble`].
-pub fn check_system(view: &dyn View, sums: &RowSums) -> Result<(), Trouble> {
+/// See [`StorageProblem`].
+pub fn check_system(view: &dyn View, sums: &RowSums) -> Result<(), StorageProblem> {
     match stored_sum(view)? {
-        Some(stored) if stored != sums.system => Err(Trouble::Damaged(format!(
+        Some(stored) if stored != sums.system => Err(StorageProblem::Damaged(format!(
             "the state machine's internal rows have checksum {:032x}, expected {stored:032x}",
             sums.system
         ))),
@@ -213,14 +213,14 @@ impl Job {
 /// # Errors
 /// Fails on an I/O error, after which the node must stop.
 pub fn begin(
-    held: &Arc<RwLock<Held>>,
+    shared: &Arc<RwLock<SharedState>>,
     streams: &mut Streams,
     members: Option<&MembersRow>,
     sums: &mut RowSums,
     planned: Option<Term>,
 ) -> Result<Option<Job>, String> {
-    let mut held = held.write();
-    let Held { machine, state } = &mut *held;
+    let mut shared = shared.write();
+    let SharedState { machine, state } = &mut *shared;
     if state.is_freezing() {
         return Ok(None);
     }
@@ -234,7 +234,7 @@ pub fn begin(
         return Err(error.to_string());
     }
     let members = members.map(MembersRow::to_bytes).unwrap_or_default();
-    for (table, key, row) in own_rows(&members, sums) {
+    for (table, key, row) in node_rows(&members, sums) {
         if let Some(row) = row {
             state.put(table, &key, row);
         }
@@ -270,7 +270,7 @@ struct Rows<'a> {
 
 impl Rows<'_> {
     /// Subtracts the existing row from the checksum before the row is replaced or deleted.
-    fn leave(&mut self, table: TableId, key: &[u8]) {
+    fn subtract_existing(&mut self, table: TableId, key: &[u8]) {
         match self.state.get(table, key) {
             Ok(Some(before)) => self.sums.remove(table, key, &before),
             Ok(None) => {}
@@ -298,13 +298,13 @@ impl StateRead for Rows<'_> {
 
 impl StateTxn for Rows<'_> {
     fn put(&mut self, table: TableId, key: &[u8], row: Row) {
-        self.leave(table, key);
+        self.subtract_existing(table, key);
         self.sums.add(table, key, &row);
         self.state.put(table, key, row);
     }
 
     fn delete(&mut self, table: TableId, key: &[u8]) {
-        self.leave(table, key);
+        self.subtract_existing(table, key);
         self.state.delete(table, key);
     }
 

@@ -17,8 +17,8 @@ use environment::{Clock, Moment};
 use machine::{NodeId, TimeMs};
 use parking_lot::Mutex;
 
-use crate::limits::CLOCK_KEPT;
-use crate::published::Published;
+use crate::limits::CLOCK_READING_TTL;
+use crate::published::AppliedState;
 
 /// This node's view of the voters' clocks. Clones share the same state.
 #[derive(Clone)]
@@ -27,7 +27,7 @@ pub struct Clocks(Arc<Shared>);
 struct Shared {
     node: NodeId,
     clock: Arc<dyn Clock>,
-    published: Arc<Published>,
+    published: Arc<AppliedState>,
     known: Mutex<Known>,
 }
 
@@ -65,7 +65,7 @@ impl Bounds {
 
 impl Clocks {
     /// Creates a view with no readings from other nodes.
-    pub fn new(node: NodeId, clock: Arc<dyn Clock>, published: Arc<Published>) -> Clocks {
+    pub fn new(node: NodeId, clock: Arc<dyn Clock>, published: Arc<AppliedState>) -> Clocks {
         let known = Known {
             others: BTreeMap::new(),
             last: (0, clock.now()),
@@ -84,16 +84,16 @@ impl Clocks {
         let mut known = self.0.known.lock();
         let now = self.0.clock.now();
         let (last, at) = known.last;
-        let went_on = in_log.max(last.saturating_add(milliseconds(now - at)));
-        let never_before = last.max(in_log);
+        let advanced = in_log.max(last.saturating_add(milliseconds(now - at)));
+        let floor = last.max(in_log);
         known.last = match self.bounds(&known, now) {
-            Some(bounds) if bounds.not_passed < never_before => {
+            Some(bounds) if bounds.not_passed < floor => {
                 // If another leader's entry set the time, start measuring elapsed time from now.
                 let since = if in_log > last { now } else { at };
-                slowly(never_before, since, now)
+                advance_slowly(floor, since, now)
             }
-            Some(bounds) => (bounds.nearest(went_on).max(never_before), now),
-            None => (went_on, now),
+            Some(bounds) => (bounds.nearest(advanced).max(floor), now),
+            None => (advanced, now),
         };
         TimeMs(known.last.0)
     }
@@ -114,18 +114,18 @@ impl Clocks {
     }
 
     /// Records the current reading of another voter's clock.
-    pub fn read(&self, node: NodeId, ms: u64) {
+    pub fn record(&self, node: NodeId, ms: u64) {
         let now = self.0.clock.now();
         self.0.known.lock().others.insert(node, (ms, now));
     }
 
     /// Returns this node's clock skew relative to the majority, in milliseconds. It is negative if the local clock is
     /// slow.
-    pub fn off_ms(&self) -> i64 {
+    pub fn skew_ms(&self) -> i64 {
         let here = self.0.clock.wall_ms();
         let bounds = self.bounds(&self.0.known.lock(), self.0.clock.now());
-        let said = bounds.map_or(here, |bounds| bounds.nearest(here));
-        here.cast_signed().saturating_sub(said.cast_signed())
+        let agreed = bounds.map_or(here, |bounds| bounds.nearest(here));
+        here.cast_signed().saturating_sub(agreed.cast_signed())
     }
 
     /// Returns whether a majority of the voters, counting this node, have responded recently.
@@ -138,7 +138,7 @@ impl Clocks {
         let voters = &catalog.voters;
         let others = known.others.iter().filter(|(node, _)| voters.contains(node));
         let others = others.map(|(_, (ms, at))| (*ms, now - *at));
-        let others = others.filter(|(_, age)| *age < CLOCK_KEPT);
+        let others = others.filter(|(_, age)| *age < CLOCK_READING_TTL);
         let mut clocks: Vec<u64> = others.map(|(ms, age)| ms.saturating_add(milliseconds(age))).collect();
         // Before its first entry a cluster has no voters, and one node.
         if voters.is_empty() || voters.contains(&self.0.node) {
@@ -149,7 +149,7 @@ impl Clocks {
 }
 
 /// Advances `time` by 9 ms for every 10 ms elapsed since `since`. The remainder is carried over to the next call.
-fn slowly(time: u64, since: Moment, now: Moment) -> (u64, Moment) {
+fn advance_slowly(time: u64, since: Moment, now: Moment) -> (u64, Moment) {
     let tens = milliseconds(now - since) / 10;
     (
         time.saturating_add(tens.saturating_mul(9)),
@@ -169,16 +169,16 @@ mod tests {
     use machine::Catalog;
 
     use super::*;
-    use crate::published::Facts;
+    use crate::published::AppliedSummary;
 
     /// A clock whose wall time can be set independently of its monotonic time.
     #[derive(Default)]
-    struct Dial {
+    struct FakeClock {
         passed_ms: AtomicU64,
         date_ms: AtomicU64,
     }
 
-    impl Clock for Dial {
+    impl Clock for FakeClock {
         fn now(&self) -> Moment {
             Moment(Duration::from_millis(self.passed_ms.load(Ordering::Relaxed)))
         }
@@ -190,7 +190,7 @@ mod tests {
         }
     }
 
-    impl Dial {
+    impl FakeClock {
         fn pass(&self, ms: u64) {
             self.passed_ms.fetch_add(ms, Ordering::Relaxed);
             self.date_ms.fetch_add(ms, Ordering::Relaxed);
@@ -198,17 +198,17 @@ mod tests {
     }
 
     /// Creates node 1, with log time 1,000 ms and wall time `date_ms`.
-    fn node(voters: &[u64], date_ms: u64) -> (Clocks, Arc<Dial>) {
-        let dial = Arc::new(Dial::default());
+    fn node(voters: &[u64], date_ms: u64) -> (Clocks, Arc<FakeClock>) {
+        let dial = Arc::new(FakeClock::default());
         dial.date_ms.store(date_ms, Ordering::Relaxed);
-        let published = Arc::new(Published::default());
-        published.publish(Facts {
+        let published = Arc::new(AppliedState::default());
+        published.publish(AppliedSummary {
             time: TimeMs(1_000),
             catalog: Arc::new(Catalog {
                 voters: voters.iter().copied().map(NodeId).collect(),
                 ..Catalog::default()
             }),
-            ..Facts::default()
+            ..AppliedSummary::default()
         });
         (Clocks::new(NodeId(1), dial.clone(), published), dial)
     }
@@ -217,9 +217,9 @@ mod tests {
     fn outlier_clock_is_ignored() {
         for date_ms in [9_000_000, 3] {
             let (clocks, dial) = node(&[1, 2, 3], date_ms);
-            clocks.read(NodeId(2), 5_000);
-            clocks.read(NodeId(3), 5_010);
-            let (time, off) = (clocks.log_time().0, clocks.off_ms());
+            clocks.record(NodeId(2), 5_000);
+            clocks.record(NodeId(3), 5_010);
+            let (time, off) = (clocks.log_time().0, clocks.skew_ms());
             match date_ms {
                 3 => assert_eq!((time, off), (5_000, -4_997)),
                 _ => assert_eq!((time, off), (5_010, 9_000_000 - 5_010)),
@@ -232,18 +232,18 @@ mod tests {
     #[test]
     fn time_advances_without_a_majority() {
         let (clocks, dial) = node(&[1, 2, 3], 9_000_000);
-        assert_eq!((clocks.log_time().0, clocks.off_ms()), (1_000, 0));
+        assert_eq!((clocks.log_time().0, clocks.skew_ms()), (1_000, 0));
         dial.pass(250);
         assert_eq!(clocks.log_time().0, 1_250);
         // If two clocks disagree, neither is trusted, and time advances between their readings.
-        clocks.read(NodeId(2), 500);
+        clocks.record(NodeId(2), 500);
         assert_eq!(clocks.log_time().0, 1_250);
-        clocks.read(NodeId(2), 5_000);
+        clocks.record(NodeId(2), 5_000);
         assert_eq!(clocks.log_time().0, 5_000);
         dial.pass(100);
         assert_eq!(clocks.log_time().0, 5_100);
-        dial.pass(u64::try_from(CLOCK_KEPT.as_millis()).unwrap());
-        clocks.read(NodeId(3), 2_000_000);
+        dial.pass(u64::try_from(CLOCK_READING_TTL.as_millis()).unwrap());
+        clocks.record(NodeId(3), 2_000_000);
         assert_eq!(clocks.log_time().0, 2_000_000, "the reading of node 2 has expired");
     }
 
@@ -292,8 +292,8 @@ mod tests {
     fn learner_clock_is_ignored() {
         let (clocks, _) = node(&[2, 3, 4], 9_000_000);
         for other in [2, 3, 4] {
-            clocks.read(NodeId(other), other * 1_000);
+            clocks.record(NodeId(other), other * 1_000);
         }
-        assert_eq!(clocks.off_ms(), 9_000_000 - 3_000);
+        assert_eq!(clocks.skew_ms(), 9_000_000 - 3_000);
     }
 }

@@ -9,14 +9,14 @@ use environment::Disk;
 use environment::channel::mpsc;
 use machine::{Index, NodeId};
 use parking_lot::Mutex;
-use store::format::notes::{self, Notes, Repair};
+use store::format::notes::{self, NodeMetadata, Repair};
 use tracing::{error, info};
 
 use crate::limits::DISK_START_BYTES_MIN;
 
 /// The way in which a node shut itself down.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Ending {
+pub enum ExitReason {
     /// The node stopped and needs operator attention. The message describes the problem.
     Stop(String),
     /// The node was removed from the cluster and stopped normally. The message gives the reason.
@@ -27,18 +27,18 @@ pub enum Ending {
 
 /// A handle for updating the node's local metadata and requesting a shutdown or restart. Clones share the same state.
 #[derive(Clone)]
-pub struct Condition(Arc<Shared>);
+pub struct Lifecycle(Arc<Shared>);
 
 struct Shared {
     disk: Arc<dyn Disk>,
     data: PathBuf,
-    notes: Mutex<Notes>,
+    notes: Mutex<NodeMetadata>,
     /// Free disk space in bytes at the last check.
     free: AtomicU64,
-    endings: mpsc::UnboundedSender<Ending>,
+    endings: mpsc::UnboundedSender<ExitReason>,
 }
 
-impl Condition {
+impl Lifecycle {
     /// Loads the local metadata from `data`. Also returns the receiver for shutdown and restart requests.
     ///
     /// # Errors
@@ -46,7 +46,7 @@ impl Condition {
     pub fn read(
         disk: Arc<dyn Disk>,
         data: &Path,
-    ) -> Result<(Condition, mpsc::UnboundedReceiver<Ending>), store::format::Error> {
+    ) -> Result<(Lifecycle, mpsc::UnboundedReceiver<ExitReason>), store::format::Error> {
         let notes = notes::read(&*disk, data)?;
         let (endings, receiver) = mpsc::unbounded_channel();
         let shared = Shared {
@@ -56,7 +56,7 @@ impl Condition {
             free: AtomicU64::new(u64::MAX),
             endings,
         };
-        Ok((Condition(Arc::new(shared)), receiver))
+        Ok((Lifecycle(Arc::new(shared)), receiver))
     }
 
     /// Returns the data directory.
@@ -78,7 +78,7 @@ impl Condition {
     }
 
     /// Returns a copy of the local metadata.
-    pub fn notes(&self) -> Notes {
+    pub fn notes(&self) -> NodeMetadata {
         self.0.notes.lock().clone()
     }
 
@@ -86,15 +86,15 @@ impl Condition {
     ///
     /// # Errors
     /// Fails on an I/O error, in which case the metadata is unchanged.
-    pub fn note(&self, change: impl FnOnce(&mut Notes)) -> Result<(), String> {
-        let mut shown = self.0.notes.lock();
-        let mut changed = shown.clone();
+    pub fn update_notes(&self, change: impl FnOnce(&mut NodeMetadata)) -> Result<(), String> {
+        let mut current = self.0.notes.lock();
+        let mut changed = current.clone();
         change(&mut changed);
-        if *shown == changed {
+        if *current == changed {
             return Ok(());
         }
         notes::write(&*self.0.disk, &self.0.data, &changed).map_err(|error| error.to_string())?;
-        *shown = changed;
+        *current = changed;
         Ok(())
     }
 
@@ -110,8 +110,8 @@ impl Condition {
 
     /// Stores the other members' addresses, so that they can be reached even if no other data is readable. Keeps the
     /// existing entry for this node, `me`.
-    pub fn meet(&self, me: NodeId, mut peers: BTreeMap<NodeId, String>) {
-        let noted = self.note(|notes| {
+    pub fn save_peers(&self, me: NodeId, mut peers: BTreeMap<NodeId, String>) {
+        let noted = self.update_notes(|notes| {
             peers.extend(notes.peers.remove_entry(&me));
             notes.peers = peers;
         });
@@ -127,15 +127,15 @@ impl Condition {
 
     /// Reports corrupt data on disk. The node stops serving and restarts to be rebuilt.
     pub fn damaged(&self, reason: &str) {
-        self.tell_damage(reason);
+        self.log_data_damage(reason);
         let repair = Repair::Rebuild {
             reason: reason.to_owned(),
         };
-        match self.note(|notes| notes.repair = Some(repair)) {
-            Ok(()) => self.end(Ending::Restart(format!(
+        match self.update_notes(|notes| notes.repair = Some(repair)) {
+            Ok(()) => self.end(ExitReason::Restart(format!(
                 "its data is damaged and must be rebuilt: {reason}"
             ))),
-            Err(error) => self.end(Ending::Stop(format!(
+            Err(error) => self.end(ExitReason::Stop(format!(
                 "{reason}; recording the rebuild also failed: {error}"
             ))),
         }
@@ -149,7 +149,7 @@ impl Condition {
         let removed = self.0.disk.remove_dir_all(&snapshots);
         match removed.and_then(|()| self.0.disk.sync_dir(&self.0.data)) {
             Ok(()) => self.damaged(reason),
-            Err(error) => self.end(Ending::Stop(format!(
+            Err(error) => self.end(ExitReason::Stop(format!(
                 "{reason}; deleting its snapshots also failed: {}: {error}",
                 snapshots.display()
             ))),
@@ -157,7 +157,7 @@ impl Condition {
     }
 
     /// Logs that the data on disk is corrupt.
-    pub fn tell_damage(&self, reason: &str) {
+    pub fn log_data_damage(&self, reason: &str) {
         error!(
             reason,
             "this node's data is damaged: it stops serving and will be rebuilt"
@@ -168,23 +168,23 @@ impl Condition {
     /// entries weakens the guarantees that the other nodes rely on.
     pub fn log_damaged(&self, reason: &str) {
         error!(reason, "this node's log is damaged; stopping");
-        self.end(Ending::Stop(format!("{reason}; {}", rebuild_remedy(&self.0.data))));
+        self.end(ExitReason::Stop(format!("{reason}; {}", rebuild_remedy(&self.0.data))));
     }
 
     /// Restarts the node to install a received snapshot.
     pub fn install(&self, index: Index) {
         info!(%index, "received a snapshot; restarting to install it");
-        match self.note(|notes| notes.repair = Some(Repair::Install)) {
-            Ok(()) => self.end(Ending::Restart(format!(
+        match self.update_notes(|notes| notes.repair = Some(Repair::Install)) {
+            Ok(()) => self.end(ExitReason::Restart(format!(
                 "a snapshot at entry {index} must be installed"
             ))),
-            Err(error) => self.end(Ending::Stop(error)),
+            Err(error) => self.end(ExitReason::Stop(error)),
         }
     }
 
     /// Stops the node because it was removed from the cluster.
-    pub fn removed(&self, why: &str) {
-        self.end(Ending::Removed(removal(why, &self.0.data)));
+    pub fn removed(&self, reason: &str) {
+        self.end(ExitReason::Removed(removal(reason, &self.0.data)));
     }
 
     /// Reports a fatal error. If the disk is full, that is assumed to be the cause, and the node restarts when space is
@@ -193,14 +193,14 @@ impl Condition {
         // Space may have been freed since the write failed, so also consider the previous reading.
         let before = self.0.free.load(Ordering::Relaxed);
         match before.min(self.free_bytes()) {
-            free if free < DISK_START_BYTES_MIN => self.end(Ending::Restart(format!(
+            free if free < DISK_START_BYTES_MIN => self.end(ExitReason::Restart(format!(
                 "the disk is full ({free} bytes are free): {reason}"
             ))),
-            _ => self.end(Ending::Stop(reason)),
+            _ => self.end(ExitReason::Stop(reason)),
         }
     }
 
-    fn end(&self, ending: Ending) {
+    fn end(&self, ending: ExitReason) {
         // There is no receiver if the node is already stopping.
         self.0.endings.send(ending).ok();
     }
@@ -215,9 +215,9 @@ pub fn state_directory(data: &Path, generation: u64) -> PathBuf {
 }
 
 /// Returns the exit message of a removed node.
-pub fn removal(why: &str, data: &Path) -> String {
+pub fn removal(reason: &str, data: &Path) -> String {
     format!(
-        "{why}. Its data remains in {} until you delete it; to rejoin, start a node with an empty directory \
+        "{reason}. Its data remains in {} until you delete it; to rejoin, start a node with an empty directory \
              (--join)",
         data.display()
     )
@@ -237,7 +237,7 @@ pub fn unusable(error: &store::format::Error) -> String {
     }
 }
 
-fn knows_others(notes: &Notes, me: NodeId) -> bool {
+fn knows_others(notes: &NodeMetadata, me: NodeId) -> bool {
     notes.peers.keys().any(|node| *node != me)
 }
 
@@ -254,7 +254,7 @@ pub fn rebuild_remedy(data: &Path) -> String {
 ///
 /// # Errors
 /// Fails if the node is running, if `data` is not a data directory, or on an I/O error.
-pub fn order_rebuild(disk: &Arc<dyn Disk>, data: &Path, reason: &str) -> Result<(), String> {
+pub fn request_rebuild(disk: &Arc<dyn Disk>, data: &Path, reason: &str) -> Result<(), String> {
     let text = |error: std::io::Error| format!("{}: {error}", data.display());
     let identity = store::format::identity::read(&**disk, data).map_err(|error| unusable(&error))?;
     let Some(identity) = identity else {

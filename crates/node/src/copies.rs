@@ -13,59 +13,59 @@ use store::format::SNAPSHOT;
 use store::log::{self, Log, Record, write_page};
 
 use crate::limits::{COPY_IDLE, COPY_PAGE_BYTES, COPY_PAGE_ENTRIES};
-use crate::published::Published;
-use crate::snapshots::Piece;
-use crate::upkeep::Upkeep;
+use crate::published::AppliedState;
+use crate::snapshots::ChunkRequest;
+use crate::upkeep::Maintenance;
 
 /// Serves copies of this node's snapshots and log.
 pub struct Copies {
     environment: Environment,
     owner: (ClusterId, NodeId),
-    upkeep: Upkeep,
+    upkeep: Maintenance,
     log: Log,
-    published: Arc<Published>,
-    place: Mutex<Place>,
+    published: Arc<AppliedState>,
+    slot: Mutex<CopySlot>,
     /// Serializes concurrent page requests.
     turn: Semaphore,
 }
 
 /// The slot for the single active copy.
 #[derive(Debug, Default)]
-struct Place(Option<Taken>);
+struct CopySlot(Option<ActiveCopy>);
 
 #[derive(Debug)]
-struct Taken {
+struct ActiveCopy {
     copy: CopyId,
     last: Index,
     begun: Moment,
-    asked: Moment,
+    last_request: Moment,
 }
 
-impl Place {
+impl CopySlot {
     /// Assigns the slot to a copy that ends at `last`. If another copy is active, returns how long that copy has been
     /// running.
     fn take(&mut self, copy: CopyId, last: Index, now: Moment) -> Result<(), Duration> {
-        if let Some(taken) = self.0.as_ref().filter(|taken| now - taken.asked < COPY_IDLE) {
+        if let Some(taken) = self.0.as_ref().filter(|taken| now - taken.last_request < COPY_IDLE) {
             return Err(now - taken.begun);
         }
-        self.0 = Some(Taken {
+        self.0 = Some(ActiveCopy {
             copy,
             last,
             begun: now,
-            asked: now,
+            last_request: now,
         });
         Ok(())
     }
 
     /// Renews the copy's hold on the slot and returns its last index. Returns `None` if the copy no longer has the
     /// slot.
-    fn keep(&mut self, copy: CopyId, now: Moment) -> Option<Index> {
+    fn renew(&mut self, copy: CopyId, now: Moment) -> Option<Index> {
         let taken = self.0.as_mut().filter(|taken| taken.copy == copy)?;
-        taken.asked = now;
+        taken.last_request = now;
         Some(taken.last)
     }
 
-    fn leave(&mut self, copy: CopyId) {
+    fn release(&mut self, copy: CopyId) {
         if self.0.as_ref().is_some_and(|taken| taken.copy == copy) {
             self.0 = None;
         }
@@ -77,9 +77,9 @@ impl Copies {
     pub fn new(
         environment: Environment,
         owner: (ClusterId, NodeId),
-        upkeep: Upkeep,
+        upkeep: Maintenance,
         log: Log,
-        published: Arc<Published>,
+        published: Arc<AppliedState>,
     ) -> Copies {
         Copies {
             environment,
@@ -87,7 +87,7 @@ impl Copies {
             upkeep,
             log,
             published,
-            place: Mutex::default(),
+            slot: Mutex::default(),
             turn: Semaphore::new(1),
         }
     }
@@ -103,7 +103,7 @@ impl Copies {
         let known = committed.min(self.log.flushed().unwrap_or_default());
         let last = known.max(facts.applied);
         let copy = CopyId(self.environment.chance.next_u64());
-        let taken = self.place.lock().take(copy, last, self.environment.clock.now());
+        let taken = self.slot.lock().take(copy, last, self.environment.clock.now());
         taken.map_err(|since| {
             ReadError::CopyUnderWay(format!(
                 "another client has been copying this node's log for {} s, and a node serves one copy at a time; \
@@ -142,7 +142,7 @@ impl Copies {
     pub async fn piece(&self, copy: CopyId, index: Index, from: u64) -> Result<Bytes, ReadError> {
         self.enter(copy)?;
         let _turn = self.turn.acquire().await;
-        let piece = Piece {
+        let piece = ChunkRequest {
             index,
             segment: None,
             from,
@@ -170,12 +170,12 @@ impl Copies {
 
     /// Ends a copy.
     pub fn end(&self, copy: CopyId) {
-        self.place.lock().leave(copy);
+        self.slot.lock().release(copy);
     }
 
     fn enter(&self, copy: CopyId) -> Result<Index, ReadError> {
         let now = self.environment.clock.now();
-        self.place.lock().keep(copy, now).ok_or(ReadError::UnknownCopy)
+        self.slot.lock().renew(copy, now).ok_or(ReadError::UnknownCopy)
     }
 }
 
@@ -201,23 +201,23 @@ mod tests {
         let at = |seconds: u64| Moment(Duration::from_secs(seconds));
         let idle = COPY_IDLE.as_secs();
         let (first, second) = (CopyId(1), CopyId(2));
-        let mut place = Place::default();
-        assert_eq!(place.keep(first, at(0)), None);
+        let mut place = CopySlot::default();
+        assert_eq!(place.renew(first, at(0)), None);
         assert_eq!(place.take(first, Index(9), at(0)), Ok(()));
         assert_eq!(
             place.take(second, Index(9), at(idle - 1)),
             Err(Duration::from_secs(idle - 1))
         );
-        assert_eq!(place.keep(first, at(idle - 1)), Some(Index(9)), "it is being used");
-        assert_eq!(place.keep(second, at(idle)), None);
+        assert_eq!(place.renew(first, at(idle - 1)), Some(Index(9)), "it is being used");
+        assert_eq!(place.renew(second, at(idle)), None);
         assert!(place.take(second, Index(9), at(2 * idle - 2)).is_err());
         // No other copy took the slot, so the idle copy can continue.
-        assert_eq!(place.keep(first, at(3 * idle)), Some(Index(9)));
+        assert_eq!(place.renew(first, at(3 * idle)), Some(Index(9)));
         assert_eq!(place.take(second, Index(12), at(4 * idle)), Ok(()));
-        assert_eq!(place.keep(first, at(4 * idle)), None);
-        place.leave(first);
-        assert_eq!(place.keep(second, at(4 * idle)), Some(Index(12)));
-        place.leave(second);
+        assert_eq!(place.renew(first, at(4 * idle)), None);
+        place.release(first);
+        assert_eq!(place.renew(second, at(4 * idle)), Some(Index(12)));
+        place.release(second);
         assert_eq!(place.take(first, Index(9), at(4 * idle)), Ok(()));
     }
 

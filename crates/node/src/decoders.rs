@@ -3,9 +3,11 @@
 use bytes::Bytes;
 use futures::FutureExt;
 use machine::codec::Codec;
-use machine::{CalledRequest, Decision, Entry, Outlook, PlanMembers, Reply, RequestView, RequestsBy, TimedReply};
+use machine::{
+    Decision, Entry, FaultTolerance, PlanMembers, Reply, RequestView, RequestWithCaller, RequestsBy, TimedReply,
+};
 
-use crate::calls::{Passed, Proposed};
+use crate::calls::{Forwarded, Proposed};
 use crate::peer::frames::{self, Hello, Welcome};
 
 /// Decodes the bytes as a frame, and as the body of each kind of frame.
@@ -23,14 +25,14 @@ pub fn peer_frames(bytes: &[u8]) {
     round_trip::<Hello>(bytes);
     round_trip::<Welcome>(bytes);
     round_trip::<Entry>(bytes);
-    round_trip::<CalledRequest>(bytes);
+    round_trip::<RequestWithCaller>(bytes);
     round_trip::<RequestsBy>(bytes);
     round_trip::<Option<PlanMembers>>(bytes);
-    round_trip::<Outlook>(bytes);
+    round_trip::<FaultTolerance>(bytes);
     round_trip::<Proposed>(bytes);
-    round_trip::<Passed<Reply>>(bytes);
-    round_trip::<Passed<TimedReply>>(bytes);
-    round_trip::<Passed<Decision>>(bytes);
+    round_trip::<Forwarded<Reply>>(bytes);
+    round_trip::<Forwarded<TimedReply>>(bytes);
+    round_trip::<Forwarded<Decision>>(bytes);
     round_trip::<crate::calls::Offer>(bytes);
     round_trip::<crate::repair::Front>(bytes);
     round_trip::<store::snapshot::Header>(bytes);

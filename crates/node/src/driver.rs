@@ -14,8 +14,8 @@ use machine::{Body, Decision, Entry, Output, PackedRequests, Reply, SubmitError,
 
 use crate::clocks::Clocks;
 use crate::limits::{ENTRIES_IN_FLIGHT_MAX, ENTRY_PACK_BYTES, REQUESTS_WAITING_BYTES_MAX, REQUESTS_WAITING_MAX};
-use crate::measures::Measures;
-use crate::published::Published;
+use crate::measures::Metrics;
+use crate::published::AppliedState;
 use crate::raft::{Applied, Group, GroupError, Proposal};
 
 /// An input to the driver loop.
@@ -32,7 +32,7 @@ pub enum Event {
 
 /// The term and fence count at which requests were accepted. The requests are proposed only if both are unchanged.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct Reign {
+pub struct LeaderTerm {
     /// The term in which this node is the leader.
     pub term: Term,
     /// Number of fences so far ([`machine::Service::fences`]). Requests after a fence are void, so a request that was
@@ -43,9 +43,9 @@ pub struct Reign {
 /// Requests that are proposed in the same entry, with the channel for their replies.
 pub struct Submission {
     requests: PackedRequests,
-    reign: Reign,
+    leader_term: LeaderTerm,
     replies: oneshot::Sender<Result<Vec<Reply>, SubmitError>>,
-    _place: Place,
+    _permit: AdmissionPermit,
 }
 
 /// The receiver for the replies to one submission.
@@ -62,13 +62,13 @@ struct Waiting {
 }
 
 /// A reservation in the request queue, released when dropped.
-struct Place {
+struct AdmissionPermit {
     admission: Admission,
     requests: usize,
     bytes: usize,
 }
 
-impl Drop for Place {
+impl Drop for AdmissionPermit {
     fn drop(&mut self) {
         self.admission.0.requests.fetch_sub(self.requests, Ordering::Relaxed);
         self.admission.0.bytes.fetch_sub(self.bytes, Ordering::Relaxed);
@@ -89,11 +89,11 @@ impl Admission {
     ///
     /// # Errors
     /// Returns [`SubmitError::Overloaded`] if the queue is full.
-    pub fn admit(&self, packed: PackedRequests, reign: Reign) -> Result<(Submission, Replies), SubmitError> {
+    pub fn admit(&self, packed: PackedRequests, reign: LeaderTerm) -> Result<(Submission, Replies), SubmitError> {
         let (count, bytes) = (packed.count(), packed.bytes());
         let requests = self.0.requests.fetch_add(count, Ordering::Relaxed) + count;
         let total = self.0.bytes.fetch_add(bytes, Ordering::Relaxed) + bytes;
-        let place = Place {
+        let permit = AdmissionPermit {
             admission: self.clone(),
             requests: count,
             bytes,
@@ -107,9 +107,9 @@ impl Admission {
         Ok((
             Submission {
                 requests: packed,
-                reign,
+                leader_term: reign,
                 replies,
-                _place: place,
+                _permit: permit,
             },
             wait,
         ))
@@ -121,13 +121,13 @@ pub struct Driver {
     environment: Environment,
     group: Group,
     events: mpsc::UnboundedReceiver<Event>,
-    events_back: mpsc::UnboundedSender<Event>,
+    event_sender: mpsc::UnboundedSender<Event>,
     waiting: Vec<Submission>,
     in_flight: usize,
     stopped: bool,
     clocks: Clocks,
-    published: Arc<Published>,
-    measures: Arc<Measures>,
+    published: Arc<AppliedState>,
+    measures: Arc<Metrics>,
 }
 
 impl Driver {
@@ -138,14 +138,14 @@ impl Driver {
         events: mpsc::UnboundedReceiver<Event>,
         events_back: mpsc::UnboundedSender<Event>,
         clocks: Clocks,
-        published: Arc<Published>,
-        measures: Arc<Measures>,
+        published: Arc<AppliedState>,
+        measures: Arc<Metrics>,
     ) -> Driver {
         Driver {
             environment,
             group,
             events,
-            events_back,
+            event_sender: events_back,
             waiting: Vec::new(),
             in_flight: 0,
             stopped: false,
@@ -158,11 +158,11 @@ impl Driver {
     /// Runs the driver until the node stops.
     pub async fn run(mut self) {
         while let Some(event) = self.events.recv().await {
-            self.take(event).await;
+            self.handle_event(event).await;
             while self.waiting.len() < log_limits::ENTRY_COMMANDS_MAX
                 && let Ok(event) = self.events.try_recv()
             {
-                self.take(event).await;
+                self.handle_event(event).await;
             }
             if self.stopped {
                 return;
@@ -173,7 +173,7 @@ impl Driver {
         }
     }
 
-    async fn take(&mut self, event: Event) {
+    async fn handle_event(&mut self, event: Event) {
         match event {
             Event::Submit(submission) => self.waiting.push(submission),
             Event::Propose(body, decision) => self.propose_control(*body, decision).await,
@@ -186,10 +186,13 @@ impl Driver {
     }
 
     async fn propose_waiting(&mut self) {
-        let Some(reign) = self.waiting.first().map(|first| first.reign) else {
+        let Some(leader_term) = self.waiting.first().map(|first| first.leader_term) else {
             return;
         };
-        let of_reign = self.waiting.iter().take_while(|submission| submission.reign == reign);
+        let of_reign = self
+            .waiting
+            .iter()
+            .take_while(|submission| submission.leader_term == leader_term);
         let count = how_many_fit(of_reign.map(|submission| (submission.requests.count(), submission.requests.bytes())));
         let rest = self.waiting.split_off(count.min(self.waiting.len()));
         let now = std::mem::replace(&mut self.waiting, rest);
@@ -200,15 +203,15 @@ impl Driver {
         );
         let commands = now.iter().map(|submission| submission.requests.count()).sum();
         self.measures.driver.entry_commands.size(commands);
-        let proposed = match self.published.catalog().cluster.service.fences == reign.fences {
-            true => self.group.propose_in(reign.term, payload.into()).await,
+        let proposed = match self.published.catalog().cluster.service.fences == leader_term.fences {
+            true => self.group.propose_in(leader_term.term, payload.into()).await,
             false => Err(GroupError::NotLeader),
         };
         match proposed {
             Ok(proposal) => {
                 self.in_flight += 1;
                 self.measures.driver.in_flight.set(self.in_flight as u64);
-                let (group, settled, measures) = (self.group.clone(), self.events_back.clone(), self.measures.clone());
+                let (group, settled, measures) = (self.group.clone(), self.event_sender.clone(), self.measures.clone());
                 self.environment.spawn("replies", async move {
                     let waiting = now
                         .into_iter()

@@ -12,7 +12,7 @@ const LATE_MAX: Duration = Duration::from_millis(50);
 /// Maximum mean log sync time that is acceptable for a leader.
 const SYNC_MAX: Duration = Duration::from_millis(50);
 /// Number of consecutive slow samples before a leader hands over.
-const SLOW_LOOKS: u32 = 10;
+const SLOW_SAMPLES: u32 = 10;
 
 /// This node's measurements of its own speed and traffic. Clones share the same state.
 #[derive(Clone, Default)]
@@ -25,47 +25,47 @@ struct Shared {
     /// Number of consecutive samples in which the node was too slow.
     slow: AtomicU32,
     /// Number of commands accepted as the leader.
-    taken: Counter,
+    accepted: Counter,
     /// Number of commands that other nodes forwarded to this node.
-    passed: Counter,
+    forwarded: Counter,
 }
 
 /// Cumulative log sync statistics at one sample.
 #[derive(Debug, Clone, Copy, Default)]
-pub struct Synced {
+pub struct SyncStats {
     count: u64,
     total: Duration,
     /// Time spent so far on a sync that has not completed.
-    under_way: Duration,
+    in_progress: Duration,
 }
 
-impl Synced {
+impl SyncStats {
     /// Takes the next sample. `passed` is the time since this one.
-    pub fn look(self, log: &Log, passed: Duration) -> Synced {
-        let syncs = &log.measures().sync;
+    pub fn sample(self, log: &Log, passed: Duration) -> SyncStats {
+        let syncs = &log.metrics().sync;
         let waits = log.flushed() < log.last().map(|(last, _)| last);
         let count = syncs.count();
-        Synced {
+        SyncStats {
             count,
             total: syncs.total(),
-            under_way: match waits && count == self.count {
-                true => self.under_way + passed,
+            in_progress: match waits && count == self.count {
+                true => self.in_progress + passed,
                 false => Duration::ZERO,
             },
         }
     }
 
     /// Returns the mean sync time since the sample `then`, or the duration of the current sync if that is longer.
-    fn took_since(self, then: Synced) -> Duration {
+    fn took_since(self, then: SyncStats) -> Duration {
         let count = u32::try_from(self.count - then.count).unwrap_or(u32::MAX);
         let mean = (self.total - then.total).checked_div(count).unwrap_or_default();
-        mean.max(self.under_way)
+        mean.max(self.in_progress)
     }
 }
 
 impl Fitness {
     /// Records this node's scheduling delay and its sync times between two samples.
-    pub fn look(&self, late: Duration, (then, now): (Synced, Synced)) {
+    pub fn observe(&self, late: Duration, (then, now): (SyncStats, SyncStats)) {
         let percent = |took: Duration, most: Duration| (took.as_millis() * 100 / most.as_millis()) as u64;
         let slowness = percent(late, LATE_MAX).max(percent(now.took_since(then), SYNC_MAX));
         self.0.slowness.set(slowness);
@@ -76,9 +76,9 @@ impl Fitness {
         self.0.slow.store(slow, Ordering::Relaxed);
     }
 
-    /// Returns whether the node has been too slow to lead for `SLOW_LOOKS` consecutive samples.
+    /// Returns whether the node has been too slow to lead for `SLOW_SAMPLES` consecutive samples.
     pub fn is_slow(&self) -> bool {
-        self.0.slow.load(Ordering::Relaxed) >= SLOW_LOOKS
+        self.0.slow.load(Ordering::Relaxed) >= SLOW_SAMPLES
     }
 
     /// Returns the node's slowness, as a percentage of the acceptable maximum.
@@ -93,18 +93,18 @@ impl Fitness {
     }
 
     /// Counts commands that this node accepted as the leader.
-    pub fn took(&self, commands: usize) {
-        self.0.taken.add(commands as u64);
+    pub fn count_accepted(&self, commands: usize) {
+        self.0.accepted.add(commands as u64);
     }
 
     /// Counts commands that other nodes forwarded to this node.
-    pub fn passed(&self, commands: usize) {
-        self.0.passed.add(commands as u64);
+    pub fn count_forwarded(&self, commands: usize) {
+        self.0.forwarded.add(commands as u64);
     }
 
     /// Returns the number of commands that clients sent directly to this node.
-    pub fn brought(&self) -> u64 {
-        self.0.taken.get().saturating_sub(self.0.passed.get())
+    pub fn direct_commands(&self) -> u64 {
+        self.0.accepted.get().saturating_sub(self.0.forwarded.get())
     }
 }
 
@@ -116,27 +116,27 @@ mod tests {
     fn sustained_slowness_is_detected() {
         let fitness = Fitness::default();
         let look = |late_ms: u64, sync_ms: u64| {
-            let syncs = Synced {
+            let syncs = SyncStats {
                 count: 4,
                 total: Duration::from_millis(4 * sync_ms),
-                under_way: Duration::ZERO,
+                in_progress: Duration::ZERO,
             };
-            fitness.look(Duration::from_millis(late_ms), (Synced::default(), syncs));
+            fitness.observe(Duration::from_millis(late_ms), (SyncStats::default(), syncs));
             (fitness.is_slow(), fitness.slowness())
         };
         assert_eq!(look(1, 2), (false, 4));
-        for _ in 1..SLOW_LOOKS {
+        for _ in 1..SLOW_SAMPLES {
             assert_eq!(look(1, 300), (false, 600), "the slowness may be temporary");
         }
         assert_eq!(look(150, 1), (true, 300));
         assert!(fitness.is_faster_than(600) && !fitness.is_faster_than(599));
-        let stalled = Synced {
-            under_way: Duration::from_secs(2),
-            ..Synced::default()
+        let stalled = SyncStats {
+            in_progress: Duration::from_secs(2),
+            ..SyncStats::default()
         };
-        fitness.look(Duration::ZERO, (Synced::default(), stalled));
+        fitness.observe(Duration::ZERO, (SyncStats::default(), stalled));
         assert_eq!(fitness.slowness(), 4000, "an unfinished sync counts too");
-        fitness.look(Duration::ZERO, (Synced::default(), Synced::default()));
+        fitness.observe(Duration::ZERO, (SyncStats::default(), SyncStats::default()));
         assert!(
             !fitness.is_slow() && fitness.slowness() == 0,
             "an idle disk is not slow"

@@ -14,35 +14,35 @@ use crate::raft::MemberView;
 
 /// Members are compared with the end of the log as of at least this long ago, so that entries in flight do not count as
 /// lag.
-const EARLIER: Duration = Duration::from_millis(200);
+const IN_FLIGHT_ALLOWANCE: Duration = Duration::from_millis(200);
 /// Approximate interval over which a member's catch-up rate is measured.
-const PACE_OVER: Duration = Duration::from_secs(2);
+const RATE_WINDOW: Duration = Duration::from_secs(2);
 
 /// The members' replication progress, as observed by the leader. Clones share the same state.
 #[derive(Clone, Default)]
-pub struct Followers(Arc<Mutex<Seen>>);
+pub struct Followers(Arc<Mutex<Observations>>);
 
 #[derive(Default)]
-struct Seen {
+struct Observations {
     /// For each caught-up member, the time at which it caught up.
     near: BTreeMap<NodeId, Moment>,
-    /// The time of the last sample, the last log index at that time, and the last log index at least [`EARLIER`] before
+    /// The time of the last sample, the last log index at that time, and the last log index at least [`IN_FLIGHT_ALLOWANCE`] before
     /// that.
     ended: Option<(Moment, Index, Index)>,
-    courses: BTreeMap<NodeId, Course>,
-    copies: BTreeMap<NodeId, Copying>,
+    rates: BTreeMap<NodeId, CatchUpRate>,
+    copies: BTreeMap<NodeId, SnapshotTransfer>,
 }
 
 /// A member's lag in bytes at two points in time.
 #[derive(Debug, Clone, Copy)]
-struct Course {
+struct CatchUpRate {
     before: (Moment, u64),
     now: (Moment, u64),
 }
 
 /// A snapshot that a member is downloading from this node.
 #[derive(Debug, Clone, Copy)]
-struct Copying {
+struct SnapshotTransfer {
     index: Index,
     left: u64,
 }
@@ -50,46 +50,49 @@ struct Copying {
 impl Followers {
     /// Records the members' progress at `now`. Returns the members that have been close to the `last` entry for at
     /// least `PROMOTE_AFTER`.
-    pub fn look(&self, members: &[MemberView], log: &Log, last: Index, now: Moment) -> BTreeSet<NodeId> {
+    pub fn observe(&self, members: &[MemberView], log: &Log, last: Index, now: Moment) -> BTreeSet<NodeId> {
         let mut seen = self.0.lock();
         seen.copies.retain(|node, copying| {
             let member = members.iter().find(|member| member.node == *node);
             member.is_some_and(|member| member.matched < Some(copying.index))
         });
         for member in members {
-            let lacks = seen.lacks(member, log);
-            let course = seen.courses.entry(member.node).or_insert(Course {
-                before: (now, lacks),
-                now: (now, lacks),
+            let lag_bytes = seen.lag_bytes(member, log);
+            let rate = seen.rates.entry(member.node).or_insert(CatchUpRate {
+                before: (now, lag_bytes),
+                now: (now, lag_bytes),
             });
-            if now - course.now.0 >= PACE_OVER {
-                *course = Course {
-                    before: course.now,
-                    now: (now, lacks),
+            if now - rate.now.0 >= RATE_WINDOW {
+                *rate = CatchUpRate {
+                    before: rate.now,
+                    now: (now, lag_bytes),
                 };
             }
         }
-        seen.courses
+        seen.rates
             .retain(|node, _| members.iter().any(|member| member.node == *node));
         seen.near(members, last, now)
     }
 
     /// Returns a member's lag in bytes and its estimated time to catch up. The estimate is `None` if the lag is not
     /// decreasing.
-    pub fn lacks(&self, member: &MemberView, log: &Log) -> (u64, Option<Duration>) {
+    pub fn lag(&self, member: &MemberView, log: &Log) -> (u64, Option<Duration>) {
         let seen = self.0.lock();
-        let lacks = seen.lacks(member, log);
-        let course = seen.courses.get(&member.node);
-        (lacks, course.and_then(|course| course.time_for(lacks)))
+        let lag_bytes = seen.lag_bytes(member, log);
+        let rate = seen.rates.get(&member.node);
+        (lag_bytes, rate.and_then(|rate| rate.time_for(lag_bytes)))
     }
 
     /// Records that a member has started to download a snapshot of `bytes` bytes.
-    pub fn copies(&self, node: NodeId, index: Index, bytes: u64) {
-        self.0.lock().copies.insert(node, Copying { index, left: bytes });
+    pub fn snapshot_started(&self, node: NodeId, index: Index, bytes: u64) {
+        self.0
+            .lock()
+            .copies
+            .insert(node, SnapshotTransfer { index, left: bytes });
     }
 
     /// Records that the member has downloaded `bytes` more bytes of its snapshot.
-    pub fn copied(&self, node: NodeId, bytes: u64) {
+    pub fn snapshot_progressed(&self, node: NodeId, bytes: u64) {
         if let Some(copying) = self.0.lock().copies.get_mut(&node) {
             copying.left = copying.left.saturating_sub(bytes);
         }
@@ -97,12 +100,12 @@ impl Followers {
 
     /// Discards all observations. They are invalid once another node is the leader.
     pub fn forget(&self) {
-        *self.0.lock() = Seen::default();
+        *self.0.lock() = Observations::default();
     }
 }
 
-impl Seen {
-    fn lacks(&self, member: &MemberView, log: &Log) -> u64 {
+impl Observations {
+    fn lag_bytes(&self, member: &MemberView, log: &Log) -> u64 {
         let copying = self.copies.get(&member.node);
         // Entries that the snapshot covers are not sent again.
         let from = member.matched.max(copying.map(|copying| copying.index));
@@ -111,7 +114,7 @@ impl Seen {
 
     fn near(&mut self, members: &[MemberView], last: Index, now: Moment) -> BTreeSet<NodeId> {
         let (at, then, earlier) = self.ended.unwrap_or((now, last, last));
-        let ended = match now - at >= EARLIER {
+        let ended = match now - at >= IN_FLIGHT_ALLOWANCE {
             true => (now, last, then),
             false => (at, then, earlier),
         };
@@ -126,14 +129,14 @@ impl Seen {
     }
 }
 
-impl Course {
-    fn time_for(&self, lacks: u64) -> Option<Duration> {
-        if lacks == 0 {
+impl CatchUpRate {
+    fn time_for(&self, lag_bytes: u64) -> Option<Duration> {
+        if lag_bytes == 0 {
             return Some(Duration::ZERO);
         }
         let gained = self.before.1.checked_sub(self.now.1).filter(|gained| *gained > 0)?;
         let took = (self.now.0 - self.before.0).as_secs_f64();
-        Duration::try_from_secs_f64(took * lacks as f64 / gained as f64).ok()
+        Duration::try_from_secs_f64(took * lag_bytes as f64 / gained as f64).ok()
     }
 }
 
@@ -153,7 +156,7 @@ mod tests {
         assert!(has_caught_up(last, Some(Index(2000))));
         assert!(!has_caught_up(Index(0), None), "its progress is unknown");
 
-        let mut seen = Seen::default();
+        let mut seen = Observations::default();
         let mut look = |matched, after| {
             let member = MemberView {
                 node: NodeId(4),
@@ -172,19 +175,15 @@ mod tests {
 
     #[test]
     fn catch_up_estimate_uses_recent_rate() {
-        let at = |seconds, lacks| (Moment::default() + Duration::from_secs(seconds), lacks);
-        let course = |before, now| Course { before, now };
-        let comes = course(at(0, 900), at(2, 700));
+        let at = |seconds, lag_bytes| (Moment::default() + Duration::from_secs(seconds), lag_bytes);
+        let rate = |before, now| CatchUpRate { before, now };
+        let comes = rate(at(0, 900), at(2, 700));
         assert_eq!(comes.time_for(600), Some(Duration::from_secs(6)));
         assert_eq!(comes.time_for(0), Some(Duration::ZERO));
+        assert_eq!(rate(at(0, 700), at(2, 700)).time_for(600), None, "the lag is constant");
+        assert_eq!(rate(at(0, 700), at(2, 900)).time_for(600), None, "the lag is growing");
         assert_eq!(
-            course(at(0, 700), at(2, 700)).time_for(600),
-            None,
-            "the lag is constant"
-        );
-        assert_eq!(course(at(0, 700), at(2, 900)).time_for(600), None, "the lag is growing");
-        assert_eq!(
-            course(at(0, 700), at(0, 700)).time_for(600),
+            rate(at(0, 700), at(0, 700)).time_for(600),
             None,
             "there is only one sample"
         );

@@ -11,12 +11,12 @@ use environment::timeout;
 use host::Registry;
 use machine::codec::Codec;
 use machine::{
-    BatchPage, Body, CalledRequest, Carried, Catalog, ChangePage, ClusterId, Commands, Consistency, Consumers, CopyId,
-    CopyListing, Decision, Disks, Entry, EventPage, Feature, Index, Level, MemberNote, MemberStatus, NodeId,
-    NoteMember, Offset, Outlook, Overview, PackedRequests, Passing, Pending, PlanMembers, RaiseWithout, Read,
-    ReadAnswer, ReadError, Reads, RegisterNode, Reply, Request, Role, Scanned, SkipEntry, SnapshotListing, Status,
-    StreamStatus, Streams, SubmitError, TOGETHER_BYTES_MAX, TOGETHER_COMMANDS_MAX, Term, TimeMs, TimedReply,
-    TimerBacklog, UNNAMED, WantedChanges, kafka, limits as log_limits, refused,
+    ATOMIC_BATCH_BYTES_MAX, ATOMIC_BATCH_COMMANDS_MAX, BatchPage, Body, Catalog, ChangePage, ChangesRequest,
+    ClientStatePage, ClusterId, Commands, Consistency, Consumers, CopyId, CopyListing, Decision, Disks, Entry,
+    EventPage, FaultTolerance, Feature, Forwarding, Index, Level, MemberNote, MemberStatus, NodeId, NoteMember, Offset,
+    Overview, PackedRequests, Pending, PlanMembers, RaiseWithout, Read, ReadError, ReadResponse, Reads, RegisterNode,
+    Reply, Request, RequestWithCaller, Role, Scanned, SkipEntry, SnapshotListing, Status, StreamStatus, Streams,
+    SubmitError, Term, TimeMs, TimedReply, TimerBacklog, UNNAMED, kafka, limits as log_limits, refused,
 };
 use store::log::Log;
 use store::streams::StreamReader;
@@ -25,19 +25,19 @@ use crate::batches;
 use crate::calls::{LeaderCalls, Proposed, outlook};
 use crate::clocks::Clocks;
 use crate::copies::Copies;
-use crate::driver::{Admission, Event, Reign, Replies};
+use crate::driver::{Admission, Event, LeaderTerm, Replies};
 use crate::fitness::Fitness;
 use crate::followers::Followers;
-use crate::limits::{EXECUTOR_INTERVAL, LEVEL_ASKED_MAX, PEER_CALL_TIMEOUT};
-use crate::measures::Measures;
+use crate::limits::{EXECUTOR_INTERVAL, LEVEL_CONFIRM_TIMEOUT, PEER_CALL_TIMEOUT};
+use crate::measures::Metrics;
 use crate::peer::frames::Kind;
 use crate::progress::Progress;
-use crate::published::Published;
+use crate::published::AppliedState;
 use crate::raft::{Group, MemberView, is_alive};
-use crate::reads::{Freshness, Readers};
-use crate::room::{Purpose, Room};
-use crate::snapshots::{self, Piece, Trouble};
-use crate::upkeep::Upkeep;
+use crate::reads::{ReadIndexBatcher, Readers};
+use crate::room::{DiskSpace, Purpose};
+use crate::snapshots::{self, ChunkRequest, StorageProblem};
+use crate::upkeep::Maintenance;
 use crate::{drain, readiness, troubles};
 
 /// Maximum time that an integrity check waits for all voters to report their digests.
@@ -56,7 +56,7 @@ pub struct Handle {
     /// Bounds the request queue.
     pub admission: Admission,
     /// The applied state.
-    pub published: Arc<Published>,
+    pub published: Arc<AppliedState>,
     /// Wakes its waiters whenever the Raft group changes.
     pub group_changed: Arc<Progress>,
     /// The thread pool for reads.
@@ -64,21 +64,21 @@ pub struct Handle {
     /// The voters' clocks.
     pub clocks: Clocks,
     /// Obtains read indexes for linearizable reads.
-    pub freshness: Freshness,
+    pub freshness: ReadIndexBatcher,
     /// A reader for all streams.
     pub streams: StreamReader,
     /// Set when the node is stopping, after which new requests are rejected.
     pub stopping: AtomicBool,
     /// Snapshots and scrubs.
-    pub upkeep: Upkeep,
+    pub upkeep: Maintenance,
     /// Serves copies for offline replay.
     pub copies: Copies,
     /// The RPC client for the leader.
     pub leader: LeaderCalls,
     /// Free disk space.
-    pub room: Room,
+    pub disk_space: DiskSpace,
     /// The node's metrics.
-    pub measures: Arc<Measures>,
+    pub measures: Arc<Metrics>,
     /// The local log.
     pub log: Log,
     /// Replication progress of the members, while this node is the leader.
@@ -93,27 +93,27 @@ pub struct Handle {
 
 impl Handle {
     /// Checks that this node can accept client requests. Returns the term and fence count for which that holds.
-    fn require_serving(&self) -> Result<Reign, SubmitError> {
+    fn require_serving(&self) -> Result<LeaderTerm, SubmitError> {
         let term = self.require_leading()?;
-        self.require_room(Purpose::Work)?;
+        self.require_disk_space(Purpose::Normal)?;
         let catalog = self.require_cluster()?;
         let fences = catalog.cluster.service.fences;
         match catalog.serves() {
-            true => Ok(Reign { term, fences }),
+            true => Ok(LeaderTerm { term, fences }),
             // Report this like a missing leader, so that the request is held until the takeover is decided.
             false => Err(SubmitError::NotLeader { leader: None }),
         }
     }
 
-    fn require_room(&self, purpose: Purpose) -> Result<(), SubmitError> {
-        self.room.check(purpose).map_err(SubmitError::DiskFull)
+    fn require_disk_space(&self, purpose: Purpose) -> Result<(), SubmitError> {
+        self.disk_space.check(purpose).map_err(SubmitError::DiskFull)
     }
 
     fn require_leading(&self) -> Result<Term, SubmitError> {
         if self.stopping.load(Ordering::Acquire) {
             return Err(SubmitError::Unavailable("the node is stopping".to_owned()));
         }
-        self.group.reign().ok_or_else(|| SubmitError::NotLeader {
+        self.group.leader_term().ok_or_else(|| SubmitError::NotLeader {
             leader: self.group.other_leader(),
         })
     }
@@ -128,36 +128,36 @@ impl Handle {
     }
 
     /// Passes requests to the driver in order. After one request is rejected, all later requests are rejected too.
-    fn take(&self, requests: Vec<Request>) -> Vec<Result<Replies, SubmitError>> {
-        let reign = self.require_serving();
-        let mut refused = reign.as_ref().err().cloned();
-        let reign = reign.unwrap_or_default();
+    fn enqueue_in_order(&self, requests: Vec<Request>) -> Vec<Result<Replies, SubmitError>> {
+        let leader_term = self.require_serving();
+        let mut refused = leader_term.as_ref().err().cloned();
+        let leader_term = leader_term.unwrap_or_default();
         let mut take = |request: Request| {
             if let Some(error) = &refused {
                 return Err(error.clone());
             }
-            let taken = self.take_one(&request, reign);
+            let taken = self.enqueue_one(&request, leader_term);
             refused = taken.as_ref().err().cloned();
             taken
         };
         requests.into_iter().map(&mut take).collect()
     }
 
-    fn take_one(&self, request: &Request, reign: Reign) -> Result<Replies, SubmitError> {
-        self.take_together(std::slice::from_ref(request), reign)
+    fn enqueue_one(&self, request: &Request, leader_term: LeaderTerm) -> Result<Replies, SubmitError> {
+        self.enqueue_batch(std::slice::from_ref(request), leader_term)
     }
 
-    fn take_together(&self, requests: &[Request], reign: Reign) -> Result<Replies, SubmitError> {
-        check_together(requests)?;
-        let (submission, replies) = self.admission.admit(PackedRequests::from(requests), reign)?;
+    fn enqueue_batch(&self, requests: &[Request], leader_term: LeaderTerm) -> Result<Replies, SubmitError> {
+        check_batch_size(requests)?;
+        let (submission, replies) = self.admission.admit(PackedRequests::from(requests), leader_term)?;
         self.events.send(Event::Submit(submission)).map_err(|_| stopped())?;
-        self.fitness.took(requests.len());
+        self.fitness.count_accepted(requests.len());
         Ok(replies)
     }
 
     async fn submit_here(&self, requests: &[Request]) -> Result<Vec<Reply>, SubmitError> {
-        let reign = self.require_serving()?;
-        answered(self.take_together(requests, reign)).await
+        let leader_term = self.require_serving()?;
+        await_replies(self.enqueue_batch(requests, leader_term)).await
     }
 
     async fn propose_drain(&self, node: NodeId, body: Body) -> Result<Decision, SubmitError> {
@@ -179,11 +179,11 @@ impl Handle {
     async fn propose_here(&self, body: Body) -> Result<Decision, SubmitError> {
         self.require_leading()?;
         let bytes = body_bytes(&body);
-        self.require_room(Purpose::of(&body, bytes))?;
+        self.require_disk_space(Purpose::of(&body, bytes))?;
         if !matches!(body, Body::Genesis(_)) {
             self.require_cluster()?;
         }
-        let is_clients = body.is_clients();
+        let is_clients = body.is_client_request();
         if is_clients {
             self.require_serving()?;
         }
@@ -199,12 +199,12 @@ impl Handle {
         // Apply rejects a level that the cluster already has, and no member parks at such an entry.
         if let Body::RaiseLevel(level) | Body::RaiseWithout(RaiseWithout { level, .. }) = body.bare()
             && *level > self.published.catalog().cluster.level
-            && let Some(reason) = self.not_known_by(*level, body.bare()).await
+            && let Some(reason) = self.level_blocker(*level, body.bare()).await
         {
             return Ok(refused("level_unknown_to_member", reason));
         }
         if let Body::RegisterNode(newcomer) = body.bare()
-            && let Some(reason) = self.is_there(newcomer)
+            && let Some(reason) = self.name_conflict(newcomer)
         {
             return Ok(refused("node_invalid", reason));
         }
@@ -214,7 +214,7 @@ impl Handle {
             return Ok(refused("members_degrade", reason));
         }
         if let Body::SkipEntry(skip) = body.bare()
-            && let Some(decided) = self.decided_here(skip)
+            && let Some(decided) = self.precheck_skip(skip)
         {
             return Ok(decided);
         }
@@ -240,11 +240,11 @@ impl Handle {
 
     /// Returns the reason why the level cannot be raised now, if there is one. Each member must be up and confirm that
     /// it supports the level, because it may have been downgraded since it registered.
-    async fn not_known_by(&self, level: Level, body: &Body) -> Option<String> {
-        let nobody = BTreeSet::new();
+    async fn level_blocker(&self, level: Level, body: &Body) -> Option<String> {
+        let empty = BTreeSet::new();
         let without = match body {
-            Body::RaiseWithout(asked) => &asked.without,
-            _ => &nobody,
+            Body::RaiseWithout(request) => &request.without,
+            _ => &empty,
         };
         let members = self.group.view().members;
         if let Some(member) = members
@@ -266,7 +266,7 @@ impl Handle {
             members.into_iter().find(is_missing).map(|member| member.node)
         };
         let clock = &self.leader.environment().clock;
-        let deadline = clock.now() + LEVEL_ASKED_MAX;
+        let deadline = clock.now() + LEVEL_CONFIRM_TIMEOUT;
         // A member that has just started will report its level shortly.
         while missing().is_some() && clock.now() < deadline {
             self.leader.environment().sleep(EXECUTOR_INTERVAL).await;
@@ -281,7 +281,7 @@ impl Handle {
 
     /// Returns an error message if a running member already has the joining node's name. A member that has just stopped
     /// still counts as running for a moment.
-    fn is_there(&self, newcomer: &RegisterNode) -> Option<String> {
+    fn name_conflict(&self, newcomer: &RegisterNode) -> Option<String> {
         let (catalog, members) = (self.published.catalog(), self.group.view().members);
         let nodes = &catalog.cluster.nodes;
         let is_known = nodes.values().any(|node| node.nonce == newcomer.nonce);
@@ -303,12 +303,12 @@ impl Handle {
         outlook.degrades(plan)
     }
 
-    async fn outlook_of_leader(&self, plan: Option<PlanMembers>) -> Result<Outlook, SubmitError> {
+    async fn outlook_of_leader(&self, plan: Option<PlanMembers>) -> Result<FaultTolerance, SubmitError> {
         if self.group.is_leader() {
             return Ok(outlook(&self.group, &self.published.catalog(), plan.as_ref()).await);
         }
-        let nobody = SubmitError::NotLeader { leader: None };
-        let leader = self.group.other_leader().ok_or(nobody)?;
+        let empty = SubmitError::NotLeader { leader: None };
+        let leader = self.group.other_leader().ok_or(empty)?;
         if !self.published.catalog().has(Feature::Members) {
             return Err(SubmitError::Unavailable(
                 "the leader's release may not support this request: send it directly to the leader, or raise the \
@@ -319,11 +319,11 @@ impl Handle {
         let caller = self.leader.caller(leader);
         let answer = caller.call(Kind::Outlook, plan.to_bytes(), PEER_CALL_TIMEOUT).await;
         let answer = answer.map_err(|error| SubmitError::Unavailable(error.to_string()))?;
-        Outlook::from_bytes(&answer).map_err(|error| SubmitError::Unavailable(error.to_string()))
+        FaultTolerance::from_bytes(&answer).map_err(|error| SubmitError::Unavailable(error.to_string()))
     }
 
     /// Decides a skip request without an entry, if the entry was already skipped or must not be skipped.
-    fn decided_here(&self, skip: &SkipEntry) -> Option<Decision> {
+    fn precheck_skip(&self, skip: &SkipEntry) -> Option<Decision> {
         if let Some(skipped) = self.published.catalog().skipped.get(&skip.entry) {
             return Some(Decision::Done { index: skipped.by });
         }
@@ -350,7 +350,7 @@ impl Handle {
         }
     }
 
-    async fn read_here(&self, read: Read, consistency: Consistency) -> Result<ReadAnswer, ReadError> {
+    async fn read_here(&self, read: Read, consistency: Consistency) -> Result<ReadResponse, ReadError> {
         match consistency {
             Consistency::Linearizable => drop(self.fresh().await?),
             Consistency::Stale => {}
@@ -375,13 +375,15 @@ impl Handle {
         let Ok(Proposed::Done(mark)) = self.leader.propose(self, Body::MarkDigest).await else {
             return;
         };
-        let said = self.published.changed.until(|| {
+        let reported = self.published.changed.until(|| {
             let facts = self.published.facts();
             let found = &facts.comparison.found;
             facts.comparison.mark >= mark && facts.catalog.voters.iter().all(|voter| found.contains_key(voter))
         });
         // A voter that is down never reports, so the wait needs a timeout.
-        timeout(self.leader.environment(), COMPARISON_TIME_MAX, said).await.ok();
+        timeout(self.leader.environment(), COMPARISON_TIME_MAX, reported)
+            .await
+            .ok();
     }
 
     async fn snapshot_here(&self) -> Result<SnapshotListing, ReadError> {
@@ -392,13 +394,13 @@ impl Handle {
         listing.await.map_err(ReadError::Unavailable)
     }
 
-    async fn piece_here(&self, index: Index, file: &str, from: u64) -> Result<bytes::Bytes, ReadError> {
+    async fn read_snapshot_chunk(&self, index: Index, file: &str, from: u64) -> Result<bytes::Bytes, ReadError> {
         let segment = snapshots::segment_of(file).ok_or_else(|| {
             ReadError::UnknownSnapshot(format!(
                 "the snapshot has no file {file:?}: use a name from the snapshot's listing"
             ))
         })?;
-        let piece = Piece { index, segment, from };
+        let piece = ChunkRequest { index, segment, from };
         let bytes = self.upkeep.read(piece).await.map_err(ReadError::UnknownSnapshot)?;
         Ok(bytes.into())
     }
@@ -416,16 +418,16 @@ fn body_bytes(body: &Body) -> usize {
     }
 }
 
-fn check_together(requests: &[Request]) -> Result<(), SubmitError> {
+fn check_batch_size(requests: &[Request]) -> Result<(), SubmitError> {
     let mut bytes = 0;
     for request in requests {
         request.check_size().map_err(SubmitError::TooLarge)?;
         bytes += request.encoded_bytes_max();
     }
-    if requests.len() > 1 && (requests.len() > TOGETHER_COMMANDS_MAX || bytes > TOGETHER_BYTES_MAX) {
+    if requests.len() > 1 && (requests.len() > ATOMIC_BATCH_COMMANDS_MAX || bytes > ATOMIC_BATCH_BYTES_MAX) {
         return Err(SubmitError::TooLarge(format!(
-            "a batch of {} requests and {bytes} bytes is too large: the limits are {TOGETHER_COMMANDS_MAX} \
-                 requests and {TOGETHER_BYTES_MAX} bytes",
+            "a batch of {} requests and {bytes} bytes is too large: the limits are {ATOMIC_BATCH_COMMANDS_MAX} \
+                 requests and {ATOMIC_BATCH_BYTES_MAX} bytes",
             requests.len()
         )));
     }
@@ -436,13 +438,13 @@ fn stopped() -> SubmitError {
     SubmitError::Unavailable("the node is stopping".to_owned())
 }
 
-async fn answered(taken: Result<Replies, SubmitError>) -> Result<Vec<Reply>, SubmitError> {
+async fn await_replies(taken: Result<Replies, SubmitError>) -> Result<Vec<Reply>, SubmitError> {
     taken?.await.unwrap_or_else(|_| Err(unknown()))
 }
 
 /// Waits for the reply to a single request.
-async fn answered_one(taken: Result<Replies, SubmitError>) -> Result<Reply, SubmitError> {
-    answered(taken).await.and_then(only)
+async fn await_reply(taken: Result<Replies, SubmitError>) -> Result<Reply, SubmitError> {
+    await_replies(taken).await.and_then(only)
 }
 
 fn only(mut replies: Vec<Reply>) -> Result<Reply, SubmitError> {
@@ -463,7 +465,7 @@ impl Commands for Handle {
         })
     }
 
-    fn submit_together<'a>(&'a self, requests: &'a [Request]) -> Pending<'a, Result<Vec<Reply>, SubmitError>> {
+    fn submit_batch<'a>(&'a self, requests: &'a [Request]) -> Pending<'a, Result<Vec<Reply>, SubmitError>> {
         Box::pin(async {
             let submitted = self.submit_here(requests).await;
             submitted.inspect_err(|error| requests.iter().for_each(|_| self.measures.refused(error)))
@@ -474,11 +476,11 @@ impl Commands for Handle {
         let measures = &*self.measures;
         let answer = |taken| -> Pending<'_, _> {
             Box::pin(async move {
-                let answered = answered_one(taken).await;
+                let answered = await_reply(taken).await;
                 answered.inspect_err(|error| measures.refused(error))
             })
         };
-        self.take(requests).into_iter().map(answer).collect()
+        self.enqueue_in_order(requests).into_iter().map(answer).collect()
     }
 
     fn propose(&self, body: Body) -> Pending<'_, Result<Decision, SubmitError>> {
@@ -492,11 +494,11 @@ impl Commands for Handle {
     }
 }
 
-impl Passing for Handle {
+impl Forwarding for Handle {
     fn submit_to<'a>(&'a self, leader: NodeId, request: &'a Request) -> Pending<'a, Result<Reply, SubmitError>> {
         Box::pin(
             self.leader
-                .pass(leader, Kind::Submit, CalledRequest(request.clone()).to_bytes()),
+                .forward(leader, Kind::Submit, RequestWithCaller(request.clone()).to_bytes()),
         )
     }
 
@@ -507,7 +509,7 @@ impl Passing for Handle {
     ) -> Pending<'a, Result<TimedReply, SubmitError>> {
         Box::pin(
             self.leader
-                .pass(leader, Kind::SubmitTimed, CalledRequest(request.clone()).to_bytes()),
+                .forward(leader, Kind::SubmitTimed, RequestWithCaller(request.clone()).to_bytes()),
         )
     }
 
@@ -516,21 +518,24 @@ impl Passing for Handle {
         leader: NodeId,
         requests: Vec<Request>,
     ) -> Vec<Pending<'_, Result<Reply, SubmitError>>> {
-        batches::pass(&self.leader, leader, requests)
+        batches::forward(&self.leader, leader, requests)
     }
 
     fn propose_to<'a>(&'a self, leader: NodeId, body: &'a Body) -> Pending<'a, Result<Decision, SubmitError>> {
         let (time, body) = (TimeMs(0), body.clone());
-        Box::pin(self.leader.pass(leader, Kind::Control, Entry { time, body }.to_bytes()))
+        Box::pin(
+            self.leader
+                .forward(leader, Kind::Control, Entry { time, body }.to_bytes()),
+        )
     }
 }
 
 impl Reads for Handle {
-    fn read(&self, read: Read, consistency: Consistency) -> Pending<'_, Result<ReadAnswer, ReadError>> {
+    fn read(&self, read: Read, consistency: Consistency) -> Pending<'_, Result<ReadResponse, ReadError>> {
         Box::pin(self.read_here(read, consistency))
     }
 
-    fn carried(&self, behind: bytes::Bytes) -> Pending<'_, Result<Carried, ReadError>> {
+    fn client_state(&self, behind: bytes::Bytes) -> Pending<'_, Result<ClientStatePage, ReadError>> {
         Box::pin(self.readers.carried(behind))
     }
 
@@ -563,7 +568,7 @@ impl Streams for Handle {
         Box::pin(self.readers.event_batches(stream, range, bytes_max))
     }
 
-    fn changes(&self, wanted: WantedChanges) -> Pending<'_, Result<ChangePage, ReadError>> {
+    fn changes(&self, wanted: ChangesRequest) -> Pending<'_, Result<ChangePage, ReadError>> {
         Box::pin(self.readers.changes(wanted))
     }
 
@@ -607,7 +612,7 @@ impl Streams for Handle {
 }
 
 impl Overview for Handle {
-    fn outlook(&self, plan: Option<PlanMembers>) -> Pending<'_, Result<Outlook, SubmitError>> {
+    fn fault_tolerance(&self, plan: Option<PlanMembers>) -> Pending<'_, Result<FaultTolerance, SubmitError>> {
         Box::pin(self.outlook_of_leader(plan))
     }
 
@@ -615,7 +620,7 @@ impl Overview for Handle {
         let view = self.group.view();
         let facts = self.published.facts();
         let members = view.members.iter().map(|member| {
-            let lacks = (view.role == Role::Leader).then(|| self.followers.lacks(member, &self.log));
+            let lacks = (view.role == Role::Leader).then(|| self.followers.lag(member, &self.log));
             MemberStatus {
                 node: member.node,
                 voter: member.voter,
@@ -624,7 +629,7 @@ impl Overview for Handle {
                 caught_up_in_ms: lacks.and_then(|(_, time)| u64::try_from(time?.as_millis()).ok()),
             }
         });
-        let mut troubles = troubles::of(&facts, &self.published.twins());
+        let mut troubles = troubles::of(&facts, &self.published.duplicates());
         troubles.extend(self.published.service_fault(&facts.catalog));
         Status {
             node: self.node,
@@ -636,14 +641,14 @@ impl Overview for Handle {
             committed: view.committed,
             applied: facts.applied,
             digest: facts.digest,
-            refuses: self.room.shortage(),
-            clock_off_ms: self.measures.clock_off_ms.get(),
+            refuses: self.disk_space.shortage(),
+            clock_off_ms: self.measures.clock_skew_ms.get(),
             level: facts.catalog.cluster.level,
             members: members.collect(),
-            troubles,
+            problems: troubles,
             parked: facts.parked,
             log_ahead_ms: self.measures.log_ahead_ms.get(),
-            elections: self.measures.raft.elections.lately(self.measures.clock.now()),
+            elections: self.measures.raft.elections.recent_count(self.measures.clock.now()),
         }
     }
 
@@ -692,15 +697,15 @@ impl Disks for Handle {
         Box::pin(self.snapshot_here())
     }
 
-    fn snapshot_piece(&self, index: Index, file: String, from: u64) -> Pending<'_, Result<bytes::Bytes, ReadError>> {
-        Box::pin(async move { self.piece_here(index, &file, from).await })
+    fn snapshot_chunk(&self, index: Index, file: String, from: u64) -> Pending<'_, Result<bytes::Bytes, ReadError>> {
+        Box::pin(async move { self.read_snapshot_chunk(index, &file, from).await })
     }
 
     fn scan_disk(&self) -> Pending<'_, Result<Scanned, ReadError>> {
         Box::pin(async move {
             let scanned = self.upkeep.scan().await.map_err(|trouble| match trouble {
-                Trouble::Damaged(reason) | Trouble::LogDamaged(reason) => ReadError::Damaged(reason),
-                Trouble::Failed(reason) => ReadError::Unavailable(reason),
+                StorageProblem::Damaged(reason) | StorageProblem::LogDamaged(reason) => ReadError::Damaged(reason),
+                StorageProblem::Failed(reason) => ReadError::Unavailable(reason),
             });
             self.compare().await;
             scanned
@@ -743,14 +748,17 @@ mod tests {
             payload: vec![0; payload].into(),
         };
         let (name, payload) = (log_limits::NAME_BYTES_MAX, log_limits::COMMAND_BYTES_MAX);
-        assert_eq!(check_together(&[request(name, payload)]), Ok(()));
+        assert_eq!(check_batch_size(&[request(name, payload)]), Ok(()));
         for past in [request(name + 1, 0), request(1, payload + 1)] {
-            assert!(matches!(check_together(&[past]), Err(SubmitError::TooLarge(_))));
+            assert!(matches!(check_batch_size(&[past]), Err(SubmitError::TooLarge(_))));
         }
         let many = |count: usize, payload: usize| vec![request(1, payload); count];
-        assert_eq!(check_together(&many(TOGETHER_COMMANDS_MAX, 1)), Ok(()));
-        for past in [many(TOGETHER_COMMANDS_MAX + 1, 1), many(2, TOGETHER_BYTES_MAX / 2)] {
-            assert!(matches!(check_together(&past), Err(SubmitError::TooLarge(_))));
+        assert_eq!(check_batch_size(&many(ATOMIC_BATCH_COMMANDS_MAX, 1)), Ok(()));
+        for past in [
+            many(ATOMIC_BATCH_COMMANDS_MAX + 1, 1),
+            many(2, ATOMIC_BATCH_BYTES_MAX / 2),
+        ] {
+            assert!(matches!(check_batch_size(&past), Err(SubmitError::TooLarge(_))));
         }
     }
 

@@ -8,14 +8,14 @@ use machine::{ClusterId, Level, NodeId};
 use proptest::prelude::*;
 
 use crate::allocations::peak_bytes;
-use crate::calls::{Passed, Proposed};
+use crate::calls::{Forwarded, Proposed};
 use crate::limits::PEER_FRAME_BYTES_MAX;
 use crate::mutations::{cases, hostile};
 use crate::peer::frames::{self, Frame, Hello, Kind, Welcome};
 
 /// Returns the maximum memory that a decoder may use for an input of the given size. A frame's body is allocated in
 /// steps of at most 1 MiB.
-fn may_hold(bytes: usize) -> usize {
+fn allocation_limit(bytes: usize) -> usize {
     (1 << 20) + (8 << 10) + 64 * bytes
 }
 
@@ -97,7 +97,7 @@ proptest! {
     fn fuzz_frame_decoder(bytes in hostile(streams()), reseal: bool) {
         let bytes = if reseal { resealed(bytes) } else { bytes };
         let ((found, _), peak) = peak_bytes(|| read_all(&bytes));
-        prop_assert!(peak <= may_hold(bytes.len()), "{peak} for {}", bytes.len());
+        prop_assert!(peak <= allocation_limit(bytes.len()), "{peak} for {}", bytes.len());
         let mut again = BytesMut::new();
         for frame in &found {
             prop_assert!(frame.body.len() <= PEER_FRAME_BYTES_MAX);
@@ -123,12 +123,12 @@ proptest! {
 
     #[test]
     fn fuzz_command_reply_decoder(bytes in hostile(vec![
-        Passed::<machine::Reply>(Err(machine::SubmitError::DiskFull("no room".into()))).to_bytes(),
-        Passed(Ok(machine::Reply {
+        Forwarded::<machine::Reply>(Err(machine::SubmitError::DiskFull("no room".into()))).to_bytes(),
+        Forwarded(Ok(machine::Reply {
             index: machine::Index(300),
             outcome: machine::Outcome::Applied(b"{}".as_slice().into()),
         })).to_bytes(),
     ])) {
-        check::<Passed<machine::Reply>>(&bytes)?;
+        check::<Forwarded<machine::Reply>>(&bytes)?;
     }
 }

@@ -13,7 +13,7 @@ use crate::condition::unusable;
 use crate::limits::PEER_CALL_TIMEOUT;
 use crate::node::{Config, StartError};
 use crate::peer;
-use crate::peer::door::Door;
+use crate::peer::door::StartupListener;
 use crate::peer::frames::{self, Frame, Kind};
 use crate::restore::RESTORE_STAGING;
 
@@ -24,7 +24,7 @@ const JOIN_ATTEMPTS: u32 = 30;
 ///
 /// # Errors
 /// Fails on an I/O error, if the identity file is unusable, or if the cluster cannot be joined.
-pub async fn of(
+pub async fn load_or_create(
     config: &Config,
     environment: &Environment,
     listener: &dyn Listener,
@@ -128,10 +128,10 @@ async fn check_cluster(
     let Some(address) = &config.join else {
         return Ok(());
     };
-    let door = Door::new(environment, stored.nonce);
+    let door = StartupListener::new(environment, stored.nonce);
     let hello = door.hello();
-    let asked = door.meanwhile(listener, peer::connect(environment, address, &hello));
-    let Ok((_, welcome)) = asked.await else {
+    let response = door.reject_during(listener, peer::connect(environment, address, &hello));
+    let Ok((_, welcome)) = response.await else {
         return Ok(());
     };
     if welcome.cluster == stored.cluster {
@@ -149,17 +149,17 @@ async fn check_cluster(
 ///
 /// # Errors
 /// [`StartError::RunsElsewhere`].
-pub async fn require_gone(
+pub async fn require_not_running(
     config: &Config,
     environment: &Environment,
     listener: &dyn Listener,
     (stored, before): (&StoredIdentity, &str),
 ) -> Result<(), StartError> {
     // The previous address may be an alias of this node's own port. In that case only the temporary listener responds.
-    let door = Door::new(environment, stored.nonce);
+    let door = StartupListener::new(environment, stored.nonce);
     let hello = door.hello();
-    let asked = door.meanwhile(listener, peer::connect(environment, before, &hello));
-    match asked.await {
+    let response = door.reject_during(listener, peer::connect(environment, before, &hello));
+    match response.await {
         Ok((_, welcome)) if (welcome.cluster, welcome.node) == (stored.cluster, stored.node) => {
             Err(StartError::RunsElsewhere {
                 data: config.data.clone(),
@@ -177,11 +177,11 @@ async fn join(
     listener: &dyn Listener,
     (address, nonce): (&str, u64),
 ) -> Result<(ClusterId, NodeId), StartError> {
-    let door = Door::new(environment, nonce);
+    let door = StartupListener::new(environment, nonce);
     let asking = async {
         let mut why = String::new();
         for _ in 0..JOIN_ATTEMPTS {
-            match ask(config, environment, &door, (address, nonce)).await {
+            match request_join(config, environment, &door, (address, nonce)).await {
                 Ok((cluster, node)) => {
                     info!(%node, cluster = format!("{:x}", cluster.0), "joined a cluster");
                     return Ok((cluster, node));
@@ -200,13 +200,13 @@ async fn join(
             why,
         })
     };
-    door.meanwhile(listener, asking).await
+    door.reject_during(listener, asking).await
 }
 
-async fn ask(
+async fn request_join(
     config: &Config,
     environment: &Environment,
-    door: &Door,
+    door: &StartupListener,
     (address, nonce): (&str, u64),
 ) -> Result<(ClusterId, NodeId), String> {
     let register = RegisterNode {
@@ -222,24 +222,24 @@ async fn ask(
         let (mut stream, welcome) = connected.map_err(|error| error.to_string())?;
         let mut body = register.to_bytes();
         flags.iter().for_each(|flag| flag.encode(&mut body));
-        let answer = ask_on(environment, &mut stream, (Kind::Join, body)).await?;
-        Ok::<_, String>((welcome.cluster, answer))
+        let reply = call_once(environment, &mut stream, (Kind::Join, body)).await?;
+        Ok::<_, String>((welcome.cluster, reply))
     };
     // Only the default name is ambiguous: a node replaces a lost member of that name only if it was given the name explicitly.
     let mut response = None;
     if config.named && config.name == UNNAMED {
         // Releases before 0.3.0 fail a request that has the second flag.
-        response = Some(send(&[config.learner, true]).await?).filter(|(_, answer)| answer.kind == Kind::Answer);
+        response = Some(send(&[config.learner, true]).await?).filter(|(_, reply)| reply.kind == Kind::Answer);
     }
-    let (cluster, answer) = match response {
+    let (cluster, reply) = match response {
         Some(response) => response,
         None if config.learner => send(&[true]).await?,
         None => send(&[]).await?,
     };
-    if answer.kind != Kind::Answer {
-        return Err(String::from_utf8_lossy(&answer.body).into_owned());
+    if reply.kind != Kind::Answer {
+        return Err(String::from_utf8_lossy(&reply.body).into_owned());
     }
-    match Proposed::from_bytes(&answer.body).map_err(|error| error.to_string())? {
+    match Proposed::from_bytes(&reply.body).map_err(|error| error.to_string())? {
         Proposed::Registered(node) => Ok((cluster, node)),
         Proposed::Refused(reason) => Err(reason),
         Proposed::Done(_) => Err("the cluster did not assign a node id".to_owned()),
@@ -247,7 +247,7 @@ async fn ask(
 }
 
 /// Makes one call on a connection that has completed its handshake.
-async fn ask_on(
+async fn call_once(
     environment: &Environment,
     stream: &mut Box<dyn Stream>,
     (kind, body): (Kind, Vec<u8>),
@@ -258,7 +258,7 @@ async fn ask_on(
         frames::write(stream, &Frame { kind, id, body }).await?;
         frames::read(stream).await
     };
-    let answer = environment::timeout(environment, PEER_CALL_TIMEOUT, call).await;
-    let answer = answer.map_err(|_| "the request timed out".to_owned())?.map_err(text)?;
-    answer.ok_or_else(|| "the connection was closed".to_owned())
+    let reply = environment::timeout(environment, PEER_CALL_TIMEOUT, call).await;
+    let reply = reply.map_err(|_| "the request timed out".to_owned())?.map_err(text)?;
+    reply.ok_or_else(|| "the connection was closed".to_owned())
 }

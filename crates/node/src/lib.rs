@@ -45,14 +45,14 @@ mod topics;
 mod troubles;
 mod upkeep;
 
-pub use condition::{Ending, order_rebuild};
+pub use condition::{ExitReason, request_rebuild};
 pub use duties::Retention;
 pub use measures::{EntryTimes, Observed};
-pub use node::{Config, Node, StartError, UpkeepOptions};
+pub use node::{Config, MaintenanceOptions, Node, StartError};
 pub use recovery::{Recovery, Survivor, collect, recover};
 pub use restore::{RESTORE_STAGING, RestoreOptions, Restored, backup_catalog, restore};
-pub use snapshots::Trouble;
-pub use upkeep::Upkeep;
+pub use snapshots::StorageProblem;
+pub use upkeep::Maintenance;
 
 #[cfg(test)]
 #[path = "../../../testing/allocations.rs"]

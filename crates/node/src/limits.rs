@@ -9,7 +9,7 @@ pub const PEER_INPUT_BYTES: usize = 64 << 10;
 /// Maximum number of concurrent connections from peers.
 pub const PEER_CONNECTIONS_MAX: usize = 256;
 /// Maximum number of connections per host that have not completed the handshake. Further connections are closed.
-pub const PEER_UNGREETED_MAX: usize = 64;
+pub const PEER_HANDSHAKES_MAX: usize = 64;
 /// Maximum number of outstanding calls on one peer connection.
 pub const PEER_CALLS_MAX: usize = 1024;
 /// Maximum number of rebuilds of unreadable data before startup fails.
@@ -26,7 +26,7 @@ pub const PEER_SILENCE_MAX: Duration = Duration::from_secs(5);
 /// Time that a call waits for the new connection before it uses the silent one.
 pub const PEER_RENEWAL: Duration = Duration::from_millis(20);
 /// Delay before a second, parallel connection attempt. The OS retransmits a lost SYN only after one second.
-pub const PEER_CONNECT_AGAIN: Duration = Duration::from_millis(200);
+pub const PEER_CONNECT_RETRY: Duration = Duration::from_millis(200);
 /// Time that a follower may take to sync entries before its connection is reestablished.
 pub const PEER_APPEND_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum time that a vote waits for earlier log writes. After it the node stops.
@@ -85,7 +85,7 @@ pub const CHECKPOINT_SLOW: Duration = Duration::from_secs(10);
 /// Apply time of one entry above which a warning is logged.
 pub const APPLY_SLOW: Duration = Duration::from_millis(500);
 /// Minimum interval between overload warnings.
-pub const OVERLOAD_AGAIN: Duration = Duration::from_secs(10);
+pub const OVERLOAD_WARNING_INTERVAL: Duration = Duration::from_secs(10);
 /// Number of recent entries whose timings are retained for traces.
 pub const ENTRY_TIMES: usize = 1024;
 
@@ -103,13 +103,13 @@ pub const ELECTION_MS_MIN: u64 = 200;
 pub const ELECTION_MS_MAX: u64 = 450;
 /// Factor by which the Raft library's call timeout is extended. The library allows only one heartbeat interval, but a
 /// later response is still useful because the lease is nine times as long.
-pub const CALL_PATIENCE: u32 = 6;
+pub const CALL_TIMEOUT_FACTOR: u32 = 6;
 /// Number of round-trip samples retained per peer. Their median is used.
 pub const ROUND_TRIPS: usize = 9;
 /// Maximum factor by which heartbeat and election timeouts are scaled. It is reached at a round trip of 500 ms.
-pub const SLOWER_MAX: u32 = 10;
+pub const TIMEOUT_SCALE_MAX: u32 = 10;
 /// Period over which recent elections are counted for the status.
-pub const ELECTIONS_KEPT: Duration = Duration::from_secs(600);
+pub const ELECTIONS_WINDOW: Duration = Duration::from_secs(600);
 /// Maximum number of recent elections that are retained.
 pub const ELECTIONS_MAX: usize = 1000;
 /// Range over which followers stagger their elections after the leader's process has exited, in milliseconds.
@@ -120,15 +120,15 @@ pub const SUCCESSION_ATTEMPTS: usize = 3;
 pub const REHEARSAL_WINDOW: Duration = Duration::from_secs(1);
 /// Apply backlog, in entries, above which a node leaves the rest of a rehearsal window to other nodes. A lagging node
 /// would be slow to take over as leader.
-pub const REHEARSAL_BEHIND: usize = 1_000;
+pub const REHEARSAL_BACKLOG_MAX: usize = 1_000;
 /// Delay before retrying a failed row verification.
 pub const VERIFICATION_RETRY: Duration = Duration::from_secs(5);
 /// Interval between row conversion batches at the configured rate.
 pub const CONVERSION_STEP: Duration = Duration::from_millis(20);
 /// Minimum pause between batches that a change is waiting for, as a multiple of the previous batch's duration.
-pub const FILLING_SHARE: u32 = 1;
+pub const FILL_PAUSE_FACTOR: u32 = 1;
 /// Minimum pause between other background batches, as a multiple of the previous batch's duration.
-pub const CONVERSION_SHARE: u32 = 3;
+pub const CONVERSION_PAUSE_FACTOR: u32 = 3;
 /// Maximum number of migrated rows in one entry.
 pub const ARRIVAL_ROWS: usize = 1000;
 /// Maximum number of migrated rows in one entry if the application accepts no commands yet, so that no client waits
@@ -148,7 +148,7 @@ pub const TAKEOVER_LAG: Duration = Duration::from_millis(200);
 /// Maximum time that a takeover waits for the lag to become small enough.
 pub const TAKEOVER_WAIT_MAX: Duration = Duration::from_secs(600);
 /// Interval between checks that the source cluster is still fenced.
-pub const TAKEOVER_LOOK: Duration = Duration::from_millis(500);
+pub const TAKEOVER_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// Delay before a takeover request is retried.
 pub const TAKEOVER_PAUSE: Duration = Duration::from_millis(100);
 /// Delay before retrying a failed read from another cluster.
@@ -159,9 +159,9 @@ pub const EXECUTOR_INTERVAL: Duration = Duration::from_millis(200);
 /// can downgrade without holding the level.
 pub const RAISE_LEVEL_AFTER: Duration = Duration::from_secs(600);
 /// Time that a starting node waits for the other members to report the last entry that they know it stored.
-pub const MEMORY_ASKED_MAX: Duration = Duration::from_secs(1);
+pub const STALE_COPY_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 /// Time to wait for the members to confirm that they support a level before it is raised.
-pub const LEVEL_ASKED_MAX: Duration = Duration::from_secs(5);
+pub const LEVEL_CONFIRM_TIMEOUT: Duration = Duration::from_secs(5);
 /// Time for which a voter may be unresponsive before an upgrade proceeds without it.
 pub const ABSENT_AFTER: Duration = Duration::from_secs(5);
 /// Interval between polls of the other members' clocks.
@@ -176,12 +176,12 @@ pub const REACH_TIMEOUT: Duration = Duration::from_secs(1);
 /// Timeout for reading a peer's clock.
 pub const CLOCK_CALL_TIMEOUT: Duration = Duration::from_secs(1);
 /// Time for which a reading of a peer's clock remains valid.
-pub const CLOCK_KEPT: Duration = Duration::from_secs(10);
+pub const CLOCK_READING_TTL: Duration = Duration::from_secs(10);
 /// Clock skew, relative to the majority, above which a warning is logged.
-pub const CLOCK_OFF_MAX: Duration = Duration::from_secs(5);
+pub const CLOCK_SKEW_MAX: Duration = Duration::from_secs(5);
 /// Interval between digest comparisons while members differ. A rebuilt member is seen to match only at the next
 /// comparison.
-pub const COMPARE_AGAIN: Duration = Duration::from_secs(30);
+pub const COMPARE_RETRY: Duration = Duration::from_secs(30);
 /// Interval between the leader's checks of stream retention.
 pub const RETENTION_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval between the leader's checks for unused versions and modules.
@@ -213,11 +213,11 @@ pub const SNAPSHOTS_KEPT: usize = 2;
 /// Maximum number of older snapshots that are retained while they are being downloaded.
 pub const SNAPSHOTS_IN_USE_MAX: usize = 2;
 /// Size of a snapshot or segment chunk, which is sent in one frame.
-pub const SNAPSHOT_PIECE_BYTES: usize = 1 << 20;
+pub const SNAPSHOT_CHUNK_BYTES: usize = 1 << 20;
 /// Timeout for a peer to create a snapshot for this node.
 pub const SNAPSHOT_MAKE_TIMEOUT: Duration = Duration::from_secs(300);
 /// Timeout for a peer to send one snapshot chunk.
-pub const SNAPSHOT_PIECE_TIMEOUT: Duration = Duration::from_secs(20);
+pub const SNAPSHOT_CHUNK_TIMEOUT: Duration = Duration::from_secs(20);
 /// Delay before a rebuilding node contacts the other members again.
 pub const REBUILD_RETRY: Duration = Duration::from_secs(1);
 /// Size of one write batch when a snapshot is installed.
@@ -227,16 +227,16 @@ pub const SNAPSHOT_POLL: Duration = Duration::from_millis(200);
 /// Time for which the leader keeps offering the same snapshot to an unreachable node.
 pub const SNAPSHOT_OFFER_TIME: Duration = Duration::from_secs(60);
 /// Time that a node waits for its registration to be applied locally before it registers again.
-pub const ANNOUNCE_AGAIN: Duration = Duration::from_secs(2);
+pub const ANNOUNCE_RETRY: Duration = Duration::from_secs(2);
 /// Poll interval of the maintenance tasks.
-pub const UPKEEP_INTERVAL: Duration = Duration::from_millis(500);
+pub const MAINTENANCE_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Default free disk space below which the node rejects writes.
 pub const DISK_RESERVE_BYTES: u64 = 256 << 20;
 /// Free disk space that a node needs in order to start. With less, it waits.
 pub const DISK_START_BYTES_MIN: u64 = 16 << 20;
 /// Maximum size of an entry that may use the disk reserve because it frees space or ends a change.
-pub const RELIEF_BYTES_MAX: usize = 64 << 10;
+pub const RESERVE_ENTRY_BYTES_MAX: usize = 64 << 10;
 
 /// Number of rows that replay loads at a time from a snapshot or a forked state machine.
 pub const REPLAY_LOAD_ROWS: usize = 4096;
@@ -252,4 +252,4 @@ pub const COPY_PAGE_ENTRIES: u64 = 4096;
 /// Idle time after which a copy expires.
 pub const COPY_IDLE: Duration = Duration::from_secs(30);
 /// Minimum interval between a node's readiness reports for a planned TLS change.
-pub const SECURITY_SAID_AGAIN: Duration = Duration::from_secs(5);
+pub const SECURITY_REPORT_INTERVAL: Duration = Duration::from_secs(5);

@@ -15,8 +15,8 @@ use store::state::{Backend, StateOptions};
 use store::streams::StreamOptions;
 use tracing::warn;
 
-use crate::applier::Order;
-use crate::condition::{Condition, Ending};
+use crate::applier::ApplierMessage;
+use crate::condition::{ExitReason, Lifecycle};
 use crate::driver::Event;
 use crate::duties::Retention;
 use crate::executors::hand_over;
@@ -24,7 +24,7 @@ use crate::handle::Handle;
 use crate::limits;
 use crate::measures::Observed;
 use crate::start;
-use crate::upkeep::Upkeep;
+use crate::upkeep::Maintenance;
 
 /// The configuration of a node.
 pub struct Config {
@@ -60,12 +60,12 @@ pub struct Config {
     /// Retention limits for streams, which apply while this node is the leader.
     pub retention: Retention,
     /// Options for snapshots, scrubs and the disk reserve.
-    pub upkeep: UpkeepOptions,
+    pub upkeep: MaintenanceOptions,
 }
 
 /// Options for a node's background maintenance.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct UpkeepOptions {
+pub struct MaintenanceOptions {
     /// Size in bytes of the applied entries that triggers a snapshot.
     pub snapshot_log_bytes: u64,
     /// Number of entries retained in the log before the newest snapshot.
@@ -79,9 +79,9 @@ pub struct UpkeepOptions {
     pub disk_reserve_bytes: u64,
 }
 
-impl Default for UpkeepOptions {
+impl Default for MaintenanceOptions {
     fn default() -> Self {
-        UpkeepOptions {
+        MaintenanceOptions {
             snapshot_log_bytes: limits::SNAPSHOT_LOG_BYTES,
             log_keep_entries: limits::LOG_KEEP_ENTRIES,
             replay_keep_bytes: limits::REPLAY_KEEP_BYTES,
@@ -157,24 +157,24 @@ pub enum StartError {
 pub struct Node {
     pub(crate) handle: Arc<Handle>,
     pub(crate) environment: Environment,
-    pub(crate) orders: mpsc::UnboundedSender<Order>,
+    pub(crate) applier_sender: mpsc::UnboundedSender<ApplierMessage>,
     pub(crate) log: Log,
-    pub(crate) upkeep: Upkeep,
-    pub(crate) condition: Condition,
+    pub(crate) upkeep: Maintenance,
+    pub(crate) condition: Lifecycle,
     pub(crate) endings: Mutex<Endings>,
     pub(crate) observed: Arc<Observed>,
     pub(crate) _lock: Box<dyn FileLock>,
 }
 
-type Endings = Option<mpsc::UnboundedReceiver<Ending>>;
+type Endings = Option<mpsc::UnboundedReceiver<ExitReason>>;
 
 /// A guard that puts the receiver back if the wait is cancelled.
-struct Borrowed<'a> {
+struct ReceiverGuard<'a> {
     home: &'a Mutex<Endings>,
     endings: Endings,
 }
 
-impl Drop for Borrowed<'_> {
+impl Drop for ReceiverGuard<'_> {
     fn drop(&mut self) {
         *self.home.lock() = self.endings.take();
     }
@@ -221,13 +221,13 @@ impl Node {
 
     /// Returns the handle for snapshots and scrubs.
     #[must_use]
-    pub fn upkeep(&self) -> Upkeep {
+    pub fn upkeep(&self) -> Maintenance {
         self.upkeep.clone()
     }
 
     /// Waits until the node must stop or restart, and returns the reason. Only one task may wait at a time.
-    pub async fn ended(&self) -> Ending {
-        let mut endings = Borrowed {
+    pub async fn ended(&self) -> ExitReason {
+        let mut endings = ReceiverGuard {
             home: &self.endings,
             endings: self.endings.lock().take(),
         };
@@ -270,7 +270,7 @@ impl Node {
     /// Writes a checkpoint and stops the node.
     pub async fn shutdown(self) {
         let (done, checkpointed) = oneshot::channel();
-        if self.orders.send(Order::Stop(done)).is_ok() {
+        if self.applier_sender.send(ApplierMessage::Stop(done)).is_ok() {
             checkpointed.await.ok();
         }
         self.handle.group.shutdown().await;

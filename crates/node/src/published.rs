@@ -3,15 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use machine::{Catalog, ChangeId, Comparison, Consumers, Index, NodeId, Rehearsed, Service, StateDigest, TimeMs};
+use machine::{Catalog, ChangeId, Comparison, Consumers, Index, NodeId, Service, StateDigest, TimeMs, WindowReport};
 use parking_lot::{Mutex, RwLock};
 
 use crate::progress::Progress;
-use crate::quarantine::kept;
+use crate::quarantine::truncate_reason;
 
 /// The state machine's metadata, without its tables, as of the last applied entry.
 #[derive(Debug, Clone, Default)]
-pub struct Facts {
+pub struct AppliedSummary {
     /// Index of the last applied entry.
     pub applied: Index,
     /// Log time of that entry.
@@ -36,7 +36,7 @@ pub struct Facts {
     pub failed_at: Option<Index>,
 }
 
-impl Facts {
+impl AppliedSummary {
     /// Returns the time of the next timer or row expiry that this cluster has to run. A cluster that is not serving
     /// runs none.
     pub fn timer_to_run(&self) -> Option<TimeMs> {
@@ -50,19 +50,19 @@ impl Facts {
 }
 
 /// Members whose id is used by several processes, with the advertised address of each process.
-pub type Twins = BTreeMap<NodeId, BTreeSet<String>>;
+pub type DuplicateNodes = BTreeMap<NodeId, BTreeSet<String>>;
 
 /// The applied state and related node-local status, shared by all tasks of a node.
 #[derive(Debug, Default)]
-pub struct Published {
-    facts: RwLock<Facts>,
+pub struct AppliedState {
+    facts: RwLock<AppliedSummary>,
     /// Rehearsal results that this node has not reported through the log yet.
-    rehearsed: Mutex<Vec<Rehearsed>>,
+    rehearsed: Mutex<Vec<WindowReport>>,
     /// Changes for which this node is not ready because the server itself failed while testing the new version, with
     /// the reasons.
     unfit: Mutex<BTreeMap<ChangeId, String>>,
     /// Members whose id is used by several processes.
-    twins: Mutex<Twins>,
+    duplicates: Mutex<DuplicateNodes>,
     /// The reason why no cluster is serving, with the service state of this cluster for which that was established.
     service_fault: Mutex<Option<(Service, String)>>,
     /// Becomes 1 once the node has applied the entries committed before it started, and has checked which cluster is
@@ -79,19 +79,19 @@ pub struct Published {
     pub stop: Progress,
 }
 
-impl Published {
+impl AppliedState {
     /// Publishes the state after an apply batch, and wakes waiting tasks.
-    pub fn publish(&self, facts: Facts) {
-        let news = {
-            let mut shown = self.facts.write();
-            let news = !Arc::ptr_eq(&shown.catalog, &facts.catalog)
-                || !Arc::ptr_eq(&shown.comparison, &facts.comparison)
-                || shown.parked != facts.parked;
-            *shown = facts;
-            news
+    pub fn publish(&self, facts: AppliedSummary) {
+        let changed = {
+            let mut current = self.facts.write();
+            let changed = !Arc::ptr_eq(&current.catalog, &facts.catalog)
+                || !Arc::ptr_eq(&current.comparison, &facts.comparison)
+                || current.parked != facts.parked;
+            *current = facts;
+            changed
         };
         self.applied.set(self.facts.read().applied);
-        if news {
+        if changed {
             let count = self.changed.get().next();
             self.changed.set(count);
         }
@@ -103,21 +103,21 @@ impl Published {
     }
 
     /// Queues rehearsal results for the task that reports them through the log.
-    pub fn keep_rehearsed(&self, found: Vec<Rehearsed>) {
+    pub fn queue_rehearsed(&self, found: Vec<WindowReport>) {
         self.rehearsed.lock().extend(found);
     }
 
     /// Removes and returns the queued rehearsal results.
-    pub fn take_rehearsed(&self) -> Vec<Rehearsed> {
+    pub fn take_rehearsed(&self) -> Vec<WindowReport> {
         std::mem::take(&mut self.rehearsed.lock())
     }
 
     /// Records an internal error that occurred while testing the new version of a change. This node reports that it is
     /// not ready for the change until it restarts.
-    pub fn found_unfit(&self, change: ChangeId, why: &str) {
+    pub fn mark_unfit(&self, change: ChangeId, why: &str) {
         let reason = format!(
             "{}; this is a bug in Seachange, not in the version, which is tried again after the node restarts",
-            kept(why)
+            truncate_reason(why)
         );
         self.unfit.lock().entry(change).or_insert(reason);
     }
@@ -128,18 +128,18 @@ impl Published {
     }
 
     /// Returns a consistent copy of the state as of one index.
-    pub fn facts(&self) -> Facts {
+    pub fn facts(&self) -> AppliedSummary {
         self.facts.read().clone()
     }
 
     /// Replaces the set of duplicate nodes, and returns the previous set.
-    pub fn set_twins(&self, twins: Twins) -> Twins {
-        std::mem::replace(&mut self.twins.lock(), twins)
+    pub fn set_duplicates(&self, duplicates: DuplicateNodes) -> DuplicateNodes {
+        std::mem::replace(&mut self.duplicates.lock(), duplicates)
     }
 
     /// Returns the members whose id is used by several processes.
-    pub fn twins(&self) -> Twins {
-        self.twins.lock().clone()
+    pub fn duplicates(&self) -> DuplicateNodes {
+        self.duplicates.lock().clone()
     }
 
     /// Records why no cluster is serving while this cluster is in the state of `catalog`.

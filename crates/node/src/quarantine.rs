@@ -7,7 +7,7 @@
 use machine::{Index, Stop};
 use store::format::fault::{self, FAULT_FILE, Fault};
 
-use crate::condition::Condition;
+use crate::condition::Lifecycle;
 
 /// Number of times that an entry may stop the node before it is quarantined.
 const STOPS_MAX: u64 = 2;
@@ -21,7 +21,7 @@ const SKIPPED: u64 = u64::MAX;
 
 /// The record of the entry at which this node last failed.
 pub struct Quarantine {
-    condition: Condition,
+    lifecycle: Lifecycle,
     fault: Option<Fault>,
 }
 
@@ -30,10 +30,10 @@ impl Quarantine {
     ///
     /// # Errors
     /// Fails if the record cannot be read.
-    pub fn read(condition: &Condition, applied: Index) -> Result<Quarantine, store::format::Error> {
+    pub fn read(lifecycle: &Lifecycle, applied: Index) -> Result<Quarantine, store::format::Error> {
         let mut quarantine = Quarantine {
-            condition: condition.clone(),
-            fault: fault::read(&**condition.disk(), condition.data())?,
+            lifecycle: lifecycle.clone(),
+            fault: fault::read(&**lifecycle.disk(), lifecycle.data())?,
         };
         if quarantine.fault.as_ref().is_some_and(|fault| fault.index <= applied) {
             quarantine.forget();
@@ -42,12 +42,12 @@ impl Quarantine {
     }
 
     /// Returns the node's lifecycle handle.
-    pub fn condition(&self) -> &Condition {
-        &self.condition
+    pub fn lifecycle(&self) -> &Lifecycle {
+        &self.lifecycle
     }
 
     /// Returns whether the entry at `index` must not be attempted again.
-    pub fn stands_at(&self, index: Index) -> bool {
+    pub fn is_quarantined(&self, index: Index) -> bool {
         self.fault.as_ref().is_some_and(|fault| is_final(fault, index))
     }
 
@@ -59,7 +59,7 @@ impl Quarantine {
         if let Some(fault) = self.fault.as_ref().filter(|fault| is_final(fault, index)) {
             return Err(Stop::Park(parked(fault, index)));
         }
-        Stop::caught(work)
+        Stop::catch_panic(work)
     }
 
     /// Records that an entry is skipped, and then runs `work` to skip it.
@@ -67,9 +67,9 @@ impl Quarantine {
     /// # Errors
     /// Returns any error from `work`, [`Stop::Fault`] if it panics, or [`Stop::Halt`] if the record cannot be written.
     pub fn skip<T>(&mut self, index: Index, by: Index, work: impl FnOnce() -> Result<T, Stop>) -> Result<T, Stop> {
-        self.note_skip(index, by)
+        self.record_skip(index, by)
             .map_err(|error| Stop::Halt(error.to_string()))?;
-        Stop::caught(work)
+        Stop::catch_panic(work)
     }
 
     /// Records that entry `by` skips the entry at `index`. The decision comes later in the log, so after a restart from
@@ -77,7 +77,7 @@ impl Quarantine {
     ///
     /// # Errors
     /// Fails on an I/O error.
-    pub fn note_skip(&mut self, index: Index, by: Index) -> Result<(), store::format::Error> {
+    pub fn record_skip(&mut self, index: Index, by: Index) -> Result<(), store::format::Error> {
         // Do not overwrite the record of a later entry. Its stop count must keep growing, or that entry could never be
         // skipped.
         if self.fault.as_ref().is_some_and(|noted| noted.index > index) {
@@ -90,29 +90,29 @@ impl Quarantine {
             reason: format!("skipped by the decision in entry {by}"),
         };
         if self.fault.as_ref() != Some(&fault) {
-            fault::write(&**self.condition.disk(), self.condition.data(), &fault)?;
+            fault::write(&**self.lifecycle.disk(), self.lifecycle.data(), &fault)?;
             self.fault = Some(fault);
         }
         Ok(())
     }
 
     /// Records a failure at `index` before the node stops.
-    pub fn note(&mut self, index: Index, reason: &str) {
+    pub fn record_failure(&mut self, index: Index, reason: &str) {
         let before = self.fault.take().filter(|fault| is_same(fault, index));
         let fault = Fault {
             index,
             stops: before.map_or(0, |fault| fault.stops).saturating_add(1),
             binary: BINARY.to_owned(),
-            reason: kept(reason),
+            reason: truncate_reason(reason),
         };
-        if let Err(error) = fault::write(&**self.condition.disk(), self.condition.data(), &fault) {
+        if let Err(error) = fault::write(&**self.lifecycle.disk(), self.lifecycle.data(), &fault) {
             tracing::warn!(%error, "cannot record the entry that is stopping this node");
         }
         self.fault = Some(fault);
     }
 
     /// Clears the failure record once its entry has been applied.
-    pub fn passed(&mut self, index: Index) {
+    pub fn mark_applied(&mut self, index: Index) {
         let over = |fault: &Fault| fault.index <= index && fault.stops != SKIPPED;
         if self.fault.as_ref().is_some_and(over) {
             self.forget();
@@ -121,15 +121,15 @@ impl Quarantine {
 
     fn forget(&mut self) {
         self.fault = None;
-        let note = self.condition.data().join(FAULT_FILE);
-        if let Err(error) = self.condition.disk().remove_file(&note) {
+        let note = self.lifecycle.data().join(FAULT_FILE);
+        if let Err(error) = self.lifecycle.disk().remove_file(&note) {
             tracing::warn!(%error, "cannot delete the failure record of an entry that no longer stops this node");
         }
     }
 }
 
 /// Truncates a failure message to `REASON_BYTES_MAX` bytes.
-pub fn kept(reason: &str) -> String {
+pub fn truncate_reason(reason: &str) -> String {
     reason[..reason.floor_char_boundary(REASON_BYTES_MAX)].to_owned()
 }
 

@@ -7,7 +7,7 @@ use host::Registry;
 use machine::{ApplicationVersion, Catalog, Code, NodeId};
 
 use crate::handle::Handle;
-use crate::published::Facts;
+use crate::published::AppliedSummary;
 use crate::troubles;
 
 /// Maximum time that a check waits for startup to finish, so that a node with little to replay passes its first check.
@@ -15,8 +15,8 @@ const STARTUP_WAIT: Duration = Duration::from_millis(400);
 
 /// Returns the reason why the node is not ready, if there is one.
 pub async fn check(handle: &Handle) -> Result<(), String> {
-    let (published, condition) = (&handle.published, handle.upkeep.condition());
-    let notes = condition.notes();
+    let (published, lifecycle) = (&handle.published, handle.upkeep.condition());
+    let notes = lifecycle.notes();
     // Checked before startup has finished, because startup needs a leader, and the election may need this node's vote.
     if let (Some(from), None) = (notes.votes_from, &notes.repair) {
         return Err(format!(
@@ -34,7 +34,7 @@ pub async fn check(handle: &Handle) -> Result<(), String> {
             "the node is starting: it has not yet replayed its log and checked which cluster is serving".to_owned(),
         );
     }
-    let (facts, notes) = (published.facts(), condition.notes());
+    let (facts, notes) = (published.facts(), lifecycle.notes());
     let (catalog, node) = (&facts.catalog, handle.node);
     let reason = notes
         .repair
@@ -47,7 +47,7 @@ pub async fn check(handle: &Handle) -> Result<(), String> {
     reason.map_or(Ok(()), Err)
 }
 
-fn diverged(facts: &Facts, node: NodeId) -> Option<String> {
+fn diverged(facts: &AppliedSummary, node: NodeId) -> Option<String> {
     if !facts.differing().contains(&node) {
         return None;
     }
@@ -67,7 +67,7 @@ fn diverged(facts: &Facts, node: NodeId) -> Option<String> {
 
 /// An orchestrator stops the next node as soon as this one is ready, so a future voter must not be ready before it votes.
 fn awaits_vote(catalog: &Catalog, node: NodeId, votes: bool) -> Option<String> {
-    let is_learner = catalog.member_notes(node).learner || catalog.cluster.members.beside.demoted.contains(&node);
+    let is_learner = catalog.member_attributes(node).learner || catalog.cluster.members.beside.demoted.contains(&node);
     if votes || is_learner {
         return None;
     }
@@ -84,13 +84,13 @@ fn missing_code(catalog: &Catalog, registry: &Registry) -> Option<String> {
     let applications = catalog.applications.values();
     let mut activated = applications.flat_map(|application| {
         // A binary may drop a superseded native version before the cluster has retired it.
-        let is_active = |version: &&ApplicationVersion| application.in_force == Some(version.manifest.version);
-        let versions = application.in_force_so_far();
+        let is_active = |version: &&ApplicationVersion| application.active == Some(version.manifest.version);
+        let versions = application.activated_versions();
         versions.filter(move |version| version.code != Code::Native || is_active(version))
     });
     let missing = activated.find(|version| {
         let manifest = &version.manifest;
-        !catalog.is_let_go(&manifest.application, manifest.version) && !registry.is_ready(&version.code, manifest)
+        !catalog.is_retired(&manifest.application, manifest.version) && !registry.is_ready(&version.code, manifest)
     })?;
     let why = match missing.code {
         Code::Wasm { .. } => "its module is not compiled yet. If this persists, check the node's log",
@@ -132,11 +132,11 @@ mod tests {
                 voters: [1, 2, 3].map(NodeId).into(),
                 ..Catalog::default()
             };
-            let facts = Facts {
+            let facts = AppliedSummary {
                 catalog: catalog.into(),
                 comparison: comparison.into(),
                 marked: Some((Index(9), digest(own))),
-                ..Facts::default()
+                ..AppliedSummary::default()
             };
             diverged(&facts, ME).is_some()
         };
@@ -166,7 +166,7 @@ mod tests {
         };
         let check = |active: Option<Version>| {
             let application = Application {
-                in_force: active,
+                active,
                 versions: [(Version(1), version.clone())].into(),
                 tables: Default::default(),
                 reversible: None,

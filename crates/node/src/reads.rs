@@ -12,18 +12,18 @@ use environment::channel::{mpsc, oneshot};
 use environment::{Environment, timeout};
 use host::{Host, Registry};
 use machine::{
-    Applications, BatchPage, Carried, Catalog, ChangePage, Consistency, Event, EventPage, Fetched, Index, Miscast,
-    Offset, Read, ReadAnswer, ReadError, ReadValue, Stop, TimeMs, WantedChanges, kafka,
+    Applications, BatchPage, Catalog, ChangePage, ChangesRequest, ClientStatePage, Consistency, Event, EventPage,
+    Fetched, Index, Offset, Read, ReadError, ReadResponse, ReadValue, Stop, TimeMs, TransformError, kafka,
 };
 use parking_lot::RwLock;
 use store::streams::StreamReader;
 use tracing::error;
 
-use crate::applier::Held;
+use crate::applier::SharedState;
 use crate::clocks::Clocks;
-use crate::condition::Condition;
+use crate::condition::Lifecycle;
 use crate::limits::{DOWNCAST_PAGE_FUEL, READERS, READS_WAITING_MAX};
-use crate::published::Published;
+use crate::published::AppliedState;
 
 /// The longest that a linearizable read waits for log time to reach the expiry of a row. If the log does not advance, as on a full disk,
 /// the read then treats the row as expired.
@@ -38,20 +38,20 @@ struct Attempt {
     is_ahead_of_log: bool,
 }
 
-type Answer<T> = oneshot::Sender<Result<T, ReadError>>;
+type ReplySender<T> = oneshot::Sender<Result<T, ReadError>>;
 
 enum Job {
-    Read(Read, TimeMs, Answer<Attempt>),
-    Events(Wanted, Answer<EventPage>),
-    Batches(String, Range<Offset>, usize, Answer<BatchPage>),
-    Fetch(String, Offset, usize, Answer<Fetched>),
-    Changes(WantedChanges, Answer<ChangePage>),
-    Carried(Bytes, Answer<Carried>),
+    Read(Read, TimeMs, ReplySender<Attempt>),
+    Events(EventsRequest, ReplySender<EventPage>),
+    Batches(String, Range<Offset>, usize, ReplySender<BatchPage>),
+    Fetch(String, Offset, usize, ReplySender<Fetched>),
+    Changes(ChangesRequest, ReplySender<ChangePage>),
+    Carried(Bytes, ReplySender<ClientStatePage>),
 }
 
 /// The parameters of a read from a stream.
 #[derive(Clone)]
-struct Wanted {
+struct EventsRequest {
     stream: String,
     from: Offset,
     bytes_max: usize,
@@ -64,7 +64,7 @@ struct Wanted {
 pub struct Readers {
     queues: Arc<Vec<mpsc::Sender<Job>>>,
     next: Arc<AtomicUsize>,
-    published: Arc<Published>,
+    published: Arc<AppliedState>,
     environment: Environment,
     clocks: Clocks,
 }
@@ -73,22 +73,22 @@ impl Readers {
     /// Starts the reader threads.
     pub fn start(
         environment: &Environment,
-        held: &Arc<RwLock<Held>>,
+        shared: &Arc<RwLock<SharedState>>,
         registry: &Registry,
         streams: &StreamReader,
-        condition: &Condition,
-        published: &Arc<Published>,
+        lifecycle: &Lifecycle,
+        published: &Arc<AppliedState>,
         clocks: &Clocks,
     ) -> Readers {
         let queues = (0..READERS)
             .map(|_| {
                 let (queue, jobs) = mpsc::channel(READS_WAITING_MAX / READERS);
                 let reader = Reader {
-                    held: held.clone(),
+                    shared: shared.clone(),
                     applications: registry.host(),
                     converter: registry.host(),
                     streams: streams.clone(),
-                    condition: condition.clone(),
+                    lifecycle: lifecycle.clone(),
                 };
                 environment.spawn_worker("reader", reader.run(jobs));
                 queue
@@ -111,7 +111,7 @@ impl Readers {
     ///
     /// # Errors
     /// See [`ReadError`].
-    pub async fn read(&self, read: Read, consistency: Consistency) -> Result<ReadAnswer, ReadError> {
+    pub async fn read(&self, read: Read, consistency: Consistency) -> Result<ReadResponse, ReadError> {
         let has_expiring = !self.published.catalog().expiring.is_empty();
         let now = if has_expiring {
             self.clocks.lower_bound()
@@ -121,7 +121,7 @@ impl Readers {
         let mut deadline = None;
         loop {
             let attempt = self
-                .ask_with_code(|answer| Job::Read(read.clone(), now, answer))
+                .dispatch_with_code(|reply| Job::Read(read.clone(), now, reply))
                 .await?;
             let index = attempt.index;
             if attempt.is_ahead_of_log && consistency == Consistency::Linearizable {
@@ -135,7 +135,7 @@ impl Readers {
                     continue;
                 }
             }
-            return attempt.value.map(|value| ReadAnswer { index, value });
+            return attempt.value.map(|value| ReadResponse { index, value });
         }
     }
 
@@ -150,15 +150,18 @@ impl Readers {
         bytes_max: usize,
         version: Option<u16>,
     ) -> Result<EventPage, ReadError> {
-        let wanted = Wanted {
+        let wanted = EventsRequest {
             stream,
             from,
             bytes_max,
             version,
         };
         match version {
-            Some(_) => self.ask_with_code(|answer| Job::Events(wanted.clone(), answer)).await,
-            None => self.ask(|answer| Job::Events(wanted, answer)).await,
+            Some(_) => {
+                self.dispatch_with_code(|reply| Job::Events(wanted.clone(), reply))
+                    .await
+            }
+            None => self.dispatch(|reply| Job::Events(wanted, reply)).await,
         }
     }
 
@@ -172,7 +175,8 @@ impl Readers {
         range: Range<Offset>,
         bytes_max: usize,
     ) -> Result<BatchPage, ReadError> {
-        self.ask(|answer| Job::Batches(stream, range, bytes_max, answer)).await
+        self.dispatch(|reply| Job::Batches(stream, range, bytes_max, reply))
+            .await
     }
 
     /// Reads records from a stream for a Kafka fetch request.
@@ -180,15 +184,16 @@ impl Readers {
     /// # Errors
     /// See [`ReadError`].
     pub async fn fetch(&self, stream: String, from: Offset, bytes_max: usize) -> Result<Fetched, ReadError> {
-        self.ask(|answer| Job::Fetch(stream, from, bytes_max, answer)).await
+        self.dispatch(|reply| Job::Fetch(stream, from, bytes_max, reply)).await
     }
 
     /// Reads changes from a table's feed, which must be enabled.
     ///
     /// # Errors
     /// See [`ReadError`].
-    pub async fn changes(&self, wanted: WantedChanges) -> Result<ChangePage, ReadError> {
-        self.ask_with_code(|answer| Job::Changes(wanted.clone(), answer)).await
+    pub async fn changes(&self, wanted: ChangesRequest) -> Result<ChangePage, ReadError> {
+        self.dispatch_with_code(|reply| Job::Changes(wanted.clone(), reply))
+            .await
     }
 
     /// Reads a page of the client state, such as sessions and consumers, that a takeover copies in addition to rows and
@@ -196,36 +201,36 @@ impl Readers {
     ///
     /// # Errors
     /// See [`ReadError`].
-    pub async fn carried(&self, behind: Bytes) -> Result<Carried, ReadError> {
-        self.ask(|answer| Job::Carried(behind, answer)).await
+    pub async fn carried(&self, after: Bytes) -> Result<ClientStatePage, ReadError> {
+        self.dispatch(|reply| Job::Carried(after, reply)).await
     }
 
     /// Runs a read that may call application code. After a restart or a snapshot installation, that code may still be
     /// compiling. The read then waits for it and retries once.
-    async fn ask_with_code<T>(&self, job: impl Fn(Answer<T>) -> Job) -> Result<T, ReadError> {
-        match self.ask(&job).await {
+    async fn dispatch_with_code<T>(&self, job: impl Fn(ReplySender<T>) -> Job) -> Result<T, ReadError> {
+        match self.dispatch(&job).await {
             Err(ReadError::Unavailable(_)) => {}
-            answer => return answer,
+            reply => return reply,
         }
         self.published.prepared.reach(self.published.applied.get()).await;
-        self.ask(&job).await
+        self.dispatch(&job).await
     }
 
-    async fn ask<T>(&self, job: impl FnOnce(Answer<T>) -> Job) -> Result<T, ReadError> {
-        let (answer, wait) = oneshot::channel();
+    async fn dispatch<T>(&self, job: impl FnOnce(ReplySender<T>) -> Job) -> Result<T, ReadError> {
+        let (reply, wait) = oneshot::channel();
         let turn = self.next.fetch_add(1, Ordering::Relaxed) % self.queues.len();
         let stopping = || ReadError::Unavailable("the node is stopping".to_owned());
-        self.queues[turn].send(job(answer)).await.map_err(|_| stopping())?;
+        self.queues[turn].send(job(reply)).await.map_err(|_| stopping())?;
         wait.await.unwrap_or_else(|_| Err(stopping()))
     }
 }
 
 struct Reader {
-    held: Arc<RwLock<Held>>,
+    shared: Arc<RwLock<SharedState>>,
     applications: Host,
     converter: Host,
     streams: StreamReader,
-    condition: Condition,
+    lifecycle: Lifecycle,
 }
 
 impl Reader {
@@ -233,24 +238,24 @@ impl Reader {
         while let Some(job) = jobs.recv().await {
             // The requester may have stopped waiting, so send errors are ignored.
             match job {
-                Job::Read(read, now, answer) => drop(answer.send(self.alone(|reader| reader.read(&read, now)))),
-                Job::Events(_, answer) if answer.is_closed() => {}
-                Job::Events(wanted, answer) => drop(answer.send(self.alone(|reader| reader.events(&wanted)))),
-                Job::Carried(behind, answer) => drop(answer.send(self.alone(|reader| reader.carried(&behind)))),
-                Job::Changes(wanted, answer) => drop(answer.send(self.alone(|reader| reader.changes(&wanted)))),
-                Job::Fetch(stream, from, bytes_max, answer) => {
-                    drop(answer.send(self.alone(|reader| reader.fetch(&stream, from, bytes_max))))
+                Job::Read(read, now, reply) => drop(reply.send(self.catch_panic(|reader| reader.read(&read, now)))),
+                Job::Events(_, reply) if reply.is_closed() => {}
+                Job::Events(wanted, reply) => drop(reply.send(self.catch_panic(|reader| reader.events(&wanted)))),
+                Job::Carried(after, reply) => drop(reply.send(self.catch_panic(|reader| reader.carried(&after)))),
+                Job::Changes(wanted, reply) => drop(reply.send(self.catch_panic(|reader| reader.changes(&wanted)))),
+                Job::Fetch(stream, from, bytes_max, reply) => {
+                    drop(reply.send(self.catch_panic(|reader| reader.fetch(&stream, from, bytes_max))))
                 }
-                Job::Batches(stream, range, bytes_max, answer) => {
-                    drop(answer.send(self.alone(|reader| reader.batches(&stream, range, bytes_max))));
+                Job::Batches(stream, range, bytes_max, reply) => {
+                    drop(reply.send(self.catch_panic(|reader| reader.batches(&stream, range, bytes_max))));
                 }
             }
         }
     }
 
     /// Runs a read and converts a panic into an error, so that the thread can continue with other reads.
-    fn alone<T>(&mut self, read: impl FnOnce(&mut Reader) -> Result<T, ReadError>) -> Result<T, ReadError> {
-        Stop::caught(|| Ok(read(self))).unwrap_or_else(|stop| {
+    fn catch_panic<T>(&mut self, read: impl FnOnce(&mut Reader) -> Result<T, ReadError>) -> Result<T, ReadError> {
+        Stop::catch_panic(|| Ok(read(self))).unwrap_or_else(|stop| {
             self.applications.end_entry();
             self.converter.end_entry();
             let reason = stop.reason();
@@ -262,28 +267,29 @@ impl Reader {
     }
 
     fn read(&mut self, read: &Read, now: TimeMs) -> Result<Attempt, ReadError> {
-        let held = self.held.read();
+        let shared = self.shared.read();
         let (value, is_ahead_of_log) =
-            held.machine
-                .read_at(now, read, &held.state, &mut self.applications, &mut self.converter);
+            shared
+                .machine
+                .read_at(now, read, &shared.state, &mut self.applications, &mut self.converter);
         // The caller retries these once the node has compiled its modules.
         if let Err(error @ ReadError::Unavailable(_)) = value {
             return Err(error);
         }
         Ok(Attempt {
-            index: held.machine.applied(),
+            index: shared.machine.applied(),
             value,
             is_ahead_of_log,
         })
     }
 
-    fn carried(&mut self, behind: &[u8]) -> Result<Carried, ReadError> {
-        let held = self.held.read();
-        let carried = held.machine.carried(behind, &held.state);
+    fn carried(&mut self, after: &[u8]) -> Result<ClientStatePage, ReadError> {
+        let shared = self.shared.read();
+        let carried = shared.machine.export_client_state(after, &shared.state);
         let (rows, more) = carried.map_err(|error| ReadError::Unavailable(error.to_string()))?;
-        let time = held.machine.time();
-        let predecessors = held.machine.catalog().cluster.service.predecessors.clone();
-        Ok(Carried {
+        let time = shared.machine.time();
+        let predecessors = shared.machine.catalog().cluster.service.predecessors.clone();
+        Ok(ClientStatePage {
             rows,
             more,
             time,
@@ -291,12 +297,12 @@ impl Reader {
         })
     }
 
-    fn events(&mut self, wanted: &Wanted) -> Result<EventPage, ReadError> {
+    fn events(&mut self, wanted: &EventsRequest) -> Result<EventPage, ReadError> {
         let stream = &wanted.stream;
         require_events(stream)?;
-        match self.of_stream(stream, self.streams.read(stream, wanted.from, wanted.bytes_max))? {
+        match self.map_stream_result(stream, self.streams.read(stream, wanted.from, wanted.bytes_max))? {
             Some(page) => match wanted.version {
-                Some(version) => self.brought_down(stream, page, version, wanted.bytes_max),
+                Some(version) => self.downcast_page(stream, page, version, wanted.bytes_max),
                 None => Ok(page),
             },
             None => Ok(EventPage {
@@ -309,7 +315,7 @@ impl Reader {
 
     /// Downcasts the page's events to `version`. The page is cut off at the first event that cannot be converted, and
     /// an error is returned only if that is its first event.
-    fn brought_down(
+    fn downcast_page(
         &mut self,
         stream: &str,
         mut page: EventPage,
@@ -319,22 +325,22 @@ impl Reader {
         if page.events.iter().all(|event| event.version <= version) {
             return Ok(page);
         }
-        let catalog = self.held.read().machine.catalog().clone();
-        let spent_before = self.applications.fuel_spent_in_all();
+        let catalog = self.shared.read().machine.catalog().clone();
+        let spent_before = self.applications.total_fuel_spent();
         let (mut bytes, mut end) = (0, Ok(page.events.len()));
-        for (place, event) in page.events.iter_mut().enumerate() {
+        for (position, event) in page.events.iter_mut().enumerate() {
             // Limit the fuel and the output size, because other reads wait for this thread and a program can expand a
             // small input greatly.
-            let spent = self.applications.fuel_spent_in_all().saturating_sub(spent_before);
+            let spent = self.applications.total_fuel_spent().saturating_sub(spent_before);
             if bytes >= bytes_max || spent >= DOWNCAST_PAGE_FUEL {
-                end = Ok(place);
+                end = Ok(position);
                 break;
             }
             if event.version > version {
-                match self.bring(&catalog, stream, event, version) {
+                match self.downcast_event(&catalog, stream, event, version) {
                     Ok(value) => (event.value, event.version) = (value, version),
                     Err(error) => {
-                        end = if place == 0 { Err(error) } else { Ok(place) };
+                        end = if position == 0 { Err(error) } else { Ok(position) };
                         break;
                     }
                 }
@@ -347,14 +353,20 @@ impl Reader {
     }
 
     /// Returns the value of an event, downcast to `version`.
-    fn bring(&mut self, catalog: &Catalog, stream: &str, event: &Event, version: u16) -> Result<Bytes, ReadError> {
+    fn downcast_event(
+        &mut self,
+        catalog: &Catalog,
+        stream: &str,
+        event: &Event,
+        version: u16,
+    ) -> Result<Bytes, ReadError> {
         let unserved = |why: String| ReadError::EventVersionUnserved {
             stream: stream.to_owned(),
             offset: event.offset,
             version,
             why,
         };
-        let Some(way) = catalog.way_down(stream, event.version, version) else {
+        let Some(chain) = catalog.downcast_chain(stream, event.version, version) else {
             return Err(unserved(format!(
                 "it was emitted in version {}, and no activated version of the application has a downcast from \
                      that version: deploy a version whose manifest has one, or request version {}",
@@ -362,23 +374,23 @@ impl Reader {
             )));
         };
         let value = &event.value;
-        let mut brought = way.bring(value, &mut self.applications);
-        if let Err(Miscast::Failed(_)) = brought {
+        let mut downcast = chain.convert(value, &mut self.applications);
+        if let Err(TransformError::Failed(_)) = downcast {
             // Retry on a fresh instance, because earlier calls may have used up this instance's resources.
             self.applications.end_entry();
-            brought = way.bring(value, &mut self.applications);
+            downcast = chain.convert(value, &mut self.applications);
         }
-        brought.map_err(|error| match error {
-            Miscast::Failed(why) => unserved(why.to_string()),
+        downcast.map_err(|error| match error {
+            TransformError::Failed(why) => unserved(why.to_string()),
             // This failure is local to this node and temporary.
-            Miscast::Stop(stop) => ReadError::Unavailable(stop.reason().to_owned()),
+            TransformError::Stop(stop) => ReadError::Unavailable(stop.reason().to_owned()),
         })
     }
 
     fn batches(&self, stream: &str, range: Range<Offset>, bytes_max: usize) -> Result<BatchPage, ReadError> {
         require_events(stream)?;
         let next = range.start;
-        match self.of_stream(stream, self.streams.read_batches(stream, range, bytes_max))? {
+        match self.map_stream_result(stream, self.streams.read_batches(stream, range, bytes_max))? {
             Some(page) => Ok(page),
             None => Ok(BatchPage {
                 batches: Bytes::new(),
@@ -391,33 +403,33 @@ impl Reader {
 
     fn fetch(&self, stream: &str, from: Offset, bytes_max: usize) -> Result<Fetched, ReadError> {
         if self.streams.end(stream).is_none() {
-            let records = kafka::records(&self.held.read().state, stream, from, bytes_max);
+            let records = kafka::records(&self.shared.read().state, stream, from, bytes_max);
             return records
                 .map(Fetched::Records)
                 .map_err(|error| ReadError::Unavailable(error.to_string()));
         }
         let read = self.streams.read_whole(stream, from, bytes_max);
         Ok(Fetched::Batches(
-            self.of_stream(stream, read.map(Some))?.unwrap_or_default(),
+            self.map_stream_result(stream, read.map(Some))?.unwrap_or_default(),
         ))
     }
 
     /// Maps the result of a stream read to a [`ReadError`]. Returns `None` for a stream that a manifest declares but
     /// that has no events yet.
-    fn of_stream<T>(
+    fn map_stream_result<T>(
         &self,
         stream: &str,
         read: Result<Option<T>, store::streams::Error>,
     ) -> Result<Option<T>, ReadError> {
         match read {
-            Ok(None) if !self.held.read().machine.catalog().has_stream(stream) => {
+            Ok(None) if !self.shared.read().machine.catalog().has_stream(stream) => {
                 Err(ReadError::UnknownStream(stream.to_owned()))
             }
             Ok(page) => Ok(page),
             Err(store::streams::Error::Trimmed { stream, start }) => Err(ReadError::EventsTrimmed { stream, start }),
             Err(error) => {
                 if let store::streams::Error::Damaged { .. } = error {
-                    self.condition.damaged(&error.to_string());
+                    self.lifecycle.damaged(&error.to_string());
                 }
                 Err(ReadError::Unavailable(error.to_string()))
             }
@@ -436,13 +448,13 @@ fn require_events(stream: &str) -> Result<(), ReadError> {
 
 /// Obtains read indexes from the leader, with one request for all reads that are waiting.
 #[derive(Clone)]
-pub struct Freshness {
-    questions: mpsc::UnboundedSender<oneshot::Sender<Result<Index, ReadError>>>,
+pub struct ReadIndexBatcher {
+    requests: mpsc::UnboundedSender<oneshot::Sender<Result<Index, ReadError>>>,
 }
 
-impl Freshness {
+impl ReadIndexBatcher {
     /// Starts the task that calls `ask`, with one call in flight at a time.
-    pub fn start<F>(environment: &Environment, ask: impl Fn() -> F + Send + Sync + 'static) -> Freshness
+    pub fn start<F>(environment: &Environment, ask: impl Fn() -> F + Send + Sync + 'static) -> ReadIndexBatcher
     where
         F: Future<Output = Result<Index, ReadError>> + Send,
     {
@@ -454,13 +466,13 @@ impl Freshness {
                 while let Ok(next) = waiting.try_recv() {
                     round.push(next);
                 }
-                let answer = ask().await;
+                let reply = ask().await;
                 for reader in round {
-                    reader.send(answer.clone()).ok();
+                    reader.send(reply.clone()).ok();
                 }
             }
         });
-        Freshness { questions }
+        ReadIndexBatcher { requests: questions }
     }
 
     /// Returns the index that a linearizable read starting now must wait for.
@@ -468,9 +480,9 @@ impl Freshness {
     /// # Errors
     /// [`ReadError::Unconfirmed`].
     pub async fn index(&self) -> Result<Index, ReadError> {
-        let (answer, wait) = oneshot::channel();
+        let (reply, wait) = oneshot::channel();
         let stopping = || ReadError::Unavailable("the node is stopping".to_owned());
-        self.questions.send(answer).map_err(|_| stopping())?;
+        self.requests.send(reply).map_err(|_| stopping())?;
         wait.await.unwrap_or_else(|_| Err(stopping()))
     }
 }

@@ -52,7 +52,7 @@ pub struct Recovery {
 }
 
 /// The opened and locked data directory of a stopped node.
-struct Site {
+struct DataDirectory {
     log: Log,
     machine: Machine,
     /// The membership as of the applied index.
@@ -62,12 +62,12 @@ struct Site {
 }
 
 /// Number of terms that a recovery skips, so that the survivor's term exceeds any term of a lost member.
-const TERMS_PASSED_BY: u64 = 1000;
+const SKIPPED_TERMS: u64 = 1000;
 
 type OpenBackend<'b> = &'b dyn Fn(&Path) -> Result<Arc<dyn Backend>, BackendError>;
 
-impl Site {
-    fn open(environment: &Environment, backend: OpenBackend<'_>, data: &Path) -> Result<Site, String> {
+impl DataDirectory {
+    fn open(environment: &Environment, backend: OpenBackend<'_>, data: &Path) -> Result<DataDirectory, String> {
         let disk = &*environment.disk;
         let identity = identity::read(disk, data).map_err(|error| unusable(&error))?;
         let identity = identity
@@ -96,7 +96,7 @@ impl Site {
         let machine = Machine::load(&state).map_err(|error| error.to_string())?;
         let members = checkpoint::load_members(&state).map_err(|error| error.to_string())?;
         let opened = Log::open(environment, &data.join("log"), owner, LogOptions::default());
-        Ok(Site {
+        Ok(DataDirectory {
             log: opened.map_err(|error| error.to_string())?.log,
             machine,
             members: members.and_then(|row| raft::members_of(row.0)),
@@ -128,7 +128,7 @@ impl Site {
                 next = record.index.next();
                 // Skip entries that this binary cannot decode, because it could not use any member information in them.
                 if let Some(entry) = raft::entry_of(&record).and_then(|entry| Entry::from_bytes(entry).ok()) {
-                    catalog.hear(record.index, entry.body.apart().1);
+                    catalog.apply_membership_only(record.index, entry.body.split_requester().1);
                 }
                 members = raft::members_of(record).or(members);
             }
@@ -147,28 +147,28 @@ pub async fn collect(
     backend: impl Fn(&Path) -> Result<Arc<dyn Backend>, BackendError>,
     data: &Path,
 ) -> Result<Survivor, String> {
-    let site = Site::open(environment, &backend, data)?;
-    let told = tell(&site);
-    site.log.shutdown().await;
-    told
+    let directory = DataDirectory::open(environment, &backend, data)?;
+    let survivor = summarize(&directory);
+    directory.log.shutdown().await;
+    survivor
 }
 
-fn tell(site: &Site) -> Result<Survivor, String> {
-    let (members, catalog) = site.members()?;
-    let applied = site.machine.applied();
-    let committed = site
+fn summarize(directory: &DataDirectory) -> Result<Survivor, String> {
+    let (members, catalog) = directory.members()?;
+    let applied = directory.machine.applied();
+    let committed = directory
         .log
         .read_committed()
         .map_or(applied, |(index, _)| index.max(applied));
     let names = catalog.cluster.nodes.iter();
     Ok(Survivor {
-        cluster: site.identity.cluster,
-        node: site.identity.node,
+        cluster: directory.identity.cluster,
+        node: directory.identity.node,
         epoch: catalog.epoch(),
-        last: site.last()?,
+        last: directory.last()?,
         committed,
         applied,
-        digest: site.machine.digest(),
+        digest: directory.machine.digest(),
         voters: members.voters,
         names: names.map(|(node, known)| (*node, known.name.clone())).collect(),
     })
@@ -188,21 +188,21 @@ pub async fn recover(
     (cluster, last): (ClusterId, (Index, Term)),
     how: Recover,
 ) -> Result<Recovery, String> {
-    let site = Site::open(environment, &backend, data)?;
-    let recovered = match site.identity.cluster == cluster {
-        true => force(&site, last, how.with_nonce(environment.chance.next_u64())).await,
+    let directory = DataDirectory::open(environment, &backend, data)?;
+    let recovered = match directory.identity.cluster == cluster {
+        true => force(&directory, last, how.with_nonce(environment.chance.next_u64())).await,
         false => Err(format!(
             "this directory belongs to cluster {:016x}, but the plan is for cluster {:016x}",
-            site.identity.cluster.0, cluster.0
+            directory.identity.cluster.0, cluster.0
         )),
     };
-    site.log.shutdown().await;
+    directory.log.shutdown().await;
     recovered
 }
 
 /// Returns whether the log ends with a recovery. If so, this node's data is authoritative, even if other members know
 /// that it once had more entries.
-pub fn is_fresh(log: &Log) -> bool {
+pub fn ends_with_recovery(log: &Log) -> bool {
     let Some((last, _)) = log.last() else { return false };
     let records = log.read(last, last.next(), RECOVERY_READ_BYTES).unwrap_or_default();
     let entry = records.last().and_then(raft::entry_of);
@@ -239,14 +239,14 @@ pub fn interrupted_after(log: &Log, node: NodeId) -> Result<Option<(Index, Term)
     Ok(is_only_voter.then_some((previous, previous_term)))
 }
 
-async fn force(site: &Site, planned: (Index, Term), how: Recover) -> Result<Recovery, String> {
-    if site.identity.node != how.survivor {
+async fn force(directory: &DataDirectory, planned: (Index, Term), how: Recover) -> Result<Recovery, String> {
+    if directory.identity.node != how.survivor {
         return Err(format!(
             "this directory belongs to node {}, but the plan is for node {}",
-            site.identity.node, how.survivor
+            directory.identity.node, how.survivor
         ));
     }
-    let last = site.last()?;
+    let last = directory.last()?;
     if last != planned {
         return Err(format!(
             "its log ends with entry {} of term {}, but ended with entry {} of term {} when the recovery was \
@@ -254,35 +254,36 @@ async fn force(site: &Site, planned: (Index, Term), how: Recover) -> Result<Reco
             last.0, last.1, planned.0, planned.1
         ));
     }
-    let vote = site.log.read_vote();
+    let vote = directory.log.read_vote();
     // Choose a term above any in which a lost member may have been the leader.
-    let term = Term(vote.map_or(last.1, |vote| vote.term.max(last.1)).0 + TERMS_PASSED_BY);
-    let mut followers = site.members()?.0.nodes;
+    let term = Term(vote.map_or(last.1, |vote| vote.term.max(last.1)).0 + SKIPPED_TERMS);
+    let mut followers = directory.members()?.0.nodes;
     followers.retain(|node, _| !how.dead.contains(node));
     let at = last.0.next();
     let members = raft::lone_voter_record((at, term), how.survivor, followers);
     let members = members.ok_or("the survivor is not among the members that it knows")?;
-    let said = Entry {
-        time: TimeMs(site.machine.time().0),
+    let recover_entry = Entry {
+        time: TimeMs(directory.machine.time().0),
         body: Body::Recover(how),
     };
-    let said = raft::machine_record((at.next(), term), said.to_bytes().into()).ok_or("its log is empty")?;
+    let recover_entry =
+        raft::machine_record((at.next(), term), recover_entry.to_bytes().into()).ok_or("its log is empty")?;
     // The record of an interrupted recovery is recognized by the saved vote, so it must be removed before that changes.
-    if site.log.last() != Some(last) {
-        wait_for(|done| site.log.truncate_after(Some(last.0), done)).await?;
+    if directory.log.last() != Some(last) {
+        wait_for(|done| directory.log.truncate_after(Some(last.0), done)).await?;
     }
     // Save the vote first, so that the node never votes again in a term in which it has written entries.
     let vote = Vote {
         term,
-        node: Some(site.identity.node),
+        node: Some(directory.identity.node),
         committed: false,
     };
-    site.log.save_vote(vote).map_err(|error| error.to_string())?;
-    let records: Vec<Record> = vec![members, said];
-    wait_for(|done| site.log.append(records, done)).await?;
+    directory.log.save_vote(vote).map_err(|error| error.to_string())?;
+    let records: Vec<Record> = vec![members, recover_entry];
+    wait_for(|done| directory.log.append(records, done)).await?;
     Ok(Recovery {
         index: at.next(),
         // The last checkpoint can be older than a raise, which the identity file records at once.
-        level: site.identity.level.max(site.catalog().cluster.level),
+        level: directory.identity.level.max(directory.catalog().cluster.level),
     })
 }

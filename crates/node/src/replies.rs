@@ -5,7 +5,7 @@ use environment::channel::oneshot;
 use machine::{Output, Reply, SubmitError};
 
 use crate::driver::submit_error;
-use crate::measures::{Measures, Stage};
+use crate::measures::{Metrics, Stage};
 use crate::raft::{Applied, Group, Proposal};
 
 /// Waits for the entry to be applied, and sends each submission its replies in order. `waiting` yields the number of
@@ -14,16 +14,16 @@ pub async fn deliver(
     proposal: Proposal,
     waiting: impl Iterator<Item = (usize, oneshot::Sender<Result<Vec<Reply>, SubmitError>>)> + Send,
     group: &Group,
-    measures: &Measures,
+    metrics: &Metrics,
     packed: Moment,
 ) {
     let error = match proposal.outcome().await {
         Ok((index, Applied::Output(Output::Replies(replies)))) => {
-            measures.entries.note(index, Stage::Packed, packed);
+            metrics.entries.record(index, Stage::Packed, packed);
             let mut replies = replies.into_iter();
             for (count, client) in waiting {
                 // A client that has disconnected either retries within its session or no longer needs the reply.
-                client.send(of_next(&mut replies, count)).ok();
+                client.send(take_replies(&mut replies, count)).ok();
             }
             return;
         }
@@ -41,7 +41,7 @@ pub async fn deliver(
 
 /// Takes the next `count` replies. If there are too few, reports an unknown outcome, so that every waiting client gets
 /// a response.
-fn of_next(replies: &mut impl Iterator<Item = Reply>, count: usize) -> Result<Vec<Reply>, SubmitError> {
+fn take_replies(replies: &mut impl Iterator<Item = Reply>, count: usize) -> Result<Vec<Reply>, SubmitError> {
     let own: Vec<Reply> = replies.take(count).collect();
     match own.len() == count {
         true => Ok(own),
@@ -65,9 +65,9 @@ mod tests {
             outcome: Outcome::SessionExpired,
         };
         let mut replies = [reply(1), reply(2), reply(3)].into_iter();
-        assert_eq!(of_next(&mut replies, 2), Ok(vec![reply(1), reply(2)]));
+        assert_eq!(take_replies(&mut replies, 2), Ok(vec![reply(1), reply(2)]));
         for count in [2, 1] {
-            let short = of_next(&mut replies, count);
+            let short = take_replies(&mut replies, count);
             assert!(matches!(short, Err(SubmitError::OutcomeUnknown(_))), "{short:?}");
         }
     }

@@ -9,7 +9,7 @@ use environment::Environment;
 use machine::codec::Codec;
 use machine::{
     Catalog, ClusterId, Index, LEVEL_MAX, Level, NodeId, RegisterNode, Row, RowSums, Security, StateDigest, StateError,
-    TableId, Term, catalog_in, refound,
+    TableId, Term, catalog_in, restore_row,
 };
 use store::format::identity::{self, StoredIdentity};
 use store::log::{Identity, Log, LogOptions, Vote};
@@ -17,7 +17,7 @@ use store::snapshot::{Header, Reader};
 use store::state::{Backend, Error as BackendError, Write};
 use store::streams;
 
-use crate::checkpoint::own_rows;
+use crate::checkpoint::node_rows;
 use crate::limits::INSTALL_BATCH_BYTES;
 use crate::raft::lone_voter_record;
 use crate::repair::{Bundle, wait_for};
@@ -158,7 +158,7 @@ fn load(
             catalog.cluster.security = Security::default();
             row.document = catalog.to_bytes().into();
         }
-        let (row, founded) = refound(table, &key, row, (cluster, options.keep_tokens), founder)?;
+        let (row, founded) = restore_row(table, &key, row, (cluster, options.keep_tokens), founder)?;
         founded_as = founded_as.or(founded);
         sums.add(table, &key, &row);
         bytes += key.len() + row.document.len();
@@ -174,7 +174,7 @@ fn load(
     let alone = BTreeMap::from([(node, String::new())]);
     let members =
         lone_voter_record((header.index, header.term), node, alone).ok_or("the backup contains no applied entries")?;
-    batch.extend(own_rows(&crate::checkpoint::MembersRow(members).to_bytes(), &sums));
+    batch.extend(node_rows(&crate::checkpoint::MembersRow(members).to_bytes(), &sums));
     backend.write(batch).map_err(|error| error.to_string())?;
     Ok((node, level, sums))
 }
@@ -202,18 +202,18 @@ impl From<BackendError> for Failure {
 /// Copies the stream segments, so that the backup stays intact.
 fn copy_streams(environment: &Environment, bundle: &Bundle, header: &Header, data: &Path) -> Result<(), String> {
     let disk = &*environment.disk;
-    let home = data.join("streams");
+    let streams_dir = data.join("streams");
     let text = |error: std::io::Error| error.to_string();
-    disk.create_dir_all(&home).map_err(text)?;
+    disk.create_dir_all(&streams_dir).map_err(text)?;
     for (stream, extent) in &header.streams {
-        let directory = home.join(stream);
+        let directory = streams_dir.join(stream);
         disk.create_dir_all(&directory).map_err(text)?;
         for segment in &extent.segments {
             let from = disk
                 .open(&streams::segment_path(&bundle.streams, stream, segment.base))
                 .map_err(text)?;
             let to = disk
-                .create_new(&streams::segment_path(&home, stream, segment.base))
+                .create_new(&streams::segment_path(&streams_dir, stream, segment.base))
                 .map_err(text)?;
             let mut buffer = vec![0; store::limits::STREAM_READ_BYTES];
             let mut at = 0;
@@ -232,7 +232,7 @@ fn copy_streams(environment: &Environment, bundle: &Bundle, header: &Header, dat
         }
         disk.sync_dir(&directory).map_err(text)?;
     }
-    disk.sync_dir(&home).map_err(text)
+    disk.sync_dir(&streams_dir).map_err(text)
 }
 
 /// Creates an empty log that continues after the backup's last entry.

@@ -8,15 +8,15 @@ use parking_lot::Mutex;
 use store::log::{Flushed, Log};
 use tracing::{info, warn};
 
-use crate::snapshots::Keeper;
+use crate::snapshots::SnapshotStore;
 
 /// The snapshot and log that this node retains for replay. Clones share the same state.
 #[derive(Clone)]
-pub struct Retained(Arc<Shared>);
+pub struct ReplayRetention(Arc<Shared>);
 
 struct Shared {
     log: Log,
-    keeper: Keeper,
+    keeper: SnapshotStore,
     bytes_max: u64,
     purges: Mutex<Purges>,
 }
@@ -26,22 +26,22 @@ struct Shared {
 #[derive(Debug, Default)]
 struct Purges {
     /// Index of the state after which the log is retained.
-    held: Option<Index>,
+    pinned: Option<Index>,
     /// Index up to which Raft has requested a purge.
-    asked: Index,
+    requested: Index,
 }
 
 impl Purges {
     /// Returns the index up to which the log may actually be purged.
     fn allowed(&self) -> Index {
-        self.held.map_or(self.asked, |held| held.min(self.asked))
+        self.pinned.map_or(self.requested, |pinned| pinned.min(self.requested))
     }
 }
 
-impl Retained {
+impl ReplayRetention {
     /// Creates the retention with a limit of `bytes_max` for the snapshot and the log. Zero disables it.
-    pub fn new(log: Log, keeper: Keeper, bytes_max: u64) -> Retained {
-        Retained(Arc::new(Shared {
+    pub fn new(log: Log, keeper: SnapshotStore, bytes_max: u64) -> ReplayRetention {
+        ReplayRetention(Arc::new(Shared {
             log,
             keeper,
             bytes_max,
@@ -50,25 +50,25 @@ impl Retained {
     }
 
     /// Returns this node's snapshot store.
-    pub fn keeper(&self) -> &Keeper {
+    pub fn keeper(&self) -> &SnapshotStore {
         &self.0.keeper
     }
 
     /// Returns whether retention for replay is enabled.
-    pub fn is_on(&self) -> bool {
+    pub fn is_enabled(&self) -> bool {
         self.0.bytes_max > 0
     }
 
     /// Returns whether any data is currently retained for replay.
-    pub fn holds(&self) -> bool {
-        self.0.purges.lock().held.is_some()
+    pub fn is_retaining(&self) -> bool {
+        self.0.purges.lock().pinned.is_some()
     }
 
     /// Recomputes what to retain for the changes in `catalog`, and releases the rest. This call blocks.
     ///
     /// # Errors
     /// Fails on an I/O error.
-    pub fn look(&self, catalog: &Catalog) -> Result<(), String> {
+    pub fn update(&self, catalog: &Catalog) -> Result<(), String> {
         let shared = &*self.0;
         let purged = shared.log.purged().map(|(purged, _)| purged).unwrap_or_default();
         let whole = (purged == Index(0)).then_some((Index(0), 0));
@@ -78,7 +78,7 @@ impl Retained {
             .into_iter()
             .chain(snapshots.filter(|(index, _)| *index >= purged && *index > Index(0)))
             .collect();
-        let log_bytes = |start| shared.log.bytes_behind(start);
+        let log_bytes = |start| shared.log.segment_bytes_after(start);
         self.hold(choose(&crossings(catalog), &starts, log_bytes, shared.bytes_max))
     }
 
@@ -86,8 +86,8 @@ impl Retained {
     ///
     /// # Errors
     /// Fails on an I/O error.
-    pub fn let_go(&self) -> Result<(), String> {
-        let before = self.0.purges.lock().held;
+    pub fn release_all(&self) -> Result<(), String> {
+        let before = self.0.purges.lock().pinned;
         self.hold(None)?;
         match before {
             // Delete the snapshot even if it is being downloaded, because the space is needed. The download must start
@@ -97,14 +97,14 @@ impl Retained {
         }
     }
 
-    fn hold(&self, held: Option<Index>) -> Result<(), String> {
-        let before = std::mem::replace(&mut self.0.purges.lock().held, held);
-        match (before, held) {
-            (before, held) if before == held => {}
-            (_, Some(held)) => info!(%held, "retaining the log after this entry so that a change can be replayed"),
+    fn hold(&self, pinned: Option<Index>) -> Result<(), String> {
+        let before = std::mem::replace(&mut self.0.purges.lock().pinned, pinned);
+        match (before, pinned) {
+            (before, pinned) if before == pinned => {}
+            (_, Some(pinned)) => info!(%pinned, "retaining the log after this entry so that a change can be replayed"),
             (_, None) => info!("no longer retaining additional data for replay"),
         }
-        let kept = self.0.keeper.hold(held);
+        let kept = self.0.keeper.pin(pinned);
         self.purge_allowed();
         kept.map_err(|error| error.to_string())
     }
@@ -130,7 +130,7 @@ impl Retained {
         let log = &self.0.log;
         let allowed = {
             let mut purges = self.0.purges.lock();
-            purges.asked = purges.asked.max(through);
+            purges.requested = purges.requested.max(through);
             purges.allowed().min(through)
         };
         let last = log.last().map(|(last, _)| last).unwrap_or_default();
@@ -274,8 +274,8 @@ mod tests {
     async fn purge_is_deferred_while_log_is_pinned() {
         let directory = tempfile::tempdir().expect("a directory");
         let log = log(&directory.path().join("log"), 100).await;
-        let keeper = Keeper::open(real::environment().disk, directory.path(), ClusterId(7)).expect("it opens");
-        let retained = Retained::new(log.clone(), keeper, 1 << 20);
+        let keeper = SnapshotStore::open(real::environment().disk, directory.path(), ClusterId(7)).expect("it opens");
+        let retained = ReplayRetention::new(log.clone(), keeper, 1 << 20);
         let shared = &retained;
         let purge = |through: u64| {
             let term = Term(1 + through / 10);
@@ -290,7 +290,7 @@ mod tests {
         purge(40).await.expect("some of it is held");
         assert_eq!(purged(), Some((15, 2)));
         assert_eq!(log.first(), Index(16));
-        retained.let_go().expect("no I/O error");
+        retained.release_all().expect("no I/O error");
         assert_eq!(purged(), Some((40, 5)));
         purge(50).await.expect("nothing is held");
         assert_eq!(purged(), Some((50, 6)));

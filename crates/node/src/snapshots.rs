@@ -16,11 +16,11 @@ use store::streams::{self, KnownDigests};
 use tracing::{info, warn};
 
 use crate::checkpoint::{self, Plan};
-use crate::limits::{SNAPSHOT_PIECE_BYTES, SNAPSHOTS_IN_USE_MAX, SNAPSHOTS_KEPT};
+use crate::limits::{SNAPSHOT_CHUNK_BYTES, SNAPSHOTS_IN_USE_MAX, SNAPSHOTS_KEPT};
 
 /// An error from creating a snapshot or verifying the data on disk.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum Trouble {
+pub enum StorageProblem {
     /// The state or the streams on this node's disk are corrupt.
     #[error("{0}")]
     Damaged(String),
@@ -32,56 +32,58 @@ pub enum Trouble {
     Failed(String),
 }
 
-impl From<state::Error> for Trouble {
-    fn from(error: state::Error) -> Trouble {
+impl From<state::Error> for StorageProblem {
+    fn from(error: state::Error) -> StorageProblem {
         match &error {
-            state::Error::Damaged { .. } => Trouble::Damaged(error.to_string()),
-            state::Error::Format(_) | state::Error::Store { .. } => Trouble::Failed(error.to_string()),
+            state::Error::Damaged { .. } => StorageProblem::Damaged(error.to_string()),
+            state::Error::Format(_) | state::Error::Store { .. } => StorageProblem::Failed(error.to_string()),
         }
     }
 }
 
-impl From<StateError> for Trouble {
-    fn from(error: StateError) -> Trouble {
+impl From<StateError> for StorageProblem {
+    fn from(error: StateError) -> StorageProblem {
         match &error {
-            StateError::Damaged(_) => Trouble::Damaged(error.to_string()),
-            StateError::Failed(_) => Trouble::Failed(error.to_string()),
+            StateError::Damaged(_) => StorageProblem::Damaged(error.to_string()),
+            StateError::Failed(_) => StorageProblem::Failed(error.to_string()),
         }
     }
 }
 
-impl From<Error> for Trouble {
-    fn from(error: Error) -> Trouble {
+impl From<Error> for StorageProblem {
+    fn from(error: Error) -> StorageProblem {
         match &error {
-            Error::Rows { .. } | Error::State(state::Error::Damaged { .. }) => Trouble::Damaged(error.to_string()),
+            Error::Rows { .. } | Error::State(state::Error::Damaged { .. }) => {
+                StorageProblem::Damaged(error.to_string())
+            }
             // A corrupt snapshot can be recreated, and does not imply that the state is corrupt.
             Error::Format(_) | Error::Damaged { .. } | Error::State(_) | Error::Disk { .. } => {
-                Trouble::Failed(error.to_string())
+                StorageProblem::Failed(error.to_string())
             }
         }
     }
 }
 
-impl From<streams::Error> for Trouble {
-    fn from(error: streams::Error) -> Trouble {
+impl From<streams::Error> for StorageProblem {
+    fn from(error: streams::Error) -> StorageProblem {
         match &error {
             streams::Error::Disk { .. }
             | streams::Error::Trimmed { .. }
             | streams::Error::Format(format::Error::Disk { .. } | format::Error::Newer { .. }) => {
-                Trouble::Failed(error.to_string())
+                StorageProblem::Failed(error.to_string())
             }
             streams::Error::Format(_)
             | streams::Error::Damaged { .. }
             | streams::Error::Short { .. }
             | streams::Error::Name(_)
-            | streams::Error::Order { .. } => Trouble::Damaged(error.to_string()),
+            | streams::Error::Order { .. } => StorageProblem::Damaged(error.to_string()),
         }
     }
 }
 
 /// A request for a chunk of a snapshot.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Piece {
+pub struct ChunkRequest {
     /// Index of the snapshot.
     pub index: Index,
     /// The stream name and base offset of a segment, or `None` for the snapshot file itself.
@@ -89,11 +91,11 @@ pub struct Piece {
     /// Byte offset at which the chunk starts.
     pub from: u64,
 }
-machine::record!(Piece { index, segment, from });
+machine::record!(ChunkRequest { index, segment, from });
 
 /// This node's snapshots. Clones share the same state.
 #[derive(Clone)]
-pub struct Keeper(Arc<Shared>);
+pub struct SnapshotStore(Arc<Shared>);
 
 struct Shared {
     disk: Arc<dyn Disk>,
@@ -106,28 +108,28 @@ struct Shared {
     /// than the snapshot interval.
     read: Mutex<BTreeSet<Index>>,
     /// A snapshot that is retained regardless of its age.
-    held: Mutex<Option<Index>>,
+    pinned: Mutex<Option<Index>>,
     /// Held while a snapshot is created or all are verified. Two snapshots at the same index would be written to the
     /// same file.
     making: Mutex<()>,
     made_bytes: AtomicU64,
 }
 
-impl Keeper {
+impl SnapshotStore {
     /// Opens the snapshots in `data/snapshots`. This call blocks.
     ///
     /// # Errors
     /// Fails on an I/O error.
-    pub fn open(disk: Arc<dyn Disk>, data: &std::path::Path, cluster: ClusterId) -> Result<Keeper, Error> {
+    pub fn open(disk: Arc<dyn Disk>, data: &std::path::Path, cluster: ClusterId) -> Result<SnapshotStore, Error> {
         let snapshots = Snapshots::open(disk.clone(), &data.join("snapshots"))?;
-        let (newest, wrong) = snapshots.newest()?;
-        for error in wrong {
+        let (newest, problem) = snapshots.newest()?;
+        for error in problem {
             warn!(%error, "a snapshot is unusable and will be recreated");
         }
         // The size only paces the next snapshot, so a failure to read it is not an error.
         let file = newest.as_ref().map(|header| disk.open(&snapshots.path(header.index)));
         let made_bytes = file.and_then(|file| file.ok()?.len().ok()).unwrap_or(0);
-        Ok(Keeper(Arc::new(Shared {
+        Ok(SnapshotStore(Arc::new(Shared {
             disk,
             cluster,
             streams: data.join("streams"),
@@ -135,7 +137,7 @@ impl Keeper {
             newest: Mutex::new(newest.map(Arc::new)),
             digests: Mutex::default(),
             read: Mutex::default(),
-            held: Mutex::default(),
+            pinned: Mutex::default(),
             making: Mutex::default(),
             made_bytes: AtomicU64::new(made_bytes),
         })))
@@ -182,7 +184,7 @@ impl Keeper {
 
     /// Returns whether all segments that a snapshot refers to still exist. Trimming may have deleted some of them. This
     /// call blocks.
-    pub fn is_whole(&self, header: &Header) -> bool {
+    pub fn is_complete(&self, header: &Header) -> bool {
         header.streams.iter().all(|(stream, extent)| {
             let here = |base| {
                 let path = streams::segment_path(&self.0.streams, stream, base);
@@ -195,9 +197,9 @@ impl Keeper {
     /// Creates a snapshot from a checkpoint, and verifies every row while doing so. This call blocks.
     ///
     /// # Errors
-    /// See [`Trouble`].
-    pub fn make(&self, plan: &Plan, view: &dyn View) -> Result<Arc<Header>, Trouble> {
-        let _alone = self.0.making.lock();
+    /// See [`StorageProblem`].
+    pub fn make(&self, plan: &Plan, view: &dyn View) -> Result<Arc<Header>, StorageProblem> {
+        let _guard = self.0.making.lock();
         let shared = &*self.0;
         let streams = plan.streams.extents(&*shared.disk, &mut shared.digests.lock())?;
         let header = Header {
@@ -223,7 +225,12 @@ impl Keeper {
         Ok(header)
     }
 
-    fn write(&self, path: &std::path::Path, header: &Header, view: &dyn View) -> Result<machine::RowSums, Trouble> {
+    fn write(
+        &self,
+        path: &std::path::Path,
+        header: &Header,
+        view: &dyn View,
+    ) -> Result<machine::RowSums, StorageProblem> {
         let shared = &*self.0;
         if shared.disk.exists(path).map_err(failed)? {
             shared.disk.remove_file(path).map_err(failed)?;
@@ -237,14 +244,14 @@ impl Keeper {
     }
 
     fn retire(&self) -> Result<(), Error> {
-        let held = self.0.held.lock();
+        let pinned = self.0.pinned.lock();
         let all = self.0.snapshots.list()?;
         let read = std::mem::take(&mut *self.0.read.lock());
         let old = all
             .iter()
             .rev()
             .skip(SNAPSHOTS_KEPT)
-            .filter(|index| Some(**index) != *held);
+            .filter(|index| Some(**index) != *pinned);
         let (in_use, unused): (Vec<&Index>, Vec<&Index>) = old.partition(|index| read.contains(*index));
         for index in in_use.into_iter().skip(SNAPSHOTS_IN_USE_MAX).chain(unused) {
             self.0.snapshots.remove(*index)?;
@@ -257,10 +264,10 @@ impl Keeper {
     ///
     /// # Errors
     /// Fails on an I/O error.
-    pub fn hold(&self, held: Option<Index>) -> Result<(), Error> {
-        let mut shown = self.0.held.lock();
-        let before = std::mem::replace(&mut *shown, held);
-        let Some(before) = before.filter(|before| Some(*before) != held) else {
+    pub fn pin(&self, pinned: Option<Index>) -> Result<(), Error> {
+        let mut current = self.0.pinned.lock();
+        let before = std::mem::replace(&mut *current, pinned);
+        let Some(before) = before.filter(|before| Some(*before) != pinned) else {
             return Ok(());
         };
         match self.0.read.lock().contains(&before) {
@@ -287,9 +294,9 @@ impl Keeper {
     /// Fails if the newest snapshot is corrupt, or on an I/O error.
     pub fn check(&self) -> Result<(), Error> {
         // The lock prevents snapshots from being created or retired during the check.
-        let _alone = self.0.making.lock();
+        let _guard = self.0.making.lock();
         let newest = self.newest().map(|header| header.index);
-        let mut wrong = Ok(());
+        let mut problem = Ok(());
         for index in self.0.snapshots.list()? {
             match self.0.snapshots.check(index) {
                 Ok(()) => {}
@@ -297,14 +304,14 @@ impl Keeper {
                 Err(_) if !self.0.disk.exists(&self.0.snapshots.path(index)).unwrap_or(true) => {}
                 // An I/O error does not mean that the snapshot is corrupt.
                 Err(error @ Error::Disk { .. }) => return Err(error),
-                Err(error) if Some(index) == newest => wrong = Err(error),
+                Err(error) if Some(index) == newest => problem = Err(error),
                 Err(error) => {
                     warn!(%error, "an older snapshot is damaged and was removed");
                     self.0.snapshots.remove(index)?;
                 }
             }
         }
-        wrong
+        problem
     }
 
     /// Deletes the snapshots after `applied`. They exist if the state was rebuilt from an earlier point, and the node
@@ -350,20 +357,20 @@ impl Keeper {
         })
     }
 
-    /// Reads a chunk of at most [`SNAPSHOT_PIECE_BYTES`]. The result is empty at the end of the file. This call blocks.
+    /// Reads a chunk of at most [`SNAPSHOT_CHUNK_BYTES`]. The result is empty at the end of the file. This call blocks.
     ///
     /// # Errors
     /// Returns a message for the requester.
-    pub fn read(&self, piece: &Piece) -> Result<Vec<u8>, String> {
-        let path = match &piece.segment {
-            None => self.0.snapshots.path(piece.index),
+    pub fn read(&self, request: &ChunkRequest) -> Result<Vec<u8>, String> {
+        let path = match &request.segment {
+            None => self.0.snapshots.path(request.index),
             Some((stream, base)) => {
                 // The name becomes part of a path, so accept only streams that are in the snapshot.
                 let known = self.newest().is_some_and(|header| header.streams.contains_key(stream));
                 if !known {
                     return Err(format!(
                         "the snapshot at entry {} has no stream {stream:?}",
-                        piece.index
+                        request.index
                     ));
                 }
                 streams::segment_path(&self.0.streams, stream, *base)
@@ -371,11 +378,11 @@ impl Keeper {
         };
         let text = |error: std::io::Error| format!("{}: {error}", path.display());
         let file = self.0.disk.open(&path).map_err(text)?;
-        let mut bytes = vec![0; SNAPSHOT_PIECE_BYTES];
-        let read = file.read_at(&mut bytes, piece.from).map_err(text)?;
+        let mut bytes = vec![0; SNAPSHOT_CHUNK_BYTES];
+        let read = file.read_at(&mut bytes, request.from).map_err(text)?;
         bytes.truncate(read);
-        if piece.segment.is_none() {
-            self.0.read.lock().insert(piece.index);
+        if request.segment.is_none() {
+            self.0.read.lock().insert(request.index);
         }
         Ok(bytes)
     }
@@ -400,17 +407,17 @@ pub fn segment_of(name: &str) -> Option<Option<(String, Offset)>> {
     (segment_name(stream, base) == name).then(|| Some((stream.to_owned(), base)))
 }
 
-fn failed(error: std::io::Error) -> Trouble {
-    Trouble::Failed(error.to_string())
+fn failed(error: std::io::Error) -> StorageProblem {
+    StorageProblem::Failed(error.to_string())
 }
 
 /// Decodes a peer's chunk request.
 ///
 /// # Errors
 /// Returns a message for the peer.
-pub fn read_piece(body: &[u8]) -> Result<Piece, String> {
+pub fn decode_chunk_request(body: &[u8]) -> Result<ChunkRequest, String> {
     let mut reader = Reader::new(body);
-    Piece::decode(&mut reader).map_err(|error| error.to_string())
+    ChunkRequest::decode(&mut reader).map_err(|error| error.to_string())
 }
 
 #[cfg(test)]
@@ -421,19 +428,19 @@ mod tests {
     async fn snapshots_being_read_are_retained_within_limit() {
         let directory = tempfile::tempdir().expect("a directory");
         let disk = environment::real::environment().disk;
-        let keeper = Keeper::open(disk, directory.path(), ClusterId(1)).expect("it opens");
+        let keeper = SnapshotStore::open(disk, directory.path(), ClusterId(1)).expect("it opens");
         let last = (SNAPSHOTS_IN_USE_MAX + SNAPSHOTS_KEPT + 2) as u64;
         let left_of = |read: &[u64]| {
             for index in 1..=last {
                 std::fs::write(keeper.directory().path(Index(index)), b"rows").expect("it can be written");
             }
             for index in read {
-                let piece = Piece {
+                let request = ChunkRequest {
                     index: Index(*index),
                     segment: None,
                     from: 0,
                 };
-                assert_eq!(keeper.read(&piece).expect("it can be read"), b"rows");
+                assert_eq!(keeper.read(&request).expect("it can be read"), b"rows");
             }
             keeper.retire().expect("no I/O error");
             let left = keeper.directory().list().expect("no I/O error");
@@ -452,7 +459,7 @@ mod tests {
     async fn pinned_snapshot_is_retained_until_replaced() {
         let directory = tempfile::tempdir().expect("a directory");
         let disk = environment::real::environment().disk;
-        let keeper = Keeper::open(disk, directory.path(), ClusterId(1)).expect("it opens");
+        let keeper = SnapshotStore::open(disk, directory.path(), ClusterId(1)).expect("it opens");
         let left = || {
             let left = keeper.directory().list().expect("no I/O error");
             left.into_iter().map(|index| index.0).collect::<Vec<_>>()
@@ -460,12 +467,12 @@ mod tests {
         for index in 1..=6 {
             std::fs::write(keeper.directory().path(Index(index)), b"rows").expect("it can be written");
         }
-        keeper.hold(Some(Index(2))).expect("no I/O error");
+        keeper.pin(Some(Index(2))).expect("no I/O error");
         keeper.retire().expect("no I/O error");
         assert_eq!(left(), [2, 5, 6]);
-        keeper.hold(Some(Index(5))).expect("no I/O error");
+        keeper.pin(Some(Index(5))).expect("no I/O error");
         assert_eq!(left(), [5, 6]);
-        keeper.hold(None).expect("no I/O error");
+        keeper.pin(None).expect("no I/O error");
         assert_eq!(left(), [5, 6], "it is one of the newest");
     }
 
@@ -478,7 +485,7 @@ mod tests {
             Some(Some(("ledger.transfers".to_owned(), Offset(12))))
         );
         assert_eq!(segment_of("snapshot"), Some(None));
-        for wrong in [
+        for problem in [
             "",
             "streams",
             "streams/a/12.segment",
@@ -486,7 +493,7 @@ mod tests {
             "../identity",
             "streams//00000000000000000012.segments",
         ] {
-            assert_eq!(segment_of(wrong), None, "{wrong:?}");
+            assert_eq!(segment_of(problem), None, "{problem:?}");
         }
     }
 }

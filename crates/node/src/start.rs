@@ -17,45 +17,45 @@ use store::format::identity::StoredIdentity;
 use store::log::Log;
 use store::streams::StreamReader;
 
-use crate::applier::{Applier, Held, Order};
+use crate::applier::{Applier, ApplierMessage, SharedState};
 use crate::batches::Batches;
-use crate::calls::{Answers, LeaderCalls};
+use crate::calls::{LeaderCalls, PeerCallHandler};
 use crate::checkpoint::{self, MembersRow};
 use crate::clocks::Clocks;
-use crate::condition::{Condition, unusable};
+use crate::condition::{Lifecycle, unusable};
 use crate::copies::Copies;
 use crate::driver::{Admission, Driver};
-use crate::executors::Hands;
+use crate::executors::TaskContext;
 use crate::fitness::Fitness;
 use crate::followers::Followers;
 use crate::handle::Handle;
 use crate::limits::{CHECKPOINT_APPLYING, CHECKPOINT_BYTES};
-use crate::measures::{GroupWatch, Measures, Observed};
+use crate::measures::{GroupWatch, Metrics, Observed};
 use crate::node::{Config, Node, StartError};
 use crate::peer::Peers;
 use crate::peer::server::Server;
 use crate::progress::Progress;
-use crate::published::{Facts, Published};
+use crate::published::{AppliedState, AppliedSummary};
 use crate::quarantine::Quarantine;
-use crate::raft::{Group, Parts, PeerService, Queue};
-use crate::reads::{Freshness, Readers};
+use crate::raft::{Group, GroupParts, PeerService, Queue};
+use crate::reads::{ReadIndexBatcher, Readers};
 use crate::repair::OpenBackend;
-use crate::retained::Retained;
-use crate::room::Room;
-use crate::snapshots::Trouble;
-use crate::upkeep::Upkeep;
+use crate::retained::ReplayRetention;
+use crate::room::DiskSpace;
+use crate::snapshots::StorageProblem;
+use crate::upkeep::Maintenance;
 
 /// The components that exist once the applier is running.
 struct Applying {
     group: Group,
-    held: Arc<RwLock<Held>>,
-    upkeep: Upkeep,
+    shared: Arc<RwLock<SharedState>>,
+    upkeep: Maintenance,
     log: Log,
     applied_bytes: Arc<AtomicU64>,
     streams: StreamReader,
     queue: Queue,
     clocks: Clocks,
-    measures: Arc<Measures>,
+    measures: Arc<Metrics>,
     followers: Followers,
     fitness: Fitness,
 }
@@ -68,30 +68,38 @@ pub async fn start(
     peer_listener: Box<dyn Listener>,
 ) -> Result<Node, StartError> {
     let (lock, opened) = open::open(&config, &environment, &*backend, &*peer_listener).await?;
-    let (identity, condition, parts) = (opened.identity, opened.condition, opened.parts);
+    let (identity, lifecycle, parts) = (opened.identity, opened.condition, opened.parts);
     let log = parts.log.clone();
-    let published = Arc::new(Published::default());
+    let published = Arc::new(AppliedState::default());
     published.publish(facts_of(&parts.held.machine));
-    let measures = Arc::new(Measures::new(identity.node, environment.clock.clone()));
+    let metrics = Arc::new(Metrics::new(identity.node, environment.clock.clone()));
     let peers = Peers::new(
         environment.clone(),
         identity.cluster,
         config.peer_address.clone(),
         published.clone(),
-        measures.clone(),
+        metrics.clone(),
     )
-    .knowing(config.level_max);
-    let (orders, orders_in) = mpsc::unbounded_channel();
-    let told = (orders.clone(), orders_in);
-    let applying = start_applying(&config, &environment, parts, &peers, &published, &condition, told).await?;
+    .with_level_max(config.level_max);
+    let (sender, receiver) = mpsc::unbounded_channel();
+    let channel = (sender.clone(), receiver);
+    let applying = start_applying(&config, &environment, parts, &peers, &published, &lifecycle, channel).await?;
     let leader = LeaderCalls::new(peers.clone(), applying.group.clone());
-    let room = Room::new(config.upkeep.disk_reserve_bytes);
-    room.look(condition.free_bytes());
-    let handle = start_handle(&config, &environment, identity, &applying, &leader, &published, &room);
+    let disk_space = DiskSpace::new(config.upkeep.disk_reserve_bytes);
+    disk_space.record(lifecycle.free_bytes());
+    let handle = start_handle(
+        &config,
+        &environment,
+        identity,
+        &applying,
+        &leader,
+        &published,
+        &disk_space,
+    );
     let server = Server {
         peers,
-        raft: PeerService::new(applying.group.clone(), condition.clone(), room.clone()),
-        calls: Arc::new(Answers {
+        raft: PeerService::new(applying.group.clone(), lifecycle.clone(), disk_space.clone()),
+        calls: Arc::new(PeerCallHandler {
             cluster: handle.clone(),
             group: applying.group.clone(),
             leader: leader.clone(),
@@ -105,28 +113,38 @@ pub async fn start(
     };
     environment.spawn("peer server", server.run(peer_listener));
     if opened.founding {
-        let founded = applying.group.found(identity.node, &config.peer_address).await;
+        let founded = applying.group.bootstrap(identity.node, &config.peer_address).await;
         founded.map_err(StartError::Store)?;
     }
     let observed = Arc::new(Observed {
-        measures,
+        measures: metrics,
         handle: handle.clone(),
         log: log.clone(),
         queue: applying.queue.clone(),
-        held: Arc::downgrade(&applying.held),
+        shared: Arc::downgrade(&applying.shared),
     });
     let upkeep = applying.upkeep.clone();
     let register = register_of(&config, identity.nonce);
-    let (join, standing) = (config.join.clone(), standing_of(&config));
-    hands_of(config, &environment, &handle, applying, leader, published, room, &log).start(register, join, standing);
+    let (join, attributes) = (config.join.clone(), configured_attributes(&config));
+    task_context(
+        config,
+        &environment,
+        &handle,
+        applying,
+        leader,
+        published,
+        disk_space,
+        &log,
+    )
+    .start(register, join, attributes);
     Ok(Node {
         observed,
         handle,
         environment,
         upkeep,
-        orders,
+        applier_sender: sender,
         log,
-        condition,
+        condition: lifecycle,
         endings: Mutex::new(Some(opened.endings)),
         _lock: lock,
     })
@@ -137,30 +155,30 @@ pub async fn start(
     clippy::too_many_arguments,
     reason = "this function combines everything that startup has created"
 )]
-fn hands_of(
+fn task_context(
     config: Config,
     environment: &Environment,
     handle: &Arc<Handle>,
     applying: Applying,
     leader: LeaderCalls,
-    published: Arc<Published>,
-    room: Room,
+    published: Arc<AppliedState>,
+    room: DiskSpace,
     log: &Log,
-) -> Hands {
-    Hands {
+) -> TaskContext {
+    TaskContext {
         environment: environment.clone(),
         node: handle.node,
         group: applying.group,
         cluster: handle.clone(),
         leader,
         published,
-        held: applying.held,
+        shared: applying.shared,
         registry: config.registry,
         upkeep: applying.upkeep,
         options: config.upkeep,
         applied_bytes: applying.applied_bytes,
         log: log.clone(),
-        room,
+        disk_space: room,
         clocks: applying.clocks,
         streams: applying.streams,
         retention: config.retention,
@@ -173,8 +191,8 @@ fn hands_of(
 
 /// Returns this node's configured attributes. `named` is set only if the default name was given explicitly, because any
 /// other name is explicit by definition.
-fn standing_of(config: &Config) -> machine::MemberNotes {
-    machine::MemberNotes {
+fn configured_attributes(config: &Config) -> machine::MemberAttributes {
+    machine::MemberAttributes {
         zone: config.zone.clone(),
         named: config.named && config.name == machine::UNNAMED,
         kafka: config.kafka_address.clone(),
@@ -194,28 +212,31 @@ fn register_of(config: &Config, nonce: u64) -> RegisterNode {
     }
 }
 
-type Orders = (mpsc::UnboundedSender<Order>, mpsc::UnboundedReceiver<Order>);
+type ApplierChannel = (
+    mpsc::UnboundedSender<ApplierMessage>,
+    mpsc::UnboundedReceiver<ApplierMessage>,
+);
 
 /// Starts the Raft group, and the applier on a dedicated thread.
 async fn start_applying(
     config: &Config,
     environment: &Environment,
-    parts: open::Parts,
+    parts: open::Stores,
     peers: &Peers,
-    published: &Arc<Published>,
-    condition: &Condition,
-    (orders, orders_in): Orders,
+    published: &Arc<AppliedState>,
+    lifecycle: &Lifecycle,
+    (sender, receiver): ApplierChannel,
 ) -> Result<Applying, StartError> {
-    let open::Parts {
+    let open::Stores {
         log,
         held,
         streams,
         retained,
     } = parts;
-    let ((members, sums), reader) = (own_rows(&held)?, streams.reader());
+    let ((members, sums), reader) = (load_node_rows(&held)?, streams.reader());
     let (flushed, queue) = (Arc::new(Progress::default()), Queue::new(peers.measures().clone()));
     flushed.set(log.flushed().unwrap_or_default());
-    let group = Parts {
+    let group = GroupParts {
         peers: peers.clone(),
         log: log.clone(),
         flushed: flushed.clone(),
@@ -224,14 +245,14 @@ async fn start_applying(
         members: members.as_ref().map(|row| row.0.clone()),
         retained: retained.clone(),
         log_keep_entries: config.upkeep.log_keep_entries,
-        campaigns: condition.votes_from().is_none(),
+        campaigns: lifecycle.votes_from().is_none(),
         measures: peers.measures().clone(),
     };
     let group = Group::start(group).await.map_err(StartError::Store)?;
     let (held, applied_bytes) = (Arc::new(RwLock::new(held)), Arc::<AtomicU64>::default());
     let applier = Applier {
         environment: environment.clone(),
-        held: held.clone(),
+        shared: held.clone(),
         streams,
         log: log.clone(),
         flushed,
@@ -241,21 +262,21 @@ async fn start_applying(
         converter: config.registry.host(),
         rehearsal: RehearsalHost::new(peers.node(), &config.registry),
         level_max: config.level_max,
-        level_noted: held.read().machine.catalog().cluster.level,
+        level_recorded: held.read().machine.catalog().cluster.level,
         members,
-        quarantine: quarantine_of(condition, held.read().machine.applied())?,
-        parked_for: None,
+        quarantine: quarantine_of(lifecycle, held.read().machine.applied())?,
+        park_reason: None,
         measures: peers.measures().clone(),
         checkpoint_after: checkpoint_after(peers.node()),
         sums,
         keeper: retained.keeper().clone(),
         applied_bytes: applied_bytes.clone(),
     };
-    let upkeep = upkeep_of(environment, peers, retained, condition, published, &orders);
-    run_applier(environment, applier, (orders, orders_in), condition);
+    let upkeep = upkeep_of(environment, peers, retained, lifecycle, published, &sender);
+    run_applier(environment, applier, (sender, receiver), lifecycle);
     Ok(Applying {
         group,
-        held,
+        shared: held,
         upkeep,
         log,
         applied_bytes,
@@ -269,26 +290,33 @@ async fn start_applying(
 }
 
 /// Loads the membership and the checksum of the state machine's internal rows from the last checkpoint.
-fn own_rows(held: &Held) -> Result<(Option<MembersRow>, RowSums), StartError> {
-    let members = checkpoint::load_members(&held.state).map_err(store_error)?;
-    Ok((members, checkpoint::load_sums(&held.state).map_err(store_error)?))
+fn load_node_rows(shared: &SharedState) -> Result<(Option<MembersRow>, RowSums), StartError> {
+    let members = checkpoint::load_members(&shared.state).map_err(store_error)?;
+    Ok((members, checkpoint::load_sums(&shared.state).map_err(store_error)?))
 }
 
-fn quarantine_of(condition: &Condition, applied: Index) -> Result<Quarantine, StartError> {
-    Quarantine::read(condition, applied).map_err(|error| store_error(unusable(&error)))
+fn quarantine_of(lifecycle: &Lifecycle, applied: Index) -> Result<Quarantine, StartError> {
+    Quarantine::read(lifecycle, applied).map_err(|error| store_error(unusable(&error)))
 }
 
 fn upkeep_of(
     environment: &Environment,
     peers: &Peers,
-    kept: Retained,
-    condition: &Condition,
-    published: &Arc<Published>,
-    orders: &mpsc::UnboundedSender<Order>,
-) -> Upkeep {
+    retention: ReplayRetention,
+    lifecycle: &Lifecycle,
+    published: &Arc<AppliedState>,
+    sender: &mpsc::UnboundedSender<ApplierMessage>,
+) -> Maintenance {
     let owner = (peers.cluster(), peers.node());
-    let (shown, told) = (published.clone(), orders.clone());
-    Upkeep::new(environment.clone(), owner, kept, condition.clone(), shown, told)
+    let (applied_state, channel) = (published.clone(), sender.clone());
+    Maintenance::new(
+        environment.clone(),
+        owner,
+        retention,
+        lifecycle.clone(),
+        applied_state,
+        channel,
+    )
 }
 
 /// Returns the checkpoint thresholds: dirty bytes, and time spent applying entries. They vary by node id. All members
@@ -308,17 +336,19 @@ fn term_of(log: &Log, applied: Index) -> Option<(Index, Term)> {
 
 /// Runs the applier on a dedicated thread. If it fails, checks the state for corruption, so that the node does not
 /// restart with corrupt data.
-fn run_applier(environment: &Environment, applier: Applier, (orders, orders_in): Orders, condition: &Condition) {
-    let (queue, held, condition) = (applier.queue.clone(), applier.held.clone(), condition.clone());
+fn run_applier(environment: &Environment, applier: Applier, (sender, receiver): ApplierChannel, lifecycle: &Lifecycle) {
+    let (queue, shared, lifecycle) = (applier.queue.clone(), applier.shared.clone(), lifecycle.clone());
     environment.spawn_worker("applier", async move {
-        if let Err(reason) = applier.run(orders_in, orders).await {
-            let backend = held.read().state.backend();
-            let files = || backend.check_files().map_err(Trouble::from);
+        if let Err(reason) = applier.run(receiver, sender).await {
+            let backend = shared.read().state.backend();
+            let files = || backend.check_files().map_err(StorageProblem::from);
             match checkpoint::check_rows(&*backend.view()).and_then(|_| files()) {
-                Ok(()) => condition.broken(reason),
+                Ok(()) => lifecycle.broken(reason),
                 // A temporary failure, such as the open file limit, is no reason to discard the data.
-                Err(Trouble::Failed(why)) => condition.broken(format!("{reason}; reading its rows also failed: {why}")),
-                Err(Trouble::Damaged(why) | Trouble::LogDamaged(why)) => condition.damaged(&why),
+                Err(StorageProblem::Failed(detail)) => {
+                    lifecycle.broken(format!("{reason}; reading its rows also failed: {detail}"))
+                }
+                Err(StorageProblem::Damaged(detail) | StorageProblem::LogDamaged(detail)) => lifecycle.damaged(&detail),
             }
         }
         // Close the queue last. A closed queue signals that the node has stopped, and any required repair must be
@@ -334,12 +364,12 @@ fn start_handle(
     identity: StoredIdentity,
     applying: &Applying,
     leader: &LeaderCalls,
-    published: &Arc<Published>,
-    room: &Room,
+    published: &Arc<AppliedState>,
+    disk_space: &DiskSpace,
 ) -> Arc<Handle> {
     let readers = Readers::start(
         environment,
-        &applying.held,
+        &applying.shared,
         &config.registry,
         &applying.streams,
         applying.upkeep.condition(),
@@ -347,12 +377,12 @@ fn start_handle(
         &applying.clocks,
     );
     let fresh = leader.clone();
-    let freshness = Freshness::start(environment, move || {
+    let freshness = ReadIndexBatcher::start(environment, move || {
         let fresh = fresh.clone();
         async move { fresh.read_index().await.map_err(ReadError::Unconfirmed) }
     });
     let (events, events_in) = mpsc::unbounded_channel();
-    let measures = applying.measures.clone();
+    let metrics = applying.measures.clone();
     let driver = Driver::new(
         environment.clone(),
         applying.group.clone(),
@@ -360,7 +390,7 @@ fn start_handle(
         events.clone(),
         applying.clocks.clone(),
         published.clone(),
-        measures.clone(),
+        metrics.clone(),
     );
     environment.spawn("driver", driver.run());
     let copies = Copies::new(
@@ -377,7 +407,7 @@ fn start_handle(
         events,
         admission: Admission::default(),
         published: published.clone(),
-        group_changed: watch_group(environment, &applying.group, published, &measures),
+        group_changed: watch_group(environment, &applying.group, published, &metrics),
         readers,
         clocks: applying.clocks.clone(),
         freshness,
@@ -386,8 +416,8 @@ fn start_handle(
         upkeep: applying.upkeep.clone(),
         copies,
         leader: leader.clone(),
-        room: room.clone(),
-        measures,
+        disk_space: disk_space.clone(),
+        measures: metrics,
         log: applying.log.clone(),
         followers: applying.followers.clone(),
         fitness: applying.fitness.clone(),
@@ -400,8 +430,8 @@ fn store_error(error: impl std::fmt::Display) -> StartError {
     StartError::Store(error.to_string())
 }
 
-fn facts_of(machine: &Machine) -> Facts {
-    Facts {
+fn facts_of(machine: &Machine) -> AppliedSummary {
+    AppliedSummary {
         applied: machine.applied(),
         time: machine.time(),
         digest: machine.digest(),
@@ -420,17 +450,17 @@ fn facts_of(machine: &Machine) -> Facts {
 fn watch_group(
     environment: &Environment,
     group: &Group,
-    stop: &Arc<Published>,
-    measures: &Arc<Measures>,
+    stop: &Arc<AppliedState>,
+    metrics: &Arc<Metrics>,
 ) -> Arc<Progress> {
     let changed = Arc::new(Progress::default());
     let (moved, mut watch, stop) = (changed.clone(), group.watch(), stop.clone());
-    let (group, mut teller) = (group.clone(), GroupWatch::new(measures.clone()));
+    let (group, mut observer) = (group.clone(), GroupWatch::new(metrics.clone()));
     environment.spawn("group watch", async move {
-        teller.look(&group.view());
+        observer.observe(&group.view());
         while !stop.applied.is_closed() && watch.changed().await {
             moved.wake();
-            teller.look(&group.view());
+            observer.observe(&group.view());
         }
     });
     changed

@@ -13,7 +13,7 @@ impl Topics for Handle {
         self.published.kafka()
     }
 
-    fn silent(&self) -> BTreeSet<NodeId> {
+    fn unresponsive_members(&self) -> BTreeSet<NodeId> {
         let view = self.group.view();
         let members = view.members.iter();
         let silent = members.filter(|member| view.role == Role::Leader && !member.alive && member.node != self.node);

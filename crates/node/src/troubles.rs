@@ -4,20 +4,20 @@ use std::collections::BTreeSet;
 
 use machine::{Catalog, Change, ChangeId, Migration, NodeId, Serving};
 
-use crate::published::{Facts, Twins};
+use crate::published::{AppliedSummary, DuplicateNodes};
 
 /// Returns one sentence for each problem.
-pub fn of(facts: &Facts, twins: &Twins) -> Vec<String> {
-    let twice = twins.iter().map(|(node, places)| {
-        let places: Vec<&str> = places.iter().map(String::as_str).collect();
+pub fn of(facts: &AppliedSummary, twins: &DuplicateNodes) -> Vec<String> {
+    let twice = twins.iter().map(|(node, addresses)| {
+        let addresses: Vec<&str> = addresses.iter().map(String::as_str).collect();
         format!(
             "node {} is running more than once, at {}: its data directory was copied, and acknowledged commands \
                  can be lost; stop the copy immediately, and add it as a new member with an empty directory",
             facts.catalog.node_name(*node),
-            places.join(" and ")
+            addresses.join(" and ")
         )
     });
-    let stuck = facts.catalog.migrations().filter_map(held_up);
+    let stuck = facts.catalog.migrations().filter_map(blocked_migration);
     twice
         .chain(differing(facts))
         .chain(in_doubt(&facts.catalog))
@@ -26,7 +26,7 @@ pub fn of(facts: &Facts, twins: &Twins) -> Vec<String> {
 }
 
 /// Describes a migration that is blocked by a row that cannot be imported.
-fn held_up((id, _, migration): (ChangeId, &Change, &Migration)) -> Option<String> {
+fn blocked_migration((id, _, migration): (ChangeId, &Change, &Migration)) -> Option<String> {
     let row = migration.tables.iter().find_map(|table| table.stuck.as_ref())?;
     Some(format!(
         "migration {id} from another cluster is blocked by a row that cannot be imported ({row}): fix the cause, \
@@ -36,7 +36,10 @@ fn held_up((id, _, migration): (ChangeId, &Change, &Migration)) -> Option<String
 
 /// Describes why the cluster is closed while it does not know whether another cluster has taken over.
 pub fn in_doubt(catalog: &Catalog) -> Option<String> {
-    let Serving::Doubtful { unheard, own, .. } = &catalog.cluster.service.serving else {
+    let Serving::Unresolved {
+        pending: unheard, own, ..
+    } = &catalog.cluster.service.serving
+    else {
         return None;
     };
     let others: Vec<String> = unheard
@@ -55,7 +58,7 @@ pub fn in_doubt(catalog: &Catalog) -> Option<String> {
     ))
 }
 
-fn differing(facts: &Facts) -> Option<String> {
+fn differing(facts: &AppliedSummary) -> Option<String> {
     let differing = facts.differing();
     if differing.is_empty() {
         return None;

@@ -11,37 +11,37 @@ use machine::{ClusterId, Index, LEVEL_MAX, NodeId, Scanned, Stop};
 use store::snapshot::Header;
 use tracing::{info, warn};
 
-use crate::applier::{Order, RowsAsOf};
+use crate::applier::{ApplierMessage, RowsAsOf};
 use crate::calls::Offer;
-use crate::condition::Condition;
+use crate::condition::Lifecycle;
 use crate::limits::REBUILD_RETRY;
 use crate::peer::frames::{self, Hello};
-use crate::published::Published;
-use crate::repair::{Source, settle};
-use crate::retained::Retained;
-use crate::snapshots::{Keeper, Piece, Trouble};
+use crate::published::AppliedState;
+use crate::repair::{Source, sync_incoming};
+use crate::retained::ReplayRetention;
+use crate::snapshots::{ChunkRequest, SnapshotStore, StorageProblem};
 
 /// A handle for requesting snapshots and scans, and for fetching snapshots from other nodes. Clones share the same
 /// state.
 #[derive(Clone)]
-pub struct Upkeep(Arc<Shared>);
+pub struct Maintenance(Arc<Shared>);
 
 struct Shared {
     environment: Environment,
     cluster: ClusterId,
     node: NodeId,
-    keeper: Keeper,
-    retained: Retained,
-    condition: Condition,
-    published: Arc<Published>,
-    orders: mpsc::UnboundedSender<Order>,
+    keeper: SnapshotStore,
+    retained: ReplayRetention,
+    condition: Lifecycle,
+    published: Arc<AppliedState>,
+    orders: mpsc::UnboundedSender<ApplierMessage>,
     fetching: AtomicBool,
-    counts: UpkeepCounts,
+    counts: MaintenanceCounts,
 }
 
 /// Counters of maintenance work since the node started.
 #[derive(Debug, Default)]
-pub struct UpkeepCounts {
+pub struct MaintenanceCounts {
     /// Snapshots created.
     pub snapshots: Counter,
     /// Scans that found no problem.
@@ -50,16 +50,16 @@ pub struct UpkeepCounts {
     pub scans_failed: Counter,
 }
 
-impl Upkeep {
+impl Maintenance {
     pub fn new(
         environment: Environment,
         identity: (ClusterId, NodeId),
-        retained: Retained,
-        condition: Condition,
-        published: Arc<Published>,
-        orders: mpsc::UnboundedSender<Order>,
-    ) -> Upkeep {
-        Upkeep(Arc::new(Shared {
+        retained: ReplayRetention,
+        condition: Lifecycle,
+        published: Arc<AppliedState>,
+        orders: mpsc::UnboundedSender<ApplierMessage>,
+    ) -> Maintenance {
+        Maintenance(Arc::new(Shared {
             environment,
             cluster: identity.0,
             node: identity.1,
@@ -69,21 +69,21 @@ impl Upkeep {
             published,
             orders,
             fetching: AtomicBool::new(false),
-            counts: UpkeepCounts::default(),
+            counts: MaintenanceCounts::default(),
         }))
     }
 
     /// Returns this node's snapshot store.
-    pub fn keeper(&self) -> &Keeper {
+    pub fn keeper(&self) -> &SnapshotStore {
         &self.0.keeper
     }
 
-    pub(crate) fn counts(&self) -> &UpkeepCounts {
+    pub(crate) fn counts(&self) -> &MaintenanceCounts {
         &self.0.counts
     }
 
     /// Returns this node's lifecycle state.
-    pub fn condition(&self) -> &Condition {
+    pub fn condition(&self) -> &Lifecycle {
         &self.0.condition
     }
 
@@ -95,7 +95,10 @@ impl Upkeep {
     pub async fn snapshot(&self, at_least: Index) -> Result<Arc<Header>, String> {
         if let Some(newest) = self.0.keeper.newest().filter(|header| header.index >= at_least) {
             let (keeper, header) = (self.0.keeper.clone(), newest.clone());
-            if self.work("snapshot look", move || Ok(keeper.is_whole(&header))).await? {
+            if self
+                .work("snapshot look", move || Ok(keeper.is_complete(&header)))
+                .await?
+            {
                 return Ok(newest);
             }
         }
@@ -116,34 +119,37 @@ impl Upkeep {
     /// Returns a message if the snapshot cannot be created.
     pub async fn make(&self) -> Result<Arc<Header>, String> {
         // Update retention first, because the new snapshot causes older ones to be deleted.
-        self.look_what_is_kept().await;
+        self.update_replay_retention().await;
         let (done, wait) = oneshot::channel();
-        self.0.orders.send(Order::Snapshot(done)).map_err(|_| stopping())?;
-        let made = self.settle(wait.await).map_err(|trouble| trouble.to_string());
+        self.0
+            .orders
+            .send(ApplierMessage::Snapshot(done))
+            .map_err(|_| stopping())?;
+        let made = self.report_corruption(wait.await).map_err(|error| error.to_string());
         if made.is_ok() {
             // A change may have switched before the snapshot was created, and the log is purged only now.
-            self.look_what_is_kept().await;
+            self.update_replay_retention().await;
         }
         made.inspect(|_| self.0.counts.snapshots.increment())
     }
 
     /// Recomputes which data is retained for replay. A failure is only logged, because it must not prevent a snapshot.
-    async fn look_what_is_kept(&self) {
+    async fn update_replay_retention(&self) {
         let retained = self.0.retained.clone();
-        if !retained.is_on() {
+        if !retained.is_enabled() {
             return;
         }
         let catalog = self.0.published.catalog();
-        if let Err(error) = self.work("retain look", move || retained.look(&catalog)).await {
+        if let Err(error) = self.work("retain look", move || retained.update(&catalog)).await {
             warn!(error, "cannot determine which data to retain for replay");
         }
     }
 
     /// Releases all data retained for replay, to free disk space. Returns whether any data was retained.
-    pub async fn keep_nothing(&self) -> bool {
+    pub async fn release_replay_data(&self) -> bool {
         let retained = self.0.retained.clone();
-        let holds = retained.holds();
-        if holds && let Err(error) = self.work("retain none", move || retained.let_go()).await {
+        let holds = retained.is_retaining();
+        if holds && let Err(error) = self.work("retain none", move || retained.release_all()).await {
             warn!(error, "cannot release the data retained for replay");
         }
         holds
@@ -155,15 +161,15 @@ impl Upkeep {
     /// Returns a message if the view cannot be created.
     pub async fn view(&self) -> Result<RowsAsOf, String> {
         let (done, wait) = oneshot::channel();
-        self.0.orders.send(Order::View(done)).map_err(|_| stopping())?;
-        self.settle(wait.await).map_err(|trouble| trouble.to_string())
+        self.0.orders.send(ApplierMessage::View(done)).map_err(|_| stopping())?;
+        self.report_corruption(wait.await).map_err(|error| error.to_string())
     }
 
     /// Reads and verifies all data on disk.
     ///
     /// # Errors
-    /// See [`Trouble`]. Corruption also stops the node.
-    pub async fn scan(&self) -> Result<Scanned, Trouble> {
+    /// See [`StorageProblem`]. Corruption also stops the node.
+    pub async fn scan(&self) -> Result<Scanned, StorageProblem> {
         let scanned = self.scan_all().await;
         match &scanned {
             Ok(_) => self.0.counts.scans.increment(),
@@ -172,30 +178,33 @@ impl Upkeep {
         scanned
     }
 
-    async fn scan_all(&self) -> Result<Scanned, Trouble> {
+    async fn scan_all(&self) -> Result<Scanned, StorageProblem> {
         let (done, wait) = oneshot::channel();
-        let unsent = |_| Trouble::Failed(stopping());
-        self.0.orders.send(Order::Scan(done)).map_err(unsent)?;
-        let scanned = self.settle(wait.await)?;
+        let unsent = |_| StorageProblem::Failed(stopping());
+        self.0.orders.send(ApplierMessage::Scan(done)).map_err(unsent)?;
+        let scanned = self.report_corruption(wait.await)?;
         // Snapshots are checked last, because a corrupt snapshot only needs to be recreated.
         if let Err(error) = self.check_snapshots().await {
             warn!(error, "the newest snapshot is damaged: creating a new one");
-            self.make().await.map_err(Trouble::Failed)?;
-            self.check_snapshots().await.map_err(Trouble::Failed)?;
+            self.make().await.map_err(StorageProblem::Failed)?;
+            self.check_snapshots().await.map_err(StorageProblem::Failed)?;
         }
         Ok(scanned)
     }
 
-    fn settle<T>(&self, answer: Result<Result<T, Trouble>, oneshot::error::RecvError>) -> Result<T, Trouble> {
-        let answer = answer.unwrap_or_else(|_| Err(Trouble::Failed(stopping())));
-        if let Err(trouble) = &answer {
-            match trouble {
-                Trouble::Damaged(reason) => self.0.condition.damaged(reason),
-                Trouble::LogDamaged(reason) => self.0.condition.log_damaged(reason),
-                Trouble::Failed(_) => {}
+    fn report_corruption<T>(
+        &self,
+        result: Result<Result<T, StorageProblem>, oneshot::error::RecvError>,
+    ) -> Result<T, StorageProblem> {
+        let result = result.unwrap_or_else(|_| Err(StorageProblem::Failed(stopping())));
+        if let Err(error) = &result {
+            match error {
+                StorageProblem::Damaged(reason) => self.0.condition.damaged(reason),
+                StorageProblem::LogDamaged(reason) => self.0.condition.log_damaged(reason),
+                StorageProblem::Failed(_) => {}
             }
         }
-        answer
+        result
     }
 
     async fn check_snapshots(&self) -> Result<(), String> {
@@ -210,7 +219,7 @@ impl Upkeep {
     ///
     /// # Errors
     /// Returns a message for the requesting peer.
-    pub async fn read(&self, piece: Piece) -> Result<Vec<u8>, String> {
+    pub async fn read(&self, piece: ChunkRequest) -> Result<Vec<u8>, String> {
         let keeper = self.0.keeper.clone();
         self.work("snapshot read", move || keeper.read(&piece)).await
     }
@@ -226,7 +235,7 @@ impl Upkeep {
     ) -> Result<T, String> {
         let (done, wait) = oneshot::channel();
         self.0.environment.spawn_worker(name, async move {
-            let worked = Stop::caught(|| Ok(work()));
+            let worked = Stop::catch_panic(|| Ok(work()));
             // The caller may have stopped waiting.
             done.send(worked.unwrap_or_else(|stop| Err(stop.reason().to_owned())))
                 .ok();
@@ -254,7 +263,7 @@ impl Upkeep {
         let fetched = async {
             let mut source = Source::connect(&shared.environment, &offer.from, &hello).await?;
             let header = source.bundle(shared.condition.data(), offer.index).await?;
-            settle(&*shared.environment.disk, shared.condition.data())?;
+            sync_incoming(&*shared.environment.disk, shared.condition.data())?;
             Ok::<_, String>(header)
         };
         match fetched.await {

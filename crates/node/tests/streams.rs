@@ -13,7 +13,7 @@ use machine::{
     Body, Cluster, Code, CommitConsumer, Decision, Manifest, Offset, Outcome, PlanApplication, ReadError, Request,
     SubmitError, TrimStreams, Version,
 };
-use node::{Config, Ending, Node, Retention, UpkeepOptions};
+use node::{Config, ExitReason, MaintenanceOptions, Node, Retention};
 use sdk::{Application, Command, Context, Refusal, Reply};
 use store::state::{FjallBackend, FjallOptions};
 use store::streams::StreamOptions;
@@ -21,12 +21,12 @@ use tempfile::TempDir;
 
 const STREAM: &str = "teller.told";
 /// The timeout for all waits. It is generous for busy machines, and a passing test never reaches it.
-const PATIENCE: Duration = Duration::from_secs(60);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// An application that emits each command's payload to its stream.
-struct Teller;
+struct Emitter;
 
-impl Application for Teller {
+impl Application for Emitter {
     fn apply(&self, context: &mut Context<'_>, command: Command<'_>) -> Result<Reply, Refusal> {
         let told: String = command.json()?;
         context.emit_unkeyed(STREAM, &told)?;
@@ -35,7 +35,7 @@ impl Application for Teller {
 }
 
 fn registry() -> Registry {
-    Registry::new(vec![NativeApplication::new("teller", Version(1), Teller)])
+    Registry::new(vec![NativeApplication::new("teller", Version(1), Emitter)])
 }
 
 fn manifest() -> Manifest {
@@ -80,7 +80,7 @@ impl World {
             environment: real::environment(),
             directory: tempfile::tempdir().expect("a directory"),
             retention,
-            snapshot_log_bytes: UpkeepOptions::default().snapshot_log_bytes,
+            snapshot_log_bytes: MaintenanceOptions::default().snapshot_log_bytes,
             disk_reserve_bytes: 0,
         }
     }
@@ -104,11 +104,11 @@ impl World {
             state: Default::default(),
             streams: StreamOptions { segment_bytes: 4 << 10 },
             retention: self.retention,
-            upkeep: UpkeepOptions {
+            upkeep: MaintenanceOptions {
                 log_keep_entries: 5,
                 snapshot_log_bytes: self.snapshot_log_bytes,
                 disk_reserve_bytes: self.disk_reserve_bytes,
-                ..UpkeepOptions::default()
+                ..MaintenanceOptions::default()
             },
         };
         let backend = |directory: &Path| {
@@ -126,7 +126,7 @@ impl World {
     }
 
     async fn until(&self, what: &str, met: impl Fn() -> bool) {
-        let waited = timeout(&self.environment, PATIENCE, async {
+        let waited = timeout(&self.environment, WAIT_TIMEOUT, async {
             while !met() {
                 self.environment.sleep(Duration::from_millis(10)).await;
             }
@@ -139,7 +139,7 @@ impl World {
     where
         F: Future<Output = Result<T, SubmitError>>,
     {
-        let answered = timeout(&self.environment, PATIENCE, async {
+        let answered = timeout(&self.environment, WAIT_TIMEOUT, async {
             loop {
                 for member in members {
                     match attempt(member.cluster.clone()).await {
@@ -169,12 +169,12 @@ impl World {
             finalize: true,
         };
         self.propose(members, Body::PlanApplication(plan)).await;
-        let in_force = |member: &&Member| member.cluster.catalog().in_force("teller").is_some();
+        let in_force = |member: &&Member| member.cluster.catalog().active_version("teller").is_some();
         self.until("the application", || members.iter().all(in_force)).await;
     }
 
     /// Emits `count` events of about 400 bytes each.
-    async fn tell(&self, members: &[&Member], count: usize) {
+    async fn emit(&self, members: &[&Member], count: usize) {
         for number in 0..count {
             let request = Request {
                 caller: None,
@@ -254,7 +254,7 @@ async fn manual_trim_frees_space_and_persists() {
     let world = World::new(Retention::default());
     let a = world.start("a", None).await;
     world.install(&[&a]).await;
-    world.tell(&[&a], 60).await;
+    world.emit(&[&a], 60).await;
     let before = world.files("a");
     assert!(before.len() > 4, "{}", before.len());
     assert!(matches!(
@@ -284,7 +284,7 @@ async fn manual_trim_frees_space_and_persists() {
         .until("the streams", || a.cluster.streams().contains_key(STREAM))
         .await;
     assert_eq!((extent(&a), read(&a, 0).await), ((40, 60), Err(40)));
-    world.tell(&[&a], 30).await;
+    world.emit(&[&a], 30).await;
     let b = world.start("b", Some(&a.peer)).await;
     let same = || b.cluster.streams().get(STREAM) == Some(&a.cluster.streams()[STREAM]);
     world
@@ -310,13 +310,13 @@ async fn retention_is_identical_across_nodes_and_leaders() {
         .until("the voters", || a.cluster.catalog().voters.len() == 3)
         .await;
     world.install(&[&a, &b, &c]).await;
-    world.tell(&[&a, &b, &c], 80).await;
+    world.emit(&[&a, &b, &c], 80).await;
     let kept = |member: &Member| member.cluster.streams()[STREAM].bytes < 10_000 + 5000;
     world.until("the limit", || kept(&a)).await;
     // A new leader continues to enforce the limit.
     a.node.prepare_to_stop().await;
     a.stop().await;
-    world.tell(&[&b, &c], 80).await;
+    world.emit(&[&b, &c], 80).await;
     world.until("the limit at both", || kept(&b) && kept(&c)).await;
     let (start, end) = extent(&b);
     assert!(start > 80 && end == 160, "{start} to {end}");
@@ -346,7 +346,7 @@ async fn consumer_offset_survives_leader_change() {
         .until("the voters", || a.cluster.catalog().voters.len() == 3)
         .await;
     world.install(&[&a, &b, &c]).await;
-    world.tell(&[&a, &b, &c], 20).await;
+    world.emit(&[&a, &b, &c], 20).await;
     assert!(matches!(
         world.commit(&[&a, &b, &c], 12, None).await,
         Decision::Done { .. }
@@ -355,7 +355,7 @@ async fn consumer_offset_survives_leader_change() {
     a.stop().await;
     // Every node returns the offset once it has confirmed that it is up to date.
     for member in [&b, &c] {
-        let fresh = timeout(&world.environment, PATIENCE, async {
+        let fresh = timeout(&world.environment, WAIT_TIMEOUT, async {
             while member.cluster.fresh().await.is_err() {
                 world.environment.sleep(Duration::from_millis(20)).await;
             }
@@ -402,14 +402,14 @@ async fn snapshot_transfers_trimmed_streams_and_consumers() {
     };
     let a = world.start("a", None).await;
     world.install(&[&a]).await;
-    world.tell(&[&a], 60).await;
+    world.emit(&[&a], 60).await;
     assert!(matches!(world.commit(&[&a], 45, None).await, Decision::Done { .. }));
     world.trim(&[&a], 30).await;
     let whole = a.node.upkeep().make().await.expect("a snapshot");
     let first = whole.streams[STREAM].segments[0].base;
     assert!(first > Offset(0), "the snapshot excludes trimmed segments");
     // The node automatically purges the log that a snapshot replaces, so a joining node needs a snapshot.
-    world.tell(&[&a], 60).await;
+    world.emit(&[&a], 60).await;
     let newest = || world.snapshots("a").into_iter().max().unwrap_or_default();
     world.until("the next snapshot", || newest() > whole.index.0).await;
     // Trim the segments that this snapshot refers to before any node requests it. The trim is too small to trigger
@@ -418,14 +418,14 @@ async fn snapshot_transfers_trimmed_streams_and_consumers() {
     let gone = || !world.files("a").contains_key(&format!("{:020}.segment", first.0));
     world.until("the segment to be deleted", gone).await;
     let b = world.start("b", Some(&a.peer)).await;
-    let ending = timeout(&world.environment, PATIENCE, b.node.ended()).await;
+    let ending = timeout(&world.environment, WAIT_TIMEOUT, b.node.ended()).await;
     assert!(
-        matches!(ending, Ok(Ending::Restart(_))),
+        matches!(ending, Ok(ExitReason::Restart(_))),
         "the node restarts to install the snapshot: {ending:?}"
     );
     b.stop().await;
     let b = world.start("b", None).await;
-    world.tell(&[&a, &b], 1).await;
+    world.emit(&[&a, &b], 1).await;
     let same = || b.cluster.streams().get(STREAM) == Some(&a.cluster.streams()[STREAM]);
     world
         .until("the same streams", || same() && world.files("b") == world.files("a"))
@@ -444,7 +444,7 @@ async fn trim_succeeds_on_full_disk() {
     let mut world = World::new(Retention::default());
     let a = world.start("a", None).await;
     world.install(&[&a]).await;
-    world.tell(&[&a], 60).await;
+    world.emit(&[&a], 60).await;
     a.stop().await;
     // The free space is less than the reserve, but more than half of it.
     let free = world
@@ -454,7 +454,7 @@ async fn trim_succeeds_on_full_disk() {
         .expect("it is known");
     world.disk_reserve_bytes = free / 3 * 4;
     let a = world.start("a", None).await;
-    let full = timeout(&world.environment, PATIENCE, async {
+    let full = timeout(&world.environment, WAIT_TIMEOUT, async {
         loop {
             match a.cluster.propose(Body::OpenSession).await {
                 Err(SubmitError::DiskFull(_)) => return,

@@ -16,7 +16,7 @@ use std::sync::Arc;
 
 use divan::Bencher;
 use divan::counter::ItemsCount;
-use fixtures::node::{COMMANDS, Node, Runs};
+use fixtures::node::{ApplicationKind, COMMANDS, Node};
 use fixtures::world;
 use store::state::{FjallBackend, FjallOptions};
 
@@ -34,15 +34,15 @@ fn main() {
 
 #[divan::bench]
 fn wasm(bencher: Bencher<'_, '_>) {
-    measure(bencher, Runs::Wasm);
+    measure(bencher, ApplicationKind::Wasm);
 }
 
 #[divan::bench]
 fn native(bencher: Bencher<'_, '_>) {
-    measure(bencher, Runs::Native);
+    measure(bencher, ApplicationKind::Native);
 }
 
-fn measure(bencher: Bencher<'_, '_>, runs: Runs) {
+fn measure(bencher: Bencher<'_, '_>, runs: ApplicationKind) {
     let world = world::threads();
     let directory = tempfile::tempdir().expect("a directory");
     let backend = FjallBackend::open(&directory.path().join("state"), FjallOptions::default()).expect("a store");

@@ -12,7 +12,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::BytesMut;
-use fixtures::node::{Node, Runs};
+use fixtures::node::{ApplicationKind, Node};
 use fixtures::world::{self, World};
 use fixtures::{entry, log, node, state, streams, wire};
 use machine::codec::Codec;
@@ -135,31 +135,31 @@ fn log_append<'a>(world: &'a World, directory: &Path) -> Round<'a> {
 }
 
 fn apply_native<'a>(world: &'a World, directory: &Path) -> Round<'a> {
-    apply(world, directory, Runs::Native)
+    apply(world, directory, ApplicationKind::Native)
 }
 
 fn apply_wasm<'a>(world: &'a World, directory: &Path) -> Round<'a> {
     // Reserve instances only for an entry and for conversions, because valgrind gives a process less than 64 GiB of
     // address space.
     host::reserve_instances(4);
-    apply(world, directory, Runs::Wasm)
+    apply(world, directory, ApplicationKind::Wasm)
 }
 
 /// The baseline for the next two workloads, which measure the write cost of an index that the host or the application
 /// maintains.
 fn apply_unindexed<'a>(world: &'a World, directory: &Path) -> Round<'a> {
-    apply(world, directory, Runs::Unindexed)
+    apply(world, directory, ApplicationKind::Unindexed)
 }
 
 fn apply_indexed<'a>(world: &'a World, directory: &Path) -> Round<'a> {
-    apply(world, directory, Runs::Indexed)
+    apply(world, directory, ApplicationKind::Indexed)
 }
 
 fn apply_indexed_itself<'a>(world: &'a World, directory: &Path) -> Round<'a> {
-    apply(world, directory, Runs::IndexedByItself)
+    apply(world, directory, ApplicationKind::ManuallyIndexed)
 }
 
-fn apply<'a>(world: &'a World, directory: &Path, runs: Runs) -> Round<'a> {
+fn apply<'a>(world: &'a World, directory: &Path, runs: ApplicationKind) -> Round<'a> {
     let backend = Arc::new(MemoryBackend::default());
     let mut node = Node::new(runs, KEYS, &world.environment, &directory.join("streams"), backend);
     let mut entries: Vec<Vec<u8>> = (0..2 * ENTRIES).map(|_| node.commands()).collect();

@@ -6,11 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use credentials::{Jwts, Keeper, Plaintext, SecureNetwork};
-use edge::{Edge, EdgeHandle, EdgeOptions, Entrance, KafkaPort, ObserveOptions, ProgramCheck};
+use edge::{AuthOptions, Edge, EdgeHandle, EdgeOptions, KafkaPort, ObserveOptions, ProgramCheck};
 use environment::{Environment, Security};
 use host::{NativeApplication, Registry, transform};
 use machine::{LEVEL_MAX, Level, TRANSFORM};
-use node::{Ending, Node, StartError};
+use node::{ExitReason, Node, StartError};
 use store::log::LogOptions;
 use store::state::{Backend, FjallBackend, FjallOptions, StateOptions};
 use store::streams::StreamOptions;
@@ -53,7 +53,7 @@ impl Error {
     #[must_use]
     pub fn removed(&self) -> Option<&str> {
         match self {
-            Error::Node(StartError::Removed(why)) => Some(why),
+            Error::Node(StartError::Removed(reason)) => Some(reason),
             _ => None,
         }
     }
@@ -93,7 +93,7 @@ impl Assembled {
     }
 
     /// Waits until the node cannot continue, and returns what should happen next.
-    pub async fn ended(&self) -> Ending {
+    pub async fn ended(&self) -> ExitReason {
         self.node.ended().await
     }
 
@@ -163,7 +163,7 @@ pub async fn assemble(
     state: OpenState,
 ) -> Result<Assembled, Error> {
     let collector_network = Some(environment.network.clone());
-    let (environment, keeper) = secured(config, environment)?;
+    let (environment, tls) = with_tls(config, environment)?;
     let http = listen(&environment, "http", &config.http).await?;
     let peer = listen(&environment, "peer", &config.peer).await?;
     let kafka = match &config.kafka {
@@ -171,15 +171,17 @@ pub async fn assemble(
         None => None,
     };
     let (peer_address, kafka_address) = (peer.local_addr(), kafka.as_ref().map(|kafka| kafka.local_addr()));
-    let told = |told: &Option<Address>, real: SocketAddr| told.as_ref().map_or(real.to_string(), ToString::to_string);
+    let advertised = |advertised: &Option<Address>, real: SocketAddr| {
+        advertised.as_ref().map_or(real.to_string(), ToString::to_string)
+    };
     let registry = Registry::new(binary.native);
-    let kafka_told = kafka_address
-        .map(|real| told(&config.advertise_kafka, real))
+    let advertised_kafka = kafka_address
+        .map(|real| advertised(&config.advertise_kafka, real))
         .unwrap_or_default();
     let addresses = [
-        told(&config.advertise_peer, peer_address),
-        told(&config.advertise_http, http.local_addr()),
-        kafka_told.clone(),
+        advertised(&config.advertise_peer, peer_address),
+        advertised(&config.advertise_http, http.local_addr()),
+        advertised_kafka.clone(),
     ];
     let node_config = node_config(config, addresses, &registry, binary.level_max);
     let node = Node::start(
@@ -203,17 +205,17 @@ pub async fn assemble(
         documents: documents(),
         binary: env!("CARGO_PKG_VERSION").to_owned(),
         meter,
-        entrance: entrance(config, &environment, &keeper)?,
+        auth: auth_options(config, &environment, &tls)?,
         allowed_hosts: config.allowed_hosts.clone(),
         observe: ObserveOptions {
             collector_network,
-            ..watched::options(config, &environment, &node, keeper)
+            ..watched::options(config, &environment, &node, tls)
         },
         ..EdgeOptions::default()
     };
     let kafka = kafka.map(|listener| KafkaPort {
         listener,
-        address: kafka_told,
+        address: advertised_kafka,
         topics: node.topics(),
     });
     let edge = Edge::serve_with(environment, http, node.cluster(), options, kafka);
@@ -261,19 +263,19 @@ fn node_config(
 
 /// If TLS is configured, wraps the environment so that its connections use the node's certificate, and also returns the
 /// TLS reloader.
-fn secured(config: &Config, environment: Environment) -> Result<(Environment, Option<Arc<Keeper>>), Error> {
+fn with_tls(config: &Config, environment: Environment) -> Result<(Environment, Option<Arc<Keeper>>), Error> {
     if !config.tls.are_named() {
         return Ok((environment, None));
     }
-    let keeper = Keeper::open_among(&environment, config.tls.clone(), config.peer_names.clone()).map_err(Error::Tls)?;
+    let tls = Keeper::open_among(&environment, config.tls.clone(), config.peer_names.clone()).map_err(Error::Tls)?;
     // The node's peers apply the same name check to its certificate.
-    if let Some(own) = keeper.own() {
+    if let Some(own) = tls.own() {
         config
             .peer_names
             .admit(&own)
-            .map_err(|why| Error::Tls(credentials::Error::Unusable(why)))?;
+            .map_err(|reason| Error::Tls(credentials::Error::Unusable(reason)))?;
     }
-    if let Some(trouble) = keeper.stands_against(&Security::default()) {
+    if let Some(trouble) = tls.stands_against(&Security::default()) {
         tracing::warn!(
             trouble,
             "members that trust only this node's --ca will reject this node"
@@ -283,8 +285,8 @@ fn secured(config: &Config, environment: Environment) -> Result<(Environment, Op
         true => Plaintext::Refused,
         false => Plaintext::Accepted,
     };
-    let environment = SecureNetwork::around(environment, Some(keeper.clone()), plaintext, None);
-    Ok((environment, Some(keeper)))
+    let environment = SecureNetwork::around(environment, Some(tls.clone()), plaintext, None);
+    Ok((environment, Some(tls)))
 }
 
 fn documents() -> Option<edge::Documents> {
@@ -300,19 +302,19 @@ fn linked(registry: &Registry) -> Vec<(String, machine::Version)> {
 }
 
 /// Builds the authentication settings of the client port.
-fn entrance(config: &Config, environment: &Environment, keeper: &Option<Arc<Keeper>>) -> Result<Entrance, Error> {
+fn auth_options(config: &Config, environment: &Environment, tls: &Option<Arc<Keeper>>) -> Result<AuthOptions, Error> {
     let jwts = config.jwt.clone().map(|rules| Jwts::open(environment, rules));
-    Ok(Entrance {
+    Ok(AuthOptions {
         jwts: jwts.transpose().map_err(Error::Jwt)?,
-        keeper: keeper.clone(),
-        is_closed: config.is_closed(),
+        tls: tls.clone(),
+        is_strict: config.is_closed(),
         owner: Some(owner::hash(environment, &config.data).map_err(Error::Owner)?),
     })
 }
 
 fn program_check(registry: Registry) -> ProgramCheck {
-    Arc::new(move |catalog, contract| match catalog.in_force(TRANSFORM) {
-        Some(runs_them) => transform::compile(runs_them, &registry, contract),
+    Arc::new(move |catalog, contract| match catalog.active_version(TRANSFORM) {
+        Some(runner) => transform::compile(runner, &registry, contract),
         // Without the transform application, the plan is rejected anyway.
         None => Vec::new(),
     })

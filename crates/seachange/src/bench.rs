@@ -14,7 +14,7 @@ use crate::connection::{admin_at, explain};
 use crate::local_cluster::{LocalCluster, certify};
 use crate::output;
 use crate::package::{Package, PlanOptions};
-use crate::watch::{Shown, Watch};
+use crate::watch::{OutputMode, Watch};
 pub use histogram::Histogram;
 use load::Load;
 
@@ -42,7 +42,7 @@ pub struct Plan {
 
 /// The results of a benchmark run.
 #[derive(Debug, Clone, Serialize)]
-pub struct Measured {
+pub struct BenchResult {
     /// Acknowledged commands per second.
     pub per_second: u64,
     /// The median latency in microseconds.
@@ -71,7 +71,7 @@ pub struct Measured {
     pub seconds: f64,
 }
 
-impl Measured {
+impl BenchResult {
     /// Formats the results as human-readable text.
     #[must_use]
     pub fn text(&self) -> String {
@@ -97,7 +97,7 @@ impl Measured {
 ///
 /// # Errors
 /// Fails if the cluster is unavailable, or if the application cannot be installed.
-pub async fn write(plan: &Plan, addresses: &[String], environment: &Environment) -> anyhow::Result<Measured> {
+pub async fn write(plan: &Plan, addresses: &[String], environment: &Environment) -> anyhow::Result<BenchResult> {
     if !addresses.is_empty() {
         return write_at(plan, addresses, environment).await;
     }
@@ -116,7 +116,7 @@ pub async fn write(plan: &Plan, addresses: &[String], environment: &Environment)
     measured
 }
 
-async fn write_at(plan: &Plan, addresses: &[String], environment: &Environment) -> anyhow::Result<Measured> {
+async fn write_at(plan: &Plan, addresses: &[String], environment: &Environment) -> anyhow::Result<BenchResult> {
     install(addresses, environment).await?;
     output::progress(format!("sending for {} s", plan.length.as_secs()));
     let load = Load::start(plan, addresses, environment)?;
@@ -132,7 +132,7 @@ async fn write_at(plan: &Plan, addresses: &[String], environment: &Environment) 
     let window = Window { from, to };
     let acknowledged = acknowledgements.count_in(window) as u64;
     let us = (to - from).as_micros().max(1);
-    Ok(Measured {
+    Ok(BenchResult {
         per_second: u64::try_from(u128::from(acknowledged) * 1_000_000 / us).unwrap_or(u64::MAX),
         p50_us: latencies.quantile_us(0.5),
         p99_us: latencies.quantile_us(0.99),
@@ -161,7 +161,7 @@ async fn install(addresses: &[String], environment: &Environment) -> anyhow::Res
         return Ok(());
     }
     let change = package.plan(&admin, &PlanOptions::FINALIZE).await?;
-    Watch::new(Shown::Nothing, environment)
+    Watch::new(OutputMode::Nothing, environment)
         .until(&admin, change, |change| change.switch_index.is_some())
         .await?;
     Ok(())

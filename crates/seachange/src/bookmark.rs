@@ -24,15 +24,15 @@ pub struct Bookmark {
     stream: String,
     name: String,
     /// The last known committed offset, or `None` if the consumer does not exist yet.
-    stands: Option<u64>,
+    committed: Option<u64>,
     /// The event version that the consumer is pinned to.
     event_version: Option<u16>,
     /// The progress since the last commit: the next offset, the number of events, and the time of the first one.
-    done: Option<Done>,
+    uncommitted: Option<Uncommitted>,
 }
 
 #[derive(Debug, Clone, Copy)]
-struct Done {
+struct Uncommitted {
     next: u64,
     count: u64,
     since: Moment,
@@ -55,16 +55,16 @@ impl Bookmark {
             admin: admin.clone(),
             stream: stream.to_owned(),
             name: name.to_owned(),
-            stands: known.as_ref().map(|record| record.offset),
+            committed: known.as_ref().map(|record| record.offset),
             event_version: known.and_then(|record| record.event_version),
-            done: None,
+            uncommitted: None,
         })
     }
 
     /// Returns the offset at which to start, or `None` if the consumer does not exist yet.
     #[must_use]
-    pub fn stands(&self) -> Option<u64> {
-        self.stands
+    pub fn committed_offset(&self) -> Option<u64> {
+        self.committed
     }
 
     /// Returns the event version that the consumer is pinned to, if any.
@@ -74,9 +74,9 @@ impl Bookmark {
     }
 
     /// Records that the event at `offset` has been processed.
-    pub fn note(&mut self, offset: u64) {
-        let before = self.done;
-        self.done = Some(Done {
+    pub fn mark_processed(&mut self, offset: u64) {
+        let before = self.uncommitted;
+        self.uncommitted = Some(Uncommitted {
             next: offset + 1,
             count: before.map_or(0, |done| done.count) + 1,
             since: before.map_or_else(|| self.environment.clock.now(), |done| done.since),
@@ -86,7 +86,7 @@ impl Bookmark {
     /// Returns the time until a commit is due, or `None` if there is nothing to commit.
     #[must_use]
     pub fn due_in(&self) -> Option<Duration> {
-        let done = self.done?;
+        let done = self.uncommitted?;
         if done.count >= COMMIT_EVENTS {
             return Some(Duration::ZERO);
         }
@@ -99,18 +99,18 @@ impl Bookmark {
     /// Fails if the cluster does not respond, or if another client has moved the consumer in the meantime. In the
     /// latter case the offset is not changed.
     pub async fn commit(&mut self) -> anyhow::Result<()> {
-        let Some(done) = self.done else {
+        let Some(done) = self.uncommitted else {
             return Ok(());
         };
         let commit = CommitRequest {
             offset: done.next,
-            expected: self.stands,
+            expected: self.committed,
             reset: false,
         };
         let committed = self.admin.commit_consumer(&self.stream, &self.name, &commit).await;
         committed.map_err(explain)?;
-        self.stands = Some(done.next);
-        self.done = None;
+        self.committed = Some(done.next);
+        self.uncommitted = None;
         Ok(())
     }
 }

@@ -45,7 +45,7 @@ use clap::{ColorChoice, CommandFactory, FromArgMatches, ValueEnum};
 use environment::Environment;
 
 use crate::contexts::{self, Context};
-use crate::exit::{Exit, Stopped};
+use crate::exit::{CliError, Exit};
 use crate::output;
 use crate::signing_in::Credentials;
 use crate::style::ColorWhen;
@@ -203,7 +203,7 @@ impl Arguments {
             | Command::Migrate(_)
             | Command::Cert(_)
             | Command::Context(_) => environment,
-            _ => self.credentials.enter(environment)?,
+            _ => self.credentials.apply_to(environment)?,
         };
         match self.command {
             Command::Serve(arguments) => arguments.run(environment).await,
@@ -249,32 +249,32 @@ impl Arguments {
 
 /// The output options. They are read before the command line is parsed, so that they also apply to parse errors.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct Wanted {
+pub struct OutputOptions {
     /// Whether `--json` appears in the arguments.
     pub json: bool,
     /// The value of `--color`.
     pub color: ColorWhen,
 }
 
-impl Wanted {
+impl OutputOptions {
     /// Scans the raw arguments, of which the first is the program name.
     #[must_use]
-    pub fn by(words: &[OsString]) -> Wanted {
-        let mut wanted = Wanted::default();
+    pub fn from_args(words: &[OsString]) -> OutputOptions {
+        let mut options = OutputOptions::default();
         let mut words = words.iter().skip(1).map(|word| word.to_string_lossy());
         while let Some(word) = words.next() {
             match word.as_ref() {
                 "--" => break,
-                "--json" => wanted.json = true,
-                "--color" => wanted.color = color(words.next().as_deref().unwrap_or_default()),
+                "--json" => options.json = true,
+                "--color" => options.color = color(words.next().as_deref().unwrap_or_default()),
                 word => {
                     if let Some(when) = word.strip_prefix("--color=") {
-                        wanted.color = color(when);
+                        options.color = color(when);
                     }
                 }
             }
         }
-        wanted
+        options
     }
 }
 
@@ -287,15 +287,15 @@ fn color(word: &str) -> ColorWhen {
 ///
 /// # Errors
 /// Returns the exit status if there is no command to run.
-pub fn parse(words: &[OsString], wanted: Wanted) -> Result<Arguments, Exit> {
-    let (arguments, asks_for_tls) = parse_in_context(words, wanted)?;
+pub fn parse(words: &[OsString], options: OutputOptions) -> Result<Arguments, Exit> {
+    let (arguments, asks_for_tls) = parse_in_context(words, options)?;
     if asks_for_tls && arguments.credentials.authorities.is_none() {
-        let stopped = Stopped::usage(
+        let stopped = CliError::usage(
             "an address begins with https://, but no trusted certificate authority is specified; nothing was sent",
             "Specify its certificate with --ca. For a public certificate authority, use the system's bundle, \
                  such as /etc/ssl/certs/ca-certificates.crt.",
         );
-        output::error(&stopped.into(), wanted.json);
+        output::error(&stopped.into(), options.json);
         return Err(Exit::Usage);
     }
     Ok(arguments)
@@ -313,36 +313,37 @@ fn names_https(matches: &clap::ArgMatches) -> bool {
 }
 
 /// Returns the parsed arguments, and whether they [use an https address](names_https).
-fn parse_in_context(words: &[OsString], wanted: Wanted) -> Result<(Arguments, bool), Exit> {
-    let choice = match wanted.color {
+fn parse_in_context(words: &[OsString], options: OutputOptions) -> Result<(Arguments, bool), Exit> {
+    let choice = match options.color {
         ColorWhen::Auto => ColorChoice::Auto,
         ColorWhen::Always => ColorChoice::Always,
         ColorWhen::Never => ColorChoice::Never,
     };
     let command = without_empty_variables(Arguments::command().color(choice));
-    let understand = |command: clap::Command| -> Result<(Arguments, bool), clap::Error> {
+    let try_parse = |command: clap::Command| -> Result<(Arguments, bool), clap::Error> {
         let matches = command.try_get_matches_from(words)?;
         let mut arguments = Arguments::from_arg_matches(&matches)?;
-        let says = |flag| contexts::value_of(words, flag).is_some();
-        if says("--certificate") && !says("--token-file") {
+        let has_flag = |flag| contexts::value_of(words, flag).is_some();
+        if has_flag("--certificate") && !has_flag("--token-file") {
             // A token takes precedence over a certificate, so ignore one that was only left over in the environment.
             arguments.credentials.token_file = None;
             arguments.credentials.without_variable = true;
         }
         Ok((arguments, names_https(&matches)))
     };
-    let error = match understand(command.clone()) {
-        Ok((arguments, https)) if arguments.command.goes_by_context() => {
+    let error = match try_parse(command.clone()) {
+        Ok((arguments, https)) if arguments.command.uses_context() => {
             let chosen = contexts::chosen(words).map_err(|stopped| {
                 let exit = stopped.exit;
-                output::error(&stopped.into(), wanted.json);
+                output::error(&stopped.into(), options.json);
                 exit
             })?;
             let is_named = contexts::value_of(words, "--context").is_some();
-            let Some(context) = chosen.filter(|context| is_named || !arguments.command.leaves(context)) else {
+            let Some(context) = chosen.filter(|context| is_named || !arguments.command.targets_other_cluster(context))
+            else {
                 return Ok((arguments, https));
             };
-            match understand(at_context(command, &context)) {
+            match try_parse(apply_context(command, &context)) {
                 Ok((mut arguments, https)) => {
                     context.fill(&mut arguments.credentials);
                     return Ok((arguments, https));
@@ -358,10 +359,10 @@ fn parse_in_context(words: &[OsString], wanted: Wanted) -> Result<(Arguments, bo
         let _ = error.print();
         return Err(Exit::Done);
     }
-    if wanted.json {
+    if options.json {
         let text = error.render().to_string();
         let text = text.strip_prefix("error: ").unwrap_or(&text).trim_end().to_owned();
-        output::error(&Stopped::usage(text, "").into(), true);
+        output::error(&CliError::usage(text, "").into(), true);
     } else {
         let _ = error.print();
     }
@@ -370,12 +371,12 @@ fn parse_in_context(words: &[OsString], wanted: Wanted) -> Result<(Arguments, bo
 
 impl Command {
     /// Returns whether the command connects to an address that `context` does not list, which must not receive its credentials.
-    fn leaves(&self, context: &Context) -> bool {
+    fn targets_other_cluster(&self, context: &Context) -> bool {
         matches!(self, Command::Replay(replay) if replay.from.as_ref().is_some_and(|from| !context.at.contains(from)))
     }
 
     /// Returns whether the command takes its default addresses and credentials from the selected context.
-    fn goes_by_context(&self) -> bool {
+    fn uses_context(&self) -> bool {
         !matches!(
             self,
             Command::Serve(_)
@@ -393,7 +394,7 @@ impl Command {
 
 /// Makes a context's addresses the default for `--at`, and ignores the environment variables that may refer to another
 /// cluster.
-fn at_context(command: clap::Command, context: &Context) -> clap::Command {
+fn apply_context(command: clap::Command, context: &Context) -> clap::Command {
     const OF_A_CLUSTER: [&str; 5] = ["at", "authorities", "certificate", "private_key", "token_file"];
     let at = context.at.join(",");
     let command = command.mut_args(|arg| match OF_A_CLUSTER.contains(&arg.get_id().as_str()) {
@@ -407,7 +408,7 @@ fn at_context(command: clap::Command, context: &Context) -> clap::Command {
         true => command.mut_arg("at", |arg| arg.default_value(at)),
         false => command,
     };
-    command.mut_subcommands(|command| at_context(command, context))
+    command.mut_subcommands(|command| apply_context(command, context))
 }
 
 /// Treats empty environment variables as unset.
@@ -440,7 +441,11 @@ mod tests {
             ("seachange send a b -- --json --color never", false, ColorWhen::Auto),
             ("seachange status --color", false, ColorWhen::Auto),
         ] {
-            assert_eq!(Wanted::by(&words(line)), Wanted { json, color }, "{line}");
+            assert_eq!(
+                OutputOptions::from_args(&words(line)),
+                OutputOptions { json, color },
+                "{line}"
+            );
         }
     }
 

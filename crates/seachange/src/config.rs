@@ -279,31 +279,42 @@ impl Config {
     fn merge(flags: &Flags, file: ConfigFile) -> Result<Config, Error> {
         let observe = Observe::merge(&flags.observe, &file)?;
         let config = Config {
-            name: said(&flags.name, &file.name).unwrap_or(machine::UNNAMED).to_owned(),
-            named: said(&flags.name, &file.name).is_some(),
+            name: flag_or_file(&flags.name, &file.name)
+                .unwrap_or(machine::UNNAMED)
+                .to_owned(),
+            named: flag_or_file(&flags.name, &file.name).is_some(),
             data: [&flags.data, &file.data]
                 .into_iter()
                 .flatten()
                 .find(|data| !data.as_os_str().is_empty())
                 .map_or_else(|| "./seachange-data".into(), |data| home::expanded(data.clone())),
-            http: address("http", said(&flags.http, &file.http))?.unwrap_or(Address::loopback(7070)),
-            peer: address("peer", said(&flags.peer, &file.peer))?.unwrap_or(Address::loopback(7071)),
-            kafka: address("kafka", said(&flags.kafka, &file.kafka))?,
-            advertise_kafka: address("advertise-kafka", said(&flags.advertise_kafka, &file.advertise_kafka))?,
-            join: address("join", said(&flags.join, &file.join))?,
-            zone: said(&flags.zone, &file.zone).unwrap_or_default().to_owned(),
+            http: address("http", flag_or_file(&flags.http, &file.http))?.unwrap_or(Address::loopback(7070)),
+            peer: address("peer", flag_or_file(&flags.peer, &file.peer))?.unwrap_or(Address::loopback(7071)),
+            kafka: address("kafka", flag_or_file(&flags.kafka, &file.kafka))?,
+            advertise_kafka: address(
+                "advertise-kafka",
+                flag_or_file(&flags.advertise_kafka, &file.advertise_kafka),
+            )?,
+            join: address("join", flag_or_file(&flags.join, &file.join))?,
+            zone: flag_or_file(&flags.zone, &file.zone).unwrap_or_default().to_owned(),
             learner: flags.learner.or(file.learner).unwrap_or(false),
             leaves: flags.leave.or(file.leave).unwrap_or(false),
             insecure_network: flags.insecure_network.or(file.insecure_network).unwrap_or(false),
             tls: tls(flags, &file),
-            peer_names: PeerNames::read(said(&flags.peer_names, &file.peer_names).unwrap_or_default()),
+            peer_names: PeerNames::read(flag_or_file(&flags.peer_names, &file.peer_names).unwrap_or_default()),
             jwt: jwt::merge(&flags.jwt, &file)?,
-            advertise_http: address("advertise-http", said(&flags.advertise_http, &file.advertise_http))?,
-            advertise_peer: address("advertise-peer", said(&flags.advertise_peer, &file.advertise_peer))?,
-            allowed_hosts: hosts(said(&flags.allowed_hosts, &file.allowed_hosts))?,
+            advertise_http: address(
+                "advertise-http",
+                flag_or_file(&flags.advertise_http, &file.advertise_http),
+            )?,
+            advertise_peer: address(
+                "advertise-peer",
+                flag_or_file(&flags.advertise_peer, &file.advertise_peer),
+            )?,
+            allowed_hosts: hosts(flag_or_file(&flags.allowed_hosts, &file.allowed_hosts))?,
             leave: Duration::from_secs(flags.leave_seconds.or(file.leave_seconds).unwrap_or(0)),
             keep_removed: keep_removed(flags.keep_removed_hours.or(file.keep_removed_hours)),
-            log: LogLevels::read(said(&flags.log, &file.log).unwrap_or_default()),
+            log: LogLevels::read(flag_or_file(&flags.log, &file.log).unwrap_or_default()),
             log_json: flags.log_json.or(file.log_json).unwrap_or(false),
             observe,
             limits: Limits::merge(&flags.limits, &file.all_limits())?,
@@ -384,7 +395,7 @@ fn tls(flags: &Flags, file: &ConfigFile) -> Files {
 }
 
 /// Returns the flag's value, or else the file's. An empty string counts as unset.
-fn said<'a>(flag: &'a Option<String>, file: &'a Option<String>) -> Option<&'a str> {
+fn flag_or_file<'a>(flag: &'a Option<String>, file: &'a Option<String>) -> Option<&'a str> {
     let texts = [flag, file].into_iter().flatten();
     texts.map(|text| text.trim()).find(|text| !text.is_empty())
 }

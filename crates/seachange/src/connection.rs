@@ -7,7 +7,7 @@ use client::{Admin, Client, HttpRequest};
 use environment::Environment;
 use futures::FutureExt;
 
-use crate::exit::{Exit, Stopped};
+use crate::exit::{CliError, Exit};
 use crate::quantity::seconds_within;
 
 /// Flags of every client command.
@@ -35,7 +35,7 @@ pub struct ClusterFlags {
 }
 
 /// Timeout for status requests, which are sent repeatedly to many nodes.
-const STATUS_MAX: Duration = Duration::from_secs(2);
+const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl ClusterFlags {
     /// Returns a client for the administrative API.
@@ -51,7 +51,7 @@ impl ClusterFlags {
     ///
     /// # Errors
     /// An address is invalid.
-    pub fn patient_admin(&self, environment: &Environment, time_max: Duration) -> anyhow::Result<Admin> {
+    pub fn admin_with_timeout(&self, environment: &Environment, time_max: Duration) -> anyhow::Result<Admin> {
         let options = options(&self.at).deadline(time_max);
         let admin = Admin::new(environment.clone(), options).map_err(|error| usage(&error))?;
         Ok(if self.here { admin.here() } else { admin })
@@ -63,8 +63,8 @@ impl ClusterFlags {
     /// An address is invalid, or `--here` was given.
     pub fn client(&self, environment: &Environment) -> anyhow::Result<Client> {
         if self.here {
-            let why = "--here cannot be used to send commands: only the serving cluster accepts them";
-            return Err(Stopped::usage(why, "Omit --here.").into());
+            let cause = "--here cannot be used to send commands: only the serving cluster accepts them";
+            return Err(CliError::usage(cause, "Omit --here.").into());
         }
         Ok(Client::connect(environment.clone(), self.options()).map_err(|error| usage(&error))?)
     }
@@ -74,41 +74,41 @@ impl ClusterFlags {
     ///
     /// # Errors
     /// `work` failed, or the node stopped passing the probe.
-    pub async fn while_it_shows<T>(
+    pub async fn with_probe<T>(
         &self,
-        sign: Sign,
+        probe: Probe,
         address: &str,
         environment: &Environment,
         work: impl Future<Output = Result<T, client::Error>>,
-    ) -> Result<T, Stopped> {
-        let silent = self.silent(sign, address, environment).fuse();
+    ) -> Result<T, CliError> {
+        let silent = self.until_probe_fails(probe, address, environment).fuse();
         let work = work.fuse();
         futures::pin_mut!(work, silent);
         let done = futures::select_biased! {
             done = work => done,
-            why = silent => Err(client::Error::Unavailable(why)),
+            cause = silent => Err(client::Error::Unavailable(cause)),
         };
         done.map_err(explain)
     }
 
     /// Completes once no probe has succeeded for `--timeout` seconds. Returns the reason for the last failure.
-    async fn silent(&self, sign: Sign, address: &str, environment: &Environment) -> String {
+    async fn until_probe_fails(&self, probe: Probe, address: &str, environment: &Environment) -> String {
         let limit = Duration::from_secs(self.timeout.into());
         let clock = &environment.clock;
-        let mut heard = clock.now();
+        let mut last_success = clock.now();
         loop {
-            let left = limit.saturating_sub(clock.now() - heard);
-            let why = match ask_sign(sign, address, environment, left.max(SIGN_TIME_MIN)).await {
+            let left = limit.saturating_sub(clock.now() - last_success);
+            let cause = match run_probe(probe, address, environment, left.max(PROBE_TIMEOUT_MIN)).await {
                 Ok(()) => {
-                    heard = clock.now();
+                    last_success = clock.now();
                     String::new()
                 }
-                Err(why) => why,
+                Err(cause) => cause,
             };
-            if clock.now() - heard >= limit {
-                return why;
+            if clock.now() - last_success >= limit {
+                return cause;
             }
-            environment.sleep(SIGN_PAUSE).await;
+            environment.sleep(PROBE_INTERVAL).await;
         }
     }
 
@@ -117,8 +117,8 @@ impl ClusterFlags {
     /// # Errors
     /// No node responded.
     pub async fn serving(&self, environment: &Environment) -> anyhow::Result<String> {
-        let asked = self.at.iter().map(|address| health_of(address, environment));
-        let health = futures::future::join_all(asked).await;
+        let probes = self.at.iter().map(|address| health_of(address, environment));
+        let health = futures::future::join_all(probes).await;
         let mut ready = self
             .at
             .iter()
@@ -128,12 +128,12 @@ impl ClusterFlags {
             return Ok(address.clone());
         }
         let admin = self.admin(environment)?;
-        let answer = admin
+        let response = admin
             .http()
             .send(&HttpRequest::get("/v1/status"))
             .await
             .map_err(explain)?;
-        Ok(answer.address)
+        Ok(response.address)
     }
 
     fn options(&self) -> client::Options {
@@ -153,30 +153,30 @@ pub fn address(text: &str) -> Result<String, String> {
 
 /// The health check that a node must keep passing during a long operation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Sign {
+pub enum Probe {
     /// The node is alive.
-    Lives,
+    Alive,
     /// The node can reach a leader that has a quorum.
-    Follows,
+    HasLeader,
 }
 
 /// Interval between probes. The next constant is the minimum timeout of one probe.
-const SIGN_PAUSE: Duration = Duration::from_millis(500);
-const SIGN_TIME_MIN: Duration = Duration::from_millis(100);
+const PROBE_INTERVAL: Duration = Duration::from_millis(500);
+const PROBE_TIMEOUT_MIN: Duration = Duration::from_millis(100);
 
-async fn ask_sign(sign: Sign, address: &str, environment: &Environment, limit: Duration) -> Result<(), String> {
+async fn run_probe(probe: Probe, address: &str, environment: &Environment, limit: Duration) -> Result<(), String> {
     let text = |error: client::Error| reason(&error);
-    let path = match sign {
-        Sign::Lives => "/healthz",
-        Sign::Follows => "/readyz",
+    let path = match probe {
+        Probe::Alive => "/healthz",
+        Probe::HasLeader => "/readyz",
     };
     let admin = Admin::new(environment.clone(), options(&[address.to_owned()]).deadline(limit)).map_err(text)?;
-    let answer = admin
+    let response = admin
         .http()
         .send_to(address, &HttpRequest::get(path))
         .await
         .map_err(text)?;
-    let health: Health = answer.json().map_err(text)?;
+    let health: Health = response.json().map_err(text)?;
     match health.ok || health.leader == Some(true) {
         true => Ok(()),
         false => Err(health.reason.unwrap_or_default()),
@@ -189,8 +189,8 @@ fn options(addresses: &[String]) -> client::Options {
     client::Options::new(addresses).named(concat!("seachange ", env!("CARGO_PKG_VERSION")))
 }
 
-fn usage(error: &client::Error) -> Stopped {
-    Stopped::usage(format!("invalid --at: {error}"), "")
+fn usage(error: &client::Error) -> CliError {
+    CliError::usage(format!("invalid --at: {error}"), "")
 }
 
 /// Returns a client for the administrative API of the cluster at these addresses.
@@ -211,12 +211,12 @@ pub fn client_at(addresses: &[String], environment: &Environment) -> anyhow::Res
 
 /// Returns the status of the node at `address`, or `None` if it does not respond.
 pub async fn status_of(address: &str, environment: &Environment) -> Option<Status> {
-    ask_status(address, environment).await.ok()
+    fetch_status(address, environment).await.ok()
 }
 
 /// Returns whether `status` comes from the given member of the given cluster.
 #[must_use]
-pub fn is_of(status: &Status, member: &Member, cluster: &str) -> bool {
+pub fn is_from_member(status: &Status, member: &Member, cluster: &str) -> bool {
     status.node == member.node && status.cluster == cluster
 }
 
@@ -224,29 +224,29 @@ pub fn is_of(status: &Status, member: &Member, cluster: &str) -> bool {
 ///
 /// # Errors
 /// The node did not respond within a short timeout.
-pub async fn ask_status(address: &str, environment: &Environment) -> Result<Status, client::Error> {
-    let options = client::Options::new([address]).deadline(STATUS_MAX);
+pub async fn fetch_status(address: &str, environment: &Environment) -> Result<Status, client::Error> {
+    let options = client::Options::new([address]).deadline(STATUS_TIMEOUT);
     Admin::new(environment.clone(), options)?.status().await
 }
 
 /// Returns the readiness of the node at `address`, or `None` if it does not respond.
 pub async fn health_of(address: &str, environment: &Environment) -> Option<Health> {
-    let options = client::Options::new([address]).deadline(STATUS_MAX);
+    let options = client::Options::new([address]).deadline(STATUS_TIMEOUT);
     let admin = Admin::new(environment.clone(), options).ok()?;
-    let answer = admin.http().send_to(address, &HttpRequest::get("/readyz")).await;
-    answer.ok()?.json().ok()
+    let response = admin.http().send_to(address, &HttpRequest::get("/readyz")).await;
+    response.ok()?.json().ok()
 }
 
 /// Returns the metrics page of the node at `address`, or `None` if it does not respond.
 pub async fn metrics_of(address: &str, environment: &Environment) -> Option<String> {
-    let options = client::Options::new([address]).deadline(STATUS_MAX);
+    let options = client::Options::new([address]).deadline(STATUS_TIMEOUT);
     let admin = Admin::new(environment.clone(), options).ok()?;
     admin.metrics().await.ok()
 }
 
 /// Converts a client error into a message, a remedy and an exit code.
 #[must_use]
-pub fn explain(error: client::Error) -> Stopped {
+pub fn explain(error: client::Error) -> CliError {
     let code = error.code();
     let exit = match &error {
         client::Error::Unavailable(_) => Exit::Unreachable,
@@ -284,7 +284,7 @@ pub fn explain(error: client::Error) -> Stopped {
         }
         _ => "",
     };
-    Stopped::new(exit, error.to_string(), remedy).coded(code.name())
+    CliError::new(exit, error.to_string(), remedy).with_code(code.name())
 }
 
 /// Returns the cause of an error without the client's statement about the outcome, for callers that report the outcome
@@ -292,7 +292,7 @@ pub fn explain(error: client::Error) -> Stopped {
 #[must_use]
 pub fn reason(error: &client::Error) -> String {
     match error {
-        client::Error::Unavailable(why) | client::Error::OutcomeUnknown(why) => why.clone(),
+        client::Error::Unavailable(cause) | client::Error::OutcomeUnknown(cause) => cause.clone(),
         client::Error::Problem(problem) => problem.to_string(),
         client::Error::Unreadable { .. } | client::Error::Invalid(_) => error.to_string(),
     }
@@ -301,7 +301,7 @@ pub fn reason(error: &client::Error) -> String {
 /// Like [`explain`], for planning a change and the uploads that precede it. Uses a separate exit code if the cluster
 /// rejects the plan's content.
 #[must_use]
-pub fn explain_plan(error: client::Error) -> Stopped {
+pub fn explain_plan(error: client::Error) -> CliError {
     let refused = matches!(
         error.code(),
         Code::Malformed
@@ -314,7 +314,7 @@ pub fn explain_plan(error: client::Error) -> Stopped {
     );
     let stopped = explain(error);
     match stopped.exit {
-        Exit::Failed if refused => Stopped {
+        Exit::Failed if refused => CliError {
             exit: Exit::Blocked,
             ..stopped
         },

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use serde::{Deserialize, Serialize};
 
 use crate::durable_file;
-use crate::exit::Stopped;
+use crate::exit::CliError;
 use crate::signing_in::Credentials;
 
 /// The flag that selects a context for one command.
@@ -54,17 +54,17 @@ impl Contexts {
     ///
     /// # Errors
     /// The file cannot be read or parsed.
-    pub fn load() -> Result<Contexts, Stopped> {
+    pub fn load() -> Result<Contexts, CliError> {
         match path() {
             Some(path) => Contexts::load_from(&path),
             None => Ok(Contexts::default()),
         }
     }
 
-    fn load_from(path: &Path) -> Result<Contexts, Stopped> {
-        let unreadable = |why: String| {
-            let what = format!("cannot read the contexts in {}: {why}", path.display());
-            Stopped::usage(what, "Fix the file, or delete it and add the contexts again.")
+    fn load_from(path: &Path) -> Result<Contexts, CliError> {
+        let unreadable = |reason: String| {
+            let what = format!("cannot read the contexts in {}: {reason}", path.display());
+            CliError::usage(what, "Fix the file, or delete it and add the contexts again.")
         };
         let text = match std::fs::read_to_string(path) {
             Ok(text) => text,
@@ -82,7 +82,7 @@ impl Contexts {
     pub fn save(&self) -> anyhow::Result<()> {
         let path = path().ok_or_else(|| {
             let what = "there is no home directory in which to store contexts";
-            Stopped::usage(what, "Set HOME or XDG_CONFIG_HOME.")
+            CliError::usage(what, "Set HOME or XDG_CONFIG_HOME.")
         })?;
         self.save_to(&path)
     }
@@ -101,10 +101,10 @@ impl Contexts {
     ///
     /// # Errors
     /// There is no such context.
-    pub fn named(&self, name: &str) -> Result<&Context, Stopped> {
+    pub fn named(&self, name: &str) -> Result<&Context, CliError> {
         self.contexts.get(name).ok_or_else(|| {
             let what = format!("there is no context {name:?}");
-            Stopped::usage(what, "`seachange context list` shows the existing contexts.")
+            CliError::usage(what, "`seachange context list` shows the existing contexts.")
         })
     }
 }
@@ -113,9 +113,9 @@ impl Context {
     /// Fills in the credentials that the command line does not give. Environment variables are then ignored, because
     /// they may be meant for another cluster.
     pub fn fill(&self, credentials: &mut Credentials) {
-        let fill = |said: &mut Option<PathBuf>, own: &Option<PathBuf>| {
-            if said.is_none() {
-                said.clone_from(own);
+        let fill = |value: &mut Option<PathBuf>, own: &Option<PathBuf>| {
+            if value.is_none() {
+                value.clone_from(own);
             }
         };
         if credentials.certificate.is_none() {
@@ -136,12 +136,12 @@ impl Context {
 ///
 /// # Errors
 /// The context does not exist, both `--at` and `--context` are given, or the contexts file cannot be read.
-pub fn chosen(words: &[OsString]) -> Result<Option<Context>, Stopped> {
+pub fn chosen(words: &[OsString]) -> Result<Option<Context>, CliError> {
     let set = |variable: &str| std::env::var(variable).ok().filter(|value| !value.is_empty());
     let flag = value_of(words, FLAG);
     if value_of(words, "--at").is_some() {
         return match flag {
-            Some(_) => Err(Stopped::usage(
+            Some(_) => Err(CliError::usage(
                 "--at and --context cannot be used together",
                 "Specify only one of them.",
             )),

@@ -18,7 +18,7 @@ use environment::Environment;
 use crate::connection::explain;
 use crate::local_cluster::LocalCluster;
 use crate::output;
-use crate::watch::{Shown, Watch};
+use crate::watch::{OutputMode, Watch};
 
 pub use versions::{OPENING_BALANCE, Plan, report, run, tally};
 
@@ -45,7 +45,7 @@ async fn start(environment: &Environment) -> anyhow::Result<LocalCluster> {
 
 /// Waits until a change's version is active. Returns the index of the switch.
 async fn switched(admin: &Admin, change: u64, environment: &Environment) -> anyhow::Result<u64> {
-    let change = Watch::new(Shown::Nothing, environment)
+    let change = Watch::new(OutputMode::Nothing, environment)
         .until(admin, change, |change| change.switch_index.is_some())
         .await?;
     change.switch_index.context("the change has no switch")
@@ -58,7 +58,7 @@ async fn follow(
     environment: &Environment,
     done: impl Fn(&ChangeRecord) -> bool,
 ) -> anyhow::Result<ChangeRecord> {
-    let watch = Watch::new(Shown::Nothing, environment).give_up_when_stuck();
+    let watch = Watch::new(OutputMode::Nothing, environment).give_up_when_stuck();
     watch.until(admin, change, done).await
 }
 

@@ -10,16 +10,16 @@ use environment::Disk;
 /// Name of the marker file that contains the time of removal, in milliseconds since the Unix epoch.
 ///
 /// The marker outlives the data. Otherwise, the next start would find an empty directory and join as a new node.
-const NOTE: &str = "removed";
+const MARKER_FILE: &str = "removed";
 
 /// The files and directories that a node creates, in addition to those whose names start with `state`.
-const NODES: [&str; 7] = ["identity", "notes", "fault", "log", "snapshots", "streams", "incoming"];
+const NODE_FILES: [&str; 7] = ["identity", "notes", "fault", "log", "snapshots", "streams", "incoming"];
 
 /// The state of a data directory at startup.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Found {
+pub enum DataState {
     /// The data has not been deleted, and the node may still be a member.
-    Data,
+    Present,
     /// The node was removed, and its data has been deleted.
     Deleted,
 }
@@ -28,20 +28,25 @@ pub enum Found {
 ///
 /// # Errors
 /// A disk operation failed.
-pub fn look(disk: &Arc<dyn Disk>, data: &Path, kept: Option<Duration>, now_ms: u64) -> io::Result<Found> {
+pub fn purge_if_expired(
+    disk: &Arc<dyn Disk>,
+    data: &Path,
+    kept: Option<Duration>,
+    now_ms: u64,
+) -> io::Result<DataState> {
     let Some(since) = read(disk, data)? else {
-        return Ok(Found::Data);
+        return Ok(DataState::Present);
     };
     let kept = kept.map(|kept| u64::try_from(kept.as_millis()).unwrap_or(u64::MAX));
     let is_over = kept.is_some_and(|kept| now_ms.saturating_sub(since) >= kept);
     // Any other files do not belong to the node, and must not be deleted.
     let is_nodes = |entry: &environment::Entry| {
         let name = entry.path.file_name().unwrap_or_default().to_string_lossy();
-        NODES.contains(&&*name) || name.starts_with("state")
+        NODE_FILES.contains(&&*name) || name.starts_with("state")
     };
     let left: Vec<_> = disk.list(data)?.into_iter().filter(is_nodes).collect();
     if !is_over && !left.is_empty() {
-        return Ok(Found::Data);
+        return Ok(DataState::Present);
     }
     for entry in left {
         match entry.is_dir {
@@ -50,22 +55,22 @@ pub fn look(disk: &Arc<dyn Disk>, data: &Path, kept: Option<Duration>, now_ms: u
         }
     }
     disk.sync_dir(data)?;
-    Ok(Found::Deleted)
+    Ok(DataState::Deleted)
 }
 
 /// Records that the node was removed at `now_ms`, unless a removal is already recorded.
 ///
 /// # Errors
 /// A disk operation failed.
-pub fn note(disk: &Arc<dyn Disk>, data: &Path, now_ms: u64) -> io::Result<()> {
+pub fn mark_removed(disk: &Arc<dyn Disk>, data: &Path, now_ms: u64) -> io::Result<()> {
     match read(disk, data)? {
         Some(_) => Ok(()),
-        None => disk.write_whole(&data.join(NOTE), now_ms.to_string().as_bytes()),
+        None => disk.write_whole(&data.join(MARKER_FILE), now_ms.to_string().as_bytes()),
     }
 }
 
 fn read(disk: &Arc<dyn Disk>, data: &Path) -> io::Result<Option<u64>> {
-    let path = data.join(NOTE);
+    let path = data.join(MARKER_FILE);
     if !disk.exists(&path)? {
         return Ok(None);
     }
@@ -85,22 +90,26 @@ mod tests {
     async fn data_is_purged_but_marker_remains() {
         let (disk, place) = (real::environment().disk, tempfile::tempdir().unwrap());
         let (data, hour) = (place.path(), Duration::from_secs(3600));
-        let look = |kept, now_ms| look(&disk, data, kept, now_ms).unwrap();
+        let look = |kept, now_ms| purge_if_expired(&disk, data, kept, now_ms).unwrap();
         std::fs::create_dir(data.join("log")).unwrap();
         std::fs::write(data.join("identity"), "x").unwrap();
         std::fs::write(data.join("seachange.toml"), "x").unwrap();
-        assert_eq!(look(Some(Duration::ZERO), 5), Found::Data, "the node is still a member");
-        note(&disk, data, 1_000).unwrap();
-        note(&disk, data, 9_000_000).unwrap();
-        assert_eq!(look(None, u64::MAX), Found::Data);
-        assert_eq!(look(Some(hour), 3_600_999), Found::Data);
-        assert_eq!(look(Some(hour), 500), Found::Data, "the clock was set back");
-        assert_eq!(look(Some(hour), 3_601_000), Found::Deleted);
+        assert_eq!(
+            look(Some(Duration::ZERO), 5),
+            DataState::Present,
+            "the node is still a member"
+        );
+        mark_removed(&disk, data, 1_000).unwrap();
+        mark_removed(&disk, data, 9_000_000).unwrap();
+        assert_eq!(look(None, u64::MAX), DataState::Present);
+        assert_eq!(look(Some(hour), 3_600_999), DataState::Present);
+        assert_eq!(look(Some(hour), 500), DataState::Present, "the clock was set back");
+        assert_eq!(look(Some(hour), 3_601_000), DataState::Deleted);
         assert!(!data.join("log").exists() && !data.join("identity").exists());
         assert!(data.join("seachange.toml").exists(), "unrelated files are retained");
         assert_eq!(
             look(None, 0),
-            Found::Deleted,
+            DataState::Deleted,
             "the directory is not reused for a new node"
         );
     }

@@ -15,7 +15,7 @@ pub use scrape::{Histogram, Scrape};
 
 /// The measurements of one member. Unknown values are `None`.
 #[derive(Debug, Clone, PartialEq, Default, Serialize)]
-pub struct Checked {
+pub struct NodeReport {
     /// The node's id.
     pub node: u64,
     /// The node's name.
@@ -31,17 +31,17 @@ pub struct Checked {
     /// The reason why the node's readiness check fails, if it does.
     pub not_ready: Option<String>,
     /// Latency of `fdatasync` on the log.
-    pub fsync: Option<Times>,
+    pub fsync: Option<Latency>,
     /// Time to apply one entry.
-    pub apply: Option<Times>,
+    pub apply: Option<Latency>,
     /// Number of entries that are committed but not yet applied.
     pub apply_lag_entries: Option<f64>,
     /// Seconds for which the node applied nothing although entries were pending.
     pub apply_stood_seconds: Option<f64>,
     /// Latency of the leader's appends to this node, including the node's sync.
-    pub append: Option<Times>,
+    pub append: Option<Latency>,
     /// Round-trip time of the leader's heartbeats to this node. It involves no disk I/O.
-    pub heartbeat: Option<Times>,
+    pub heartbeat: Option<Latency>,
     /// Whether the node responded to the leader's most recent request.
     pub reached_by_leader: Option<bool>,
     /// Free disk space.
@@ -60,7 +60,7 @@ pub struct Checked {
 
 /// A latency summary.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize)]
-pub struct Times {
+pub struct Latency {
     /// The median.
     pub p50_seconds: f64,
     /// The 99th percentile.
@@ -74,14 +74,14 @@ pub struct Times {
 /// With fewer samples than this, p99 is simply the slowest sample.
 const COUNT_MIN: f64 = 20.0;
 /// Factor by which p99 must exceed the threshold to count when the samples are old or few.
-const FAR_PAST: f64 = 10.0;
+const OUTLIER_FACTOR: f64 = 10.0;
 
-impl Times {
+impl Latency {
     /// Returns the formatted latency if it exceeds the threshold. Uses p99, or p50 if there are few samples.
     #[must_use]
-    pub fn past(&self, threshold_seconds: f64) -> Option<String> {
+    pub fn exceeding(&self, threshold_seconds: f64) -> Option<String> {
         let (p50, p99) = (self.p50_seconds, self.p99_seconds);
-        let is_far = p99 > threshold_seconds * FAR_PAST;
+        let is_far = p99 > threshold_seconds * OUTLIER_FACTOR;
         match (self.since_start, self.count < COUNT_MIN) {
             (false, false) if p99 > threshold_seconds => Some(time(p99)),
             (false, true) if p50 > threshold_seconds => Some(time(p50)),
@@ -93,40 +93,40 @@ impl Times {
 }
 
 /// One member's responses in one round of scraping.
-struct Answer {
+struct Sample {
     status: Option<Status>,
     scrape: Option<Scrape>,
     not_ready: Option<String>,
 }
 
 /// Scrapes every member of the cluster twice, with a pause of `between`.
-pub async fn check(environment: &Environment, status: &Status, between: Duration) -> Vec<Checked> {
+pub async fn check(environment: &Environment, status: &Status, between: Duration) -> Vec<NodeReport> {
     let before = round(environment, status).await;
     environment.sleep(between).await;
     let after = round(environment, status).await;
-    let leads = |answer: &Answer| answer.status.as_ref().is_some_and(|status| status.role == Role::Leader);
+    let leads = |sample: &Sample| sample.status.as_ref().is_some_and(|status| status.role == Role::Leader);
     let leader = after.iter().position(leads);
     let leader_scrapes = leader.map(|leader| (before[leader].scrape.as_ref(), after[leader].scrape.as_ref()));
     let members = status.members.iter().zip(before.iter().zip(&after));
     members
         .map(|(member, (before, after))| {
-            let mut checked = of_itself(member, before, after, between);
+            let mut checked = from_own_metrics(member, before, after, between);
             if let Some((before, Some(after))) = leader_scrapes
                 && !checked.leads
             {
-                of_leader(&mut checked, before, after);
+                add_leader_metrics(&mut checked, before, after);
             }
             checked
         })
         .collect()
 }
 
-async fn round(environment: &Environment, of: &Status) -> Vec<Answer> {
-    let asked = of.members.iter().map(|member| async {
+async fn round(environment: &Environment, of: &Status) -> Vec<Sample> {
+    let samples = of.members.iter().map(|member| async {
         let address = &member.http_address;
         let status = connection::status_of(address, environment).await;
         // Another node may be using the member's address by now.
-        let status = status.filter(|status| connection::is_of(status, member, &of.cluster));
+        let status = status.filter(|status| connection::is_from_member(status, member, &of.cluster));
         let (scrape, health) = match &status {
             Some(_) => futures::join!(
                 connection::metrics_of(address, environment),
@@ -134,26 +134,26 @@ async fn round(environment: &Environment, of: &Status) -> Vec<Answer> {
             ),
             None => (None, None),
         };
-        Answer {
+        Sample {
             status,
             scrape: scrape.map(|text| Scrape::read(&text)),
             not_ready: health.and_then(|health| health.reason),
         }
     });
-    futures::future::join_all(asked).await
+    futures::future::join_all(samples).await
 }
 
 /// Builds a report from a member's own status and metrics.
-fn of_itself(member: &Member, before: &Answer, after: &Answer, between: Duration) -> Checked {
+fn from_own_metrics(member: &Member, before: &Sample, after: &Sample, between: Duration) -> NodeReport {
     let scrape = after.scrape.as_ref();
     let value = |name: &str| scrape.and_then(|scrape| scrape.value(name, &[]));
     let times = |name: &str| recent(before.scrape.as_ref(), scrape?, name, &[]);
-    let stands = before.scrape.as_ref().zip(scrape).is_some_and(|(before, after)| {
+    let is_stalled = before.scrape.as_ref().zip(scrape).is_some_and(|(before, after)| {
         let waits = |scrape: &Scrape| scrape.value("seachange_apply_lag_entries", &[]) > Some(0.0);
         let applied = |scrape: &Scrape| scrape.value("seachange_applied_index", &[]);
         waits(before) && waits(after) && applied(before) == applied(after)
     });
-    Checked {
+    NodeReport {
         node: member.node,
         name: member.name.clone(),
         http: member.http_address.clone(),
@@ -164,19 +164,19 @@ fn of_itself(member: &Member, before: &Answer, after: &Answer, between: Duration
         fsync: times("seachange_log_fsync_seconds"),
         apply: times("seachange_apply_entry_seconds"),
         apply_lag_entries: value("seachange_apply_lag_entries"),
-        apply_stood_seconds: stands.then_some(between.as_secs_f64()),
+        apply_stood_seconds: is_stalled.then_some(between.as_secs_f64()),
         disk_free_bytes: value("seachange_disk_free_bytes"),
         disk_total_bytes: value("seachange_disk_total_bytes"),
         clock_off_seconds: value("seachange_clock_off_seconds"),
         log_ahead_ms: after.status.as_ref().map_or(0, |status| status.log_ahead_ms),
         elections: after.status.as_ref().map_or(0, |status| status.elections),
         memory_bytes: value("process_resident_memory_bytes"),
-        ..Checked::default()
+        ..NodeReport::default()
     }
 }
 
 /// Adds the leader's measurements of a member to its report.
-fn of_leader(checked: &mut Checked, before: Option<&Scrape>, after: &Scrape) {
+fn add_leader_metrics(checked: &mut NodeReport, before: Option<&Scrape>, after: &Scrape) {
     let peer = checked.node.to_string();
     let labels = [("peer", peer.as_str())];
     checked.append = recent(before, after, "seachange_peer_append_seconds", &labels);
@@ -187,7 +187,7 @@ fn of_leader(checked: &mut Checked, before: Option<&Scrape>, after: &Scrape) {
 }
 
 /// Summarizes the samples between two scrapes, or all samples since startup if there were none.
-fn recent(before: Option<&Scrape>, after: &Scrape, name: &str, labels: &[(&str, &str)]) -> Option<Times> {
+fn recent(before: Option<&Scrape>, after: &Scrape, name: &str, labels: &[(&str, &str)]) -> Option<Latency> {
     let all = after.histogram(name, labels);
     let between = before.map(|before| all.since(&before.histogram(name, labels)));
     let between = between.filter(|between| between.count() > 0.0);
@@ -195,7 +195,7 @@ fn recent(before: Option<&Scrape>, after: &Scrape, name: &str, labels: &[(&str, 
         Some(between) => (between, false),
         None => (&all, true),
     };
-    Some(Times {
+    Some(Latency {
         p50_seconds: shown.quantile(0.5)?,
         p99_seconds: shown.quantile(0.99)?,
         count: shown.count(),

@@ -59,7 +59,7 @@ impl From<Exit> for ExitCode {
 
 /// An error that ends a command. It is displayed with the cause on the first line and the remedy on the next.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Stopped {
+pub struct CliError {
     /// The process exit code.
     pub exit: Exit,
     /// The machine-readable error code, from the public API or specific to the CLI.
@@ -70,23 +70,23 @@ pub struct Stopped {
     pub remedy: String,
 }
 
-impl Stopped {
+impl CliError {
     /// Creates an error with the exit code [`Exit::Failed`].
     #[must_use]
-    pub fn failed(what: impl Into<String>, remedy: impl Into<String>) -> Stopped {
-        Stopped::new(Exit::Failed, what, remedy)
+    pub fn failed(what: impl Into<String>, remedy: impl Into<String>) -> CliError {
+        CliError::new(Exit::Failed, what, remedy)
     }
 
     /// Creates an error with the exit code [`Exit::Usage`].
     #[must_use]
-    pub fn usage(what: impl Into<String>, remedy: impl Into<String>) -> Stopped {
-        Stopped::new(Exit::Usage, what, remedy)
+    pub fn usage(what: impl Into<String>, remedy: impl Into<String>) -> CliError {
+        CliError::new(Exit::Usage, what, remedy)
     }
 
     /// Creates an error with the given exit code.
     #[must_use]
-    pub fn new(exit: Exit, what: impl Into<String>, remedy: impl Into<String>) -> Stopped {
-        Stopped {
+    pub fn new(exit: Exit, what: impl Into<String>, remedy: impl Into<String>) -> CliError {
+        CliError {
             exit,
             code: exit.name(),
             what: what.into(),
@@ -96,13 +96,13 @@ impl Stopped {
 
     /// Sets the machine-readable error code.
     #[must_use]
-    pub fn coded(mut self, code: &'static str) -> Stopped {
+    pub fn with_code(mut self, code: &'static str) -> CliError {
         self.code = code;
         self
     }
 }
 
-impl fmt::Display for Stopped {
+impl fmt::Display for CliError {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.write_str(&self.what)?;
         if !self.remedy.is_empty() {
@@ -112,13 +112,13 @@ impl fmt::Display for Stopped {
     }
 }
 
-impl std::error::Error for Stopped {}
+impl std::error::Error for CliError {}
 
 /// Returns the exit code for a command that ended with `error`.
 #[must_use]
 pub fn exit_of(error: &anyhow::Error) -> Exit {
     for cause in error.chain() {
-        if let Some(stopped) = cause.downcast_ref::<Stopped>() {
+        if let Some(stopped) = cause.downcast_ref::<CliError>() {
             return stopped.exit;
         }
         // The reader of the output has closed the pipe, as `head` does. That is not a failure.
@@ -136,7 +136,7 @@ pub fn exit_of(error: &anyhow::Error) -> Exit {
 #[must_use]
 pub fn to_json(error: &anyhow::Error) -> serde_json::Value {
     let exit = exit_of(error);
-    let stopped = error.chain().find_map(|cause| cause.downcast_ref::<Stopped>());
+    let stopped = error.chain().find_map(|cause| cause.downcast_ref::<CliError>());
     let (code, detail, remedy) = match stopped {
         Some(stopped) => (stopped.code, stopped.what.clone(), stopped.remedy.clone()),
         None => (exit.name(), format!("{error:#}"), String::new()),
@@ -154,7 +154,7 @@ mod tests {
 
     #[test]
     fn error_is_formatted_as_json() {
-        let stopped = Stopped::failed("there is no row", "look elsewhere").coded("row_not_found");
+        let stopped = CliError::failed("there is no row", "look elsewhere").with_code("row_not_found");
         assert_eq!(
             to_json(&stopped.into()),
             json!({"code": "row_not_found", "exit": 1, "detail": "there is no row", "remedy": "look elsewhere"})
@@ -168,7 +168,7 @@ mod tests {
 
     #[test]
     fn exit_code_survives_added_context() {
-        let stopped = anyhow::Error::new(Stopped::new(Exit::Unreachable, "no node answers", "start one"));
+        let stopped = anyhow::Error::new(CliError::new(Exit::Unreachable, "no node answers", "start one"));
         assert_eq!(exit_of(&stopped.context("while sending")), Exit::Unreachable);
         let pipe = anyhow::Error::new(std::io::Error::from(std::io::ErrorKind::BrokenPipe));
         assert_eq!(exit_of(&pipe), Exit::Done);

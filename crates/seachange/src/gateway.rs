@@ -11,21 +11,22 @@ use client::wire::{Code, ServedBy};
 use client::{Admin, Options};
 use environment::Environment;
 use machine::{
-    BatchPage, Body, Carried, Catalog, ChangeId, ChangePage, ClusterId, Commands, Consistency, Consumers, Copies,
-    CopyId, CopyListing, Decision, Disks, EventPage, Fence, Index, Level, NodeId, Offset, Outlook, Overview, Passing,
-    Pending, PlanMembers, Read, ReadAnswer, ReadError, Reads, Reply, Request, Role, Scanned, Serving, SnapshotListing,
-    StateDigest, Status, StreamStatus, Streams, SubmitError, Term, TimeMs, TimedReply, WantedChanges,
+    BatchPage, Body, Catalog, ChangeId, ChangePage, ChangesRequest, ClientStatePage, ClusterId, Commands, Consistency,
+    Consumers, Copies, CopyId, CopyListing, Decision, Disks, EventPage, FaultTolerance, Fence, Forwarding, Index,
+    Level, NodeId, Offset, Overview, Pending, PlanMembers, Read, ReadError, ReadResponse, Reads, Reply, Request, Role,
+    Scanned, Serving, SnapshotListing, StateDigest, Status, StreamStatus, Streams, SubmitError, Term, TimeMs,
+    TimedReply,
 };
 use parking_lot::RwLock;
 use tracing::{info, warn};
 
 use crate::connection::explain;
-use crate::exit::Stopped;
+use crate::exit::CliError;
 
 /// Interval for polling which cluster is serving.
-const LOOK: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// Timeout for each polling request.
-const LOOK_MAX: Duration = Duration::from_secs(2);
+const POLL_TIMEOUT: Duration = Duration::from_secs(2);
 /// Maximum length of a chain of takeovers to follow.
 const HOPS_MAX: usize = 8;
 
@@ -35,14 +36,14 @@ pub struct Gateway {
     environment: Environment,
     /// The configured node addresses.
     to: Vec<String>,
-    known: Arc<RwLock<Known>>,
+    known: Arc<RwLock<State>>,
 }
 
 #[derive(Default)]
-struct Known {
+struct State {
     catalog: Arc<Catalog>,
     /// The error from the last poll, if it failed.
-    trouble: Option<String>,
+    last_error: Option<String>,
 }
 
 impl Gateway {
@@ -56,8 +57,8 @@ impl Gateway {
             to: to.to_vec(),
             known: Arc::default(),
         };
-        gateway.look().await.map_err(|error| match error.code() {
-            Code::Unauthenticated | Code::PermissionDenied => Stopped {
+        gateway.refresh().await.map_err(|error| match error.code() {
+            Code::Unauthenticated | Code::PermissionDenied => CliError {
                 remedy: "Start the gateway with its own credential (--certificate or --token-file), and give that principal a role: \
                          seachange role give gateway NAME".to_owned(),
                 ..explain(error)
@@ -70,26 +71,26 @@ impl Gateway {
     /// Polls for the serving cluster forever.
     pub async fn follow(self) {
         loop {
-            self.environment.sleep(LOOK).await;
-            let trouble = self.look().await.err().map(|error| error.to_string());
+            self.environment.sleep(POLL_INTERVAL).await;
+            let failure = self.refresh().await.err().map(|error| error.to_string());
             let mut known = self.known.write();
-            match (&trouble, &known.trouble) {
-                (Some(why), None) => warn!(why, "no cluster is responding; requests are held until one does"),
+            match (&failure, &known.last_error) {
+                (Some(reason), None) => warn!(reason, "no cluster is responding; requests are held until one does"),
                 (None, Some(_)) => info!("the cluster is responding again"),
                 (Some(_), Some(_)) | (None, None) => {}
             }
-            known.trouble = trouble;
+            known.last_error = failure;
         }
     }
 
-    async fn look(&self) -> Result<(), client::Error> {
+    async fn refresh(&self) -> Result<(), client::Error> {
         let known = self.catalog();
         let mut addresses = self.to.clone();
         // The configured nodes may no longer exist.
         let successor = known.cluster.service.successor();
         addresses.extend(successor.into_iter().flat_map(|fence| fence.addresses.clone()));
         for _ in 0..HOPS_MAX {
-            let options = Options::new(addresses.clone()).named("gateway").deadline(LOOK_MAX);
+            let options = Options::new(addresses.clone()).named("gateway").deadline(POLL_TIMEOUT);
             let admin = Admin::new(self.environment.clone(), options)?;
             // A cluster without a leader cannot report a handover. The gateway then waits for that cluster.
             if let Ok(record) = admin.handover().await
@@ -105,14 +106,14 @@ impl Gateway {
             let cluster = u64::from_str_radix(&status.cluster, 16);
             let cluster = cluster
                 .map_err(|_| client::Error::Unavailable(format!("{:?} is not a valid cluster id", status.cluster)))?;
-            self.lead_to(ClusterId(cluster), leader.into_iter().chain(others).collect());
+            self.route_to(ClusterId(cluster), leader.into_iter().chain(others).collect());
             return Ok(());
         }
-        let why = "cannot find the serving cluster: each cluster redirects to another one".to_owned();
-        Err(client::Error::Unavailable(why))
+        let reason = "cannot find the serving cluster: each cluster redirects to another one".to_owned();
+        Err(client::Error::Unavailable(reason))
     }
 
-    fn lead_to(&self, to: ClusterId, addresses: Vec<String>) {
+    fn route_to(&self, to: ClusterId, addresses: Vec<String>) {
         let fence = Fence {
             index: Index(0),
             to,
@@ -133,11 +134,11 @@ impl Gateway {
 
 const NOT_HERE: &str = "this is a gateway, which stores no data";
 
-fn not_read<T: Send + 'static>() -> Pending<'static, Result<T, ReadError>> {
+fn reject_read<T: Send + 'static>() -> Pending<'static, Result<T, ReadError>> {
     Box::pin(std::future::ready(Err(ReadError::Unavailable(NOT_HERE.to_owned()))))
 }
 
-fn not_done<T: Send + 'static>() -> Pending<'static, Result<T, SubmitError>> {
+fn reject_write<T: Send + 'static>() -> Pending<'static, Result<T, SubmitError>> {
     Box::pin(std::future::ready(Err(SubmitError::Unavailable(NOT_HERE.to_owned()))))
 }
 
@@ -147,44 +148,44 @@ fn done() -> Pending<'static, ()> {
 
 impl Commands for Gateway {
     fn submit(&self, _: Request) -> Pending<'_, Result<Reply, SubmitError>> {
-        not_done()
+        reject_write()
     }
-    fn submit_together<'a>(&'a self, _: &'a [Request]) -> Pending<'a, Result<Vec<Reply>, SubmitError>> {
-        not_done()
+    fn submit_batch<'a>(&'a self, _: &'a [Request]) -> Pending<'a, Result<Vec<Reply>, SubmitError>> {
+        reject_write()
     }
     fn submit_in_order(&self, requests: Vec<Request>) -> Vec<Pending<'_, Result<Reply, SubmitError>>> {
-        requests.iter().map(|_| -> Pending<'_, _> { not_done() }).collect()
+        requests.iter().map(|_| -> Pending<'_, _> { reject_write() }).collect()
     }
     fn propose(&self, _: Body) -> Pending<'_, Result<Decision, SubmitError>> {
-        not_done()
+        reject_write()
     }
 }
 
-impl Passing for Gateway {
+impl Forwarding for Gateway {
     fn submit_to<'a>(&'a self, _: NodeId, _: &'a Request) -> Pending<'a, Result<Reply, SubmitError>> {
-        not_done()
+        reject_write()
     }
     fn submit_timed_to<'a>(&'a self, _: NodeId, _: &'a Request) -> Pending<'a, Result<TimedReply, SubmitError>> {
-        not_done()
+        reject_write()
     }
     fn submit_in_order_to(&self, _: NodeId, requests: Vec<Request>) -> Vec<Pending<'_, Result<Reply, SubmitError>>> {
         self.submit_in_order(requests)
     }
     fn propose_to<'a>(&'a self, _: NodeId, _: &'a Body) -> Pending<'a, Result<Decision, SubmitError>> {
-        not_done()
+        reject_write()
     }
 }
 
 impl Reads for Gateway {
-    fn read(&self, _: Read, _: Consistency) -> Pending<'_, Result<ReadAnswer, ReadError>> {
-        not_read()
+    fn read(&self, _: Read, _: Consistency) -> Pending<'_, Result<ReadResponse, ReadError>> {
+        reject_read()
     }
-    fn carried(&self, _: Bytes) -> Pending<'_, Result<Carried, ReadError>> {
-        not_read()
+    fn client_state(&self, _: Bytes) -> Pending<'_, Result<ClientStatePage, ReadError>> {
+        reject_read()
     }
     fn read_index(&self) -> Pending<'_, Result<Index, ReadError>> {
-        let trouble = self.known.read().trouble.clone();
-        let index = trouble.map_or(Ok(Index(0)), |why| Err(ReadError::Unavailable(why)));
+        let failure = self.known.read().last_error.clone();
+        let index = failure.map_or(Ok(Index(0)), |reason| Err(ReadError::Unavailable(reason)));
         Box::pin(std::future::ready(index))
     }
     fn fresh(&self) -> Pending<'_, Result<Index, ReadError>> {
@@ -194,13 +195,13 @@ impl Reads for Gateway {
 
 impl Streams for Gateway {
     fn events(&self, _: String, _: Offset, _: usize, _: Option<u16>) -> Pending<'_, Result<EventPage, ReadError>> {
-        not_read()
+        reject_read()
     }
     fn event_batches(&self, _: String, _: Range<Offset>, _: usize) -> Pending<'_, Result<BatchPage, ReadError>> {
-        not_read()
+        reject_read()
     }
-    fn changes(&self, _: WantedChanges) -> Pending<'_, Result<ChangePage, ReadError>> {
-        not_read()
+    fn changes(&self, _: ChangesRequest) -> Pending<'_, Result<ChangePage, ReadError>> {
+        reject_read()
     }
     fn events_beyond(&self, _: String, _: Offset) -> Pending<'_, ()> {
         Box::pin(std::future::pending())
@@ -222,7 +223,7 @@ impl Overview for Gateway {
             role: Role::Follower,
             term: Term(0),
             // This id is a placeholder. The serving cluster tracks its real leader.
-            leader: known.trouble.is_none().then_some(NodeId(0)),
+            leader: known.last_error.is_none().then_some(NodeId(0)),
             last: Index(0),
             committed: Index(0),
             applied: Index(0),
@@ -232,7 +233,7 @@ impl Overview for Gateway {
             level: Level(0),
             members: Vec::new(),
             parked: None,
-            troubles: Vec::new(),
+            problems: Vec::new(),
             log_ahead_ms: 0,
             elections: 0,
         }
@@ -243,8 +244,8 @@ impl Overview for Gateway {
     fn catalog(&self) -> Arc<Catalog> {
         self.known.read().catalog.clone()
     }
-    fn outlook(&self, _: Option<PlanMembers>) -> Pending<'_, Result<Outlook, SubmitError>> {
-        not_done()
+    fn fault_tolerance(&self, _: Option<PlanMembers>) -> Pending<'_, Result<FaultTolerance, SubmitError>> {
+        reject_write()
     }
     fn applied(&self, _: Index) -> Pending<'_, ()> {
         done()
@@ -262,25 +263,25 @@ impl Overview for Gateway {
 
 impl Disks for Gateway {
     fn snapshot(&self) -> Pending<'_, Result<SnapshotListing, ReadError>> {
-        not_read()
+        reject_read()
     }
-    fn snapshot_piece(&self, _: Index, _: String, _: u64) -> Pending<'_, Result<Bytes, ReadError>> {
-        not_read()
+    fn snapshot_chunk(&self, _: Index, _: String, _: u64) -> Pending<'_, Result<Bytes, ReadError>> {
+        reject_read()
     }
     fn scan_disk(&self) -> Pending<'_, Result<Scanned, ReadError>> {
-        not_read()
+        reject_read()
     }
 }
 
 impl Copies for Gateway {
     fn begin_copy(&self) -> Pending<'_, Result<CopyListing, ReadError>> {
-        not_read()
+        reject_read()
     }
     fn copy_snapshot(&self, _: CopyId, _: Index, _: u64) -> Pending<'_, Result<Bytes, ReadError>> {
-        not_read()
+        reject_read()
     }
     fn copy_entries(&self, _: CopyId, _: Index) -> Pending<'_, Result<Bytes, ReadError>> {
-        not_read()
+        reject_read()
     }
     fn end_copy(&self, _: CopyId) {}
 }

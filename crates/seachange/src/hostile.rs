@@ -8,10 +8,10 @@ use clap::CommandFactory;
 use proptest::prelude::*;
 
 use crate::allocations::peak_bytes;
-use crate::commands::{Arguments, Wanted};
+use crate::commands::{Arguments, OutputOptions};
 use crate::config::{Address, Config};
 use crate::mutations::{cases, hostile};
-use crate::payloads::{Expected, Payloads};
+use crate::payloads::{Payloads, ReadOptions};
 
 const CONFIG: &str = "name = \"a\"\ndata = \"./data\"\nhttp = \"127.0.0.1:7070\"\npeer = \"127.0.0.1:7071\"\n\
     join = \"node-1.example:7071\"\nlog = \"info,node=debug\"\nlog_json = true\n[limits]\nlog_segment_bytes = 67108864\n\
@@ -37,14 +37,14 @@ proptest! {
 
     #[test]
     fn malformed_payload_files_do_not_panic(bytes in hostile(files())) {
-        let Ok(mut payloads) = Payloads::open(Box::new(Cursor::new(bytes)), &Expected::default()) else {
+        let Ok(mut payloads) = Payloads::open(Box::new(Cursor::new(bytes)), &ReadOptions::default()) else {
             return Ok(());
         };
         let mut place = 0;
         while let Ok(Some(payload)) = payloads.next_payload() {
-            prop_assert!(payload.place > place, "{} after {place}", payload.place);
+            prop_assert!(payload.position > place, "{} after {place}", payload.position);
             prop_assert!(payload.content.is_err() || payload.content.is_ok_and(|content| !content.is_empty()));
-            place = payload.place;
+            place = payload.position;
         }
     }
 
@@ -74,7 +74,7 @@ proptest! {
         b"seachange\nserve\n--http\n127.0.0.1:0\n--cache-bytes\n16777216".to_vec(),
     ])) {
         let words: Vec<OsString> = bytes.split(|byte| *byte == b'\n').map(|word| OsString::from_vec(word.to_vec())).collect();
-        let _ = Wanted::by(&words);
+        let _ = OutputOptions::from_args(&words);
         // The arguments are only parsed, never run.
         let _ = Arguments::command().try_get_matches_from(&words);
     }

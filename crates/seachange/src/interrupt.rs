@@ -6,7 +6,7 @@ use anyhow::Context;
 use futures::FutureExt;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-use crate::exit::Stopped;
+use crate::exit::CliError;
 
 /// A listener for Ctrl-C and SIGTERM. Once a listener has been created, these signals no longer terminate the process.
 #[derive(Debug)]
@@ -58,7 +58,7 @@ pub async fn unless_interrupted<T>(work: impl Future<Output = anyhow::Result<T>>
         done = work => done,
         stopped = stop => {
             stopped?;
-            Err(Stopped::failed("interrupted", "").into())
+            Err(CliError::failed("interrupted", "").into())
         }
     }
 }

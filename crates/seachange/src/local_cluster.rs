@@ -66,8 +66,8 @@ impl LocalCluster {
         };
         for number in 0..count {
             let join = cluster.nodes.first().map(|first| first.peer().to_owned());
-            let place = cluster.directory_of(number);
-            let node = LocalNode::start(program, place, join, flags, &cluster.environment).await?;
+            let node_directory = cluster.directory_of(number);
+            let node = LocalNode::start(program, node_directory, join, flags, &cluster.environment).await?;
             cluster.nodes.push(node);
         }
         cluster.wait_for_voters().await?;
@@ -92,11 +92,11 @@ impl LocalCluster {
 
     /// Returns the status of each node, or `None` for a node that does not respond.
     pub async fn statuses(&self) -> Vec<Option<Status>> {
-        let asked = self
+        let requests = self
             .nodes
             .iter()
             .map(|node| connection::status_of(node.http(), &self.environment));
-        futures::future::join_all(asked).await
+        futures::future::join_all(requests).await
     }
 
     async fn wait_for_voters(&self) -> anyhow::Result<()> {
@@ -177,8 +177,8 @@ impl LocalCluster {
     /// # Errors
     /// The node did not exit in time.
     pub async fn stop_node(&mut self, number: usize) -> anyhow::Result<ExitStatus> {
-        self.nodes[number].ask_to_stop();
-        self.nodes[number].wait_for_end(&self.environment).await
+        self.nodes[number].request_stop();
+        self.nodes[number].wait_for_exit(&self.environment).await
     }
 
     /// Waits for a node to exit without being stopped, and returns its exit status.
@@ -186,7 +186,7 @@ impl LocalCluster {
     /// # Errors
     /// The node did not exit in time.
     pub async fn ended(&mut self, number: usize) -> anyhow::Result<ExitStatus> {
-        self.nodes[number].wait_for_end(&self.environment).await
+        self.nodes[number].wait_for_exit(&self.environment).await
     }
 
     /// Sets the binary that the node uses from its next start.
@@ -211,7 +211,7 @@ impl LocalCluster {
             match node.restart(environment).await {
                 // While the node was down, its port may have been assigned to an outgoing connection.
                 Err(_) if node.port_was_taken() && environment.clock.now() < deadline => {
-                    node.wait_for_end(environment).await?;
+                    node.wait_for_exit(environment).await?;
                     environment.sleep(PORT_PAUSE).await;
                 }
                 ended => return ended,
@@ -228,20 +228,23 @@ impl LocalCluster {
         let deadline = self.environment.clock.now() + limit;
         loop {
             let statuses = self.statuses().await;
-            let here: Vec<Status> = statuses.into_iter().flatten().collect();
-            let applied = here.first().map(|status| status.applied);
-            let equal = here
+            let responding: Vec<Status> = statuses.into_iter().flatten().collect();
+            let applied = responding.first().map(|status| status.applied);
+            let equal = responding
                 .iter()
                 .all(|status| Some(status.applied) == applied && status.applied >= index);
-            if here.len() == self.nodes.len() && equal {
-                return Ok(here);
+            if responding.len() == self.nodes.len() && equal {
+                return Ok(responding);
             }
             if self.environment.clock.now() > deadline {
-                let list: Vec<String> = here.iter().map(|s| format!("{} at {}", s.name, s.applied)).collect();
+                let list: Vec<String> = responding
+                    .iter()
+                    .map(|s| format!("{} at {}", s.name, s.applied))
+                    .collect();
                 bail!(
                     "the nodes did not reach the same index within {} s: {} of {} responded ({}){}",
                     limit.as_secs(),
-                    here.len(),
+                    responding.len(),
                     self.nodes.len(),
                     list.join(", "),
                     self.log_ends()
@@ -254,10 +257,10 @@ impl LocalCluster {
     /// Stops all nodes gracefully, and waits for them to exit.
     pub async fn stop(mut self) {
         for node in &mut self.nodes {
-            node.ask_to_stop();
+            node.request_stop();
         }
         for node in &mut self.nodes {
-            if let Err(error) = node.wait_for_end(&self.environment).await {
+            if let Err(error) = node.wait_for_exit(&self.environment).await {
                 tracing::warn!("{error:#}");
             }
         }

@@ -17,7 +17,7 @@ const WAITING_BYTES_MAX: usize = 1 << 20;
 /// Time limit for writing the remaining lines when the process exits.
 const FLUSH_MAX: Duration = Duration::from_secs(1);
 /// Pause before retrying a write that returned `WouldBlock`.
-const TRY_AGAIN: Duration = Duration::from_millis(20);
+const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The process-wide log, set when the node starts.
 static RUNNING: OnceLock<Log> = OnceLock::new();
@@ -146,7 +146,7 @@ impl Log {
                 Err(error) if error.kind() == ErrorKind::Interrupted => {}
                 // Another process that shares the terminal may have made it non-blocking.
                 Err(error) if error.kind() == ErrorKind::WouldBlock => {
-                    self.0.changed.wait_for(&mut self.0.queue.lock(), TRY_AGAIN);
+                    self.0.changed.wait_for(&mut self.0.queue.lock(), RETRY_INTERVAL);
                 }
                 Err(error) => return Err(error),
             }
@@ -190,7 +190,7 @@ struct Queue {
     /// a single gap and it is reported at the right position.
     full: bool,
     /// Number of dropped lines that have not been reported yet.
-    untold: u64,
+    unreported: u64,
     /// Whether a line is being written.
     writing: bool,
 }
@@ -208,7 +208,7 @@ impl Queue {
     fn add(&mut self, line: Vec<u8>) -> bool {
         if self.full || self.bytes + line.len() > WAITING_BYTES_MAX {
             self.full = true;
-            self.untold += 1;
+            self.unreported += 1;
             return false;
         }
         self.bytes += line.len();
@@ -225,21 +225,21 @@ impl Queue {
     fn next(&mut self) -> Option<Next> {
         // After an overflow, the gap is reported once the earlier lines are written. After a write error, it is
         // reported before the next line.
-        if self.untold > 0 && self.full == self.lines.is_empty() {
+        if self.unreported > 0 && self.full == self.lines.is_empty() {
             self.full = false;
-            return Some(Next::Gap(std::mem::take(&mut self.untold)));
+            return Some(Next::Gap(std::mem::take(&mut self.unreported)));
         }
         self.take().map(Next::Line)
     }
 
     /// Records a failed write so that it is reported later. Returns the number of lines newly lost.
     fn lost(&mut self, what: &Next) -> u64 {
-        let (told_before, lost) = match what {
+        let (earlier, lost) = match what {
             Next::Line(_) => (0, 1),
             // The line that would follow the notice would fail as well, so it is dropped without an attempt.
             Next::Gap(count) => (*count, u64::from(self.take().is_some())),
         };
-        self.untold += told_before + lost;
+        self.unreported += earlier + lost;
         lost
     }
 }
@@ -249,14 +249,14 @@ mod tests {
     use super::*;
 
     /// A writer that returns the scripted results in order, and then accepts everything.
-    struct Reader {
+    struct ScriptedWriter {
         text: Vec<u8>,
-        answers: VecDeque<io::Result<usize>>,
+        results: VecDeque<io::Result<usize>>,
     }
 
-    impl Write for Reader {
+    impl Write for ScriptedWriter {
         fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-            let count = self.answers.pop_front().unwrap_or(Ok(line.len()))?.min(line.len());
+            let count = self.results.pop_front().unwrap_or(Ok(line.len()))?.min(line.len());
             self.text.extend_from_slice(&line[..count]);
             Ok(count)
         }
@@ -272,9 +272,9 @@ mod tests {
 
     /// Writes all queued lines, and returns them without their timestamps.
     fn written(log: &Log, answers: Vec<io::Result<usize>>) -> Vec<String> {
-        let mut reader = Reader {
+        let mut reader = ScriptedWriter {
             text: Vec::new(),
-            answers: answers.into(),
+            results: answers.into(),
         };
         loop {
             let Some(next) = log.0.queue.lock().next() else { break };

@@ -5,7 +5,7 @@ use std::time::Duration;
 /// Offset above which the warning is shown. Synchronised clocks differ by less.
 const AHEAD_MS_MAX: u64 = 5_000;
 /// Seconds needed to recover each second of offset. While it is ahead, log time runs 10% slower than the clocks.
-const MADE_GOOD_IN: u32 = 10;
+const RECOVERY_FACTOR: u32 = 10;
 
 /// Returns the warning, or `None` if log time is not noticeably ahead.
 #[must_use]
@@ -14,13 +14,13 @@ pub fn ahead(ahead_ms: u64) -> Option<String> {
         return None;
     }
     let ahead = Duration::from_secs(ahead_ms / 1000);
-    let (ahead, made_good) = (
+    let (ahead, recovery) = (
         humantime::format_duration(ahead),
-        humantime::format_duration(ahead * MADE_GOOD_IN),
+        humantime::format_duration(ahead * RECOVERY_FACTOR),
     );
     Some(format!(
         "Log time is {ahead} ahead of the clocks, because the clocks were once set too far ahead. It runs 10% \
-             slower until the clocks catch up, in {made_good}; until then, deadlines take correspondingly longer, and \
+             slower until the clocks catch up, in {recovery}; until then, deadlines take correspondingly longer, and \
              events have timestamps in the future. No action is needed except to keep the clocks synchronised (NTP)."
     ))
 }

@@ -5,14 +5,14 @@ mod allocator;
 use std::num::NonZero;
 use std::process::ExitCode;
 
-use seachange::commands::{self, Wanted};
+use seachange::commands::{self, OutputOptions};
 use seachange::exit::{Exit, exit_of};
 use seachange::{log, output, style};
 
 fn main() -> ExitCode {
     allocator::tune();
     let words: Vec<_> = std::env::args_os().collect();
-    let wanted = Wanted::by(&words);
+    let wanted = OutputOptions::from_args(&words);
     style::choose(wanted.color);
     let arguments = match commands::parse(&words, wanted) {
         Ok(arguments) => arguments,

@@ -16,21 +16,21 @@ use serde::de::IgnoredAny;
 pub use self::object::JsonObject;
 use crate::exit;
 use crate::log;
-use crate::style::{self, Mark};
+use crate::style::{self, Highlight};
 
 /// Writes escaped text and a newline to standard output.
 ///
 /// # Errors
 /// Standard output is closed.
 pub fn line(text: impl AsRef<str>) -> anyhow::Result<()> {
-    exactly(&escaped(text.as_ref()))
+    unescaped_line(&escaped(text.as_ref()))
 }
 
 /// Writes trusted text and a newline to standard output, without escaping.
 ///
 /// # Errors
 /// Standard output is closed.
-pub fn exactly(text: &str) -> anyhow::Result<()> {
+pub fn unescaped_line(text: &str) -> anyhow::Result<()> {
     let mut out = std::io::stdout().lock();
     out.write_all(text.as_bytes())?;
     out.write_all(b"\n")?;
@@ -54,7 +54,7 @@ pub fn bytes(bytes: &[u8]) -> anyhow::Result<()> {
 /// # Errors
 /// Standard output is closed.
 pub fn json(value: &impl Serialize) -> anyhow::Result<()> {
-    exactly(&serde_json::to_string(value)?)
+    unescaped_line(&serde_json::to_string(value)?)
 }
 
 /// Writes a progress message to standard error, so that it does not mix with the result. Write errors are ignored. A
@@ -80,21 +80,21 @@ pub fn one_line(text: &str) -> Cow<'_, str> {
 }
 
 fn escape(text: &str, is_kept: fn(char) -> bool) -> Cow<'_, str> {
-    let steers = |character: char| is_steering(character) && !is_kept(character);
-    if !text.contains(steers) {
+    let needs_escape = |character: char| is_control_or_bidi(character) && !is_kept(character);
+    if !text.contains(needs_escape) {
         return Cow::Borrowed(text);
     }
     let mark = style::colour_mark();
-    let is_for_good = is_kept('\n');
+    let is_final = is_kept('\n');
     let mut out = String::with_capacity(text.len() + 16);
     let mut rest = text;
-    while let Some(at) = rest.find(steers) {
+    while let Some(at) = rest.find(needs_escape) {
         out.push_str(&rest[..at]);
         rest = &rest[at..];
-        if let Some(behind) = rest.strip_prefix(mark) {
+        if let Some(after) = rest.strip_prefix(mark) {
             // Text inside a line is escaped again when it is printed, so it must keep the marker until then.
-            out.push_str(if is_for_good { "\u{1b}" } else { mark });
-            rest = behind;
+            out.push_str(if is_final { "\u{1b}" } else { mark });
+            rest = after;
             continue;
         }
         let mut characters = rest.chars();
@@ -112,7 +112,7 @@ fn escape(text: &str, is_kept: fn(char) -> bool) -> Cow<'_, str> {
 }
 
 /// Returns whether a character is a control character, or changes the direction of the text.
-fn is_steering(character: char) -> bool {
+fn is_control_or_bidi(character: char) -> bool {
     character.is_control()
         || matches!(character, '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
@@ -128,14 +128,17 @@ pub fn error(error: &anyhow::Error, json: bool) {
     if json {
         progress(exit::to_json(error).to_string());
     } else {
-        progress(format!("{} {error:#}", style::paint_error("seachange:", Mark::Bad)));
+        progress(format!(
+            "{} {error:#}",
+            style::paint_error("seachange:", Highlight::Bad)
+        ));
     }
 }
 
 /// Progress template for a known total size.
-const OF_KNOWN_SIZE: &str = "{bar:30} {percent:>3}%  {msg}  {eta} left";
+const BAR_TEMPLATE: &str = "{bar:30} {percent:>3}%  {msg}  {eta} left";
 /// Progress template for an unknown total size.
-const OF_UNKNOWN_SIZE: &str = "{spinner} {msg}";
+const SPINNER_TEMPLATE: &str = "{spinner} {msg}";
 
 /// A progress bar on standard error. It is only shown on a terminal.
 #[derive(Debug)]
@@ -153,8 +156,8 @@ impl Progress {
             };
         }
         let template = match bytes_total {
-            Some(_) => OF_KNOWN_SIZE,
-            None => OF_UNKNOWN_SIZE,
+            Some(_) => BAR_TEMPLATE,
+            None => SPINNER_TEMPLATE,
         };
         // Both templates are constants, and a test checks that they parse.
         let style = ProgressStyle::with_template(template).unwrap_or_else(|_| ProgressStyle::default_bar());
@@ -201,7 +204,7 @@ impl Panel {
 
     /// Returns whether the panel is visible.
     #[must_use]
-    pub fn is_seen(&self) -> bool {
+    pub fn is_visible(&self) -> bool {
         !self.bar.is_hidden()
     }
 
@@ -242,7 +245,7 @@ pub fn columns(rows: &[Vec<String>]) -> String {
         cells.collect::<Vec<_>>().join("  ").trim_end().to_owned()
     };
     let lines = rows.iter().map(line).enumerate().map(|(at, line)| match at {
-        0 => style::paint(&line, Mark::Heading),
+        0 => style::paint(&line, Highlight::Heading),
         _ => line,
     });
     lines.collect::<Vec<_>>().join("\n")
@@ -335,7 +338,7 @@ mod tests {
 
     #[test]
     fn progress_templates_parse() {
-        for template in [OF_KNOWN_SIZE, OF_UNKNOWN_SIZE] {
+        for template in [BAR_TEMPLATE, SPINNER_TEMPLATE] {
             assert!(ProgressStyle::with_template(template).is_ok());
         }
         // A hidden bar must not evaluate its message.

@@ -19,8 +19,8 @@ pub fn hash(environment: &Environment, data: &Path) -> io::Result<[u8; 32]> {
     let secret = match disk.exists(&path)? {
         true => disk.read_whole(&path, BYTES_MAX)?,
         false => {
-            let drawn = (0..4).map(|_| format!("{:016x}", environment.chance.next_u64()));
-            let secret = drawn.collect::<String>().into_bytes();
+            let random = (0..4).map(|_| format!("{:016x}", environment.chance.next_u64()));
+            let secret = random.collect::<String>().into_bytes();
             disk.write_whole(&path, &secret)?;
             secret
         }

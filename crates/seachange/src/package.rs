@@ -15,8 +15,8 @@ use machine::{Code, Contract, Digest, TRANSFORM};
 use node::replay::Candidate;
 
 use crate::connection::{explain, explain_plan};
-use crate::exit::Stopped;
-use crate::watch::lost;
+use crate::exit::CliError;
+use crate::watch::contact_lost;
 
 /// One version of an application, as supplied by its author: a manifest and its code.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -99,10 +99,10 @@ impl Package {
     /// # Errors
     /// The manifest contains an invalid declaration.
     pub fn contract(&self) -> anyhow::Result<Contract> {
-        let contract = edge::read_contract(&self.manifest).map_err(|why| {
+        let contract = edge::read_contract(&self.manifest).map_err(|reason| {
             let remedy = "Correct the manifest. docs/reference/manifest.md describes its fields.";
-            Stopped::failed(
-                format!("invalid manifest of {}: {why}", self.manifest.application),
+            CliError::failed(
+                format!("invalid manifest of {}: {reason}", self.manifest.application),
                 remedy,
             )
         })?;
@@ -149,13 +149,13 @@ impl Package {
                 }
                 _ => "",
             };
-            Stopped::failed(format!("cannot read {}: {error}", path.display()), remedy)
+            CliError::failed(format!("cannot read {}: {error}", path.display()), remedy)
         })?;
         // Some editors write a byte order mark at the start of a UTF-8 file.
         let text = text.strip_prefix('\u{feff}').unwrap_or(&text);
         let mut extended = ExtendedManifest::from_toml(text).map_err(|error| {
             let remedy = "docs/reference/manifest.md describes the fields of a manifest.";
-            Stopped::failed(format!("{}: {error}", path.display()), remedy)
+            CliError::failed(format!("{}: {error}", path.display()), remedy)
         })?;
         let manifest = &mut extended.manifest;
         for schema in manifest.commands.iter_mut().flat_map(|command| &mut command.schemas) {
@@ -163,7 +163,7 @@ impl Package {
                 if !schema.schema.is_null() {
                     let remedy = "Remove one of them.";
                     let what = format!("{}: a schema has both `file` and `schema`", path.display());
-                    return Err(Stopped::failed(what, remedy).into());
+                    return Err(CliError::failed(what, remedy).into());
                 }
                 schema.schema = read_schema(&directory.join(file))?;
             }
@@ -174,7 +174,7 @@ impl Package {
         let Some(name) = &manifest.module else {
             let remedy = "Add a line such as module = \"NAME.wasm\", with a path relative to the manifest. If the code is \
                  linked into the server binary, pass --native.";
-            return Err(Stopped::failed(format!("{} does not specify a module", path.display()), remedy).into());
+            return Err(CliError::failed(format!("{} does not specify a module", path.display()), remedy).into());
         };
         let code = PackagedCode::Module(read_module(&directory.join(name))?);
         Ok(Package::extended(extended, code))
@@ -279,7 +279,7 @@ pub(crate) async fn install_transform(admin: &Admin) -> anyhow::Result<()> {
     // The future is boxed because `plan` and this function are mutually recursive.
     let change = Box::pin(transform.plan(admin, &PlanOptions::FINALIZE)).await?;
     let mut watch = admin.watch_change(change);
-    while let Some(record) = watch.next().await.map_err(|error| lost(change, error))? {
+    while let Some(record) = watch.next().await.map_err(|error| contact_lost(change, error))? {
         match record.stage {
             Stage::Finalized => return Ok(()),
             Stage::Aborted | Stage::Reverted => break,
@@ -288,7 +288,7 @@ pub(crate) async fn install_transform(admin: &Admin) -> anyhow::Result<()> {
     }
     let what =
         format!("change {change}, which installs application {TRANSFORM}, was aborted or reverted by another client");
-    Err(Stopped::failed(
+    Err(CliError::failed(
         what,
         "This application is needed to run the manifest's programs. Try again.",
     )
@@ -296,10 +296,10 @@ pub(crate) async fn install_transform(admin: &Admin) -> anyhow::Result<()> {
 }
 
 fn read_schema(path: &Path) -> anyhow::Result<serde_json::Value> {
-    let cannot = |why: String| {
+    let cannot = |reason: String| {
         let remedy = "Each entry under a command's `schemas` must name a JSON Schema file, with a path relative to the \
              manifest.";
-        Stopped::failed(format!("cannot read the schema {}: {why}", path.display()), remedy)
+        CliError::failed(format!("cannot read the schema {}: {reason}", path.display()), remedy)
     };
     let bytes = std::fs::metadata(path)
         .map_err(|error| cannot(error.to_string()))?
@@ -318,7 +318,7 @@ fn read_schema(path: &Path) -> anyhow::Result<serde_json::Value> {
 fn read_module(path: &Path) -> anyhow::Result<Vec<u8>> {
     let cannot = |error: std::io::Error| {
         let remedy = "Build the module first. See docs/guides/writing-applications.md.";
-        Stopped::failed(format!("cannot read the module {}: {error}", path.display()), remedy)
+        CliError::failed(format!("cannot read the module {}: {error}", path.display()), remedy)
     };
     let bytes = std::fs::metadata(path).map_err(cannot)?.len();
     if bytes > MODULE_BYTES_MAX {
@@ -326,7 +326,7 @@ fn read_module(path: &Path) -> anyhow::Result<Vec<u8>> {
             "the module {} has {bytes} bytes, which exceeds the limit of {MODULE_BYTES_MAX}",
             path.display()
         );
-        return Err(Stopped::failed(what, "Build it with --release and strip its debug information.").into());
+        return Err(CliError::failed(what, "Build it with --release and strip its debug information.").into());
     }
     let module = std::fs::read(path).map_err(cannot)?;
     if !module.starts_with(b"\0asm") {
@@ -334,7 +334,7 @@ fn read_module(path: &Path) -> anyhow::Result<Vec<u8>> {
             "{} is not a WASM module (it does not begin with \\0asm)",
             path.display()
         );
-        return Err(Stopped::failed(what, "Build the application for wasm32-unknown-unknown.").into());
+        return Err(CliError::failed(what, "Build the application for wasm32-unknown-unknown.").into());
     }
     Ok(module)
 }

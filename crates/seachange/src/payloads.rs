@@ -31,7 +31,7 @@ const FIRST_LINE_BYTES_MAX: usize = COMMAND_BYTES_MAX + 1;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Payload {
     /// The line on which the payload starts, or in a JSON file its position among the values. Counted from 1.
-    pub place: u64,
+    pub position: u64,
     /// The payload, or an error that affects only this payload. Later payloads can still be read.
     pub content: Result<Vec<u8>, String>,
 }
@@ -81,7 +81,7 @@ impl From<Unreadable> for std::io::Error {
 
 /// Hints for parsing a file, from the user's flags and the command's schema.
 #[derive(Debug, Clone, Default)]
-pub struct Expected {
+pub struct ReadOptions {
     /// The format, or `None` to detect it from the content.
     pub format: Option<Format>,
     /// Columns whose cells are kept as strings.
@@ -92,7 +92,7 @@ pub struct Expected {
 
 /// A streaming reader of the payloads in a file.
 pub struct Payloads {
-    taken_for: String,
+    description: String,
     /// Number of decompressed bytes read so far.
     text_bytes: Arc<AtomicU64>,
     reading: Reading,
@@ -112,10 +112,10 @@ impl Payloads {
     ///
     /// # Errors
     /// The file is not in a supported format.
-    pub fn open(file: Box<dyn Read + Send>, expected: &Expected) -> Result<Payloads, Unreadable> {
-        let (unpacked, packing) = packed::unpack(file)?;
+    pub fn open(file: Box<dyn Read + Send>, expected: &ReadOptions) -> Result<Payloads, Unreadable> {
+        let (decompressed, compression) = packed::decompress(file)?;
         let text_bytes = Arc::<AtomicU64>::default();
-        let mut text = BufReader::new(Text::new(unpacked, text_bytes.clone()));
+        let mut text = BufReader::new(Text::new(decompressed, text_bytes.clone()));
         let mut head = Vec::new();
         let first = first_line(&mut text, &mut head)?;
         let format = match expected.format {
@@ -126,7 +126,7 @@ impl Payloads {
         let source: Source = Box::new(Cursor::new(head).chain(text));
         let (reading, detail) = match format {
             Format::Ndjson => (Reading::Lines(Lines::json(source, &expected.types)), String::new()),
-            Format::Lines => (Reading::Lines(Lines::as_they_are(source)), String::new()),
+            Format::Lines => (Reading::Lines(Lines::raw(source)), String::new()),
             Format::Json => (Reading::Values(Values::new(source, &expected.types)), String::new()),
             Format::Csv | Format::Tsv => {
                 let table = Table::new(source, delimiter, expected)?;
@@ -135,7 +135,7 @@ impl Payloads {
             }
         };
         Ok(Payloads {
-            taken_for: format!("{format}{detail}{packing}"),
+            description: format!("{format}{detail}{compression}"),
             text_bytes,
             reading,
         })
@@ -143,8 +143,8 @@ impl Payloads {
 
     /// Returns a description of the detected format.
     #[must_use]
-    pub fn taken_for(&self) -> &str {
-        &self.taken_for
+    pub fn description(&self) -> &str {
+        &self.description
     }
 
     /// Returns the number of decompressed bytes read so far.
@@ -189,25 +189,29 @@ fn too_large() -> String {
 mod tests {
     use super::*;
 
-    pub(super) fn read_as(bytes: &[u8], expected: &Expected) -> Result<(String, Vec<String>), Unreadable> {
+    pub(super) fn read_as(bytes: &[u8], expected: &ReadOptions) -> Result<(String, Vec<String>), Unreadable> {
         let mut payloads = Payloads::open(Box::new(Cursor::new(bytes.to_vec())), expected)?;
         let mut read = Vec::new();
-        while let Some(Payload { place, content }) = payloads.next_payload()? {
+        while let Some(Payload {
+            position: place,
+            content,
+        }) = payloads.next_payload()?
+        {
             let content = content.map(|content| String::from_utf8(content).unwrap());
             read.push(match content {
                 Ok(content) => format!("{place} {content}"),
                 Err(why) => format!("{place} ! {why}"),
             });
         }
-        Ok((payloads.taken_for().to_owned(), read))
+        Ok((payloads.description().to_owned(), read))
     }
 
     fn read(bytes: &[u8]) -> (String, Vec<String>) {
-        read_as(bytes, &Expected::default()).unwrap()
+        read_as(bytes, &ReadOptions::default()).unwrap()
     }
 
     fn refused(bytes: &[u8]) -> String {
-        let unreadable = read_as(bytes, &Expected::default()).unwrap_err();
+        let unreadable = read_as(bytes, &ReadOptions::default()).unwrap_err();
         format!("{} | {}", unreadable.what, unreadable.remedy)
     }
 

@@ -92,7 +92,7 @@ pub fn seconds_within<const MIN: u64, const MAX: u64>(text: &str) -> Result<u32,
 /// A number or a string in the configuration file.
 #[derive(Deserialize)]
 #[serde(untagged)]
-enum Written {
+enum NumberOrString {
     Number(u64),
     Text(String),
 }
@@ -101,10 +101,10 @@ macro_rules! read_from_file {
     ($($name:ident by $parse:ident;)*) => {
         $(/// The same in the configuration file, where a number may stand without quotation marks; an empty text says nothing.
         pub(crate) fn $name<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<u64>, D::Error> {
-            match Written::deserialize(deserializer) {
-                Ok(Written::Number(number)) => Ok(Some(number)),
-                Ok(Written::Text(text)) if text.trim().is_empty() => Ok(None),
-                Ok(Written::Text(text)) => $parse(&text).map(Some).map_err(D::Error::custom),
+            match NumberOrString::deserialize(deserializer) {
+                Ok(NumberOrString::Number(number)) => Ok(Some(number)),
+                Ok(NumberOrString::Text(text)) if text.trim().is_empty() => Ok(None),
+                Ok(NumberOrString::Text(text)) => $parse(&text).map(Some).map_err(D::Error::custom),
                 Err(_) => Err(D::Error::custom("expected a number, or a string with a unit, such as \"256MiB\" or \"10m\"")),
             }
         })*

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use environment::{Environment, timeout};
 use machine::{Body, Decision, Feature, PlanMembers};
-use node::Ending;
+use node::ExitReason;
 use tracing::{info, warn};
 
 use crate::assemble::{Assembled, Binary, Error, OpenState, assemble, real_state};
@@ -15,7 +15,7 @@ use crate::config::{Address, Config};
 /// Maximum number of attempts for an in-process restart.
 const START_TRIES_MAX: u32 = 30;
 /// Pause between restart attempts.
-const START_AGAIN: Duration = Duration::from_secs(1);
+const RESTART_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Time limit for the cluster to remove a node that leaves permanently.
 const DEPARTURE_MAX: Duration = Duration::from_secs(30);
@@ -36,7 +36,7 @@ pub struct Running {
     binary: Binary,
     over: Over,
     addresses: (SocketAddr, SocketAddr),
-    life: Option<Assembled>,
+    node: Option<Assembled>,
     removed: bool,
 }
 
@@ -64,23 +64,23 @@ impl Running {
         over: Over,
     ) -> Result<Running, Error> {
         let binary = binary.into();
-        let life = assemble(&config, environment.clone(), binary.clone(), over.state.clone()).await?;
-        (over.began)(&life);
-        let addresses = (life.http_address(), life.peer_address());
+        let instance = assemble(&config, environment.clone(), binary.clone(), over.state.clone()).await?;
+        (over.began)(&instance);
+        let addresses = (instance.http_address(), instance.peer_address());
         // If a free port was selected, the node must use the same port after a restart.
         config.http = at_port(config.http, addresses.0);
         config.peer = at_port(config.peer, addresses.1);
         config.kafka = config
             .kafka
-            .zip(life.kafka_address())
-            .map(|(asked, real)| at_port(asked, real));
+            .zip(instance.kafka_address())
+            .map(|(configured, real)| at_port(configured, real));
         Ok(Running {
             config,
             environment,
             binary,
             over,
             addresses,
-            life: Some(life),
+            node: Some(instance),
             removed: false,
         })
     }
@@ -100,35 +100,35 @@ impl Running {
     /// Returns the listening address for the Kafka protocol, if it is enabled.
     #[must_use]
     pub fn kafka_address(&self) -> Option<SocketAddr> {
-        self.life.as_ref()?.kafka_address()
+        self.node.as_ref()?.kafka_address()
     }
 
     /// Runs until the node stops permanently, restarting it in-process when that resolves the problem. Returns the
     /// reason for stopping. The node no longer serves after this returns.
     pub async fn stopped(&mut self) -> String {
         loop {
-            let Some(life) = &self.life else {
+            let Some(instance) = &self.node else {
                 return "the node has already stopped".to_owned();
             };
-            let ending = life.ended().await;
-            let Some(life) = self.life.take() else {
+            let ending = instance.ended().await;
+            let Some(instance) = self.node.take() else {
                 continue;
             };
-            life.abandon().await;
+            instance.abandon().await;
             let reason = match ending {
-                Ending::Stop(reason) => return reason,
-                Ending::Removed(reason) => {
+                ExitReason::Stop(reason) => return reason,
+                ExitReason::Removed(reason) => {
                     self.removed = true;
                     return reason;
                 }
-                Ending::Restart(reason) => reason,
+                ExitReason::Restart(reason) => reason,
             };
             warn!(reason, "restarting this node");
-            match self.start_again().await {
-                Ok(life) => {
+            match self.restart().await {
+                Ok(instance) => {
                     info!("this node is serving again");
-                    (self.over.began)(&life);
-                    self.life = Some(life);
+                    (self.over.began)(&instance);
+                    self.node = Some(instance);
                 }
                 Err(error) => {
                     self.removed = error.removed().is_some();
@@ -150,10 +150,10 @@ impl Running {
     /// Returns the reason why the node is still a member, for example that leaving would reduce fault tolerance, or
     /// that no leader accepted the request.
     pub async fn depart(&self) -> Result<(), String> {
-        let Some(life) = &self.life else {
+        let Some(instance) = &self.node else {
             return Ok(());
         };
-        let cluster = life.node().cluster();
+        let cluster = instance.node().cluster();
         let status = cluster.status();
         if !cluster.catalog().has(Feature::Members) {
             return Err("leaving requires cluster level 2".to_owned());
@@ -179,14 +179,14 @@ impl Running {
             Decision::Refused { reason, .. } => return Err(reason),
             _ => info!("leaving the cluster permanently"),
         }
-        let left = timeout(&self.environment, DEPARTURE_MAX, life.ended()).await;
+        let left = timeout(&self.environment, DEPARTURE_MAX, instance.ended()).await;
         left.map(drop)
             .map_err(|_| "the cluster did not remove the node in time; the removal may still complete".to_owned())
     }
 
     /// Restarts the node, with retries. Threads of the previous instance may still be reading from disk, which keeps
     /// its files in use for a while.
-    async fn start_again(&self) -> Result<Assembled, Error> {
+    async fn restart(&self) -> Result<Assembled, Error> {
         let mut tries = 1;
         loop {
             let (environment, binary, state) = (self.environment.clone(), self.binary.clone(), self.over.state.clone());
@@ -194,7 +194,7 @@ impl Running {
                 Err(error) if tries < START_TRIES_MAX && error.removed().is_none() => {
                     warn!(%error, "cannot restart this node yet");
                     tries += 1;
-                    self.environment.sleep(START_AGAIN).await;
+                    self.environment.sleep(RESTART_INTERVAL).await;
                 }
                 started => return started,
             }
@@ -204,13 +204,13 @@ impl Running {
     /// Makes the readiness check fail while the node continues to serve. Returns `true` if there are other nodes that
     /// clients can use.
     pub fn leave(&self) -> bool {
-        self.life.as_ref().is_some_and(Assembled::leave)
+        self.node.as_ref().is_some_and(Assembled::leave)
     }
 
     /// Shuts down gracefully: rejects new requests, completes those in progress, transfers leadership, and stops.
     pub async fn shutdown(self) {
-        if let Some(life) = self.life {
-            life.shutdown().await;
+        if let Some(instance) = self.node {
+            instance.shutdown().await;
         }
     }
 }

@@ -4,7 +4,7 @@ use std::fs::OpenOptions;
 use std::io::Write;
 use std::path::Path;
 
-use crate::exit::Stopped;
+use crate::exit::CliError;
 use crate::{durable_file, output};
 
 /// Checks that the output file does not exist yet. Call this before creating a token, so that no token is created that
@@ -12,11 +12,11 @@ use crate::{durable_file, output};
 ///
 /// # Errors
 /// The file already exists.
-pub fn check(path: Option<&Path>) -> Result<(), Stopped> {
+pub fn check(path: Option<&Path>) -> Result<(), CliError> {
     match path.filter(|path| path.exists()) {
         Some(path) => {
             let what = format!("{} already exists, and will not be overwritten", path.display());
-            Err(Stopped::usage(what, "Specify another file, or move the existing one."))
+            Err(CliError::usage(what, "Specify another file, or move the existing one."))
         }
         None => Ok(()),
     }

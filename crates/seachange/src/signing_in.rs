@@ -7,7 +7,7 @@ use credentials::{Files, Keeper, Plaintext, SecureNetwork};
 use environment::Environment;
 
 use crate::config::home;
-use crate::exit::Stopped;
+use crate::exit::CliError;
 
 /// The environment variable that contains a token. It is used if no token file is given.
 const TOKEN: &str = "SEACHANGE_TOKEN";
@@ -40,19 +40,19 @@ impl Credentials {
     ///
     /// # Errors
     /// A credential file is unreadable or invalid.
-    pub fn enter(&self, environment: Environment) -> anyhow::Result<Environment> {
-        let (keeper, token) = (self.keeper(&environment)?, self.token()?);
-        if keeper.is_none() && token.is_none() {
+    pub fn apply_to(&self, environment: Environment) -> anyhow::Result<Environment> {
+        let (tls, token) = (self.load_tls(&environment)?, self.token()?);
+        if tls.is_none() && token.is_none() {
             return Ok(environment);
         }
-        Ok(SecureNetwork::around(environment, keeper, Plaintext::Refused, token))
+        Ok(SecureNetwork::around(environment, tls, Plaintext::Refused, token))
     }
 
     /// Loads the TLS configuration, if any TLS files are given.
     ///
     /// # Errors
     /// A file is unreadable or invalid.
-    pub fn keeper(&self, environment: &Environment) -> Result<Option<Arc<Keeper>>, Stopped> {
+    pub fn load_tls(&self, environment: &Environment) -> Result<Option<Arc<Keeper>>, CliError> {
         let files = files(&self.authorities, &self.certificate, &self.private_key);
         files.are_named().then(|| open(environment, files)).transpose()
     }
@@ -61,7 +61,7 @@ impl Credentials {
     ///
     /// # Errors
     /// The token is unreadable or malformed.
-    pub fn token(&self) -> Result<Option<Arc<str>>, Stopped> {
+    pub fn token(&self) -> Result<Option<Arc<str>>, CliError> {
         let text = match &self.token_file {
             Some(path) => read_token(path)?,
             None if self.without_variable => String::new(),
@@ -72,7 +72,7 @@ impl Credentials {
         match (token.is_empty(), is_header) {
             (true, _) => Ok(None),
             (false, true) => Ok(Some(token.into())),
-            (false, false) => Err(Stopped::usage(
+            (false, false) => Err(CliError::usage(
                 "invalid token: a token must be a single word of printable ASCII characters",
                 "Specify a file that contains only the token.",
             )),
@@ -95,28 +95,28 @@ pub fn files(authorities: &Option<PathBuf>, certificate: &Option<PathBuf>, key: 
     }
 }
 
-fn open(environment: &Environment, files: Files) -> Result<Arc<Keeper>, Stopped> {
+fn open(environment: &Environment, files: Files) -> Result<Arc<Keeper>, CliError> {
     Keeper::open(environment, files).map_err(|error| {
-        Stopped::usage(
+        CliError::usage(
             error.to_string(),
             "`seachange cert show FILE` shows the contents of a certificate file.",
         )
     })
 }
 
-fn read_token(path: &Path) -> Result<String, Stopped> {
-    let unreadable = |why: String| {
-        let what = format!("cannot read the token file {}: {why}", path.display());
-        Stopped::usage(what, "")
+fn read_token(path: &Path) -> Result<String, CliError> {
+    let unreadable = |reason: String| {
+        let what = format!("cannot read the token file {}: {reason}", path.display());
+        CliError::usage(what, "")
     };
-    let about = std::fs::metadata(path).map_err(|error| unreadable(error.to_string()))?;
-    if about.len() > TOKEN_FILE_BYTES_MAX {
+    let metadata = std::fs::metadata(path).map_err(|error| unreadable(error.to_string()))?;
+    if metadata.len() > TOKEN_FILE_BYTES_MAX {
         return Err(unreadable(format!(
             "it has {} bytes, which is too large for a token",
-            about.len()
+            metadata.len()
         )));
     }
-    let text = credentials::read_text(path).map_err(|error| Stopped::usage(error.to_string(), ""))?;
+    let text = credentials::read_text(path).map_err(|error| CliError::usage(error.to_string(), ""))?;
     match text.trim().is_empty() {
         true => Err(unreadable("it is empty".to_owned())),
         false => Ok(text),

@@ -20,7 +20,7 @@ pub enum ColorWhen {
 
 /// The role of a piece of text, which determines its colour.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Mark {
+pub enum Highlight {
     /// A table heading.
     Heading,
     /// A success or a healthy state.
@@ -42,13 +42,13 @@ pub fn choose(when: ColorWhen) {
 /// Returns whether standard output is coloured.
 #[must_use]
 pub fn on_stdout() -> bool {
-    wanted(chosen(), std::io::stdout().is_terminal(), &from_environment)
+    use_colours(chosen(), std::io::stdout().is_terminal(), &from_environment)
 }
 
 /// Returns whether standard error is coloured. This is decided separately, because either stream may be redirected.
 #[must_use]
 pub fn on_stderr() -> bool {
-    wanted(chosen(), std::io::stderr().is_terminal(), &from_environment)
+    use_colours(chosen(), std::io::stderr().is_terminal(), &from_environment)
 }
 
 /// Returns the marker that represents the escape character in our own colour codes until [`crate::output`] writes them.
@@ -60,13 +60,13 @@ pub(crate) fn colour_mark() -> &'static str {
 
 /// Colours text for standard output. The result must be written through [`crate::output`].
 #[must_use]
-pub fn paint(text: &str, mark: Mark) -> String {
+pub fn paint(text: &str, mark: Highlight) -> String {
     painted(text, mark, on_stdout())
 }
 
 /// Colours text for standard error. The result must be written through [`crate::output`].
 #[must_use]
-pub fn paint_error(text: &str, mark: Mark) -> String {
+pub fn paint_error(text: &str, mark: Highlight) -> String {
     painted(text, mark, on_stderr())
 }
 
@@ -79,7 +79,7 @@ fn from_environment(name: &str) -> Option<String> {
 }
 
 /// Returns whether to use colours. `NO_COLOR` applies if it is not empty; see <https://no-color.org>.
-fn wanted(when: ColorWhen, terminal: bool, variable: &dyn Fn(&str) -> Option<String>) -> bool {
+fn use_colours(when: ColorWhen, terminal: bool, variable: &dyn Fn(&str) -> Option<String>) -> bool {
     match when {
         ColorWhen::Always => true,
         ColorWhen::Never => false,
@@ -91,15 +91,15 @@ fn wanted(when: ColorWhen, terminal: bool, variable: &dyn Fn(&str) -> Option<Str
     }
 }
 
-fn painted(text: &str, mark: Mark, coloured: bool) -> String {
+fn painted(text: &str, mark: Highlight, coloured: bool) -> String {
     if !coloured || text.is_empty() {
         return text.to_owned();
     }
     let style = match mark {
-        Mark::Heading => Style::new().bold(),
-        Mark::Good => AnsiColor::Green.on_default(),
-        Mark::Bad => AnsiColor::Red.on_default().bold(),
-        Mark::Notable => AnsiColor::Yellow.on_default(),
+        Highlight::Heading => Style::new().bold(),
+        Highlight::Good => AnsiColor::Green.on_default(),
+        Highlight::Bad => AnsiColor::Red.on_default().bold(),
+        Highlight::Notable => AnsiColor::Yellow.on_default(),
     };
     let colour = |code: String| code.replace('\u{1b}', colour_mark());
     format!("{}{text}{}", colour(style.to_string()), colour(format!("{style:#}")))
@@ -115,20 +115,20 @@ mod tests {
         let no_color = |name: &str| (name == "NO_COLOR").then(|| "1".to_owned());
         let empty = |name: &str| (name == "NO_COLOR").then(String::new);
         let dumb = |name: &str| (name == "TERM").then(|| "dumb".to_owned());
-        assert!(wanted(ColorWhen::Auto, true, &none));
-        assert!(!wanted(ColorWhen::Auto, false, &none));
-        assert!(!wanted(ColorWhen::Auto, true, &no_color));
-        assert!(wanted(ColorWhen::Auto, true, &empty));
-        assert!(!wanted(ColorWhen::Auto, true, &dumb));
-        assert!(wanted(ColorWhen::Always, false, &no_color));
-        assert!(!wanted(ColorWhen::Never, true, &none));
+        assert!(use_colours(ColorWhen::Auto, true, &none));
+        assert!(!use_colours(ColorWhen::Auto, false, &none));
+        assert!(!use_colours(ColorWhen::Auto, true, &no_color));
+        assert!(use_colours(ColorWhen::Auto, true, &empty));
+        assert!(!use_colours(ColorWhen::Auto, true, &dumb));
+        assert!(use_colours(ColorWhen::Always, false, &no_color));
+        assert!(!use_colours(ColorWhen::Never, true, &none));
     }
 
     #[test]
     fn uncoloured_text_is_unchanged() {
-        assert_eq!(painted("all is well", Mark::Good, false), "all is well");
-        let painted_well = painted("all is well", Mark::Good, true);
+        assert_eq!(painted("all is well", Highlight::Good, false), "all is well");
+        let painted_well = painted("all is well", Highlight::Good, true);
         assert_eq!(crate::output::escaped(&painted_well), "\u{1b}[32mall is well\u{1b}[0m");
-        assert_eq!(painted("", Mark::Bad, true), "");
+        assert_eq!(painted("", Highlight::Bad, true), "");
     }
 }

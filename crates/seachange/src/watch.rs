@@ -10,12 +10,12 @@ use client::wire::{Blocker, ChangeRecord, RehearsalRecord, Stage, VerifiedRecord
 use environment::{Environment, Moment, TimedOut, timeout};
 
 use crate::connection::{explain, reason};
-use crate::exit::{Exit, Stopped};
+use crate::exit::{CliError, Exit};
 use crate::output::{self, Panel};
 use crate::style::paint_error;
 
 /// Time without progress after which a change's blockers are shown. Most blockers clear sooner.
-const PATIENCE: Duration = Duration::from_secs(1);
+const BLOCKER_DELAY: Duration = Duration::from_secs(1);
 /// The minimum time between two lines about the same blocker, if the output is not a terminal.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -23,7 +23,7 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 #[derive(Debug)]
 pub struct Watch {
     environment: Environment,
-    shown: Shown,
+    shown: OutputMode,
     give_up_when_stuck: bool,
     /// Whether the change is known to exist, because a record of it was received or its plan was acknowledged.
     is_known: bool,
@@ -51,7 +51,7 @@ impl ShownBlockers {
 
 /// The output mode.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Shown {
+pub enum OutputMode {
     /// No output.
     Nothing,
     /// Human-readable lines.
@@ -60,18 +60,18 @@ pub enum Shown {
     Json,
 }
 
-impl Shown {
+impl OutputMode {
     /// Returns `Json` if `json` is set, and `Lines` otherwise.
     #[must_use]
-    pub fn json_if(json: bool) -> Shown {
-        if json { Shown::Json } else { Shown::Lines }
+    pub fn json_if(json: bool) -> OutputMode {
+        if json { OutputMode::Json } else { OutputMode::Lines }
     }
 }
 
 impl Watch {
     /// Creates a watch that has not printed anything yet.
     #[must_use]
-    pub fn new(shown: Shown, environment: &Environment) -> Watch {
+    pub fn new(shown: OutputMode, environment: &Environment) -> Watch {
         Watch {
             environment: environment.clone(),
             shown,
@@ -79,7 +79,7 @@ impl Watch {
             is_known: false,
             events_shown: 0,
             blockers_shown: ShownBlockers::default(),
-            panel: Panel::new(shown != Shown::Lines),
+            panel: Panel::new(shown != OutputMode::Lines),
         }
     }
 
@@ -111,7 +111,7 @@ impl Watch {
     ) -> anyhow::Result<ChangeRecord> {
         let mut records = admin.watch_change(change);
         loop {
-            let next = match timeout(&self.environment, PATIENCE, records.next()).await {
+            let next = match timeout(&self.environment, BLOCKER_DELAY, records.next()).await {
                 Ok(next) => next.map_err(|error| self.stopped(change, error))?,
                 Err(TimedOut) => {
                     let now = admin.change(change).await;
@@ -119,13 +119,13 @@ impl Watch {
                     if let Some(stuck) = stuck(&now).filter(|_| self.give_up_when_stuck) {
                         return Err(stuck.into());
                     }
-                    if self.panel.is_seen() {
+                    if self.panel.is_visible() {
                         self.draw(&now);
                         continue;
                     }
                     self.show_blockers(&now)?;
                     // A rehearsal's progress does not always produce a record, so keep polling.
-                    if self.shown == Shown::Lines && now.rehearsal.is_some() && now.switch_index.is_none() {
+                    if self.shown == OutputMode::Lines && now.rehearsal.is_some() && now.switch_index.is_none() {
                         continue;
                     }
                     records.next().await.map_err(|error| self.stopped(change, error))?
@@ -142,25 +142,25 @@ impl Watch {
             }
         }
         let what = format!("the node stopped reporting the progress of change {change}");
-        Err(Stopped::failed(
+        Err(CliError::failed(
             what,
             format!("To resume watching, run: seachange change watch {change}"),
         )
         .into())
     }
 
-    fn stopped(&self, change: u64, error: client::Error) -> Stopped {
+    fn stopped(&self, change: u64, error: client::Error) -> CliError {
         match self.is_known {
-            true => lost(change, error),
+            true => contact_lost(change, error),
             false => explain(error),
         }
     }
 
     fn show(&mut self, record: &ChangeRecord) -> anyhow::Result<()> {
         match self.shown {
-            Shown::Nothing => {}
-            Shown::Json => output::json(record)?,
-            Shown::Lines => {
+            OutputMode::Nothing => {}
+            OutputMode::Json => output::json(record)?,
+            OutputMode::Lines => {
                 for event in record.history.iter().skip(self.events_shown) {
                     self.panel
                         .above(format!("{:>8}  {}", event.index, output::one_line(&event.what)))?;
@@ -168,7 +168,7 @@ impl Watch {
                 self.events_shown = record.history.len();
                 self.draw(record);
                 // A rehearsal produces records continuously, so its blockers would never be shown after a timeout.
-                if record.rehearsal.is_some() && !self.panel.is_seen() {
+                if record.rehearsal.is_some() && !self.panel.is_visible() {
                     self.show_blockers(record)?;
                 }
             }
@@ -183,7 +183,7 @@ impl Watch {
     }
 
     fn show_blockers(&mut self, record: &ChangeRecord) -> anyhow::Result<()> {
-        if self.shown != Shown::Lines {
+        if self.shown != OutputMode::Lines {
             return Ok(());
         }
         for blocker in &record.blockers {
@@ -200,16 +200,16 @@ impl Watch {
 
 /// Returns the error for losing contact while following a change. The change is already in the log, so it continues.
 #[must_use]
-pub fn lost(change: u64, error: client::Error) -> Stopped {
-    let why = reason(&error);
+pub fn contact_lost(change: u64, error: client::Error) -> CliError {
+    let cause = reason(&error);
     let stopped = explain(error);
     match stopped.exit {
         Exit::Unreachable | Exit::OutcomeUnknown => {
             let what = format!(
                 "change {change} is planned, and continues as long as a majority of the voters is running, but \
-                     its progress is currently unknown: {why}"
+                     its progress is currently unknown: {cause}"
             );
-            Stopped::new(
+            CliError::new(
                 Exit::OutcomeUnknown,
                 what,
                 format!("To check it, run: seachange change watch {change}"),
@@ -221,12 +221,12 @@ pub fn lost(change: u64, error: client::Error) -> Stopped {
 
 /// Returns an error if the change cannot switch without intervention: its rehearsal failed, stored rows are
 /// incompatible, or a node cannot run the new version. The last case usually means that the module is faulty.
-fn stuck(record: &ChangeRecord) -> Option<Stopped> {
+fn stuck(record: &ChangeRecord) -> Option<CliError> {
     let before_switch = matches!(record.stage, Stage::Preparing | Stage::Ready);
     if let Some(stuck) = record
         .rehearsal
         .as_ref()
-        .and_then(|rehearsal| rehearsed_badly(record, rehearsal))
+        .and_then(|rehearsal| rehearsal_error(record, rehearsal))
     {
         return before_switch.then_some(stuck);
     }
@@ -245,7 +245,7 @@ fn stuck(record: &ChangeRecord) -> Option<Stopped> {
                  change abort {id}"
         );
         return Some(
-            Stopped::failed(format!("change {id} is blocked: {}", blocker.what), remedy).coded("change_stuck"),
+            CliError::failed(format!("change {id} is blocked: {}", blocker.what), remedy).with_code("change_stuck"),
         );
     }
     let node = record.readiness.iter().find(|node| before_switch && !node.ready)?;
@@ -259,11 +259,11 @@ fn stuck(record: &ChangeRecord) -> Option<Stopped> {
              follow the change with: seachange change watch {id}",
         id = record.id
     );
-    Some(Stopped::failed(what, remedy).coded("change_stuck"))
+    Some(CliError::failed(what, remedy).with_code("change_stuck"))
 }
 
 /// Returns the error for rows that failed verification, which requires a decision by the operator.
-fn lossy(record: &ChangeRecord, rows: &VerifiedRecord) -> Stopped {
+fn lossy(record: &ChangeRecord, rows: &VerifiedRecord) -> CliError {
     let id = record.id;
     let what = format!(
         "change {id} is blocked, because {} of {} stored rows did not survive conversion to the new shape and \
@@ -278,11 +278,11 @@ fn lossy(record: &ChangeRecord, rows: &VerifiedRecord) -> Stopped {
         "Inspect: seachange change show {id}    Accept: seachange change approve {id}    Reject: seachange \
              change abort {id}"
     );
-    Stopped::failed(what, remedy).coded("change_stuck")
+    CliError::failed(what, remedy).with_code("change_stuck")
 }
 
 /// Returns an error if the rehearsal found nondeterminism, a trap, or more differences than allowed.
-fn rehearsed_badly(record: &ChangeRecord, rehearsal: &RehearsalRecord) -> Option<Stopped> {
+fn rehearsal_error(record: &ChangeRecord, rehearsal: &RehearsalRecord) -> Option<CliError> {
     let max = rehearsal.asked.differences_max.unwrap_or(0);
     let id = record.id;
     if rehearsal.unlike {
@@ -292,7 +292,7 @@ fn rehearsed_badly(record: &ChangeRecord, rehearsal: &RehearsalRecord) -> Option
             record.to
         );
         let remedy = format!("To abort, run: seachange change abort {id}");
-        return Some(Stopped::failed(what, remedy).coded("change_stuck"));
+        return Some(CliError::failed(what, remedy).with_code("change_stuck"));
     }
     if rehearsal.approved || rehearsal.passed || (rehearsal.differed <= max && rehearsal.trapped == 0) {
         return None;
@@ -314,7 +314,7 @@ fn rehearsed_badly(record: &ChangeRecord, rehearsal: &RehearsalRecord) -> Option
         "Inspect: seachange change show {id}    Accept: seachange change approve {id}    Reject: seachange \
              change abort {id}"
     );
-    Some(Stopped::failed(what, remedy).coded("change_stuck"))
+    Some(CliError::failed(what, remedy).with_code("change_stuck"))
 }
 
 /// Strips digits, so that a blocker is recognized as the same one when only its duration or counts change.
@@ -322,7 +322,7 @@ fn without_digits(text: &str) -> String {
     text.replace(|c: char| c.is_ascii_digit(), "")
 }
 
-fn ended(record: &ChangeRecord) -> Stopped {
+fn ended(record: &ChangeRecord) -> CliError {
     let last = record.history.last().map_or("", |event| event.what.as_str());
     let what = format!("change {} is {}: {last}", record.id, record.stage);
     let remedy = match record.stage {
@@ -330,7 +330,7 @@ fn ended(record: &ChangeRecord) -> Stopped {
         Stage::Reverted => "The previous version is active again.",
         Stage::Finalized | Stage::Preparing | Stage::Ready | Stage::Switched => "",
     };
-    Stopped::failed(what, remedy)
+    CliError::failed(what, remedy)
 }
 
 #[cfg(test)]

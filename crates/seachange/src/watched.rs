@@ -15,13 +15,13 @@ use crate::config::Config;
 use crate::log;
 
 /// The source of the metrics that the edge does not collect itself.
-struct Watched {
+struct NodeMetricsSource {
     environment: Environment,
     observed: Arc<Observed>,
     name: String,
     cluster: String,
     data: PathBuf,
-    keeper: Option<Arc<Keeper>>,
+    tls: Option<Arc<Keeper>>,
     started: Moment,
 }
 
@@ -29,13 +29,13 @@ struct Watched {
 #[must_use]
 pub fn options(config: &Config, environment: &Environment, node: &Node, keeper: Option<Arc<Keeper>>) -> ObserveOptions {
     let observed = node.observed();
-    let watched = Watched {
+    let watched = NodeMetricsSource {
         environment: environment.clone(),
         observed: observed.clone(),
         name: config.name.clone(),
         cluster: format!("{:016x}", node.cluster().status().cluster.0),
         data: config.data.clone(),
-        keeper,
+        tls: keeper,
         started: environment.clock.now(),
     };
     let entry_times = move |index| {
@@ -58,7 +58,7 @@ pub fn options(config: &Config, environment: &Environment, node: &Node, keeper: 
     }
 }
 
-impl Watched {
+impl NodeMetricsSource {
     fn page(&self, page: &mut Page) {
         self.observed.page(page);
         let build = [("version", env!("CARGO_PKG_VERSION"))];
@@ -84,7 +84,7 @@ impl Watched {
             "seachange_certificate_expires_seconds",
             "Expiry time of the node's certificate, in seconds since the Unix epoch.",
         );
-        let own = self.keeper.as_ref().and_then(|keeper| keeper.own());
+        let own = self.tls.as_ref().and_then(|tls| tls.own());
         own.iter().for_each(|own| expires.is(own.expires_ms / 1000));
         self.process_part(page);
         self.disk_part(page);

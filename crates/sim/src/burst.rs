@@ -9,7 +9,7 @@ use client::{Admin, HttpRequest, Options};
 use environment::Environment;
 
 use crate::clients::{Shared, read_index};
-use crate::world::{Dice, Nanos};
+use crate::world::{Nanos, Rng};
 
 /// Short, so that a client does not spend the whole burst waiting for one response.
 const DEADLINE: Duration = Duration::from_millis(400);
@@ -28,7 +28,7 @@ pub struct BurstClient {
     pub value_bytes_max: Option<u64>,
     /// The time at which it stops.
     pub until: Nanos,
-    pub dice: Dice,
+    pub rng: Rng,
 }
 
 impl BurstClient {
@@ -42,14 +42,14 @@ impl BurstClient {
                 Some(bytes_max) => self.write(&admin, bytes_max).await,
                 None => self.read(&admin).await,
             }
-            let pause = Duration::from_micros(self.dice.below(PAUSE_MICROSECONDS_MAX));
+            let pause = Duration::from_micros(self.rng.below(PAUSE_MICROSECONDS_MAX));
             environment.sleep(pause).await;
         }
     }
 
     async fn write(&mut self, admin: &Admin, bytes_max: u64) {
         // Random letters, so that compression does not shrink the entry.
-        let letters = (0..self.dice.between(0, bytes_max)).map(|_| char::from(b'a' + self.dice.below(26) as u8));
+        let letters = (0..self.rng.between(0, bytes_max)).map(|_| char::from(b'a' + self.rng.below(26) as u8));
         let payload = format!("{KEY}\"{}\"", letters.collect::<String>());
         let request = HttpRequest::post("/v1/apps/bench/commands/put?version=1", payload);
         let request = request.header("content-type", "application/octet-stream");

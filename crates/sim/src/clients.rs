@@ -15,7 +15,7 @@ use serde_json::Value;
 
 use crate::history::{History, Outcome};
 use crate::oracles::linearizable::Action;
-use crate::world::{Dice, Nanos, World};
+use crate::world::{Nanos, Rng, World};
 
 /// The number of accounts with which the ledger starts.
 pub const ACCOUNTS: u64 = 12;
@@ -43,7 +43,7 @@ pub struct Sender {
     shared: Arc<Shared>,
     environment: Environment,
     number: u64,
-    dice: Dice,
+    rng: Rng,
     client: Client,
     admin: Admin,
     sent: u64,
@@ -59,9 +59,9 @@ pub fn account(number: u64) -> String {
 
 /// Returns the log index that a read of a row reflects, whether or not the row exists.
 #[must_use]
-pub fn read_index(answer: &Result<RowAnswer, Error>) -> Option<u64> {
-    match answer {
-        Ok(answer) => Some(answer.index),
+pub fn read_index(response: &Result<RowAnswer, Error>) -> Option<u64> {
+    match response {
+        Ok(response) => Some(response.index),
         Err(Error::Problem(problem)) if problem.code == Code::RowNotFound => problem.index,
         Err(_) => None,
     }
@@ -77,7 +77,7 @@ impl Sender {
         shared: &Arc<Shared>,
         environment: Environment,
         number: u64,
-        mut dice: Dice,
+        mut dice: Rng,
         pause: Duration,
     ) -> Result<Sender, Error> {
         let known = match dice.flip() {
@@ -96,7 +96,7 @@ impl Sender {
             shared: shared.clone(),
             environment,
             number,
-            dice,
+            rng: dice,
             sent: 0,
             pause,
         })
@@ -106,13 +106,13 @@ impl Sender {
     pub async fn run(mut self) {
         while !self.shared.stop.load(Ordering::Relaxed) {
             let most = u64::try_from(self.pause.as_micros()).unwrap_or(u64::MAX);
-            let pause = Duration::from_micros(self.dice.below(most.saturating_add(1)));
+            let pause = Duration::from_micros(self.rng.below(most.saturating_add(1)));
             self.environment.sleep(pause).await;
             if self.shared.stop.load(Ordering::Relaxed) {
                 return;
             }
             self.sent += 1;
-            match self.dice.below(100) {
+            match self.rng.below(100) {
                 0..45 => self.transfer().await,
                 45..70 => self.write().await,
                 70..94 => self.read().await,
@@ -126,10 +126,10 @@ impl Sender {
     }
 
     async fn transfer(&mut self) {
-        let from = self.dice.below(ACCOUNTS);
-        let to = (from + 1 + self.dice.below(ACCOUNTS - 1)) % ACCOUNTS;
+        let from = self.rng.below(ACCOUNTS);
+        let to = (from + 1 + self.rng.below(ACCOUNTS - 1)) % ACCOUNTS;
         let id = format!("t-{}-{}", self.number, self.sent);
-        let amount = u32::try_from(self.dice.between(1, 40)).unwrap_or(1);
+        let amount = u32::try_from(self.rng.between(1, 40)).unwrap_or(1);
         let command = TransferCommand {
             id: id.clone(),
             from: account(from),
@@ -141,14 +141,14 @@ impl Sender {
         };
         self.set(&id, Outcome::Pending);
         // Some transfers have no session, so they must not be retried once they may have been received.
-        let answer = match self.dice.below(4) {
+        let response = match self.rng.below(4) {
             0 => {
                 let traced = self.admin.submit_traced("ledger", "transfer", 1, payload).await;
                 traced.map(|(reply, _)| reply)
             }
             _ => self.client.submit("ledger", "transfer", 1, payload).await,
         };
-        let outcome = self.outcome(answer);
+        let outcome = self.outcome(response);
         let is_known = matches!(outcome, Outcome::Applied(_) | Outcome::Refused);
         self.set(&id, outcome);
         if is_known {
@@ -161,11 +161,11 @@ impl Sender {
         self.shared.history.lock().transfers.insert(id.to_owned(), outcome);
     }
 
-    fn outcome(&self, answer: Result<CommandReply, Error>) -> Outcome {
-        if let Ok(reply) = &answer {
+    fn outcome(&self, response: Result<CommandReply, Error>) -> Outcome {
+        if let Ok(reply) = &response {
             self.shared.history.lock().note_write(reply.index);
         }
-        match answer {
+        match response {
             Ok(reply) => match reply.outcome {
                 CommandOutcome::Applied => Outcome::Applied(reply.index),
                 CommandOutcome::Refused => Outcome::Refused,
@@ -191,16 +191,16 @@ impl Sender {
         let payload = format!("{key}{value}");
         let now = self.now();
         let called = self.shared.history.lock().call(&key, now, Action::Write(value));
-        let answer = self.client.submit("bench", "put", 1, payload).await;
-        let outcome = self.outcome(answer);
+        let response = self.client.submit("bench", "put", 1, payload).await;
+        let outcome = self.outcome(response);
         let now = self.now();
         let mut history = self.shared.history.lock();
         match outcome {
             Outcome::Applied(_) | Outcome::Refused => {
                 history.acknowledge(now);
-                history.answer(&called, now, None);
+                history.complete(&called, now, None);
             }
-            Outcome::NotDone | Outcome::Failed(_) => history.take_back(&called),
+            Outcome::NotDone | Outcome::Failed(_) => history.discard(&called),
             Outcome::Unknown | Outcome::Pending => {}
         }
     }
@@ -210,15 +210,15 @@ impl Sender {
         let now = self.now();
         let called = self.shared.history.lock().call(&key, now, Action::Read(None));
         let floor = self.shared.history.lock().written;
-        let answer = self
+        let response = self
             .admin
             .get_row("bench", "values", &key, Consistency::Linearizable)
             .await;
-        if let Some(index) = read_index(&answer) {
+        if let Some(index) = read_index(&response) {
             self.shared.history.lock().note_read(floor, index);
         }
-        let seen = match answer {
-            Ok(answer) => Some(String::from_utf8_lossy(&answer.row.document).into_owned()),
+        let seen = match response {
+            Ok(response) => Some(String::from_utf8_lossy(&response.row.document).into_owned()),
             Err(Error::Problem(problem)) if problem.code == Code::RowNotFound => None,
             Err(error) => {
                 self.failure(&error);
@@ -227,21 +227,21 @@ impl Sender {
         };
         let now = self.now();
         let action = Some(Action::Read(seen));
-        self.shared.history.lock().answer(&called, now, action);
+        self.shared.history.lock().complete(&called, now, action);
     }
 
     async fn sum(&mut self) {
         let floor = self.shared.history.lock().written;
-        let answer = self.admin.query("ledger", "total", "", Consistency::Linearizable).await;
-        let answer = match answer {
-            Ok(answer) => answer,
+        let response = self.admin.query("ledger", "total", "", Consistency::Linearizable).await;
+        let response = match response {
+            Ok(response) => response,
             Err(error) => {
                 self.failure(&error);
                 return;
             }
         };
-        self.shared.history.lock().note_read(floor, answer.index);
-        let total: Value = serde_json::from_slice(&answer.answer).unwrap_or_default();
+        self.shared.history.lock().note_read(floor, response.index);
+        let total: Value = serde_json::from_slice(&response.answer).unwrap_or_default();
         let now = self.now();
         let sum = total["balance"].as_i64().unwrap_or(i64::MIN);
         self.shared.history.lock().sums.push((now, sum));
@@ -249,6 +249,6 @@ impl Sender {
 
     /// Returns a random register key. It is 16 bytes long, as the `bench` application requires.
     fn key(&mut self) -> String {
-        format!("register-{:07}", self.dice.below(self.shared.registers))
+        format!("register-{:07}", self.rng.below(self.shared.registers))
     }
 }

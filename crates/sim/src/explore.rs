@@ -13,7 +13,7 @@ const STACK_BYTES: usize = 144 << 20;
 
 /// The summary of many runs.
 #[derive(Debug, Clone, Default)]
-pub struct Explored {
+pub struct Exploration {
     /// The number of seeds that were run.
     pub seeds: u64,
     /// The total simulated time in seconds.
@@ -31,7 +31,7 @@ pub struct Explored {
 /// # Errors
 /// Fails if the run cannot be set up, or if the simulator has a bug.
 #[allow(clippy::disallowed_methods)] // The simulator is not part of a node, and its runs need real threads.
-pub fn run_apart(script: &Script, keep_trace: bool) -> anyhow::Result<Report> {
+pub fn run_isolated(script: &Script, keep_trace: bool) -> anyhow::Result<Report> {
     let script = script.clone();
     let thread = thread::Builder::new().stack_size(STACK_BYTES).spawn(move || {
         catch_unwind(AssertUnwindSafe(|| run(&script, keep_trace)))
@@ -54,7 +54,7 @@ pub fn run_all(scripts: &[Script]) -> anyhow::Result<Vec<Report>> {
         loop {
             let at = next.fetch_add(1, Ordering::Relaxed);
             let Some(script) = scripts.get(at) else { return reports };
-            reports.push((at, run_apart(script, false)));
+            reports.push((at, run_isolated(script, false)));
         }
     };
     let mut reports: Vec<_> = thread::scope(|scope| {
@@ -78,16 +78,16 @@ pub enum Bound {
     FirstFailure(u64),
 }
 
-/// Runs seeds from `first` until `bound` is reached, on `threads` threads. Calls `tell` for each failure as it occurs.
+/// Runs seeds from `first` until `bound` is reached, on `threads` threads. Calls `on_failure` for each failure as it occurs.
 #[allow(clippy::disallowed_methods)] // Real time only bounds the exploration, and does not affect any run.
-pub fn explore(first: u64, bound: Bound, threads: usize, tell: impl Fn(u64, &str) + Sync) -> Explored {
+pub fn explore(first: u64, bound: Bound, threads: usize, on_failure: impl Fn(u64, &str) + Sync) -> Exploration {
     let next = AtomicU64::new(first);
     let (began, failed) = (Instant::now(), AtomicBool::new(false));
-    let parts: Vec<Explored> = thread::scope(|scope| {
+    let parts: Vec<Exploration> = thread::scope(|scope| {
         let workers: Vec<_> = (0..threads)
             .map(|_| {
                 scope.spawn(|| {
-                    let mut explored = Explored::default();
+                    let mut explored = Exploration::default();
                     loop {
                         let seed = next.fetch_add(1, Ordering::Relaxed);
                         let over = match bound {
@@ -97,7 +97,7 @@ pub fn explore(first: u64, bound: Bound, threads: usize, tell: impl Fn(u64, &str
                         if over {
                             break;
                         }
-                        explored.add(seed, &tell);
+                        explored.add(seed, &on_failure);
                         failed.fetch_or(!explored.failures.is_empty(), Ordering::Relaxed);
                     }
                     explored
@@ -106,17 +106,17 @@ pub fn explore(first: u64, bound: Bound, threads: usize, tell: impl Fn(u64, &str
             .collect();
         workers.into_iter().filter_map(|worker| worker.join().ok()).collect()
     });
-    Explored {
+    Exploration {
         elapsed: began.elapsed(),
-        ..parts.into_iter().fold(Explored::default(), Explored::and)
+        ..parts.into_iter().fold(Exploration::default(), Exploration::merge)
     }
 }
 
-impl Explored {
+impl Exploration {
     /// Runs one more seed.
-    fn add(&mut self, seed: u64, tell: &impl Fn(u64, &str)) {
+    fn add(&mut self, seed: u64, on_failure: &impl Fn(u64, &str)) {
         self.seeds += 1;
-        let failure = match run_apart(&crate::plan::plan(seed), false) {
+        let failure = match run_isolated(&crate::plan::plan(seed), false) {
             Ok(report) => {
                 self.simulated_seconds += report.simulated as f64 / 1e9;
                 self.acknowledged += report.acknowledged;
@@ -125,12 +125,12 @@ impl Explored {
             Err(error) => Some(format!("{error:#}")),
         };
         if let Some(failure) = failure {
-            tell(seed, &failure);
+            on_failure(seed, &failure);
             self.failures.push((seed, failure));
         }
     }
 
-    fn and(mut self, other: Explored) -> Explored {
+    fn merge(mut self, other: Exploration) -> Exploration {
         self.seeds += other.seeds;
         self.simulated_seconds += other.simulated_seconds;
         self.acknowledged += other.acknowledged;

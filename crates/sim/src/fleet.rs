@@ -18,7 +18,10 @@ use store::log::Log;
 use store::state::Backend;
 
 use crate::oracles::complaints;
-use crate::world::{Birth, Dice, Farewell, Host, JournalBackend, Life, LifeId, NodeClock, SimDisk, SimNetwork, World};
+use crate::world::{
+    Disconnect, Host, Incarnation, IncarnationId, JournalBackend, NodeClock, ProcessResources, Rng, SimDisk,
+    SimNetwork, World,
+};
 
 /// The port on which every node serves clients.
 pub const HTTP_PORT: u16 = 7070;
@@ -34,26 +37,26 @@ pub const FIRST: Number = 1;
 
 /// The state of a node that the simulator can observe from outside the simulated world.
 #[derive(Default)]
-pub struct Shown {
+pub struct Observed {
     /// The node's cluster handle, once it is serving.
     pub cluster: Option<Arc<dyn Cluster>>,
     /// The node's log, once it is serving.
     pub log: Option<Log>,
     /// The number of times that the process has started serving, including internal restarts.
-    pub began: u64,
+    pub starts: u64,
     /// The reason that the process exited, if it has.
-    pub ended: Option<Ended>,
+    pub ended: Option<Exit>,
     /// The last warning that the process has logged.
     pub warning: Option<String>,
 }
 
 /// The reason that a process exited.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Ended {
+pub enum Exit {
     /// It was asked to stop.
-    Asked,
+    Requested,
     /// It stopped without being asked, for the given reason.
-    ByItself(String),
+    Unrequested(String),
     /// It stopped because it was removed from the cluster.
     Removed(String),
 }
@@ -95,11 +98,11 @@ pub struct Machine {
     pub disk: SimDisk,
     pub clock: NodeClock,
     /// The running process, if there is one.
-    pub life: Option<Life>,
+    pub life: Option<Incarnation>,
     /// The observable state of the current process.
-    pub shown: Arc<Mutex<Shown>>,
+    pub observed: Arc<Mutex<Observed>>,
     /// Whether the machine is powered off.
-    pub dark: bool,
+    pub powered_off: bool,
     /// The highest level that the machine's binary supports.
     level_max: Level,
     /// The simulated time that compiling a module takes.
@@ -110,14 +113,14 @@ pub struct Machine {
     last_exit: Option<String>,
     stop: Arc<Notify>,
     config: Config,
-    dice: Dice,
+    rng: Rng,
 }
 
 /// All simulated machines.
 pub struct Fleet {
     world: World,
     network: SimNetwork,
-    dice: Dice,
+    rng: Rng,
     sizes: Sizes,
     /// Whether nodes open a Kafka port when they start.
     pub serves_kafka: bool,
@@ -134,19 +137,19 @@ impl Fleet {
     pub fn new(
         world: &World,
         network: &SimNetwork,
-        dice: &Dice,
+        rng: &Rng,
         ([nodes, beside], level_max): ([Number; 2], Level),
         sizes: Sizes,
     ) -> anyhow::Result<Fleet> {
         let machines = (1..=nodes + beside).map(|number| {
             let founder = if number <= nodes { FIRST } else { nodes + 1 };
-            let machine = Machine::new(world, dice, (number, founder), sizes)?;
+            let machine = Machine::new(world, rng, (number, founder), sizes)?;
             Ok(Machine { level_max, ..machine })
         });
         Ok(Fleet {
             world: world.clone(),
             network: network.clone(),
-            dice: dice.clone(),
+            rng: rng.clone(),
             sizes,
             serves_kafka: false,
             machines: machines.collect::<anyhow::Result<_>>()?,
@@ -159,7 +162,7 @@ impl Fleet {
         let number = Number::try_from(self.machines.len() + 1)
             .ok()
             .filter(|number| *number < 50)?;
-        let mut machine = Machine::new(&self.world, &self.dice, (number, FIRST), self.sizes).ok()?;
+        let mut machine = Machine::new(&self.world, &self.rng, (number, FIRST), self.sizes).ok()?;
         machine.config.learner = learner;
         self.machines.push(machine);
         Some(number)
@@ -183,16 +186,16 @@ impl Fleet {
             return;
         };
         machine.config.kafka = kafka.and_then(|address| address.parse().ok());
-        machine.dark = false;
-        network.set_dark(Host(number), false);
+        machine.powered_off = false;
+        network.set_powered_off(Host(number), false);
         machine.lives += 1;
         machine.stop = Arc::new(Notify::new());
-        *machine.shown.lock() = Shown::default();
-        let life = Life::begin(
+        *machine.observed.lock() = Observed::default();
+        let life = Incarnation::start(
             &world,
-            Birth {
+            ProcessResources {
                 host: Host(number),
-                dice: machine.dice.split(machine.lives),
+                rng: machine.rng.split(machine.lives),
                 clock: machine.clock.clone(),
                 disk: &machine.disk,
                 network: &network,
@@ -201,7 +204,7 @@ impl Fleet {
         let process = process(
             (machine.config.clone(), machine.level_max),
             crate::world::with_compile_time(&life.environment, machine.compile_time),
-            machine.shown.clone(),
+            machine.observed.clone(),
             machine.stop.clone(),
         );
         life.environment.spawn("process", process);
@@ -211,22 +214,22 @@ impl Fleet {
 
     /// Kills a node's process, as with SIGKILL. Its writes are preserved, and its connections are reset.
     pub fn kill(&mut self, number: Number) {
-        self.end(number, Farewell::Reset);
+        self.end(number, Disconnect::Reset);
     }
 
     /// Cuts a machine's power. Unsynced writes may be lost, and its peers are not notified.
     pub fn lose_power(&mut self, number: Number) {
-        self.end(number, Farewell::Silence);
+        self.end(number, Disconnect::Silence);
         let network = self.network.clone();
         if let Some(machine) = self.machine_mut(number) {
             machine.disk.lose_power();
-            machine.dark = true;
-            network.set_dark(Host(number), true);
-            network.ask_for_signs(Host(number));
+            machine.powered_off = true;
+            network.set_powered_off(Host(number), true);
+            network.schedule_keepalive(Host(number));
         }
     }
 
-    fn end(&mut self, number: Number, farewell: Farewell) {
+    fn end(&mut self, number: Number, farewell: Disconnect) {
         let (world, network) = (self.world.clone(), self.network.clone());
         let Some(machine) = self.machine_mut(number) else {
             return;
@@ -235,12 +238,12 @@ impl Fleet {
         world.trace(format_args!("end {number} {farewell:?}"));
         // An interrupted sync fails, but a real process would not live to log that.
         complaints::ignoring(|| life.end());
-        machine.last_exit = machine.stopped_by_itself().or(machine.last_exit.take());
-        network.end_life(life.id, farewell);
-        machine.disk.end_life();
-        let shown = std::mem::take(&mut *machine.shown.lock());
-        machine.shown.lock().ended = shown.ended.clone();
-        drop(shown);
+        machine.last_exit = machine.unrequested_exit().or(machine.last_exit.take());
+        network.close_all(life.id, farewell);
+        machine.disk.release_locks();
+        let observed = std::mem::take(&mut *machine.observed.lock());
+        machine.observed.lock().ended = observed.ended.clone();
+        drop(observed);
     }
 
     /// Sets the highest level that a node's binary supports, starting with its next start.
@@ -262,17 +265,17 @@ impl Fleet {
 
     /// Cleans up after the process `life` if it has exited, or if its disk has triggered a power loss. In either case,
     /// returns its machine's number.
-    pub fn reap(&mut self, life: LifeId) -> Option<Number> {
+    pub fn reap(&mut self, life: IncarnationId) -> Option<Number> {
         let is_of = |machine: &&mut Machine| machine.life.as_ref().is_some_and(|it| it.id == life);
         let machine = self.machines.iter_mut().find(is_of)?;
         let number = machine.number;
-        if machine.disk.take_death() {
+        if machine.disk.take_power_loss() {
             self.lose_power(number);
             return Some(number);
         }
-        let ended = machine.shown.lock().ended.is_some();
+        let ended = machine.observed.lock().ended.is_some();
         if ended {
-            self.end(number, Farewell::Reset);
+            self.end(number, Disconnect::Reset);
             return Some(number);
         }
         None
@@ -280,7 +283,7 @@ impl Fleet {
 
     /// Returns the machine on which the process `life` runs.
     #[must_use]
-    pub fn of_life(&self, life: LifeId) -> Option<&Machine> {
+    pub fn of_life(&self, life: IncarnationId) -> Option<&Machine> {
         let is_of = |machine: &&Machine| machine.life.as_ref().is_some_and(|it| it.id == life);
         self.machines.iter().find(is_of)
     }
@@ -319,9 +322,9 @@ impl Fleet {
 }
 
 impl Machine {
-    fn new(world: &World, dice: &Dice, (number, founder): (Number, Number), sizes: Sizes) -> anyhow::Result<Machine> {
-        let mut dice = dice.split(number.into());
-        let drift = i64::try_from(dice.between(0, 400)).unwrap_or_default() - 200;
+    fn new(world: &World, rng: &Rng, (number, founder): (Number, Number), sizes: Sizes) -> anyhow::Result<Machine> {
+        let mut rng = rng.split(number.into());
+        let drift = i64::try_from(rng.between(0, 400)).unwrap_or_default() - 200;
         let host = Host(number);
         let flags = Flags {
             name: Some(name(number)),
@@ -342,34 +345,34 @@ impl Machine {
         Ok(Machine {
             number,
             founder,
-            disk: SimDisk::new(world, dice.split(1)),
+            disk: SimDisk::new(world, rng.split(1)),
             clock: NodeClock::new(world.clone(), drift),
             life: None,
-            shown: Arc::default(),
-            dark: false,
+            observed: Arc::default(),
+            powered_off: false,
             level_max: LEVEL_MAX,
             compile_time: Duration::ZERO,
             lives: 0,
             last_exit: None,
             stop: Arc::new(Notify::new()),
             config,
-            dice: dice.split(2),
+            rng: rng.split(2),
         })
     }
 
     /// Returns the node's status, if it is serving.
     #[must_use]
     pub fn status(&self) -> Option<Status> {
-        let cluster = self.shown.lock().cluster.clone()?;
+        let cluster = self.observed.lock().cluster.clone()?;
         Some(cluster.status())
     }
 
     /// Returns the reason that the process exited, if it was not asked to.
     #[must_use]
-    pub fn stopped_by_itself(&self) -> Option<String> {
-        match &self.shown.lock().ended {
-            Some(Ended::ByItself(reason) | Ended::Removed(reason)) => Some(reason.clone()),
-            Some(Ended::Asked) | None => None,
+    pub fn unrequested_exit(&self) -> Option<String> {
+        match &self.observed.lock().ended {
+            Some(Exit::Unrequested(reason) | Exit::Removed(reason)) => Some(reason.clone()),
+            Some(Exit::Requested) | None => None,
         }
     }
 
@@ -381,7 +384,7 @@ impl Machine {
         } else {
             "it is not running"
         };
-        let warning = self.shown.lock().warning.clone();
+        let warning = self.observed.lock().warning.clone();
         let warning = warning.map(|text| format!(", last warning: {text}"));
         let exit = self.last_exit.as_ref().map(|text| format!(", last exit: {text}"));
         format!("{state}{}{}", warning.unwrap_or_default(), exit.unwrap_or_default())
@@ -390,13 +393,13 @@ impl Machine {
     /// Returns whether the process exited because the node was removed from the cluster.
     #[must_use]
     pub fn was_removed(&self) -> bool {
-        matches!(self.shown.lock().ended, Some(Ended::Removed(_)))
+        matches!(self.observed.lock().ended, Some(Exit::Removed(_)))
     }
 
     /// Returns the disk as an operator can access it while no process is running.
     #[must_use]
     pub fn offline_disk(&self) -> Arc<dyn Disk> {
-        Arc::new(self.disk.of_life(Arc::default()))
+        Arc::new(self.disk.for_process(Arc::default()))
     }
 }
 
@@ -420,7 +423,7 @@ pub fn data() -> PathBuf {
 async fn process(
     (config, level_max): (Config, Level),
     environment: Environment,
-    shown: Arc<Mutex<Shown>>,
+    observed: Arc<Mutex<Observed>>,
     stop: Arc<Notify>,
 ) {
     let disk = environment.disk.clone();
@@ -428,12 +431,12 @@ async fn process(
         let backend = JournalBackend::open(&disk, directory)?;
         Ok(Arc::new(backend) as Arc<dyn Backend>)
     };
-    let show = shown.clone();
+    let show = observed.clone();
     let began = move |assembled: &Assembled| {
-        let mut shown = show.lock();
-        shown.cluster = Some(assembled.node().cluster());
-        shown.log = Some(assembled.node().log());
-        shown.began += 1;
+        let mut observed = show.lock();
+        observed.cluster = Some(assembled.node().cluster());
+        observed.log = Some(assembled.node().log());
+        observed.starts += 1;
     };
     let over = Over {
         state: Arc::new(state),
@@ -451,7 +454,7 @@ async fn process(
     let started = select_biased! {
         started = Running::start_over(config, environment, binary, over).fuse() => started,
         () = stop.notified().fuse() => {
-            shown.lock().ended = Some(Ended::Asked);
+            observed.lock().ended = Some(Exit::Requested);
             return;
         }
     };
@@ -459,9 +462,9 @@ async fn process(
         Ok(running) => running,
         Err(error) => {
             let reason = error.to_string();
-            shown.lock().ended = Some(match error.removed() {
-                Some(_) => Ended::Removed(reason),
-                None => Ended::ByItself(reason),
+            observed.lock().ended = Some(match error.removed() {
+                Some(_) => Exit::Removed(reason),
+                None => Exit::Unrequested(reason),
             });
             return;
         }
@@ -471,25 +474,25 @@ async fn process(
         () = stop.notified().fuse() => None,
     };
     let ended = match reason {
-        Some(reason) if running.was_removed() => Ended::Removed(reason),
-        Some(reason) => Ended::ByItself(reason),
+        Some(reason) if running.was_removed() => Exit::Removed(reason),
+        Some(reason) => Exit::Unrequested(reason),
         None => {
             running.shutdown().await;
-            Ended::Asked
+            Exit::Requested
         }
     };
-    shown.lock().ended = Some(ended);
+    observed.lock().ended = Some(ended);
 }
 
 /// Starts a process on a client machine. Its disk is irrelevant, and it is never killed.
 #[must_use]
-pub fn outsider(world: &World, network: &SimNetwork, dice: &Dice, host: Host) -> Life {
-    let disk = SimDisk::new(world, dice.split(1));
-    Life::begin(
+pub fn start_client_machine(world: &World, network: &SimNetwork, rng: &Rng, host: Host) -> Incarnation {
+    let disk = SimDisk::new(world, rng.split(1));
+    Incarnation::start(
         world,
-        Birth {
+        ProcessResources {
             host,
-            dice: dice.split(2),
+            rng: rng.split(2),
             clock: NodeClock::new(world.clone(), 0),
             disk: &disk,
             network,

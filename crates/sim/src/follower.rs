@@ -15,7 +15,7 @@ pub const FOLLOWED: (&str, &str) = ("ledger", "accounts");
 /// The client's name.
 const NAME: &str = "follower";
 /// The delay before a retry.
-const AGAIN: Duration = Duration::from_millis(200);
+const RETRY_DELAY: Duration = Duration::from_millis(200);
 
 /// The copy of the table: each account's balance.
 pub type Copied = BTreeMap<Bytes, i64>;
@@ -42,22 +42,22 @@ pub fn follow(
             let mut changes = admin.row_changes(application, table, parameters);
             loop {
                 match changes.next().await {
-                    Ok(Some(change)) => take(&mut copied.lock(), change),
+                    Ok(Some(change)) => apply_change(&mut copied.lock(), change),
                     Err(error) if error.code() == Code::FeedOff => {
                         // If this request fails, the feed is still off on the next attempt, which repeats the request.
                         admin.switch_feed(application, table, true).await.ok();
                         break;
                     }
                     Err(error) if error.code() == Code::ChangesGone => break,
-                    Ok(None) | Err(_) => environment.sleep(AGAIN).await,
+                    Ok(None) | Err(_) => environment.sleep(RETRY_DELAY).await,
                 }
             }
-            environment.sleep(AGAIN).await;
+            environment.sleep(RETRY_DELAY).await;
         }
     })
 }
 
-fn take(copied: &mut Copied, change: RowChange) {
+fn apply_change(copied: &mut Copied, change: RowChange) {
     let Some(FollowedRow { key, document, .. }) = change.row else {
         return;
     };

@@ -45,28 +45,28 @@ pub struct History {
 
 /// A handle to a recorded operation on a register.
 #[derive(Debug, Clone)]
-pub struct Called {
+pub struct OperationHandle {
     key: String,
     at: usize,
 }
 
 impl History {
     /// Records the start of an operation on a register.
-    pub fn call(&mut self, key: &str, now: Nanos, action: Action) -> Called {
+    pub fn call(&mut self, key: &str, now: Nanos, action: Action) -> OperationHandle {
         let operations = self.registers.entry(key.to_owned()).or_default();
         operations.push(Operation {
             called: now,
             returned: None,
             action,
         });
-        Called {
+        OperationHandle {
             key: key.to_owned(),
             at: operations.len() - 1,
         }
     }
 
     /// Records the response to an operation. For a read, `action` contains the value that was read.
-    pub fn answer(&mut self, called: &Called, now: Nanos, action: Option<Action>) {
+    pub fn complete(&mut self, called: &OperationHandle, now: Nanos, action: Option<Action>) {
         let operations = self.registers.get_mut(&called.key);
         if let Some(operation) = operations.and_then(|all| all.get_mut(called.at)) {
             operation.returned = Some(now);
@@ -75,7 +75,7 @@ impl History {
     }
 
     /// Marks an operation as definitely not applied, by turning it into a read without a response.
-    pub fn take_back(&mut self, called: &Called) {
+    pub fn discard(&mut self, called: &OperationHandle) {
         let operations = self.registers.get_mut(&called.key);
         if let Some(operation) = operations.and_then(|all| all.get_mut(called.at)) {
             operation.action = Action::Read(None);

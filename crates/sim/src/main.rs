@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use clap::{Parser, Subcommand};
-use sim::explore::{Bound, explore, run_apart};
+use sim::explore::{Bound, explore, run_isolated};
 use sim::oracles::complaints;
 use sim::plan::plan;
 use sim::run::Report;
@@ -68,7 +68,7 @@ enum Verb {
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
     complaints::listen(&arguments.log);
-    match go(&arguments) {
+    match dispatch(&arguments) {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => ExitCode::FAILURE,
         Err(error) => {
@@ -78,15 +78,15 @@ fn main() -> ExitCode {
     }
 }
 
-fn go(arguments: &Arguments) -> anyhow::Result<bool> {
+fn dispatch(arguments: &Arguments) -> anyhow::Result<bool> {
     match &arguments.verb {
         Some(Verb::Plan { seed }) => {
             print!("{}", plan(*seed));
             Ok(true)
         }
         Some(Verb::Shrink { seed }) => {
-            let told = |script: &Script| eprintln!("{} statements left", script.statements.len());
-            match shrink(&plan(*seed), told) {
+            let report_progress = |script: &Script| eprintln!("{} statements left", script.statements.len());
+            match shrink(&plan(*seed), report_progress) {
                 Some(script) => print!("{script}"),
                 None => println!("seed {seed} does not fail"),
             }
@@ -105,7 +105,7 @@ fn go(arguments: &Arguments) -> anyhow::Result<bool> {
                 Bound::Time(Duration::from_secs_f64(minutes * 60.0)),
             )),
             (None, Some(seeds), _) => Ok(explore_for(arguments, Bound::FirstFailure(seeds))),
-            (None, None, Some(seed)) => one(arguments, seed),
+            (None, None, Some(seed)) => run_seed(arguments, seed),
             (None, None, None) => {
                 anyhow::bail!(
                     "specify --seed to run one seed, or --minutes or --seeds to explore; see --help for more options"
@@ -115,15 +115,15 @@ fn go(arguments: &Arguments) -> anyhow::Result<bool> {
     }
 }
 
-fn one(arguments: &Arguments, seed: u64) -> anyhow::Result<bool> {
-    let report = run_apart(&plan(seed), arguments.trace.is_some())?;
+fn run_seed(arguments: &Arguments, seed: u64) -> anyhow::Result<bool> {
+    let report = run_isolated(&plan(seed), arguments.trace.is_some())?;
     if let Some(path) = &arguments.trace {
         std::fs::write(path, &report.trace_text)?;
     }
-    Ok(say(&format!("seed {seed}"), &report))
+    Ok(print_report(&format!("seed {seed}"), &report))
 }
 
-fn say(what: &str, report: &Report) -> bool {
+fn print_report(what: &str, report: &Report) -> bool {
     let seconds = report.simulated as f64 / 1e9;
     let (hash, lines) = report.trace;
     println!(
@@ -138,10 +138,10 @@ fn say(what: &str, report: &Report) -> bool {
 }
 
 fn explore_for(arguments: &Arguments, bound: Bound) -> bool {
-    let told = |seed: u64, failure: &str| {
+    let report_progress = |seed: u64, failure: &str| {
         println!("seed {seed}: {failure}\n  cargo run --release -p sim -- --seed {seed}");
     };
-    let explored = explore(arguments.first, bound, arguments.threads, told);
+    let explored = explore(arguments.first, bound, arguments.threads, report_progress);
     println!(
         "{} seeds, {:.0} seeds per minute, {:.0} simulated seconds, {} commands acknowledged, {} failures",
         explored.seeds,
@@ -157,14 +157,14 @@ fn scenario(file: &PathBuf, accept: bool) -> anyhow::Result<bool> {
     let name = file.display().to_string();
     let text = std::fs::read_to_string(file).with_context(|| name.clone())?;
     let script: Script = text.parse().with_context(|| name.clone())?;
-    let report = run_apart(&script, false)?;
-    let well = say(&name, &report);
+    let report = run_isolated(&script, false)?;
+    let passed = print_report(&name, &report);
     let now = report.script.to_string();
-    if accept && well {
+    if accept && passed {
         std::fs::write(file, now)?;
     } else if now != text {
         println!("{name}: it prints something else than what is recorded:\n{now}");
         return Ok(false);
     }
-    Ok(well)
+    Ok(passed)
 }

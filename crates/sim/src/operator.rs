@@ -19,10 +19,10 @@ use crate::clients::{ACCOUNTS, BALANCE, account};
 /// The applications that every cluster runs.
 const APPLICATIONS: [&str; 2] = ["ledger", "bench"];
 /// The deadline for one operator request.
-const PATIENCE: Duration = Duration::from_secs(60);
+const REQUEST_DEADLINE: Duration = Duration::from_secs(60);
 
 /// When the operator polls all nodes: the deadline for each node, and the pause between rounds.
-const ROUND: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 const POISON: &str = "application = \"poison\"\nversion = 1\n\n[[commands]]\nname = \"drink\"\n";
 
@@ -160,7 +160,9 @@ impl Operator {
     /// # Errors
     /// Fails if the client options are invalid, which is a bug in the simulator.
     pub fn new(environment: Environment, addresses: Vec<String>) -> Result<Operator, Error> {
-        let options = Options::new(addresses.clone()).named("operator").deadline(PATIENCE);
+        let options = Options::new(addresses.clone())
+            .named("operator")
+            .deadline(REQUEST_DEADLINE);
         let admin = Admin::new(environment.clone(), options.clone())?;
         Ok(Operator {
             environment,
@@ -219,13 +221,13 @@ impl Operator {
     /// Never fails. The result of each request is only logged.
     pub async fn follow(&self, other: &Operator) -> anyhow::Result<()> {
         for application in APPLICATIONS {
-            let asked = MigrationRequest {
+            let request = MigrationRequest {
                 from: other.addresses.clone(),
                 application: application.to_owned(),
                 follow: true,
                 ..MigrationRequest::default()
             };
-            let planned = self.admin.here().plan_migration(&asked).await;
+            let planned = self.admin.here().plan_migration(&request).await;
             tracing::info!("follow {application}: {planned:?}");
         }
         Ok(())
@@ -236,12 +238,12 @@ impl Operator {
     /// # Errors
     /// Fails if the cluster rejects the request or does not respond.
     pub async fn take_over(&self, other: &Operator, hold_ms: u64) -> anyhow::Result<()> {
-        let asked = TakeoverRequest {
+        let request = TakeoverRequest {
             from: other.addresses.clone(),
             hold_ms: Some(hold_ms),
             ..TakeoverRequest::default()
         };
-        self.admin.here().take_over(&asked).await?;
+        self.admin.here().take_over(&request).await?;
         Ok(())
     }
 
@@ -258,7 +260,7 @@ impl Operator {
     ///
     /// # Errors
     /// Fails if there is no such version, or if either request succeeds.
-    pub async fn bring_in_another(&self, application: &str, version: u32) -> anyhow::Result<[&'static str; 2]> {
+    pub async fn upload_mismatched_module(&self, application: &str, version: u32) -> anyhow::Result<[&'static str; 2]> {
         let Package { manifest, code, .. } = package(application, version)?;
         let PackagedCode::Module(mut other) = code else {
             anyhow::bail!("{application} {version} has no module");
@@ -314,7 +316,7 @@ impl Operator {
     /// # Errors
     /// Fails only if a client cannot be created. Requests that are rejected or time out are retried.
     pub async fn skip_failing(&self) -> anyhow::Result<()> {
-        let options = self.options.clone().deadline(ROUND);
+        let options = self.options.clone().deadline(POLL_INTERVAL);
         let admin = Admin::new(self.environment.clone(), options)?;
         loop {
             for address in &self.addresses {
@@ -327,7 +329,7 @@ impl Operator {
                     tracing::info!("skip: {skipped:?}");
                 }
             }
-            self.environment.sleep(ROUND).await;
+            self.environment.sleep(POLL_INTERVAL).await;
         }
     }
 
@@ -364,7 +366,7 @@ impl Operator {
     ///
     /// # Errors
     /// Fails if the cluster rejects the request or does not respond.
-    pub async fn give_up_members(&self) -> anyhow::Result<()> {
+    pub async fn abort_membership_change(&self) -> anyhow::Result<()> {
         let changes = self.admin.all_changes().await?.changes;
         let under_way = |change: &&AnyChange| change.kind == "members" && !change.stage.is_final();
         if let Some(change) = changes.iter().find(under_way) {

@@ -11,9 +11,9 @@ mod trouble;
 use machine::LEVEL_MAX;
 
 use crate::fleet::{Number, Sizes};
-use crate::script::{Act, Script, Statement, Who};
-use crate::world::{Dice, MILLISECOND, Nanos, SECOND};
-use trouble::Trouble;
+use crate::script::{Action, NodeSelector, Script, Statement};
+use crate::world::{MILLISECOND, Nanos, Rng, SECOND};
+use trouble::Fault;
 
 /// Returns the script for a seed.
 #[must_use]
@@ -25,9 +25,9 @@ pub fn plan(seed: u64) -> Script {
 }
 
 fn of_one_cluster(seed: u64) -> Script {
-    let mut dice = Dice::new(seed, "plan");
+    let mut dice = Rng::new(seed, "plan");
     let nodes = if dice.per_mille(700) { 3 } else { 5 };
-    let mut size = Dice::new(seed, "size");
+    let mut size = Rng::new(seed, "size");
     let nodes = if size.per_mille(250) {
         [1, 2, 4, 6, 7][size.index(5)]
     } else {
@@ -38,9 +38,9 @@ fn of_one_cluster(seed: u64) -> Script {
         victims: victims(&mut dice, nodes),
         length: length(&mut dice),
         acts: Vec::new(),
-        dice,
+        rng: dice,
     };
-    plan.draw(&Trouble::ALL);
+    plan.draw(&Fault::ALL);
     plan.draw_changes(seed);
     let level = plan.draw_levels(seed);
     if level.is_none() {
@@ -55,45 +55,45 @@ fn of_one_cluster(seed: u64) -> Script {
 
 /// Draws the length of a run. Most runs are short, because several short runs try more combinations of faults than one
 /// long run.
-fn length(dice: &mut Dice) -> Nanos {
-    let seconds_max = if dice.per_mille(100) { 45 } else { 12 };
-    dice.between(4, seconds_max) * SECOND
+fn length(rng: &mut Rng) -> Nanos {
+    let seconds_max = if rng.per_mille(100) { 45 } else { 12 };
+    rng.between(4, seconds_max) * SECOND
 }
 
-fn sizes(dice: &mut Dice) -> Sizes {
+fn sizes(rng: &mut Rng) -> Sizes {
     Sizes {
-        log_segment_bytes: [16 << 10, 64 << 10, 256 << 10, 1 << 20][dice.index(4)],
-        snapshot_log_bytes: [4 << 10, 32 << 10, 256 << 10][dice.index(3)],
-        log_keep_entries: [0, 20, 500][dice.index(3)],
-        scan_seconds: [5, 20, 600][dice.index(3)],
+        log_segment_bytes: [16 << 10, 64 << 10, 256 << 10, 1 << 20][rng.index(4)],
+        snapshot_log_bytes: [4 << 10, 32 << 10, 256 << 10][rng.index(3)],
+        log_keep_entries: [0, 20, 500][rng.index(3)],
+        scan_seconds: [5, 20, 600][rng.index(3)],
         // Usually zero, because retention would prevent almost all purging.
-        replay_keep_bytes: [0, 0, 512 << 10, 64 << 20][dice.index(4)],
+        replay_keep_bytes: [0, 0, 512 << 10, 64 << 20][rng.index(4)],
     }
 }
 
 /// Draws the nodes whose disks may lose durable data. They are fewer than half, because the cluster could not recover
 /// from more.
-fn victims(dice: &mut Dice, nodes: Number) -> Vec<Number> {
+fn victims(rng: &mut Rng, nodes: Number) -> Vec<Number> {
     let mut all: Vec<Number> = (1..=nodes).collect();
     while all.len() > usize::from(nodes - 1) / 2 {
-        all.remove(dice.index(all.len()));
+        all.remove(rng.index(all.len()));
     }
     all
 }
 
 struct Plan {
-    dice: Dice,
+    rng: Rng,
     nodes: Number,
     victims: Vec<Number>,
     length: Nanos,
-    acts: Vec<(Nanos, Act)>,
+    acts: Vec<(Nanos, Action)>,
 }
 
 impl Plan {
     fn into_script(self, seed: u64, (nodes, beside): (Number, Number), level: Option<u16>) -> Script {
         let Plan {
             mut acts,
-            mut dice,
+            rng: mut dice,
             length,
             ..
         } = self;
@@ -125,16 +125,16 @@ impl Plan {
         }
     }
 
-    fn draw(&mut self, kinds: &[Trouble]) {
-        let share = [100, 300, 300, 700][self.dice.index(4)];
-        let picked = kinds.iter().copied().filter(|_| self.dice.per_mille(share));
-        let picked: Vec<Trouble> = picked.collect();
+    fn draw(&mut self, kinds: &[Fault]) {
+        let share = [100, 300, 300, 700][self.rng.index(4)];
+        let picked = kinds.iter().copied().filter(|_| self.rng.per_mille(share));
+        let picked: Vec<Fault> = picked.collect();
         // The approximate mean time between two faults.
-        let gap = [100, 300, 1000, 2000][self.dice.index(4)] * MILLISECOND;
+        let gap = [100, 300, 1000, 2000][self.rng.index(4)] * MILLISECOND;
         let mut at = 0;
         while at < self.length {
-            at += self.dice.between(gap / 10, 2 * gap);
-            if let Some(trouble) = self.dice.pick(&picked).copied() {
+            at += self.rng.between(gap / 10, 2 * gap);
+            if let Some(trouble) = self.rng.pick(&picked).copied() {
                 self.add(trouble, at);
             }
         }
@@ -143,113 +143,113 @@ impl Plan {
     /// Draws changes with safeguards, and an entry that crashes every node. They use a separate random stream, so that
     /// they do not affect the rest of a seed's plan.
     fn draw_changes(&mut self, seed: u64) {
-        let dice = std::mem::replace(&mut self.dice, Dice::new(seed, "changes"));
-        if self.dice.per_mille(400) {
-            let picked = Trouble::CHANGES[self.dice.index(Trouble::CHANGES.len())];
+        let rng = std::mem::replace(&mut self.rng, Rng::new(seed, "changes"));
+        if self.rng.per_mille(400) {
+            let picked = Fault::CHANGES[self.rng.index(Fault::CHANGES.len())];
             let mut at = 0;
             while at < self.length {
-                at += self.dice.between(SECOND, self.length / 2);
+                at += self.rng.between(SECOND, self.length / 2);
                 self.add(picked, at);
             }
         }
-        self.dice = dice;
+        self.rng = rng;
     }
 
     /// Optionally adds a client that follows a table's change feed.
     fn draw_follower(&mut self, seed: u64) {
-        let mut dice = Dice::new(seed, "follower");
-        if dice.per_mille(300) {
-            let at = dice.below(self.length);
-            self.push(at, Act::Watch);
+        let mut rng = Rng::new(seed, "follower");
+        if rng.per_mille(300) {
+            let at = rng.below(self.length);
+            self.push(at, Action::Watch);
         }
     }
 
     /// Optionally starts the cluster with older binaries, and replaces them one by one while the operator tries to
     /// raise the level. Returns the level of the older binaries.
     fn draw_levels(&mut self, seed: u64) -> Option<u16> {
-        let dice = std::mem::replace(&mut self.dice, Dice::new(seed, "levels"));
-        let older = u16::try_from(self.dice.between(1, u64::from(LEVEL_MAX.0) - 1)).ok();
-        let older = older.filter(|_| self.dice.per_mille(250));
+        let rng = std::mem::replace(&mut self.rng, Rng::new(seed, "levels"));
+        let older = u16::try_from(self.rng.between(1, u64::from(LEVEL_MAX.0) - 1)).ok();
+        let older = older.filter(|_| self.rng.per_mille(250));
         if older.is_some() {
             for number in 1..=self.nodes {
-                let at = self.dice.below(self.length / 2);
+                let at = self.rng.below(self.length / 2);
                 self.replace(number, at);
             }
-            for _ in 0..self.dice.between(1, 12) {
-                let at = self.dice.below(self.length);
-                self.push(at, Act::Raise);
+            for _ in 0..self.rng.between(1, 12) {
+                let at = self.rng.below(self.length);
+                self.push(at, Action::Raise);
             }
         }
-        self.dice = dice;
+        self.rng = rng;
         older
     }
 
     /// Draws membership operations: wiped nodes, leadership transfers, drains, and changes of the voter set.
     fn draw_members(&mut self, seed: u64) {
-        let dice = std::mem::replace(&mut self.dice, Dice::new(seed, "members"));
-        if self.dice.per_mille(350) {
+        let rng = std::mem::replace(&mut self.rng, Rng::new(seed, "members"));
+        if self.rng.per_mille(350) {
             let mut at = 0;
             while at < self.length {
-                at += self.dice.between(SECOND, self.length / 2);
-                let (who, end) = (Who::Node(self.node()), at + self.while_it_lasts());
-                match self.dice.below(5) {
-                    0 => self.push(at, Act::Lead(who)),
-                    1 => self.push(at, Act::Drain(who)),
-                    2 => self.lose_all(at, end),
+                at += self.rng.between(SECOND, self.length / 2);
+                let (who, end) = (NodeSelector::Node(self.node()), at + self.fault_duration());
+                match self.rng.below(5) {
+                    0 => self.push(at, Action::Lead(who)),
+                    1 => self.push(at, Action::Drain(who)),
+                    2 => self.wipe_victim(at, end),
                     _ => self.vote(at),
                 }
             }
         }
-        self.dice = dice;
+        self.rng = rng;
     }
 
-    fn lose_all(&mut self, at: Nanos, end: Nanos) {
-        let Some(victim) = self.dice.pick(&self.victims).copied() else {
+    fn wipe_victim(&mut self, at: Nanos, end: Nanos) {
+        let Some(victim) = self.rng.pick(&self.victims).copied() else {
             return;
         };
-        let who = Who::Node(victim);
-        self.push(at, Act::Kill(who));
-        self.push(at + MILLISECOND, Act::Wipe(who));
-        self.push(end + 2 * MILLISECOND, Act::Start(who));
+        let who = NodeSelector::Node(victim);
+        self.push(at, Action::Kill(who));
+        self.push(at + MILLISECOND, Action::Wipe(who));
+        self.push(end + 2 * MILLISECOND, Action::Start(who));
     }
 
     /// Optionally loses half of an even-sized cluster permanently, including all nodes whose disks may have lost data.
     /// The rest hold every acknowledged entry, but need a forced recovery. The founder survives, because new nodes join
     /// through it.
     fn draw_recovery(&mut self, seed: u64) {
-        let dice = std::mem::replace(&mut self.dice, Dice::new(seed, "recovery"));
-        if self.nodes.is_multiple_of(2) && self.dice.per_mille(700) && !self.victims.contains(&1) {
+        let rng = std::mem::replace(&mut self.rng, Rng::new(seed, "recovery"));
+        if self.nodes.is_multiple_of(2) && self.rng.per_mille(700) && !self.victims.contains(&1) {
             let sound = (2..=self.nodes).filter(|number| !self.victims.contains(number));
             let lost: Vec<Number> = self.victims.iter().copied().chain(sound).collect();
             let lost = lost[..usize::from(self.nodes / 2)].to_vec();
-            let at = self.dice.below(self.length);
-            let end = at + self.while_it_lasts();
-            self.push(at, Act::RecoverWithout(lost.clone()));
+            let at = self.rng.below(self.length);
+            let end = at + self.fault_duration();
+            self.push(at, Action::RecoverWithout(lost.clone()));
             for number in lost {
-                self.push(end, Act::Start(Who::Node(number)));
+                self.push(end, Action::Start(NodeSelector::Node(number)));
             }
         }
-        self.dice = dice;
+        self.rng = rng;
     }
 
     /// Optionally plans a voter that is not running yet, and sometimes aborts that plan.
     fn draw_newcomers(&mut self, seed: u64) {
-        let dice = std::mem::replace(&mut self.dice, Dice::new(seed, "newcomers"));
-        if self.dice.per_mille(150) {
-            let at = self.dice.below(self.length);
-            self.push(at, Act::Expect);
-            if self.dice.flip() {
-                let later = at + self.while_it_lasts();
-                self.push(later, Act::GiveUp);
+        let rng = std::mem::replace(&mut self.rng, Rng::new(seed, "newcomers"));
+        if self.rng.per_mille(150) {
+            let at = self.rng.below(self.length);
+            self.push(at, Action::Expect);
+            if self.rng.flip() {
+                let later = at + self.fault_duration();
+                self.push(later, Action::AbortMembershipChange);
             }
         }
-        self.dice = dice;
+        self.rng = rng;
     }
 
     /// Removes disk faults after the cluster has started to expect a voter that is not running, or has been recovered
     /// without half of its nodes. Any further loss could destroy committed data.
     fn spare_disks(&mut self) {
-        let is_at_its_limit = |act: &Act| matches!(act, Act::Expect | Act::RecoverWithout(_));
+        let is_at_its_limit = |act: &Action| matches!(act, Action::Expect | Action::RecoverWithout(_));
         let from = self
             .acts
             .iter()
@@ -260,7 +260,7 @@ impl Plan {
             return;
         };
         self.acts
-            .retain(|(at, act)| *at < from || !matches!(act, Act::Wipe(_) | Act::Flip(..)));
+            .retain(|(at, act)| *at < from || !matches!(act, Action::Wipe(_) | Action::Flip(..)));
     }
 
     /// Draws a new voter set in which a majority has reliable disks. The founder stays a member, because new nodes join
@@ -272,26 +272,26 @@ impl Plan {
         let also = victims
             .into_iter()
             .take(voters.len() - 1)
-            .filter(|victim| self.dice.per_mille(600) || *victim == 1);
+            .filter(|victim| self.rng.per_mille(600) || *victim == 1);
         voters.extend(also.collect::<Vec<_>>());
         voters.sort_unstable();
-        self.push(at, Act::Vote(voters));
+        self.push(at, Action::Vote(voters));
     }
 
-    fn push(&mut self, at: Nanos, act: Act) {
+    fn push(&mut self, at: Nanos, act: Action) {
         self.acts.push((at / MILLISECOND * MILLISECOND, act));
     }
 
     fn node(&mut self) -> Number {
-        1 + Number::try_from(self.dice.below(self.nodes.into())).unwrap_or(0)
+        1 + Number::try_from(self.rng.below(self.nodes.into())).unwrap_or(0)
     }
 
     /// Draws the duration of a fault: mostly short, and in long runs sometimes longer than any timeout.
-    fn while_it_lasts(&mut self) -> Nanos {
-        match self.dice.below(4) {
-            0 => self.dice.between(5, 300) * MILLISECOND,
-            1 | 2 => self.dice.between(300, 3000) * MILLISECOND,
-            _ => self.dice.between(3000, (self.length / MILLISECOND).min(25_000)) * MILLISECOND,
+    fn fault_duration(&mut self) -> Nanos {
+        match self.rng.below(4) {
+            0 => self.rng.between(5, 300) * MILLISECOND,
+            1 | 2 => self.rng.between(300, 3000) * MILLISECOND,
+            _ => self.rng.between(3000, (self.length / MILLISECOND).min(25_000)) * MILLISECOND,
         }
     }
 }

@@ -15,7 +15,7 @@ const NAME: &str = "auditor";
 /// The number of events between two commits.
 const COMMIT_EVENTS: usize = 20;
 /// The delay before a retry.
-const AGAIN: Duration = Duration::from_millis(200);
+const RETRY_DELAY: Duration = Duration::from_millis(200);
 
 /// The consumer's progress.
 #[derive(Debug, Default)]
@@ -51,7 +51,7 @@ pub fn read(
                         commit(&admin, read as u64, &consumed).await;
                     }
                 }
-                Ok(None) | Err(_) => environment.sleep(AGAIN).await,
+                Ok(None) | Err(_) => environment.sleep(RETRY_DELAY).await,
             }
         }
     })

@@ -22,7 +22,7 @@ use machine::{LEVEL_MAX, Level};
 use parking_lot::Mutex;
 
 use crate::clients::{REGISTERS_MIN, Sender, Shared};
-use crate::fleet::{FIRST, Fleet, HTTP_PORT, Number, outsider};
+use crate::fleet::{FIRST, Fleet, HTTP_PORT, Number, start_client_machine};
 use crate::follower::Copied;
 use crate::operator::Operator;
 use crate::oracles::durability::Durability;
@@ -31,9 +31,9 @@ use crate::oracles::staleness::Staleness;
 use crate::oracles::watch::{Finding, Watch};
 use crate::oracles::{Violation, complaints};
 use crate::reader::{self, Consumed};
-use crate::script::{Act, Event, Script, Statement};
+use crate::script::{Action, Event, Script, Statement};
 use crate::workloads::{Workload, Workloads};
-use crate::world::{Dice, Host, Life, Nanos, SECOND, SimNetwork, Step, Trace, World};
+use crate::world::{Host, Incarnation, Nanos, Rng, SECOND, SimNetwork, Step, Trace, World};
 
 /// The operator's machine. The clients' machines have the following numbers.
 const OPERATOR: Host = Host(100);
@@ -48,7 +48,7 @@ const SET_UP_MAX: Nanos = 60 * SECOND;
 /// The time limit for a condition that a script waits for.
 const UNTIL_MAX: Nanos = 120 * SECOND;
 /// The delay before a process that exited on its own is restarted, as a service manager would do.
-const START_AGAIN: Nanos = 2 * SECOND;
+const RESTART_DELAY: Nanos = 2 * SECOND;
 /// The maximum number of task steps within one simulated second. More indicates an infinite loop.
 const STEPS_MAX: u64 = 3_000_000;
 
@@ -82,9 +82,9 @@ struct Run {
     /// The operator's client for the second cluster.
     operator_beside: Operator,
     /// The process in which the operator's tasks run.
-    outside: Life,
+    operator_process: Incarnation,
     shared: Arc<Shared>,
-    clients: Vec<Life>,
+    clients: Vec<Incarnation>,
     workloads: Workloads,
     /// The consumer's progress.
     consumed: Arc<Mutex<Consumed>>,
@@ -101,7 +101,7 @@ struct Run {
     damage: checks::Damage,
     triggers: triggers::Triggers,
     /// The process of the burst clients, and their random number generator.
-    bursts: (Life, Dice),
+    bursts: (Incarnation, Rng),
     /// The last index in each node's copy of its disk.
     copies: BTreeMap<Number, machine::Index>,
     /// Acknowledged commands as of the last check.
@@ -119,7 +119,7 @@ struct Run {
     /// Processes to restart, each with its restart time.
     to_start: Vec<(Nanos, Number)>,
     /// Whether the faults have ended, so that every node must be running.
-    resting: bool,
+    faults_ended: bool,
     acted: Vec<String>,
     /// The time and step count at the start of the current simulated second.
     second: (Nanos, u64),
@@ -134,7 +134,7 @@ pub fn run(script: &Script, keep_trace: bool) -> anyhow::Result<Report> {
     drop(complaints::take());
     let mut run = Run::new(script, keep_trace)?;
     let mut script = script.clone();
-    let outcome = run.all(&mut script);
+    let outcome = run.execute(&mut script);
     let violation = outcome.err().map(|(oracle, what)| Violation {
         oracle,
         what,
@@ -146,8 +146,12 @@ pub fn run(script: &Script, keep_trace: bool) -> anyhow::Result<Report> {
 /// Returns the addresses at which the operator and the consumer look for the cluster. They include learners that the
 /// script adds later, because those may replace all the original nodes.
 fn known_addresses(script: &Script, fleet: &Fleet) -> Vec<String> {
-    let follows =
-        |statement: &&Statement| matches!(statement, Statement::Now(Act::Follow) | Statement::At(_, Act::Follow));
+    let follows = |statement: &&Statement| {
+        matches!(
+            statement,
+            Statement::Now(Action::JoinAsLearner) | Statement::At(_, Action::JoinAsLearner)
+        )
+    };
     let later = (script.nodes + script.beside + 1..).zip(script.statements.iter().filter(follows));
     let later = later.map(|(number, _)| Host(number).address(HTTP_PORT).to_string());
     fleet.addresses(FIRST).into_iter().chain(later).collect()
@@ -157,15 +161,15 @@ impl Run {
     fn new(script: &Script, keep_trace: bool) -> anyhow::Result<Run> {
         let world = World::new(script.seed, Trace::new(keep_trace));
 
-        let network = SimNetwork::new(&world, Dice::new(script.seed, "network"));
+        let network = SimNetwork::new(&world, Rng::new(script.seed, "network"));
         let fleet = Fleet::new(
             &world,
             &network,
-            &Dice::new(script.seed, "nodes"),
+            &Rng::new(script.seed, "nodes"),
             ([script.nodes, script.beside], script.level.map_or(LEVEL_MAX, Level)),
             script.sizes,
         )?;
-        let outside = outsider(&world, &network, &Dice::new(script.seed, "operator"), OPERATOR);
+        let outside = start_client_machine(&world, &network, &Rng::new(script.seed, "operator"), OPERATOR);
         let operator = Operator::new(outside.environment.clone(), known_addresses(script, &fleet))?;
         let beside = fleet.addresses(script.nodes + 1);
         let operator_beside = match beside.is_empty() {
@@ -180,15 +184,15 @@ impl Run {
             registers: script.clients.max(REGISTERS_MIN),
         });
         let addresses = known_addresses(script, &fleet);
-        let dice = Dice::new(script.seed, "bursts");
-        let bursts = (outsider(&world, &network, &dice, BURST), dice);
+        let rng = Rng::new(script.seed, "bursts");
+        let bursts = (start_client_machine(&world, &network, &rng, BURST), rng);
         Ok(Run {
             world,
             network,
             fleet,
             operator,
             operator_beside,
-            outside,
+            operator_process: outside,
             shared,
             clients: Vec::new(),
             workloads: Workloads::default(),
@@ -210,13 +214,13 @@ impl Run {
             removed: BTreeSet::new(),
             poisoned: false,
             to_start: Vec::new(),
-            resting: false,
+            faults_ended: false,
             acted: Vec::new(),
             second: (0, 0),
         })
     }
 
-    fn all(&mut self, script: &mut Script) -> Result<(), Finding> {
+    fn execute(&mut self, script: &mut Script) -> Result<(), Finding> {
         self.set_up(script)?;
         let mut verdict = false;
         for at in 0..script.statements.len() {
@@ -243,7 +247,7 @@ impl Run {
                 }
             }
         }
-        if verdict { Ok(()) } else { self.come_to_rest() }
+        if verdict { Ok(()) } else { self.settle_and_check() }
     }
 
     fn set_up(&mut self, script: &Script) -> Result<(), Finding> {
@@ -263,7 +267,7 @@ impl Run {
                 count => beside.install(count).await,
             }
         };
-        let done = self.ask(SET_UP_MAX, set_up)?;
+        let done = self.run_as_operator(SET_UP_MAX, set_up)?;
         match done {
             Some(Ok(())) => {}
             Some(Err(error)) => return Err(("set-up", format!("{error:#}"))),
@@ -272,15 +276,15 @@ impl Run {
         self.start_workloads(script)?;
         for number in 0..script.clients {
             let host = Host(OPERATOR.0 + 1 + u8::try_from(number).unwrap_or(u8::MAX) % 100);
-            let dice = Dice::new(script.seed, "clients").split(number);
-            let life = outsider(&self.world, &self.network, &dice, host);
+            let rng = Rng::new(script.seed, "clients").split(number);
+            let life = start_client_machine(&self.world, &self.network, &rng, host);
             let rest = Duration::from_millis(script.rest_ms);
-            let sender = Sender::new(&self.shared, life.environment.clone(), number, dice.split(3), rest);
+            let sender = Sender::new(&self.shared, life.environment.clone(), number, rng.split(3), rest);
             let sender = sender.map_err(|error| ("set-up", error.to_string()))?;
             life.environment.spawn("client", sender.run());
             self.clients.push(life);
         }
-        let life = outsider(&self.world, &self.network, &Dice::new(script.seed, "reader"), READER);
+        let life = start_client_machine(&self.world, &self.network, &Rng::new(script.seed, "reader"), READER);
         let addresses = known_addresses(script, &self.fleet);
         let reading = reader::read(&life.environment, addresses, self.consumed.clone());
         let reading = reading.map_err(|error| ("set-up", error.to_string()))?;
@@ -300,36 +304,36 @@ impl Run {
     /// Runs the simulation until `met` is true, or for at most `limit`. Returns whether the condition was met.
     fn until(&mut self, limit: Nanos, mut met: impl FnMut(&Run) -> bool) -> Result<bool, Finding> {
         let end = self.world.now() + limit;
-        let mut look = 0;
+        let mut next_check = 0;
         loop {
             // Evaluating the condition costs more than a step, so do it only ten times per simulated second.
-            if self.world.now() >= look {
+            if self.world.now() >= next_check {
                 if met(self) {
                     return Ok(true);
                 }
-                look = self.world.now() + SECOND / 10;
+                next_check = self.world.now() + SECOND / 10;
             }
-            if !self.step(end.min(look))? && self.world.now() >= end {
+            if !self.step(end.min(next_check))? && self.world.now() >= end {
                 return Ok(met(self));
             }
         }
     }
 
     /// Runs a future as the operator, and returns its output, or `None` if it takes longer than `limit`.
-    fn ask<T, F>(&mut self, limit: Nanos, question: F) -> Result<Option<T>, Finding>
+    fn run_as_operator<T, F>(&mut self, limit: Nanos, future: F) -> Result<Option<T>, Finding>
     where
         T: Send + 'static,
         F: Future<Output = T> + Send + 'static,
     {
-        let answer = Arc::new(Mutex::new(None));
-        let place = answer.clone();
-        self.outside.environment.spawn("operator", async move {
-            let said = question.await;
-            *place.lock() = Some(said);
+        let result = Arc::new(Mutex::new(None));
+        let slot = result.clone();
+        self.operator_process.environment.spawn("operator", async move {
+            let output = future.await;
+            *slot.lock() = Some(output);
         });
         let end = self.world.now() + limit;
-        while answer.lock().is_none() && self.step(end)? {}
-        Ok(answer.lock().take())
+        while result.lock().is_none() && self.step(end)? {}
+        Ok(result.lock().take())
     }
 
     /// Runs one step. Returns `false` if there is no step before `end`.
@@ -341,7 +345,7 @@ impl Run {
         }
         self.check_panics()?;
         if let Step::Ran(life, name) = stepped {
-            self.after(life, name)?;
+            self.check_after_step(life, name)?;
         }
         self.run_due_acts();
         Ok(stepped != Step::Nothing || self.world.now() < end)
@@ -365,12 +369,12 @@ impl Run {
     }
 
     /// Checks the process whose task has just run.
-    fn after(&mut self, life: crate::world::LifeId, name: &'static str) -> Result<(), Finding> {
+    fn check_after_step(&mut self, life: crate::world::IncarnationId, name: &'static str) -> Result<(), Finding> {
         self.check_messages()?;
-        self.check_complaints(life)?;
+        self.check_logged_errors(life)?;
         if let Some(number) = self.fleet.reap(life) {
             self.triggers.fire(Event::Exit, || Some(number));
-            return self.ended(number);
+            return self.handle_exit(number);
         }
         // Other tasks do not change the state that these oracles check.
         match name {
@@ -384,7 +388,7 @@ impl Run {
     }
 
     /// Returns whether a node's error or exit was caused by the poison command.
-    fn is_of_poison(&self, reason: &str) -> bool {
+    fn is_caused_by_poison(&self, reason: &str) -> bool {
         self.poisoned && reason.contains("this program failed at entry")
     }
 
@@ -401,7 +405,7 @@ impl Run {
     }
 
     /// Handles a process that has exited, or whose machine has lost power.
-    fn ended(&mut self, number: Number) -> Result<(), Finding> {
+    fn handle_exit(&mut self, number: Number) -> Result<(), Finding> {
         let Some(machine) = self.fleet.machine(number) else {
             return Ok(());
         };
@@ -409,18 +413,18 @@ impl Run {
             self.removed.insert(number);
             return Ok(());
         }
-        let reason = machine.stopped_by_itself();
+        let reason = machine.unrequested_exit();
         // A node that cannot join, because no member can admit it, exits and is restarted.
-        let asked_in_vain = |reason: &String| reason.starts_with("could not join the cluster");
-        let expected = |reason: &String| asked_in_vain(reason) || self.is_of_poison(reason);
+        let join_failed = |reason: &String| reason.starts_with("could not join the cluster");
+        let expected = |reason: &String| join_failed(reason) || self.is_caused_by_poison(reason);
         if let Some(reason) = reason.as_ref().filter(|reason| !expected(reason))
             && !self.is_exit_excused(number, reason)
         {
             return Err(("nodes go on", format!("node {number} exited unexpectedly: {reason}")));
         }
         // After the faults have ended, a node that was still stopping on request must be restarted too.
-        if reason.is_some() || machine.dark || self.resting {
-            self.to_start.push((self.world.now() + START_AGAIN, number));
+        if reason.is_some() || machine.powered_off || self.faults_ended {
+            self.to_start.push((self.world.now() + RESTART_DELAY, number));
         }
         if reason.is_some_and(|reason| reason.contains("seachange rebuild")) {
             self.rebuild(number);
@@ -436,7 +440,7 @@ impl Run {
         for life in self.clients.drain(..) {
             life.end();
         }
-        self.outside.end();
+        self.operator_process.end();
         self.bursts.0.end();
         let report = Report {
             violation,

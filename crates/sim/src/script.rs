@@ -22,7 +22,7 @@ mod event;
 mod read;
 mod write;
 
-pub use act::{Act, Area, Port, Who};
+pub use act::{Action, Area, NodeSelector, Port};
 pub use event::Event;
 pub use read::Error;
 
@@ -60,9 +60,9 @@ pub struct Script {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Statement {
     /// Performs an action at the given time after the cluster was set up.
-    At(Nanos, Act),
+    At(Nanos, Action),
     /// Performs an action immediately.
-    Now(Act),
+    Now(Action),
     /// Lets the given time pass.
     Wait(Nanos),
     /// Waits for a condition, with a timeout.
@@ -81,13 +81,13 @@ pub enum Condition {
     /// The cluster has a leader.
     Leader,
     /// The node is serving.
-    Serving(Who),
+    Serving(NodeSelector),
     /// The node is parked.
-    Parked(Who),
+    Parked(NodeSelector),
     /// The node is not parked, and applies the available entries.
-    Applying(Who),
+    Applying(NodeSelector),
     /// The node's process has exited on its own.
-    Stopped(Who),
+    Stopped(NodeSelector),
     /// The application's latest change has reached the given stage.
     Change(String, client::wire::Stage),
     /// Every running node has the same state as the other nodes of its cluster.

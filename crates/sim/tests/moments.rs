@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use sim::explore::run_all;
-use sim::script::{Act, Event, Script, Statement, Who};
+use sim::script::{Action, Event, NodeSelector, Script, Statement};
 
 const TAKEOVER: &str = "two-clusters-part-while-one-takes-over.txt";
 
@@ -14,14 +14,14 @@ fn takeover_survives_partition_at_every_step() {
 
 #[test]
 fn takeover_survives_leader_loss_at_every_step() {
-    for leader in [Who::Leader, Who::LeaderBeside] {
-        check(TAKEOVER, &Event::TAKEOVER, |_| vec![Act::Kill(leader)]);
+    for leader in [NodeSelector::Leader, NodeSelector::SecondLeader] {
+        check(TAKEOVER, &Event::TAKEOVER, |_| vec![Action::Kill(leader)]);
     }
 }
 
 #[test]
 fn takeover_survives_power_loss_at_every_step() {
-    let new_cluster = [4, 5, 6].map(|number| Act::Power(Who::Node(number)));
+    let new_cluster = [4, 5, 6].map(|number| Action::PowerLoss(NodeSelector::Node(number)));
     check(TAKEOVER, &Event::TAKEOVER, |_| new_cluster.to_vec());
 }
 
@@ -32,14 +32,14 @@ fn replacement_survives_partition_at_every_step() {
 }
 
 /// Runs a scenario once per event, with its triggers moved to that event and their actions replaced by `faults`.
-fn check(scenario: &str, events: &[Event], faults: impl Fn(&Act) -> Vec<Act>) {
+fn check(scenario: &str, events: &[Event], faults: impl Fn(&Action) -> Vec<Action>) {
     let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("scenarios").join(scenario);
     let text = std::fs::read_to_string(file).expect("the scenario");
     let original: Script = text.parse().expect("a script");
     let at = |event: &Event| {
-        let trigger = |fault| Statement::Now(Act::On(*event, Box::new(fault)));
+        let trigger = |fault| Statement::Now(Action::On(*event, Box::new(fault)));
         let statements = original.statements.iter().flat_map(|statement| match statement {
-            Statement::Now(Act::On(_, fault)) => faults(fault).into_iter().map(trigger).collect(),
+            Statement::Now(Action::On(_, fault)) => faults(fault).into_iter().map(trigger).collect(),
             other => vec![other.clone()],
         });
         Script {

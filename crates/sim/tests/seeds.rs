@@ -1,6 +1,6 @@
 //! Runs a fixed set of seeds, and checks that runs are deterministic.
 
-use sim::explore::{run_all, run_apart};
+use sim::explore::{run_all, run_isolated};
 use sim::plan::plan;
 
 /// Seeds with short runs: episodes, mixed faults on two to five nodes, and takeovers.
@@ -24,7 +24,7 @@ fn fixed_seeds_pass() {
 #[test]
 fn same_seed_produces_identical_trace() {
     for seed in [2, 5] {
-        let (one, other) = (run_apart(&plan(seed), true), run_apart(&plan(seed), true));
+        let (one, other) = (run_isolated(&plan(seed), true), run_isolated(&plan(seed), true));
         let (one, other) = (one.expect("a run").trace_text, other.expect("a run").trace_text);
         assert!(one.lines().count() > 10_000);
         let differ = one.lines().zip(other.lines()).position(|(here, there)| here != there);
@@ -37,7 +37,7 @@ fn same_seed_produces_identical_trace() {
 fn burst_clients_are_acknowledged() {
     let acknowledged = |statements: &str| {
         let script = format!("nodes 1\nclients 1\nrest-ms 400\n---\n{statements}wait 1\n");
-        let report = run_apart(&script.parse().expect("a script"), false).expect("a run");
+        let report = run_isolated(&script.parse().expect("a script"), false).expect("a run");
         assert_eq!(report.violation, None);
         report.acknowledged
     };

@@ -84,7 +84,7 @@ impl Content {
     }
 
     /// Returns the contents after a crash: the durable bytes plus a random subset of the pending changes.
-    fn crash(&self, dice: &mut Dice) -> Vec<u8> {
+    fn crash(&self, rng: &mut Rng) -> Vec<u8> {
         let mut bytes = self.durable.clone();
         for change in &self.pending {
             match change {
@@ -93,13 +93,13 @@ impl Content {
                     while from < written.len() {
                         let to = ((at + from) / SECTOR_BYTES + 1) * SECTOR_BYTES - at;
                         let to = to.min(written.len());
-                        if dice.flip() {
+                        if rng.flip() {
                             Content::apply(&mut bytes, &Change::Write(at + from, written[from..to].to_vec()));
                         }
                         from = to;
                     }
                 }
-                Change::Length(_) if dice.flip() => Content::apply(&mut bytes, change),
+                Change::Length(_) if rng.flip() => Content::apply(&mut bytes, change),
                 Change::Length(_) => {}
             }
         }
@@ -108,9 +108,9 @@ impl Content {
 }
 
 /// A seeded pseudorandom number generator.
-pub struct Dice(pub u64);
+pub struct Rng(pub u64);
 
-impl Dice {
+impl Rng {
     /// Returns a number in `0..bound`.
     pub fn below(&mut self, bound: u64) -> u64 {
         // splitmix64
@@ -136,7 +136,7 @@ impl CrashDisk {
     }
 
     /// Returns a copy of the disk as it could be after a power loss at this moment. This disk is unaffected.
-    pub fn crash(&self, dice: &mut Dice) -> CrashDisk {
+    pub fn crash(&self, rng: &mut Rng) -> CrashDisk {
         let state = self.inner.state.lock();
         let mut after = State {
             directories: state.directories.clone(),
@@ -144,13 +144,9 @@ impl CrashDisk {
         };
         let paths: BTreeSet<&PathBuf> = state.names.keys().chain(state.durable_names.keys()).collect();
         for path in paths {
-            let chosen = if dice.flip() {
-                &state.names
-            } else {
-                &state.durable_names
-            };
+            let chosen = if rng.flip() { &state.names } else { &state.durable_names };
             if let Some(file) = chosen.get(path) {
-                let bytes = state.files[*file].crash(dice);
+                let bytes = state.files[*file].crash(rng);
                 after.insert_durable(path.clone(), bytes);
             }
         }

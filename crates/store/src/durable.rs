@@ -95,7 +95,7 @@ mod tests {
     use environment::real::RealDisk;
 
     use super::*;
-    use crate::crash_disk::{CrashDisk, Dice};
+    use crate::crash_disk::{CrashDisk, Rng};
 
     #[test]
     fn created_ancestors_are_synced() {
@@ -138,8 +138,8 @@ mod tests {
         file.write_all_at(&bytes, 0).unwrap();
         disk.mark_pages_clean();
         file.sync_data().unwrap();
-        assert!(disk.crash(&mut Dice(1)).get(path).is_empty());
+        assert!(disk.crash(&mut Rng(1)).get(path).is_empty());
         rewrite(&*file, 0..u64::MAX).unwrap();
-        assert!(disk.crash(&mut Dice(1)).get(path) == bytes);
+        assert!(disk.crash(&mut Rng(1)).get(path) == bytes);
     }
 }

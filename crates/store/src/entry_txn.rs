@@ -9,26 +9,26 @@ use crate::streams::{self, Streams};
 /// entry has been applied and its time is known.
 pub struct EntryTxn<'a> {
     state: &'a mut State,
-    gathered: Vec<Gathered>,
+    buffers: Vec<EventBuffer>,
     /// The batches of Kafka producers, each with its stream and base offset.
     batches: Vec<(String, Offset, Bytes)>,
     batch_bytes_max: usize,
 }
 
 /// The buffered events of one stream.
-struct Gathered {
+struct EventBuffer {
     stream: String,
-    events: Vec<Waiting>,
+    events: Vec<BufferedEvent>,
     /// The concatenated keys and values. Events are numerous and small, so an allocation for each would cost more than
     /// copying its bytes.
     bytes: Vec<u8>,
 }
 
 #[derive(Clone, Copy)]
-struct Waiting {
+struct BufferedEvent {
     offset: Offset,
     time: TimeMs,
-    /// The offset of the event's key in [`Gathered::bytes`]. The value follows the key.
+    /// The offset of the event's key in [`EventBuffer::bytes`]. The value follows the key.
     at: usize,
     key_bytes: Option<usize>,
     value_bytes: usize,
@@ -41,7 +41,7 @@ impl<'a> EntryTxn<'a> {
     pub fn new(state: &'a mut State) -> EntryTxn<'a> {
         EntryTxn {
             state,
-            gathered: Vec::new(),
+            buffers: Vec::new(),
             batches: Vec::new(),
             batch_bytes_max: usize::MAX,
         }
@@ -59,11 +59,11 @@ impl<'a> EntryTxn<'a> {
     /// # Errors
     /// See [`Streams::append`].
     pub fn append_events(self, time: TimeMs, streams: &mut Streams) -> Result<(), streams::Error> {
-        for gathered in self.gathered {
-            let mut rest = &gathered.events[..];
+        for buffer in self.buffers {
+            let mut rest = &buffer.events[..];
             while let Some(first) = rest.first() {
                 let count = rest.partition_point(|event| event.at - first.at < self.batch_bytes_max);
-                streams.append_views(&gathered.stream, time, gathered.views(&rest[..count]))?;
+                streams.append_views(&buffer.stream, time, buffer.views(&rest[..count]))?;
                 rest = &rest[count..];
             }
         }
@@ -77,16 +77,16 @@ impl<'a> EntryTxn<'a> {
 impl EntryTxn<'_> {
     /// Returns the events with their stream names instead of appending them. The order within each stream is preserved.
     pub fn into_events(self) -> impl Iterator<Item = (String, Event)> {
-        self.gathered.into_iter().flat_map(|gathered| {
-            let events: Vec<Event> = gathered.views(&gathered.events).map(|view| view.to_event()).collect();
-            events.into_iter().map(move |event| (gathered.stream.clone(), event))
+        self.buffers.into_iter().flat_map(|buffer| {
+            let events: Vec<Event> = buffer.views(&buffer.events).map(|view| view.to_event()).collect();
+            events.into_iter().map(move |event| (buffer.stream.clone(), event))
         })
     }
 }
 
-impl Gathered {
+impl EventBuffer {
     fn add(&mut self, event: EventView<'_>) {
-        self.events.push(Waiting {
+        self.events.push(BufferedEvent {
             offset: event.offset,
             time: event.time,
             at: self.bytes.len(),
@@ -98,7 +98,7 @@ impl Gathered {
         self.bytes.extend_from_slice(event.value);
     }
 
-    fn views<'g>(&'g self, events: &'g [Waiting]) -> impl Iterator<Item = EventView<'g>> + Clone {
+    fn views<'g>(&'g self, events: &'g [BufferedEvent]) -> impl Iterator<Item = EventView<'g>> + Clone {
         events.iter().map(|event| {
             let value = event.at + event.key_bytes.unwrap_or(0);
             EventView {
@@ -152,15 +152,15 @@ impl StateTxn for EntryTxn<'_> {
     }
 
     fn emit(&mut self, stream: &str, event: EventView<'_>) {
-        let known = self.gathered.iter().position(|gathered| gathered.stream == stream);
+        let known = self.buffers.iter().position(|buffer| buffer.stream == stream);
         let at = known.unwrap_or_else(|| {
-            self.gathered.push(Gathered {
+            self.buffers.push(EventBuffer {
                 stream: stream.to_owned(),
                 events: Vec::new(),
                 bytes: Vec::new(),
             });
-            self.gathered.len() - 1
+            self.buffers.len() - 1
         });
-        self.gathered[at].add(event);
+        self.buffers[at].add(event);
     }
 }

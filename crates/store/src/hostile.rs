@@ -12,7 +12,7 @@ use crate::mutations::{cases, hostile};
 use crate::streams::batch;
 
 /// Returns the memory limit for decoding `bytes` bytes. The constant part allows for an error message with a path.
-fn may_hold(bytes: usize) -> usize {
+fn memory_limit(bytes: usize) -> usize {
     (8 << 10) + 64 * bytes
 }
 
@@ -53,13 +53,13 @@ proptest! {
     fn batch_decoding_is_robust(bytes in hostile(vec![batch_of(1), batch_of(2), batch_of(20)]), reseal: bool) {
         let bytes = Bytes::from(if reseal { resealed(bytes) } else { bytes });
         let (decoded, peak) = peak_bytes(|| {
-            let _ = batch::whole_bytes(&bytes);
+            let _ = batch::total_size(&bytes);
             batch::check(&bytes).and_then(|header| {
                 let whole = bytes.slice(..header.bytes);
                 batch::decode(&whole).map(|events| (header, events))
             })
         });
-        prop_assert!(peak <= may_hold(bytes.len()), "{peak} for {}", bytes.len());
+        prop_assert!(peak <= memory_limit(bytes.len()), "{peak} for {}", bytes.len());
         if let Ok((header, events)) = decoded {
             prop_assert_eq!(events.len() as u64, u64::from(header.count));
             prop_assert_eq!(header.next.0, events[events.len() - 1].offset.0 + 1);
@@ -76,7 +76,7 @@ proptest! {
     fn prefix_check_is_robust(bytes in hostile(vec![crate::format::IDENTITY.prefix().to_vec()])) {
         for format in [crate::format::IDENTITY, crate::format::LOG_SEGMENT, crate::format::STREAM_SEGMENT] {
             let (_, peak) = peak_bytes(|| format.check(&bytes, Path::new("data/some/file")));
-            prop_assert!(peak <= may_hold(0), "{peak}");
+            prop_assert!(peak <= memory_limit(0), "{peak}");
         }
     }
 }

@@ -24,7 +24,7 @@ pub const LOG_READ_BYTES: usize = 4 << 20;
 /// The duration of a log sync that triggers a warning.
 pub const LOG_SYNC_SLOW: Duration = Duration::from_millis(500);
 /// The minimum interval between two warnings about slow syncs.
-pub const SLOW_AGAIN: Duration = Duration::from_secs(10);
+pub const SLOW_WARNING_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The default size of the state's row cache, excluding rows that have not yet been written.
 pub const STATE_CACHE_BYTES: usize = 256 << 20;
@@ -76,10 +76,10 @@ pub const IDENTITY_BYTES_MAX: usize = 4 << 10;
 pub const FJALL_FILES_OPEN: usize = 256;
 /// The threshold for key-value separation. Rows of at least this size are stored in blob files, so that compaction does
 /// not copy them repeatedly.
-pub const FJALL_APART_BYTES: u32 = 1 << 10;
+pub const FJALL_SEPARATION_BYTES: u32 = 1 << 10;
 /// The stale fraction of a blob file at which its live rows are rewritten. A higher value uses more disk space, and a
 /// lower one writes more. With 4 KiB rows, write throughput was 10% to 25% lower at 0.25 than at 0.5.
-pub const FJALL_APART_STALE: f32 = 0.5;
+pub const FJALL_BLOB_STALE_RATIO: f32 = 0.5;
 /// The size of fjall's memtable. It is smaller than a checkpoint, so that between checkpoints, lookups of missing keys
 /// are answered by the files' filters instead of by searching a large memtable.
 pub const FJALL_MEMTABLE_BYTES: u64 = 8 << 20;

@@ -9,7 +9,7 @@ use toml::{Table, Value};
 use crate::repository;
 
 /// The workspace's crates, each with the workspace crates on which it may depend.
-const OURS: [(&str, &[&str]); 15] = [
+const WORKSPACE_CRATES: [(&str, &[&str]); 15] = [
     ("machine", &[]),
     ("environment", &[]),
     ("store", &["machine", "environment"]),
@@ -60,7 +60,7 @@ const OURS: [(&str, &[&str]); 15] = [
 ];
 
 /// Third-party crates on which only the listed workspace crates may depend. `machine` has a separate, complete list.
-const THEIRS: [(&str, &[&str]); 6] = [
+const RESTRICTED_CRATES: [(&str, &[&str]); 6] = [
     ("openraft", &["node"]),
     ("wasmtime", &["host"]),
     ("wasmparser", &["host"]),
@@ -84,7 +84,7 @@ pub fn check(root: &Path) -> anyhow::Result<Vec<String>> {
     Ok(problems)
 }
 
-/// Returns the name in [`OURS`] of the crate whose manifest is at `path`.
+/// Returns the name in [`WORKSPACE_CRATES`] of the crate whose manifest is at `path`.
 fn crate_of(path: &str) -> Option<&str> {
     let parts: Vec<&str> = path.split('/').collect();
     match parts[..] {
@@ -96,7 +96,7 @@ fn crate_of(path: &str) -> Option<&str> {
 }
 
 fn check_crate(name: &str, path: &str, used: &BTreeSet<String>) -> Vec<String> {
-    let Some((_, allowed)) = OURS.iter().find(|(ours, _)| *ours == name) else {
+    let Some((_, allowed)) = WORKSPACE_CRATES.iter().find(|(ours, _)| *ours == name) else {
         return vec![format!(
             "{path}: crate {name} is not in the allow-list: add its allowed dependencies to \
                  xtask/src/arrows/crates.rs, and explain why it cannot be a module"
@@ -104,13 +104,13 @@ fn check_crate(name: &str, path: &str, used: &BTreeSet<String>) -> Vec<String> {
     };
     let mut problems = Vec::new();
     for other in used {
-        if OURS.iter().any(|(ours, _)| ours == other) && !allowed.contains(&other.as_str()) {
+        if WORKSPACE_CRATES.iter().any(|(ours, _)| ours == other) && !allowed.contains(&other.as_str()) {
             problems.push(format!(
                 "{path}: {name} may not use {other} (it may use: {})",
                 listed(allowed)
             ));
         }
-        if let Some((_, users)) = THEIRS.iter().find(|(theirs, _)| theirs == other)
+        if let Some((_, users)) = RESTRICTED_CRATES.iter().find(|(theirs, _)| theirs == other)
             && !users.contains(&name)
         {
             problems.push(format!(

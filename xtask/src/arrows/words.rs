@@ -12,27 +12,27 @@ struct Rule {
     /// The path prefixes of the files to check.
     under: &'static [&'static str],
     /// The path prefixes of exempt files.
-    but: &'static [&'static str],
+    except: &'static [&'static str],
     /// Whether the rule also applies to tests.
-    tests_too: bool,
+    applies_to_tests: bool,
     /// The advice that is printed for a violation.
-    instead: &'static str,
+    advice: &'static str,
 }
 
 const RULES: [Rule; 5] = [
     Rule {
         banned: &["openraft"],
         under: &["crates/"],
-        but: &["crates/node/src/raft/", "crates/node/src/raft.rs"],
-        tests_too: true,
-        instead: "only crates/node/src/raft/ may use the Raft library",
+        except: &["crates/node/src/raft/", "crates/node/src/raft.rs"],
+        applies_to_tests: true,
+        advice: "only crates/node/src/raft/ may use the Raft library",
     },
     Rule {
         banned: &["wasmtime"],
         under: &["crates/"],
-        but: &["crates/host/src/wasm/", "crates/host/src/wasm.rs"],
-        tests_too: true,
-        instead: "only crates/host/src/wasm/ may use the WASM engine",
+        except: &["crates/host/src/wasm/", "crates/host/src/wasm.rs"],
+        applies_to_tests: true,
+        advice: "only crates/host/src/wasm/ may use the WASM engine",
     },
     Rule {
         banned: &[
@@ -51,9 +51,9 @@ const RULES: [Rule; 5] = [
         under: &["crates/"],
         // The explorer runs simulations in parallel on real threads, with a real time limit. No simulation can observe
         // either.
-        but: &["crates/environment/", "crates/sim/src/explore.rs"],
-        tests_too: false,
-        instead: "use environment::Environment, so that the simulator can replace it",
+        except: &["crates/environment/", "crates/sim/src/explore.rs"],
+        applies_to_tests: false,
+        advice: "use environment::Environment, so that the simulator can replace it",
     },
     Rule {
         banned: &[
@@ -66,9 +66,9 @@ const RULES: [Rule; 5] = [
             "std::process",
         ],
         under: &["crates/machine/src/"],
-        but: &[],
-        tests_too: false,
-        instead: "the state machine must be deterministic: pass the value in as an input",
+        except: &[],
+        applies_to_tests: false,
+        advice: "the state machine must be deterministic: pass the value in as an input",
     },
     Rule {
         banned: &[
@@ -79,9 +79,9 @@ const RULES: [Rule; 5] = [
             "std::collections::hash_set",
         ],
         under: &["crates/machine/src/"],
-        but: &[],
-        tests_too: false,
-        instead: "their iteration order is random: use BTreeMap or BTreeSet",
+        except: &[],
+        applies_to_tests: false,
+        advice: "their iteration order is random: use BTreeMap or BTreeSet",
     },
 ];
 
@@ -118,16 +118,16 @@ fn check_file(path: &str, text: &str) -> Vec<String> {
     let source = Source::parse(text);
     let mut problems = Vec::new();
     for rule in &RULES {
-        let begins = |beginnings: &[&str]| beginnings.iter().any(|beginning| path.starts_with(beginning));
-        if !begins(rule.under) || begins(rule.but) || (!rule.tests_too && is_test(path)) {
+        let has_prefix = |prefixes: &[&str]| prefixes.iter().any(|prefix| path.starts_with(prefix));
+        if !has_prefix(rule.under) || has_prefix(rule.except) || (!rule.applies_to_tests && is_test(path)) {
             continue;
         }
-        let code = if rule.tests_too {
+        let code = if rule.applies_to_tests {
             source.whole()
         } else {
             source.before_tests()
         };
-        for (at, name) in found(code, rule.banned) {
+        for (at, name) in find_banned(code, rule.banned) {
             if EXCEPTIONS
                 .iter()
                 .any(|(file, word, _reason)| (*file, *word) == (path, name))
@@ -137,7 +137,7 @@ fn check_file(path: &str, text: &str) -> Vec<String> {
             problems.push(format!(
                 "{path}:{}: {name} is not allowed here: {}",
                 source.line_of(at),
-                rule.instead
+                rule.advice
             ));
         }
     }
@@ -154,11 +154,11 @@ pub fn is_test(path: &str) -> bool {
 
 /// Returns the offsets at which `code` names a banned path, either in full or through `use`. Each path is reported at
 /// most once per line.
-fn found(code: &str, banned: &[&'static str]) -> Vec<(usize, &'static str)> {
+fn find_banned(code: &str, banned: &[&'static str]) -> Vec<(usize, &'static str)> {
     let imports = uses(code);
     let mut found = Vec::new();
     for &name in banned {
-        let mut places = words(code, name);
+        let mut offsets = words(code, name);
         for (at, path) in &imports {
             // An import such as `use std::time;` gives access to everything below that module.
             let opens = name.contains("::") && name.starts_with(&format!("{path}::")) && path.contains("::");
@@ -166,12 +166,12 @@ fn found(code: &str, banned: &[&'static str]) -> Vec<(usize, &'static str)> {
                 .strip_suffix("::*")
                 .is_some_and(|open| name.starts_with(&format!("{open}::")));
             if path == name || path.starts_with(&format!("{name}::")) || opens || glob {
-                places.push(*at);
+                offsets.push(*at);
             }
         }
-        places.sort_unstable();
-        places.dedup_by_key(|at| code[..*at].matches('\n').count());
-        found.extend(places.into_iter().map(|at| (at, name)));
+        offsets.sort_unstable();
+        offsets.dedup_by_key(|at| code[..*at].matches('\n').count());
+        found.extend(offsets.into_iter().map(|at| (at, name)));
     }
     found
 }

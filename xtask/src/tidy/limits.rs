@@ -52,7 +52,7 @@ impl Limits {
     }
 
     /// Collects the limits and tests of a Rust file.
-    pub fn note(&mut self, path: &str, text: &str) {
+    pub fn add_file(&mut self, path: &str, text: &str) {
         let source = Source::parse(text);
         let is_test = crate::arrows::is_test(path);
         let tests = if is_test { source.whole() } else { source.tests() };
@@ -139,8 +139,8 @@ mod tests {
 
     fn problems(exempt: &str, tests: &str) -> Vec<String> {
         let mut limits = Limits::new(exempt).unwrap();
-        limits.note("crates/edge/src/limits.rs", LIMITS);
-        limits.note("crates/edge/tests/edge/main.rs", tests);
+        limits.add_file("crates/edge/src/limits.rs", LIMITS);
+        limits.add_file("crates/edge/tests/edge/main.rs", tests);
         limits.problems()
     }
 
@@ -155,9 +155,9 @@ mod tests {
     #[test]
     fn only_machine_limits_may_be_tested_elsewhere() {
         let mut limits = Limits::new("").unwrap();
-        limits.note("crates/edge/src/limits.rs", "pub const A_MAX: usize = 1;");
-        limits.note("crates/machine/src/limits.rs", "pub const C_MAX: usize = 1;");
-        limits.note("crates/host/src/wasm/tests/limits.rs", "A_MAX; C_MAX");
+        limits.add_file("crates/edge/src/limits.rs", "pub const A_MAX: usize = 1;");
+        limits.add_file("crates/machine/src/limits.rs", "pub const C_MAX: usize = 1;");
+        limits.add_file("crates/host/src/wasm/tests/limits.rs", "A_MAX; C_MAX");
         let found = limits.problems();
         assert!(found.len() == 1 && found[0].contains("A_MAX"), "{found:?}");
     }

@@ -6,12 +6,12 @@ use std::path::Path;
 
 /// Returns a problem for each broken link in a file.
 pub fn check(root: &Path, path: &str, text: &str) -> Vec<String> {
-    let dead = links(text).into_iter().filter(|link| !leads(root, path, link));
+    let dead = links(text).into_iter().filter(|link| !resolves(root, path, link));
     dead.map(|link| format!("{path}: links to {link}, which does not exist"))
         .collect()
 }
 
-fn leads(root: &Path, from: &str, link: &str) -> bool {
+fn resolves(root: &Path, from: &str, link: &str) -> bool {
     let (file, heading) = link.split_once('#').unwrap_or((link, ""));
     let source = root.join(from);
     let target = match (file, source.parent()) {
@@ -45,11 +45,11 @@ fn links(text: &str) -> Vec<&str> {
 
 /// Returns the anchors of all headings, generated as GitHub does.
 fn anchors(text: &str) -> BTreeSet<String> {
-    let kept = |c: &char| c.is_alphanumeric() || " -_".contains(*c);
+    let is_allowed = |c: &char| c.is_alphanumeric() || " -_".contains(*c);
     let headings = prose(text).filter(|line| line.starts_with('#'));
     headings
         .map(|line| line.trim_start_matches('#').trim().to_lowercase())
-        .map(|heading| heading.chars().filter(kept).collect::<String>().replace(' ', "-"))
+        .map(|heading| heading.chars().filter(is_allowed).collect::<String>().replace(' ', "-"))
         .collect()
 }
 

@@ -29,11 +29,11 @@ impl Admin {
     ///
     /// # Errors
     /// See [`Http::send`](crate::Http::send).
-    pub async fn check_access(&self, asked: &AccessCheckParameters) -> Result<AccessCheck, Error> {
+    pub async fn check_access(&self, parameters: &AccessCheckParameters) -> Result<AccessCheck, Error> {
         let query = query_string(&[
-            ("principal", Some(asked.principal.clone())),
-            ("right", Some(asked.right.clone())),
-            ("groups", asked.groups.clone()),
+            ("principal", Some(parameters.principal.clone())),
+            ("right", Some(parameters.right.clone())),
+            ("groups", parameters.groups.clone()),
         ]);
         self.http.get_json(&format!("/v1/access/check{query}")).await
     }
@@ -108,8 +108,8 @@ impl Admin {
     ///
     /// # Errors
     /// See [`Http::send`](crate::Http::send).
-    pub async fn make_token(&self, asked: &TokenRequest) -> Result<TokenMade, Error> {
-        self.http.post_json("/v1/tokens", asked).await
+    pub async fn make_token(&self, parameters: &TokenRequest) -> Result<TokenMade, Error> {
+        self.http.post_json("/v1/tokens", parameters).await
     }
 
     /// Revokes the token with the given id.
@@ -133,8 +133,8 @@ impl Admin {
     ///
     /// # Errors
     /// See [`Http::send`](crate::Http::send).
-    pub async fn plan_tls(&self, asked: &TlsRequest) -> Result<Planned, Error> {
-        let body = serde_json::to_vec(asked).map_err(|error| Error::Invalid(error.to_string()))?;
+    pub async fn plan_tls(&self, parameters: &TlsRequest) -> Result<Planned, Error> {
+        let body = serde_json::to_vec(parameters).map_err(|error| Error::Invalid(error.to_string()))?;
         let request = HttpRequest {
             repeat: Repeat::IfNotDone,
             ..HttpRequest::post("/v1/tls", body).header("content-type", "application/json")

@@ -24,16 +24,16 @@ impl Admin {
     ///
     /// # Errors
     /// See [`Http::send`].
-    pub async fn plan_migration(&self, asked: &MigrationRequest) -> Result<Planned, Error> {
-        self.http.post_json("/v1/migrations", asked).await
+    pub async fn plan_migration(&self, parameters: &MigrationRequest) -> Result<Planned, Error> {
+        self.http.post_json("/v1/migrations", parameters).await
     }
 
     /// Controls a migration, for example to pause or resume it.
     ///
     /// # Errors
     /// See [`Http::send`].
-    pub async fn steer_migration(&self, id: u64, asked: &MigrationStep) -> Result<MigrationSteered, Error> {
-        self.http.post_json(&format!("/v1/migrations/{id}"), asked).await
+    pub async fn steer_migration(&self, id: u64, parameters: &MigrationStep) -> Result<MigrationSteered, Error> {
+        self.http.post_json(&format!("/v1/migrations/{id}"), parameters).await
     }
 
     /// Sends the next rows of an import, which is a migration without a source cluster.
@@ -76,8 +76,8 @@ impl Admin {
     ///
     /// # Errors
     /// See [`Http::send`].
-    pub async fn hand_over(&self, asked: &HandoverRequest) -> Result<HandoverDecided, Error> {
-        let body = serde_json::to_vec(asked).map_err(|error| Error::Invalid(error.to_string()))?;
+    pub async fn hand_over(&self, parameters: &HandoverRequest) -> Result<HandoverDecided, Error> {
+        let body = serde_json::to_vec(parameters).map_err(|error| Error::Invalid(error.to_string()))?;
         let request = HttpRequest::post("/v1/handover", body).header("content-type", "application/json");
         self.http.send(&request.repeat(Repeat::Freely)).await?.json()
     }
@@ -87,8 +87,8 @@ impl Admin {
     ///
     /// # Errors
     /// See [`Http::send`].
-    pub async fn carried(&self, behind: &[u8]) -> Result<Bytes, Error> {
-        let digits: String = behind.iter().map(|byte| format!("{byte:02x}")).collect();
+    pub async fn carried(&self, after: &[u8]) -> Result<Bytes, Error> {
+        let digits: String = after.iter().map(|byte| format!("{byte:02x}")).collect();
         let query = query_string(&[("behind", Some(digits))]);
         self.http
             .send_for_bytes(&HttpRequest::get(format!("/v1/handover/carried{query}")))
@@ -99,8 +99,8 @@ impl Admin {
     ///
     /// # Errors
     /// See [`Http::send`].
-    pub async fn reopen(&self, asked: &ReopenRequest) -> Result<HandoverDecided, Error> {
-        self.http.post_json("/v1/handover/reopen", asked).await
+    pub async fn reopen(&self, parameters: &ReopenRequest) -> Result<HandoverDecided, Error> {
+        self.http.post_json("/v1/handover/reopen", parameters).await
     }
 
     /// Lists the cluster's past and pending takeovers, ordered by id.
@@ -115,8 +115,8 @@ impl Admin {
     ///
     /// # Errors
     /// See [`Http::send`].
-    pub async fn take_over(&self, asked: &TakeoverRequest) -> Result<Planned, Error> {
-        self.http.post_json("/v1/takeovers", asked).await
+    pub async fn take_over(&self, parameters: &TakeoverRequest) -> Result<Planned, Error> {
+        self.http.post_json("/v1/takeovers", parameters).await
     }
 
     /// Forces a takeover to complete after the old cluster was lost, so that this cluster serves its clients.

@@ -20,16 +20,16 @@ impl Admin {
     ///
     /// # Errors
     /// See [`Http::send`](crate::Http::send).
-    pub async fn create_topic(&self, name: &str, asked: &TopicRequest) -> Result<TopicChanged, Error> {
-        self.change_topic(Method::POST, name, Some(asked)).await
+    pub async fn create_topic(&self, name: &str, parameters: &TopicRequest) -> Result<TopicChanged, Error> {
+        self.change_topic(Method::POST, name, Some(parameters)).await
     }
 
     /// Adds partitions to a topic, or changes its configuration.
     ///
     /// # Errors
     /// See [`Http::send`](crate::Http::send).
-    pub async fn alter_topic(&self, name: &str, asked: &TopicRequest) -> Result<TopicChanged, Error> {
-        self.change_topic(Method::PATCH, name, Some(asked)).await
+    pub async fn alter_topic(&self, name: &str, parameters: &TopicRequest) -> Result<TopicChanged, Error> {
+        self.change_topic(Method::PATCH, name, Some(parameters)).await
     }
 
     /// Deletes a topic, with its records and committed offsets.
@@ -44,9 +44,9 @@ impl Admin {
         &self,
         method: Method,
         name: &str,
-        asked: Option<&TopicRequest>,
+        parameters: Option<&TopicRequest>,
     ) -> Result<TopicChanged, Error> {
-        let body = asked
+        let body = parameters
             .map(serde_json::to_vec)
             .transpose()
             .map_err(|error| Error::Invalid(error.to_string()))?;

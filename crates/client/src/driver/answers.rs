@@ -3,36 +3,40 @@
 use environment::Moment;
 
 use super::link::LinkId;
-use super::pending::{Answer, Kind, Ticket};
+use super::pending::{Kind, Response, Ticket};
 use super::{Driver, Route};
 use crate::Error;
 use crate::wire::frames::{ErrorAnswer, FromServer, Outcome, Reply};
 use crate::wire::{Code, Problem, Retry};
 
 impl Driver {
-    pub(super) fn answered(&mut self, id: LinkId, answers: Vec<(u64, FromServer)>, now: Moment) {
+    pub(super) fn handle_responses(&mut self, id: LinkId, responses: Vec<(u64, FromServer)>, now: Moment) {
         let Some(link) = self.links.get_mut(&id) else {
             return;
         };
-        link.heard(answers.len(), now);
-        for (ticket, answer) in answers {
+        link.record_responses(responses.len(), now);
+        for (ticket, response) in responses {
             // Ignore a response to a request that has already finished, and a duplicate response.
-            let Some(pending) = self.requests.get_mut(&ticket).filter(|pending| pending.on == Some(id)) else {
+            let Some(pending) = self
+                .requests
+                .get_mut(&ticket)
+                .filter(|pending| pending.link == Some(id))
+            else {
                 continue;
             };
             let kind = pending.kind;
-            let is_session = matches!(kind, Kind::SessionForUs | Kind::SessionForCaller);
+            let is_session = matches!(kind, Kind::SessionForClient | Kind::SessionForCaller);
             let is_command = matches!(kind, Kind::Own | Kind::Forwarded);
-            match answer {
-                FromServer::Reply(reply) if is_command => self.replied(id, ticket, reply, now),
+            match response {
+                FromServer::Reply(reply) if is_command => self.handle_reply(id, ticket, reply, now),
                 FromServer::SessionOpened(session) if is_session => self.session_opened(id, ticket, kind, session),
                 FromServer::Row(row) if kind == Kind::Read => {
                     self.served(id);
-                    self.finish(ticket, Ok(Answer::Row(row)));
+                    self.finish(ticket, Ok(Response::Row(row)));
                 }
                 FromServer::Error(error) => {
-                    pending.on = None;
-                    self.refused(id, ticket, error, now);
+                    pending.link = None;
+                    self.handle_error(id, ticket, error, now);
                 }
                 FromServer::Reply(_)
                 | FromServer::SessionOpened(_)
@@ -42,8 +46,8 @@ impl Driver {
                 }
             }
         }
-        let left = self.route != Route::Linked(id);
-        if left && self.links.get(&id).is_some_and(|link| link.outstanding == 0) {
+        let is_abandoned = self.route != Route::Linked(id);
+        if is_abandoned && self.links.get(&id).is_some_and(|link| link.outstanding == 0) {
             self.links.remove(&id);
         }
     }
@@ -55,45 +59,45 @@ impl Driver {
         {
             self.failures = 0;
             self.hops = 0;
-            self.reason.clear();
+            self.last_error.clear();
             self.addresses.served(&link.address);
         }
     }
 
-    fn replied(&mut self, id: LinkId, ticket: Ticket, reply: Reply, now: Moment) {
+    fn handle_reply(&mut self, id: LinkId, ticket: Ticket, reply: Reply, now: Moment) {
         self.served(id);
         match reply.outcome {
-            Outcome::SessionExpired => self.expired(ticket, reply, now),
+            Outcome::SessionExpired => self.handle_expired_session(ticket, reply, now),
             Outcome::Applied(_) | Outcome::Refused(_) | Outcome::Failed(_) => {
-                self.finish(ticket, Ok(Answer::Reply(reply)));
+                self.finish(ticket, Ok(Response::Reply(reply)));
             }
         }
     }
 
     fn session_opened(&mut self, id: LinkId, ticket: Ticket, kind: Kind, session: u64) {
         self.served(id);
-        if kind == Kind::SessionForUs {
+        if kind == Kind::SessionForClient {
             self.counters.sessions.add();
             self.sessions.opened(session);
             self.opening = None;
         }
-        self.finish(ticket, Ok(Answer::Session(session)));
+        self.finish(ticket, Ok(Response::Session(session)));
     }
 
     /// Handles an expired session. The cluster did not apply this attempt, and has no record of earlier ones. If no
     /// earlier attempt has an unknown outcome, the request was never applied, so it is retried in a new session.
-    fn expired(&mut self, ticket: Ticket, reply: Reply, now: Moment) {
+    fn handle_expired_session(&mut self, ticket: Ticket, reply: Reply, now: Moment) {
         let Some(pending) = self.requests.get_mut(&ticket) else {
             return;
         };
-        pending.on = None;
+        pending.link = None;
         let Some(slot) = pending.slot else {
             // The session belongs to the caller, which must decide what to do.
-            return self.finish(ticket, Ok(Answer::Reply(reply)));
+            return self.finish(ticket, Ok(Response::Reply(reply)));
         };
-        let doubt = pending.doubt;
+        let in_doubt = pending.in_doubt;
         self.sessions.expired(slot.session);
-        if doubt {
+        if in_doubt {
             let session = slot.session;
             let text = format!("session {session} has expired, and an earlier attempt got no response");
             return self.finish(ticket, Err(Error::OutcomeUnknown(text)));
@@ -105,9 +109,9 @@ impl Driver {
         self.delay(ticket, now);
     }
 
-    fn refused(&mut self, id: LinkId, ticket: Ticket, error: ErrorAnswer, now: Moment) {
+    fn handle_error(&mut self, id: LinkId, ticket: Ticket, error: ErrorAnswer, now: Moment) {
         if error.code == Code::SessionExpired {
-            return self.expired(
+            return self.handle_expired_session(
                 ticket,
                 Reply {
                     index: 0,
@@ -116,7 +120,7 @@ impl Driver {
                 now,
             );
         }
-        self.reason = format!("{} ({})", error.detail, error.code);
+        self.last_error = format!("{} ({})", error.detail, error.code);
         let pending = self.requests.get(&ticket);
         let may_be_applied = pending.is_some_and(|pending| pending.is_in_doubt());
         match error.code.retry() {
@@ -124,7 +128,7 @@ impl Driver {
             Retry::No if may_be_applied && matches!(error.code, Code::Unauthenticated | Code::PermissionDenied) => {
                 let text = format!(
                     "an earlier attempt got no response, and this one was rejected: {}",
-                    self.reason
+                    self.last_error
                 );
                 self.finish(ticket, Err(Error::OutcomeUnknown(text)));
             }
@@ -132,18 +136,18 @@ impl Driver {
             // cannot confirm a read may be lagging.
             Retry::Later if !matches!(error.code, Code::NoLeader | Code::ReadUnconfirmed) => self.delay(ticket, now),
             Retry::Later | Retry::Elsewhere => {
-                self.leave(id, &error, now);
+                self.switch_node(id, &error, now);
                 self.make_ready(ticket);
             }
             Retry::SameClaim => {
                 let Some(pending) = self.requests.get_mut(&ticket) else {
                     return;
                 };
-                pending.doubt = true;
-                if pending.is_repeatable() {
+                pending.in_doubt = true;
+                if pending.is_idempotent() {
                     self.delay(ticket, now);
                 } else {
-                    self.finish(ticket, Err(Error::OutcomeUnknown(self.reason.clone())));
+                    self.finish(ticket, Err(Error::OutcomeUnknown(self.last_error.clone())));
                 }
             }
             Retry::No => {
@@ -165,19 +169,19 @@ impl Driver {
 
     /// Switches to another node. The connection stays open until its outstanding responses arrive, because closing it
     /// would make their outcomes unknown.
-    fn leave(&mut self, id: LinkId, error: &ErrorAnswer, now: Moment) {
+    fn switch_node(&mut self, id: LinkId, error: &ErrorAnswer, now: Moment) {
         if self.route != Route::Linked(id) {
             return;
         }
         let address = self.links.get(&id).map(|link| link.address.clone()).unwrap_or_default();
-        self.addresses.of_no_use(&address, now);
+        self.addresses.unusable(&address, now);
         if let Some(leader) = &error.leader_http
             && *leader != address
             && self.addresses.follow(leader, now)
         {
             self.counters.leader_moves.add();
         }
-        self.stumble(format!("{address}: {} ({})", error.detail, error.code), now);
+        self.fail_route(format!("{address}: {} ({})", error.detail, error.code), now);
     }
 }
 

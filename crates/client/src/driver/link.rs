@@ -32,7 +32,7 @@ pub(super) struct Link {
     /// The time of the last response, or of the first request after an idle period.
     pub(super) quiet_since: Moment,
     /// The time of the last progress on a large write.
-    written: Written,
+    written: WriteProgress,
     /// Dropping these senders stops the reader and the writer at their current await points.
     _stop: [oneshot::Sender<()>; 2],
 }
@@ -40,13 +40,13 @@ pub(super) struct Link {
 /// The time at which the writer last made progress on a large write, which shows that a slow connection is still alive.
 /// Small writes do not count, because the kernel accepts them even if the node hangs.
 #[derive(Clone)]
-struct Written {
+struct WriteProgress {
     clock: Arc<dyn Clock>,
     at_us: Arc<AtomicU64>,
 }
 
-impl Written {
-    fn note(&self) {
+impl WriteProgress {
+    fn record(&self) {
         let now = u64::try_from(self.clock.now().0.as_micros()).unwrap_or(u64::MAX);
         self.at_us.store(now, Ordering::Relaxed);
     }
@@ -57,7 +57,7 @@ impl Written {
 }
 
 /// A connection that has completed its handshake.
-pub(super) struct Made {
+pub(super) struct Established {
     stream: Box<dyn Stream>,
     rest: BytesMut,
     pub(super) hello: HelloAnswer,
@@ -68,18 +68,18 @@ impl Link {
         environment: &Environment,
         id: LinkId,
         address: String,
-        made: Made,
+        established: Established,
         events: &mpsc::Sender<Event>,
     ) -> Link {
-        let (read, write) = tokio::io::split(made.stream);
+        let (read, write) = tokio::io::split(established.stream);
         let (out, frames) = mpsc::unbounded_channel();
         let (stop_reader, reader_stopped) = oneshot::channel();
         let (stop_writer, writer_stopped) = oneshot::channel();
         environment.spawn(
             "client-read",
-            run_reader(id, read, made.rest, events.clone(), reader_stopped),
+            run_reader(id, read, established.rest, events.clone(), reader_stopped),
         );
-        let written = Written {
+        let written = WriteProgress {
             clock: environment.clock.clone(),
             at_us: Arc::default(),
         };
@@ -123,8 +123,8 @@ impl Link {
         }
     }
 
-    pub(super) fn heard(&mut self, answers: usize, now: Moment) {
-        self.outstanding = self.outstanding.saturating_sub(answers);
+    pub(super) fn record_responses(&mut self, responses: usize, now: Moment) {
+        self.outstanding = self.outstanding.saturating_sub(responses);
         self.quiet_since = now;
     }
 
@@ -144,9 +144,9 @@ pub(super) async fn run_connect(
     events: mpsc::Sender<Event>,
 ) {
     let event = match timeout(&environment, limits::CONNECT, connect(&environment, &address, hello)).await {
-        Ok(Ok(made)) => Event::Connected(id, made),
-        Ok(Err(Unmade::Lost(reason))) => Event::Lost(id, reason),
-        Ok(Err(Unmade::TurnedAway(problem))) => Event::TurnedAway(id, problem),
+        Ok(Ok(established)) => Event::Connected(id, established),
+        Ok(Err(LinkError::Lost(reason))) => Event::Lost(id, reason),
+        Ok(Err(LinkError::Rejected(problem))) => Event::Rejected(id, problem),
         Err(_) => Event::Lost(id, format!("no connection within {} ms", limits::CONNECT.as_millis())),
     };
     // The send fails only if the client has been dropped.
@@ -154,39 +154,39 @@ pub(super) async fn run_connect(
 }
 
 /// The reason why a connection failed.
-enum Unmade {
+enum LinkError {
     /// Another attempt may succeed.
     Lost(String),
     /// The node rejected this client's credentials, so no retry can succeed.
-    TurnedAway(Box<Problem>),
+    Rejected(Box<Problem>),
 }
 
-impl Unmade {
+impl LinkError {
     /// Converts an error with which the server rejects the whole connection.
-    fn by(error: frames::ErrorAnswer) -> Unmade {
+    fn from_server(error: frames::ErrorAnswer) -> LinkError {
         match error.code {
             Code::Unauthenticated | Code::PermissionDenied => {
-                Unmade::TurnedAway(Box::new(Problem::new(error.code, error.detail)))
+                LinkError::Rejected(Box::new(Problem::new(error.code, error.detail)))
             }
-            _ => Unmade::Lost(format!("{} ({})", error.detail, error.code)),
+            _ => LinkError::Lost(format!("{} ({})", error.detail, error.code)),
         }
     }
 
-    fn of(self, id: LinkId) -> Event {
+    fn into_event(self, id: LinkId) -> Event {
         match self {
-            Unmade::Lost(reason) => Event::Lost(id, reason),
-            Unmade::TurnedAway(problem) => Event::TurnedAway(id, problem),
+            LinkError::Lost(reason) => Event::Lost(id, reason),
+            LinkError::Rejected(problem) => Event::Rejected(id, problem),
         }
     }
 }
 
-impl From<String> for Unmade {
+impl From<String> for LinkError {
     fn from(reason: String) -> Self {
-        Unmade::Lost(reason)
+        LinkError::Lost(reason)
     }
 }
 
-async fn connect(environment: &Environment, address: &str, hello: Hello) -> Result<Made, Unmade> {
+async fn connect(environment: &Environment, address: &str, hello: Hello) -> Result<Established, LinkError> {
     let text = |error: std::io::Error| error.to_string();
     let mut stream = environment.network.connect(address).await.map_err(text)?;
     let mut first = frames::MAGIC.to_vec();
@@ -198,33 +198,35 @@ async fn connect(environment: &Environment, address: &str, hello: Hello) -> Resu
     let mut rest = BytesMut::new();
     loop {
         if let Some(raw) = frames::decode(&mut rest).map_err(|error| error.to_string())? {
-            let hello = first_answer(&raw)?;
-            return Ok(Made { stream, rest, hello });
+            let hello = decode_hello_response(&raw)?;
+            return Ok(Established { stream, rest, hello });
         }
         if stream.read_buf(&mut rest).await.map_err(text)? == 0 {
-            return Err(Unmade::Lost("the connection was closed during the handshake".into()));
+            return Err(LinkError::Lost("the connection was closed during the handshake".into()));
         }
     }
 }
 
-fn first_answer(raw: &frames::RawFrame) -> Result<HelloAnswer, Unmade> {
+fn decode_hello_response(raw: &frames::RawFrame) -> Result<HelloAnswer, LinkError> {
     match FromServer::decode(raw).map_err(|error| error.to_string())? {
-        FromServer::HelloAnswer(answer) if (frames::VERSION_MIN..=frames::VERSION_MAX).contains(&answer.version) => {
-            Ok(answer)
+        FromServer::HelloAnswer(response)
+            if (frames::VERSION_MIN..=frames::VERSION_MAX).contains(&response.version) =>
+        {
+            Ok(response)
         }
-        FromServer::HelloAnswer(answer) => Err(Unmade::Lost(format!(
+        FromServer::HelloAnswer(response) => Err(LinkError::Lost(format!(
             "the server chose version {} of the protocol, which was not offered",
-            answer.version
+            response.version
         ))),
-        FromServer::Error(error) => Err(Unmade::by(error)),
-        FromServer::Reply(_) | FromServer::SessionOpened(_) | FromServer::Row(_) => Err(Unmade::Lost(
+        FromServer::Error(error) => Err(LinkError::from_server(error)),
+        FromServer::Reply(_) | FromServer::SessionOpened(_) | FromServer::Row(_) => Err(LinkError::Lost(
             "the server's first frame is not a response to Hello".into(),
         )),
     }
 }
 
 /// The typical size of a small reply frame, which is used to estimate the number of frames in a buffer.
-const ANSWER_BYTES: usize = 32;
+const SMALL_RESPONSE_BYTES: usize = 32;
 
 async fn run_reader(
     id: LinkId,
@@ -234,14 +236,14 @@ async fn run_reader(
     mut stopped: oneshot::Receiver<()>,
 ) {
     loop {
-        let mut answers = Vec::with_capacity((buffer.len() / ANSWER_BYTES).min(limits::BATCH_MAX));
-        let decoded = decode_all(&mut buffer, &mut answers);
+        let mut responses = Vec::with_capacity((buffer.len() / SMALL_RESPONSE_BYTES).min(limits::BATCH_MAX));
+        let decoded = decode_all(&mut buffer, &mut responses);
         // Frames that precede a decoding error are valid, so deliver them first.
-        if !answers.is_empty() && events.send(Event::Answers(id, answers)).await.is_err() {
+        if !responses.is_empty() && events.send(Event::Responses(id, responses)).await.is_err() {
             return;
         }
         if let Err(ended) = decoded {
-            let _ = events.send(ended.of(id)).await;
+            let _ = events.send(ended.into_event(id)).await;
             return;
         }
         buffer.reserve(limits::READ_BYTES);
@@ -258,17 +260,17 @@ async fn run_reader(
 }
 
 /// Decodes all complete frames in the buffer. Fails on an error that applies to the whole connection.
-fn decode_all(buffer: &mut BytesMut, answers: &mut Vec<(u64, FromServer)>) -> Result<(), Unmade> {
-    let lost = |error: frames::FrameError| Unmade::Lost(error.to_string());
+fn decode_all(buffer: &mut BytesMut, responses: &mut Vec<(u64, FromServer)>) -> Result<(), LinkError> {
+    let lost = |error: frames::FrameError| LinkError::Lost(error.to_string());
     while let Some(raw) = frames::decode(buffer).map_err(lost)? {
-        let answer = FromServer::decode(&raw).map_err(lost)?;
-        match answer {
-            FromServer::Error(error) if raw.correlation == 0 => return Err(Unmade::by(error)),
+        let response = FromServer::decode(&raw).map_err(lost)?;
+        match response {
+            FromServer::Error(error) if raw.correlation == 0 => return Err(LinkError::from_server(error)),
             FromServer::HelloAnswer(_) => {
-                return Err(Unmade::Lost("the server sent a second response to Hello".into()));
+                return Err(LinkError::Lost("the server sent a second response to Hello".into()));
             }
             FromServer::Reply(_) | FromServer::SessionOpened(_) | FromServer::Row(_) | FromServer::Error(_) => {
-                answers.push((raw.correlation, answer));
+                responses.push((raw.correlation, response));
             }
         }
     }
@@ -279,7 +281,7 @@ async fn run_writer(
     id: LinkId,
     mut write: WriteHalf<Box<dyn Stream>>,
     mut frames: mpsc::UnboundedReceiver<Vec<u8>>,
-    progress: Written,
+    progress: WriteProgress,
     events: mpsc::Sender<Event>,
     mut stopped: oneshot::Receiver<()>,
 ) {
@@ -297,7 +299,7 @@ async fn run_writer(
                     count => left = &left[count..],
                 }
                 if bytes.len() > limits::WRITE_BYTES {
-                    progress.note();
+                    progress.record();
                 }
             }
             write.flush().await

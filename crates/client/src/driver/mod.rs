@@ -22,13 +22,13 @@ use crate::wire::Problem;
 use crate::wire::frames::{self, FromClient, FromServer, Hello, Secret};
 use crate::{Error, Options, limits};
 
-use link::{Link, LinkId, Made};
+use link::{Established, Link, LinkId};
 use pending::{Caller, Kind, Pending, Ticket};
 use sessions::Sessions;
-use together::Together;
+use together::Batch;
 
-pub(crate) use pending::{Answer, Ask, Call, Done, NewRequest};
-pub(crate) use together::{Ended, NewTogether};
+pub(crate) use pending::{Call, Done, NewRequest, Operation, Response};
+pub(crate) use together::{BatchOutcome, NewBatch};
 
 /// An event that wakes the driver.
 enum Event {
@@ -37,13 +37,13 @@ enum Event {
     /// Every client handle has been dropped.
     CallersGone,
     /// A connection has completed its handshake.
-    Connected(LinkId, Made),
+    Connected(LinkId, Established),
     /// A connection could not be established, or has closed.
     Lost(LinkId, String),
     /// The node rejected this client's credentials, so retrying is pointless.
-    TurnedAway(LinkId, Box<Problem>),
+    Rejected(LinkId, Box<Problem>),
     /// Responses, with their correlation ids.
-    Answers(LinkId, Vec<(u64, FromServer)>),
+    Responses(LinkId, Vec<(u64, FromServer)>),
 }
 
 /// The connection on which new requests are sent.
@@ -77,7 +77,7 @@ pub(crate) struct Driver {
     /// The number of consecutive redirects during handshakes.
     hops: u32,
     /// The reason for the most recent failure.
-    reason: String,
+    last_error: String,
 
     sessions: Sessions,
     /// The pending request that opens the client's own session, if any.
@@ -85,7 +85,7 @@ pub(crate) struct Driver {
     /// All unfinished requests. They are boxed because the map moves its values.
     requests: BTreeMap<Ticket, Box<Pending>>,
     /// The unfinished batches, by the ticket of their first command.
-    together: BTreeMap<Ticket, Together>,
+    batches: BTreeMap<Ticket, Batch>,
     ticket_next: Ticket,
     /// Requests that have no sequence number yet.
     unclaimed: BTreeSet<Ticket>,
@@ -120,11 +120,11 @@ impl Driver {
             link_next: 1,
             failures: 0,
             hops: 0,
-            reason: String::new(),
+            last_error: String::new(),
             sessions: Sessions::default(),
             opening: None,
             requests: BTreeMap::new(),
-            together: BTreeMap::new(),
+            batches: BTreeMap::new(),
             ticket_next: 1,
             unclaimed: BTreeSet::new(),
             ready: BTreeSet::new(),
@@ -142,19 +142,19 @@ impl Driver {
             for event in batch.drain(..) {
                 match event {
                     Event::Called(Call::One(request)) => self.accept(request),
-                    Event::Called(Call::Together(request)) => self.accept_together(request),
+                    Event::Called(Call::Batch(request)) => self.accept_batch(request),
                     Event::CallersGone => return,
-                    Event::Connected(id, made) => self.connected(id, made, now),
+                    Event::Connected(id, established) => self.connected(id, established, now),
                     Event::Lost(id, reason) => self.lost(id, reason, now),
-                    Event::TurnedAway(id, problem) => self.turned_away(id, &problem, now),
-                    Event::Answers(id, answers) => self.answered(id, answers, now),
+                    Event::Rejected(id, problem) => self.handle_rejection(id, &problem, now),
+                    Event::Responses(id, responses) => self.handle_responses(id, responses, now),
                 }
             }
             self.expire(now);
             self.drop_silent_links(now);
             self.wake_delayed(now);
             self.connect_if_needed(now);
-            self.give_places();
+            self.assign_slots();
             self.send_ready(now);
         }
     }
@@ -210,13 +210,13 @@ impl Driver {
         self.make_ready(ticket);
     }
 
-    fn accept_together(&mut self, request: NewTogether) {
+    fn accept_batch(&mut self, request: NewBatch) {
         let first = self.ticket_next;
-        let together = Together::new(request, first);
-        self.deadlines.insert((together.deadline(), first));
-        let tickets = together.tickets();
+        let batch = Batch::new(request, first);
+        self.deadlines.insert((batch.deadline(), first));
+        let tickets = batch.tickets();
         self.ticket_next = tickets.end;
-        self.together.insert(first, together);
+        self.batches.insert(first, batch);
         for ticket in tickets {
             // Most commands get a sequence number immediately, and can bypass the queue.
             let slot = match self.unclaimed.is_empty() {
@@ -227,7 +227,7 @@ impl Driver {
                 Some(_) => self.ready.insert(ticket),
                 None => self.unclaimed.insert(ticket),
             };
-            self.requests.insert(ticket, Box::new(Pending::one_of(first, slot)));
+            self.requests.insert(ticket, Box::new(Pending::in_batch(first, slot)));
         }
     }
 
@@ -268,20 +268,20 @@ impl Driver {
         self.route = Route::Connecting(id, address);
     }
 
-    fn connected(&mut self, id: LinkId, made: Made, now: Moment) {
+    fn connected(&mut self, id: LinkId, established: Established, now: Moment) {
         let address = match &self.route {
             Route::Connecting(connecting, address) if *connecting == id => address.clone(),
             Route::Connecting(..) | Route::None(_) | Route::Linked(_) => return,
         };
         self.counters.connects.add();
-        if self.cluster.is_some_and(|cluster| cluster != made.hello.cluster) {
-            self.addresses.of_no_use(&address, now);
-            return self.stumble(format!("{address} now belongs to a different cluster"), now);
+        if self.cluster.is_some_and(|cluster| cluster != established.hello.cluster) {
+            self.addresses.unusable(&address, now);
+            return self.fail_route(format!("{address} now belongs to a different cluster"), now);
         }
-        self.cluster = Some(made.hello.cluster);
-        self.counters.recovery.heard(&made.hello);
-        self.addresses.learn(&made.hello.members_http);
-        if let Some(leader) = &made.hello.leader_http
+        self.cluster = Some(established.hello.cluster);
+        self.counters.recovery.observe(&established.hello);
+        self.addresses.learn(&established.hello.members_http);
+        if let Some(leader) = &established.hello.leader_http
             && *leader != address
             && self.hops < limits::HOPS_MAX
             && self.addresses.follow(leader, now)
@@ -292,17 +292,17 @@ impl Driver {
             self.route = Route::None(now);
             return;
         }
-        let link = Link::start(&self.environment, id, address, made, &self.events_sender);
+        let link = Link::start(&self.environment, id, address, established, &self.events_sender);
         self.links.insert(id, link);
         self.route = Route::Linked(id);
     }
 
     /// Abandons the current route and schedules the next connection attempt: immediately after the first failure, and
     /// with backoff after further ones.
-    fn stumble(&mut self, reason: String, now: Moment) {
+    fn fail_route(&mut self, reason: String, now: Moment) {
         tracing::debug!(client = %self.options.name, %reason, failures = self.failures, "looking for another node");
         self.failures += 1;
-        self.reason = reason;
+        self.last_error = reason;
         self.route = Route::None(now + limits::pause(self.failures));
     }
 
@@ -311,7 +311,7 @@ impl Driver {
             Route::Connecting(connecting, address) if *connecting == id => {
                 let address = address.clone();
                 self.addresses.unreachable(&address, now);
-                return self.stumble(format!("{address}: {reason}"), now);
+                return self.fail_route(format!("{address}: {reason}"), now);
             }
             Route::Connecting(..) | Route::None(_) | Route::Linked(_) => {}
         }
@@ -324,12 +324,12 @@ impl Driver {
                 self.counters.disconnects.add();
             }
             self.addresses.unreachable(&link.address, now);
-            self.stumble(reason.clone(), now);
+            self.fail_route(reason.clone(), now);
         }
         let waiting: Vec<Ticket> = self
             .requests
             .iter()
-            .filter(|(_, pending)| pending.on == Some(id))
+            .filter(|(_, pending)| pending.link == Some(id))
             .map(|(ticket, _)| *ticket)
             .collect();
         for ticket in waiting {
@@ -339,10 +339,10 @@ impl Driver {
 
     /// Fails all pending requests after a node rejected the credentials. A request that an earlier attempt may have
     /// applied fails with an unknown outcome.
-    fn turned_away(&mut self, id: LinkId, problem: &Problem, now: Moment) {
+    fn handle_rejection(&mut self, id: LinkId, problem: &Problem, now: Moment) {
         self.lost(id, problem.detail.clone(), now);
         for (_, ticket) in std::mem::take(&mut self.deadlines) {
-            let tickets: Vec<Ticket> = match self.together.get(&ticket).map(Together::tickets) {
+            let tickets: Vec<Ticket> = match self.batches.get(&ticket).map(Batch::tickets) {
                 Some(tickets) => tickets.collect(),
                 None => vec![ticket],
             };
@@ -360,9 +360,9 @@ impl Driver {
         let Some(pending) = self.requests.get_mut(&ticket) else {
             return;
         };
-        pending.on = None;
-        pending.doubt = true;
-        if pending.is_repeatable() {
+        pending.link = None;
+        pending.in_doubt = true;
+        if pending.is_idempotent() {
             self.make_ready(ticket);
         } else {
             self.finish(
@@ -392,18 +392,18 @@ impl Driver {
         {
             self.deadlines.remove(&(at, ticket));
             let mut reason = format!("no response within {} ms", self.options.deadline.as_millis());
-            if !self.reason.is_empty() {
-                reason = format!("{reason}; the last error was: {}", self.reason);
+            if !self.last_error.is_empty() {
+                reason = format!("{reason}; the last error was: {}", self.last_error);
             }
-            match self.together.get(&ticket).map(Together::tickets) {
-                Some(tickets) => tickets.for_each(|ticket| self.give_up(ticket, reason.clone())),
-                None => self.give_up(ticket, reason),
+            match self.batches.get(&ticket).map(Batch::tickets) {
+                Some(tickets) => tickets.for_each(|ticket| self.time_out(ticket, reason.clone())),
+                None => self.time_out(ticket, reason),
             }
         }
     }
 
     /// Fails a request whose deadline has passed, unless it has already finished.
-    fn give_up(&mut self, ticket: Ticket, reason: String) {
+    fn time_out(&mut self, ticket: Ticket, reason: String) {
         let error = match self.requests.get(&ticket).is_some_and(|pending| pending.is_in_doubt()) {
             true => Error::OutcomeUnknown(reason),
             false => Error::Unavailable(reason),
@@ -413,9 +413,9 @@ impl Driver {
 
     fn delay(&mut self, ticket: Ticket, now: Moment) {
         if let Some(pending) = self.requests.get_mut(&ticket) {
-            pending.repeats += 1;
+            pending.backoffs += 1;
             // The node asked for a delay, so back off even before the first retry.
-            let until = now + limits::pause(pending.repeats + 1);
+            let until = now + limits::pause(pending.backoffs + 1);
             pending.delayed = Some(until);
             self.delayed.insert((until, ticket));
         }
@@ -434,7 +434,7 @@ impl Driver {
     }
 
     /// Assigns sequence numbers to waiting requests, and requests a session if none is open.
-    fn give_places(&mut self) {
+    fn assign_slots(&mut self) {
         while let Some(ticket) = self.unclaimed.first().copied()
             && let Some(slot) = self.sessions.take()
         {
@@ -449,7 +449,7 @@ impl Driver {
         }
         if !self.unclaimed.is_empty() && !self.sessions.is_open() && self.opening.is_none() {
             let ticket = self.new_ticket();
-            self.requests.insert(ticket, Box::new(Pending::session_for_us()));
+            self.requests.insert(ticket, Box::new(Pending::open_own_session()));
             self.opening = Some(ticket);
             self.ready.insert(ticket);
         }
@@ -473,20 +473,20 @@ impl Driver {
                         }
                         link.send(now, |out| frame.encode(ticket, out))
                     }
-                    (None, Some(Caller::Together(first))) => {
-                        let together = self.together.get(first);
-                        let Some(submit) = together.and_then(|together| together.submit(ticket, claim)) else {
+                    (None, Some(Caller::Batch(first))) => {
+                        let batch = self.batches.get(first);
+                        let Some(submit) = batch.and_then(|batch| batch.submit(ticket, claim)) else {
                             continue;
                         };
                         link.send(now, |out| submit.encode(ticket, out))
                     }
-                    (None, Some(Caller::Alone { .. }) | None) => continue,
+                    (None, Some(Caller::Single { .. }) | None) => continue,
                 };
                 if let Err(error) = sent {
                     too_large.push((ticket, error));
                     continue;
                 }
-                pending.on = Some(id);
+                pending.link = Some(id);
                 if pending.caller.is_some() {
                     self.counters.attempts.add();
                     if pending.attempts > 0 {
@@ -503,7 +503,7 @@ impl Driver {
     }
 
     /// Completes a request and notifies its caller.
-    fn finish(&mut self, ticket: Ticket, result: Result<Answer, Error>) {
+    fn finish(&mut self, ticket: Ticket, result: Result<Response, Error>) {
         let Some(pending) = self.requests.remove(&ticket) else {
             return;
         };
@@ -516,28 +516,32 @@ impl Driver {
             self.sessions.finished(slot);
         }
         match pending.caller {
-            Some(Caller::Alone { deadline, answer, .. }) => {
+            Some(Caller::Single {
+                deadline,
+                responder: answer,
+                ..
+            }) => {
                 self.deadlines.remove(&(deadline, ticket));
                 // The caller may have dropped its future.
                 let _ = answer.send(Done {
                     result,
                     attempts: pending.attempts,
-                    doubt: pending.doubt,
+                    in_doubt: pending.in_doubt,
                 });
             }
-            Some(Caller::Together(first)) => self.finish_one_of(first, ticket, result),
+            Some(Caller::Batch(first)) => self.finish_batch_command(first, ticket, result),
             None => {}
         }
     }
 
-    fn finish_one_of(&mut self, first: Ticket, ticket: Ticket, result: Result<Answer, Error>) {
+    fn finish_batch_command(&mut self, first: Ticket, ticket: Ticket, result: Result<Response, Error>) {
         let all_ended = self
-            .together
+            .batches
             .get_mut(&first)
-            .is_some_and(|together| together.finish(ticket, result));
-        if all_ended && let Some(together) = self.together.remove(&first) {
-            self.deadlines.remove(&(together.deadline(), first));
-            together.tell();
+            .is_some_and(|batch| batch.finish(ticket, result));
+        if all_ended && let Some(batch) = self.batches.remove(&first) {
+            self.deadlines.remove(&(batch.deadline(), first));
+            batch.complete();
         }
     }
 }

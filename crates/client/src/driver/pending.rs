@@ -3,9 +3,9 @@ use environment::channel::oneshot;
 
 use super::link::LinkId;
 use super::sessions::Slot;
-use super::together::NewTogether;
+use super::together::NewBatch;
 use crate::Error;
-use crate::places::Places;
+use crate::places::Permits;
 use crate::wire::frames::{FromClient, Get, Reply, Row, Submit};
 
 /// The id of a request, which is also its correlation id. A client never reuses one.
@@ -13,7 +13,7 @@ pub(super) type Ticket = u64;
 
 /// An operation that a caller requests from the driver.
 #[derive(Debug)]
-pub(crate) enum Ask {
+pub(crate) enum Operation {
     /// Submits a command in the client's own session.
     Submit(Submit),
     /// Submits a command with the idempotency key that it already has, if any.
@@ -24,12 +24,12 @@ pub(crate) enum Ask {
     Get(Get),
 }
 
-impl Ask {
+impl Operation {
     /// Returns the size of the payload.
     pub(crate) fn bytes(&self) -> usize {
         match self {
-            Ask::Submit(submit) | Ask::Forward(submit) => submit.payload.len(),
-            Ask::OpenSession | Ask::Get(_) => 0,
+            Operation::Submit(submit) | Operation::Forward(submit) => submit.payload.len(),
+            Operation::OpenSession | Operation::Get(_) => 0,
         }
     }
 }
@@ -39,24 +39,24 @@ pub(crate) enum Call {
     /// One request.
     One(NewRequest),
     /// A batch of commands that one caller awaits as a whole.
-    Together(NewTogether),
+    Batch(NewBatch),
 }
 
 /// A single request, as a caller sends it to the driver.
 pub(crate) struct NewRequest {
-    pub(crate) ask: Ask,
+    pub(crate) operation: Operation,
     pub(crate) deadline: Moment,
-    pub(crate) places: Places,
-    pub(crate) answer: oneshot::Sender<Done>,
+    pub(crate) permits: Permits,
+    pub(crate) responder: oneshot::Sender<Done>,
 }
 
 /// The result of a finished request.
 #[derive(Debug)]
 pub(crate) struct Done {
-    pub(crate) result: Result<Answer, Error>,
+    pub(crate) result: Result<Response, Error>,
     pub(crate) attempts: u32,
     /// Whether an attempt ended without a response that reveals its outcome.
-    pub(crate) doubt: bool,
+    pub(crate) in_doubt: bool,
 }
 
 impl Done {
@@ -65,14 +65,14 @@ impl Done {
         Done {
             result: Err(error),
             attempts: 0,
-            doubt: false,
+            in_doubt: false,
         }
     }
 }
 
 /// The successful response to a request.
 #[derive(Debug)]
-pub(crate) enum Answer {
+pub(crate) enum Response {
     Reply(Reply),
     Session(u64),
     Row(Row),
@@ -88,7 +88,7 @@ pub(super) enum Kind {
     /// A request that opens a session for a caller.
     SessionForCaller,
     /// A request that opens the client's own session.
-    SessionForUs,
+    SessionForClient,
     /// A caller's read.
     Read,
 }
@@ -102,40 +102,40 @@ pub(super) struct Pending {
     /// The request's session and sequence number, once they are assigned.
     pub(super) slot: Option<Slot>,
     /// The connection on which the request awaits its response.
-    pub(super) on: Option<LinkId>,
+    pub(super) link: Option<LinkId>,
     /// The time until which the request is backing off.
     pub(super) delayed: Option<Moment>,
     /// Whether an attempt ended without a response that reveals its outcome.
-    pub(super) doubt: bool,
+    pub(super) in_doubt: bool,
     pub(super) attempts: u32,
-    pub(super) repeats: u32,
+    pub(super) backoffs: u32,
 }
 
 /// The caller that awaits a request.
 pub(super) enum Caller {
     /// A caller that awaits only this request.
-    Alone {
+    Single {
         deadline: Moment,
-        answer: oneshot::Sender<Done>,
+        responder: oneshot::Sender<Done>,
         /// Released when the request finishes.
-        _places: Places,
+        _permits: Permits,
     },
     /// The caller of the batch that begins with this ticket.
-    Together(Ticket),
+    Batch(Ticket),
 }
 
 impl Pending {
     pub(super) fn new(request: NewRequest) -> Self {
-        let (kind, frame) = match request.ask {
-            Ask::Submit(submit) => (Kind::Own, FromClient::Submit(submit)),
-            Ask::Forward(submit) => (Kind::Forwarded, FromClient::Submit(submit)),
-            Ask::OpenSession => (Kind::SessionForCaller, FromClient::OpenSession),
-            Ask::Get(get) => (Kind::Read, FromClient::Get(get)),
+        let (kind, frame) = match request.operation {
+            Operation::Submit(submit) => (Kind::Own, FromClient::Submit(submit)),
+            Operation::Forward(submit) => (Kind::Forwarded, FromClient::Submit(submit)),
+            Operation::OpenSession => (Kind::SessionForCaller, FromClient::OpenSession),
+            Operation::Get(get) => (Kind::Read, FromClient::Get(get)),
         };
-        let caller = Caller::Alone {
+        let caller = Caller::Single {
             deadline: request.deadline,
-            answer: request.answer,
-            _places: request.places,
+            responder: request.responder,
+            _permits: request.permits,
         };
         Pending {
             caller: Some(caller),
@@ -145,16 +145,16 @@ impl Pending {
 
     /// Creates a command of the batch that begins with ticket `first`. `slot` is its sequence number, if it already has
     /// one.
-    pub(super) fn one_of(first: Ticket, slot: Option<Slot>) -> Self {
+    pub(super) fn in_batch(first: Ticket, slot: Option<Slot>) -> Self {
         Pending {
             slot,
-            caller: Some(Caller::Together(first)),
+            caller: Some(Caller::Batch(first)),
             ..Pending::bare(Kind::Own, None)
         }
     }
 
-    pub(super) fn session_for_us() -> Self {
-        Pending::bare(Kind::SessionForUs, Some(Box::new(FromClient::OpenSession)))
+    pub(super) fn open_own_session() -> Self {
+        Pending::bare(Kind::SessionForClient, Some(Box::new(FromClient::OpenSession)))
     }
 
     fn bare(kind: Kind, frame: Option<Box<FromClient>>) -> Self {
@@ -163,18 +163,18 @@ impl Pending {
             frame,
             caller: None,
             slot: None,
-            on: None,
+            link: None,
             delayed: None,
-            doubt: false,
+            in_doubt: false,
             attempts: 0,
-            repeats: 0,
+            backoffs: 0,
         }
     }
 
     /// Returns whether the request is safe to retry even if an earlier attempt was applied.
-    pub(super) fn is_repeatable(&self) -> bool {
+    pub(super) fn is_idempotent(&self) -> bool {
         match (self.kind, self.frame.as_deref()) {
-            (Kind::SessionForCaller | Kind::SessionForUs | Kind::Own | Kind::Read, _) => true,
+            (Kind::SessionForCaller | Kind::SessionForClient | Kind::Own | Kind::Read, _) => true,
             (Kind::Forwarded, Some(FromClient::Submit(submit))) => submit.claim.is_some(),
             (Kind::Forwarded, Some(FromClient::Hello(_) | FromClient::OpenSession | FromClient::Get(_)) | None) => {
                 false
@@ -186,8 +186,8 @@ impl Pending {
     /// effect.
     pub(super) fn is_in_doubt(&self) -> bool {
         match self.kind {
-            Kind::Own | Kind::Forwarded => self.doubt || self.on.is_some(),
-            Kind::SessionForCaller | Kind::SessionForUs | Kind::Read => false,
+            Kind::Own | Kind::Forwarded => self.in_doubt || self.link.is_some(),
+            Kind::SessionForCaller | Kind::SessionForClient | Kind::Read => false,
         }
     }
 }

@@ -4,38 +4,38 @@
 use environment::Moment;
 use environment::channel::oneshot;
 
-use super::pending::{Answer, Ticket};
-use crate::places::Places;
+use super::pending::{Response, Ticket};
+use crate::places::Permits;
 use crate::wire::frames::{Claim, SubmitRef};
 use crate::{Command, Error};
 
 /// A non-empty batch, as a caller sends it to the driver.
-pub(crate) struct NewTogether {
+pub(crate) struct NewBatch {
     pub(crate) application: String,
     pub(crate) commands: Vec<Command>,
     pub(crate) deadline: Moment,
     /// One permit per command.
-    pub(crate) places: Places,
-    pub(crate) answer: oneshot::Sender<Vec<Ended>>,
+    pub(crate) permits: Permits,
+    pub(crate) responder: oneshot::Sender<Vec<BatchOutcome>>,
 }
 
 /// The outcome of one command of a batch. `None` if no outcome was reported.
-pub(crate) type Ended = Option<Result<Answer, Error>>;
+pub(crate) type BatchOutcome = Option<Result<Response, Error>>;
 
 /// A batch with unfinished commands. Invariant: its commands have consecutive tickets, starting at `first`.
-pub(super) struct Together {
-    request: NewTogether,
+pub(super) struct Batch {
+    request: NewBatch,
     first: Ticket,
-    ended: Vec<Ended>,
+    outcomes: Vec<BatchOutcome>,
     unfinished: usize,
 }
 
-impl Together {
-    pub(super) fn new(request: NewTogether, first: Ticket) -> Self {
+impl Batch {
+    pub(super) fn new(request: NewBatch, first: Ticket) -> Self {
         let count = request.commands.len();
-        Together {
+        Batch {
             first,
-            ended: (0..count).map(|_| None).collect(),
+            outcomes: (0..count).map(|_| None).collect(),
             unfinished: count,
             request,
         }
@@ -46,7 +46,7 @@ impl Together {
     }
 
     pub(super) fn tickets(&self) -> std::ops::Range<Ticket> {
-        self.first..self.first + self.ended.len() as u64
+        self.first..self.first + self.outcomes.len() as u64
     }
 
     /// Returns the request for the command with this ticket, using the given idempotency key.
@@ -62,21 +62,25 @@ impl Together {
     }
 
     /// Records the result of one command. Returns `true` if the whole batch has finished.
-    pub(super) fn finish(&mut self, ticket: Ticket, result: Result<Answer, Error>) -> bool {
-        let place = self.position(ticket).and_then(|at| self.ended.get_mut(at));
-        if let Some(place @ None) = place {
-            *place = Some(result);
+    pub(super) fn finish(&mut self, ticket: Ticket, result: Result<Response, Error>) -> bool {
+        let outcome = self.position(ticket).and_then(|at| self.outcomes.get_mut(at));
+        if let Some(outcome @ None) = outcome {
+            *outcome = Some(result);
             self.unfinished -= 1;
         }
         self.unfinished == 0
     }
 
     /// Releases the batch's permits and wakes the caller.
-    pub(super) fn tell(self) {
-        let NewTogether { places, answer, .. } = self.request;
+    pub(super) fn complete(self) {
+        let NewBatch {
+            permits: places,
+            responder: answer,
+            ..
+        } = self.request;
         drop(places);
         // The caller may have dropped its future.
-        let _ = answer.send(self.ended);
+        let _ = answer.send(self.outcomes);
     }
 
     fn position(&self, ticket: Ticket) -> Option<usize> {

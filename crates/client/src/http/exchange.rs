@@ -15,7 +15,7 @@ pub(super) struct Failed {
     /// Whether the request may have been received.
     pub(super) sent: bool,
     /// Whether the request timed out, in which case the cause is unknown.
-    pub(super) is_late: bool,
+    pub(super) timed_out: bool,
     pub(super) reason: String,
 }
 
@@ -29,11 +29,11 @@ pub(super) async fn exchange(
 ) -> Result<hyper::Response<Incoming>, Failed> {
     let failed = |sent: bool, reason: String| Failed {
         sent,
-        is_late: false,
+        timed_out: false,
         reason: format!("{address}: {reason}"),
     };
     let late = |sent: bool, reason: &str| Failed {
-        is_late: true,
+        timed_out: true,
         ..failed(sent, reason.into())
     };
     let token = environment.network.token();
@@ -54,15 +54,15 @@ pub(super) async fn exchange(
         // The receiver is usually gone. Dropping a body early also causes an error here, which is harmless.
         let _ = end.send(connection.await);
     });
-    let answered = async {
+    let exchanged = async {
         match sender.send_request(prepared).await {
             // The connection failed before it accepted the request. Only the connection task has the cause, such as a
             // rejected certificate.
             Err(error) if error.is_canceled() => Err(ended.await.ok().and_then(Result::err).unwrap_or(error)),
-            answered => answered,
+            exchanged => exchanged,
         }
     };
-    match timeout(environment, until - environment.clock.now(), answered).await {
+    match timeout(environment, until - environment.clock.now(), exchanged).await {
         Ok(Ok(response)) => Ok(response),
         Ok(Err(error)) => Err(failed(true, describe(&error))),
         Err(_) => Err(late(true, "timed out while waiting for a response")),
@@ -86,11 +86,11 @@ fn prepare(
     for (header, value) in &request.headers {
         builder = builder.header(header, value);
     }
-    let shows_other = request
+    let has_authorization = request
         .headers
         .iter()
         .any(|(header, _)| header.eq_ignore_ascii_case("authorization"));
-    if let Some(token) = token.filter(|_| !shows_other) {
+    if let Some(token) = token.filter(|_| !has_authorization) {
         builder = builder.header("authorization", format!("Bearer {token}"));
     }
     builder

@@ -73,19 +73,19 @@ pub enum Begun {
 }
 
 /// A 2xx response.
-enum Answer {
-    Whole(HttpResponse),
+enum Success {
+    Complete(HttpResponse),
     /// The node's address, and a response whose body has not been read yet.
-    Begun(String, hyper::Response<Incoming>),
+    Streaming(String, hyper::Response<Incoming>),
 }
 
 /// The result of one attempt.
 enum Attempt {
-    Done(Answer),
+    Done(Success),
     /// The attempt failed, and a retry may succeed.
-    Again(Error),
+    Retryable(Error),
     /// The attempt timed out, so the cause is unknown. A retry may succeed.
-    Late(String),
+    TimedOut(String),
     Final(Error),
 }
 
@@ -157,8 +157,8 @@ impl Http {
     /// - [`Error::OutcomeUnknown`] if a request that must not be retried got no response.
     pub async fn send(&self, request: &HttpRequest) -> Result<HttpResponse, Error> {
         match self.send_until_deadline(request, true).await? {
-            Answer::Whole(response) => Ok(response),
-            Answer::Begun(address, _) => Err(Error::Unreadable {
+            Success::Complete(response) => Ok(response),
+            Success::Streaming(address, _) => Err(Error::Unreadable {
                 address,
                 what: "the response was not read completely".into(),
             }),
@@ -232,8 +232,8 @@ impl Http {
         request: &HttpRequest,
     ) -> Result<(String, hyper::Response<Incoming>), Error> {
         match self.send_until_deadline(request, false).await? {
-            Answer::Begun(address, response) => Ok((address, response)),
-            Answer::Whole(response) => Err(Error::Unreadable {
+            Success::Streaming(address, response) => Ok((address, response)),
+            Success::Complete(response) => Err(Error::Unreadable {
                 address: response.address,
                 what: "the response was already read completely".into(),
             }),
@@ -295,23 +295,23 @@ impl Http {
         self.send(&request).await?.json()
     }
 
-    async fn send_until_deadline(&self, request: &HttpRequest, whole: bool) -> Result<Answer, Error> {
+    async fn send_until_deadline(&self, request: &HttpRequest, whole: bool) -> Result<Success, Error> {
         let clock = &self.environment.clock;
         let deadline = clock.now() + self.options.deadline;
-        let (mut repeats, mut cause) = (0, None);
+        let (mut retries, mut cause) = (0, None);
         loop {
-            let error = match self.attempt(request, whole, deadline, repeats).await {
+            let error = match self.attempt(request, whole, deadline, retries).await {
                 Attempt::Done(done) => return Ok(done),
                 Attempt::Final(error) => return Err(error),
-                Attempt::Again(Error::Unavailable(why)) => Error::Unavailable(cause.insert(why).clone()),
-                Attempt::Again(error) => error,
-                Attempt::Late(last) => Error::Unavailable(match &cause {
+                Attempt::Retryable(Error::Unavailable(why)) => Error::Unavailable(cause.insert(why).clone()),
+                Attempt::Retryable(error) => error,
+                Attempt::TimedOut(last) => Error::Unavailable(match &cause {
                     Some(cause) => format!("{cause}; then {last}"),
                     None => last,
                 }),
             };
-            repeats += 1;
-            let pause = limits::pause(repeats);
+            retries += 1;
+            let pause = limits::pause(retries);
             if clock.now() + pause >= deadline {
                 return Err(error);
             }
@@ -319,56 +319,56 @@ impl Http {
         }
     }
 
-    async fn attempt(&self, request: &HttpRequest, whole: bool, deadline: Moment, repeats: u32) -> Attempt {
-        let (address, is_doubtful) = {
+    async fn attempt(&self, request: &HttpRequest, whole: bool, deadline: Moment, retries: u32) -> Attempt {
+        let (address, is_unconfirmed) = {
             let mut addresses = self.addresses.lock();
             let address = addresses.choose();
-            let is_doubtful = addresses.is_doubtful(&address);
-            (address, is_doubtful)
+            let is_unconfirmed = addresses.is_unconfirmed(&address);
+            (address, is_unconfirmed)
         };
         let clock = &self.environment.clock;
         let until = match request.repeat {
             Repeat::Freely if request.is_read() => {
-                deadline.min(clock.now() + limits::read_attempt(self.options.deadline, repeats))
+                deadline.min(clock.now() + limits::read_attempt(self.options.deadline, retries))
             }
             Repeat::Freely | Repeat::IfNotDone => deadline,
         };
         // Probe the node first. If a non-idempotent request were sent to a node that hangs, it could not be retried on
         // another node.
-        if is_doubtful
+        if is_unconfirmed
             && request.repeat == Repeat::IfNotDone
-            && let Err(failed) = self.look(&address).await
+            && let Err(failed) = self.probe(&address).await
         {
-            return self.without_answer(request, &address, failed);
+            return self.handle_no_response(request, &address, failed);
         }
         let response = match self.exchange(&address, request, until).await {
             Ok(response) => response,
-            Err(failed) => return self.without_answer(request, &address, failed),
+            Err(failed) => return self.handle_no_response(request, &address, failed),
         };
         if !response.status().is_success() {
             let problem = match self.read_whole(&address, response, until).await {
                 Ok(response) => read_problem(&response),
-                Err(failed) => return self.without_answer(request, &address, failed),
+                Err(failed) => return self.handle_no_response(request, &address, failed),
             };
-            return self.judge(request, &address, problem);
+            return self.classify_problem(request, &address, problem);
         }
-        let answer = if whole {
+        let success = if whole {
             match self.read_whole(&address, response, until).await {
-                Ok(response) => Answer::Whole(response),
-                Err(failed) => return self.without_answer(request, &address, failed),
+                Ok(response) => Success::Complete(response),
+                Err(failed) => return self.handle_no_response(request, &address, failed),
             }
         } else {
-            Answer::Begun(address.clone(), response)
+            Success::Streaming(address.clone(), response)
         };
         let mut addresses = self.addresses.lock();
         addresses.served(&address);
         // Send the next request to the node that served this one.
         addresses.follow(&address, clock.now());
-        Attempt::Done(answer)
+        Attempt::Done(success)
     }
 
     /// Checks that the node at `address` responds at all.
-    async fn look(&self, address: &str) -> Result<(), Failed> {
+    async fn probe(&self, address: &str) -> Result<(), Failed> {
         let until = self.environment.clock.now() + limits::CONNECT;
         match self.exchange(address, &HttpRequest::get("/healthz"), until).await {
             Ok(_) => Ok(()),
@@ -377,13 +377,13 @@ impl Http {
         }
     }
 
-    fn without_answer(&self, request: &HttpRequest, address: &str, failed: Failed) -> Attempt {
+    fn handle_no_response(&self, request: &HttpRequest, address: &str, failed: Failed) -> Attempt {
         self.addresses.lock().unreachable(address, self.environment.clock.now());
         match (failed.sent, request.repeat) {
             (true, Repeat::IfNotDone) => Attempt::Final(Error::OutcomeUnknown(failed.reason)),
-            _ if failed.is_late => Attempt::Late(failed.reason),
+            _ if failed.timed_out => Attempt::TimedOut(failed.reason),
             (true, Repeat::Freely) | (false, Repeat::Freely | Repeat::IfNotDone) => {
-                Attempt::Again(Error::Unavailable(failed.reason))
+                Attempt::Retryable(Error::Unavailable(failed.reason))
             }
         }
     }
@@ -396,7 +396,7 @@ impl Http {
     ) -> Result<HttpResponse, Failed> {
         let failed = |is_late: bool, reason: &str| Failed {
             sent: true,
-            is_late,
+            timed_out: is_late,
             reason: format!("{address}: {reason}"),
         };
         let (head, body) = response.into_parts();
@@ -415,22 +415,22 @@ impl Http {
     }
 
     /// Decides whether a request that failed with `problem` should be retried.
-    fn judge(&self, request: &HttpRequest, address: &str, problem: Problem) -> Attempt {
+    fn classify_problem(&self, request: &HttpRequest, address: &str, problem: Problem) -> Attempt {
         let now = self.environment.clock.now();
         let mut addresses = self.addresses.lock();
         match problem.code.retry() {
             Retry::Elsewhere | Retry::Later => {
-                addresses.of_no_use(address, now);
+                addresses.unusable(address, now);
                 if !self.pinned
                     && let Some(leader) = &problem.leader_http
                 {
                     addresses.follow(leader, now);
                 }
-                Attempt::Again(Error::Problem(Box::new(problem)))
+                Attempt::Retryable(Error::Problem(Box::new(problem)))
             }
             Retry::SameClaim if request.repeat == Repeat::Freely && problem.code == Code::Timeout => {
-                addresses.of_no_use(address, now);
-                Attempt::Again(Error::Problem(Box::new(problem)))
+                addresses.unusable(address, now);
+                Attempt::Retryable(Error::Problem(Box::new(problem)))
             }
             Retry::SameClaim | Retry::No => Attempt::Final(Error::Problem(Box::new(problem))),
         }
@@ -468,9 +468,9 @@ impl HttpResponse {
 fn read_problem(response: &HttpResponse) -> Problem {
     serde_json::from_slice(&response.body).unwrap_or_else(|_| {
         let text = String::from_utf8_lossy(&response.body);
-        let shown: String = text.chars().take(200).collect();
+        let excerpt: String = text.chars().take(200).collect();
         let status = response.status;
-        let detail = format!("{} responded with status {status}: {shown}", response.address);
+        let detail = format!("{} responded with status {status}: {excerpt}", response.address);
         Problem {
             status,
             ..Problem::new(Code::Unrecognised, detail)

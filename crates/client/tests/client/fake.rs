@@ -186,6 +186,6 @@ pub fn client_with(environment: &Environment, servers: &[&Fake], deadline: Durat
 }
 
 /// Returns a local address that has no listener.
-pub async fn deserted(environment: &Environment) -> String {
+pub async fn unused_address(environment: &Environment) -> String {
     Fake::start(environment).await.address()
 }

@@ -9,7 +9,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 pub struct FakeHttp(Box<dyn Listener>);
 
 /// A received request that is waiting for its response.
-pub struct Asked {
+pub struct PendingRequest {
     pub line: String,
     pub head: String,
     pub body: Vec<u8>,
@@ -25,7 +25,7 @@ impl FakeHttp {
         self.0.local_addr().to_string()
     }
 
-    pub async fn asked(&self) -> Asked {
+    pub async fn next_request(&self) -> PendingRequest {
         let (mut stream, _) = self.0.accept().await.unwrap();
         let mut buffer = BytesMut::new();
         loop {
@@ -37,7 +37,7 @@ impl FakeHttp {
                     .unwrap_or(0);
                 if body.len() >= length {
                     let line = head.lines().next().unwrap_or_default().to_owned();
-                    return Asked {
+                    return PendingRequest {
                         line,
                         head: head.to_owned(),
                         body: body.as_bytes().to_vec(),
@@ -53,8 +53,8 @@ impl FakeHttp {
     }
 }
 
-impl Asked {
-    pub async fn answer(mut self, status: &str, body: &str) {
+impl PendingRequest {
+    pub async fn respond(mut self, status: &str, body: &str) {
         let length = body.len();
         self.write(&format!(
             "HTTP/1.1 {status}\r\ncontent-length: {length}\r\nconnection: close\r\n\r\n{body}"

@@ -5,7 +5,7 @@ use client::wire::{Code, Consistency, PlanRequest, Problem, RowsParameters, Stag
 use client::{Error, HttpRequest};
 use environment::real::environment;
 
-use crate::fake::{deserted, play, play_until};
+use crate::fake::{play, play_until, unused_address};
 use crate::fake_http::{FakeHttp, admin_of};
 
 const PLAN: &str = r#"{"manifest":{"application":"ledger","version":1},"code":{"native":true}}"#;
@@ -24,40 +24,40 @@ async fn requests_match_http_api() {
     let server = FakeHttp::start(&environment).await;
     let admin = admin_of(&environment, &[&server.address()]);
     let node = async {
-        let asked = server.asked().await;
+        let pending = server.next_request().await;
         assert_eq!(
-            asked.line,
+            pending.line,
             "GET /v1/apps/ledger/tables/accounts/rows/a%2Fb?consistency=stale HTTP/1.1"
         );
         assert!(
-            asked.head.contains(&format!("host: {}", server.address())),
+            pending.head.contains(&format!("host: {}", server.address())),
             "{}",
-            asked.head
+            pending.head
         );
-        asked
-            .answer("200 OK", r#"{"index":4,"key":"a/b","document":{"n":1}}"#)
+        pending
+            .respond("200 OK", r#"{"index":4,"key":"a/b","document":{"n":1}}"#)
             .await;
-        let asked = server.asked().await;
+        let pending = server.next_request().await;
         assert_eq!(
-            asked.line,
+            pending.line,
             "GET /v1/apps/ledger/tables/accounts/rows?prefix=a%26&limit=2&reverse=true&consistency=linearizable HTTP/1.1"
         );
-        asked.answer("200 OK", r#"{"index":4,"rows":[],"more":false}"#).await;
-        let asked = server.asked().await;
+        pending.respond("200 OK", r#"{"index":4,"rows":[],"more":false}"#).await;
+        let pending = server.next_request().await;
         assert_eq!(
-            asked.line,
+            pending.line,
             "POST /v1/apps/ledger/queries/total?consistency=linearizable HTTP/1.1"
         );
-        assert_eq!(asked.body, b"{}");
-        asked
-            .answer("200 OK", r#"{"index":4,"outcome":"answered","answer":[7]}"#)
+        assert_eq!(pending.body, b"{}");
+        pending
+            .respond("200 OK", r#"{"index":4,"outcome":"answered","answer":[7]}"#)
             .await;
-        let asked = server.asked().await;
+        let pending = server.next_request().await;
         let digest = "ba7816bf8f01cfea414140de5dae2223b00361a396177a9cb410ff61f20015ad";
-        assert_eq!(asked.line, format!("PUT /v1/modules/{digest} HTTP/1.1"));
-        assert_eq!(asked.body, b"abc");
-        asked
-            .answer("200 OK", &format!(r#"{{"module":"{digest}","bytes":3}}"#))
+        assert_eq!(pending.line, format!("PUT /v1/modules/{digest} HTTP/1.1"));
+        assert_eq!(pending.body, b"abc");
+        pending
+            .respond("200 OK", &format!(r#"{{"module":"{digest}","bytes":3}}"#))
             .await;
     };
     let callers = async {
@@ -89,15 +89,23 @@ async fn requests_match_http_api() {
 #[tokio::test]
 async fn read_fails_over_to_next_address() {
     let environment = environment();
-    let gone = deserted(&environment).await;
+    let gone = unused_address(&environment).await;
     let server = FakeHttp::start(&environment).await;
     let admin = admin_of(&environment, &[&gone, &server.address()]);
     let node = async {
         // The connection closes without a response, so the client retries the read.
-        drop(server.asked().await);
-        server.asked().await.answer("200 OK", r#"{"index":4,"apps":[]}"#).await;
+        drop(server.next_request().await);
+        server
+            .next_request()
+            .await
+            .respond("200 OK", r#"{"index":4,"apps":[]}"#)
+            .await;
         // The client now tries the address that last responded first.
-        server.asked().await.answer("200 OK", r#"{"index":5,"apps":[]}"#).await;
+        server
+            .next_request()
+            .await
+            .respond("200 OK", r#"{"index":5,"apps":[]}"#)
+            .await;
     };
     let callers = async { (admin.apps().await, admin.apps().await) };
     let (first, second) = play(&environment, callers, node).await;
@@ -107,12 +115,12 @@ async fn read_fails_over_to_next_address() {
 #[tokio::test]
 async fn deadline_does_not_hide_earlier_errors() {
     let environment = environment();
-    let gone = deserted(&environment).await;
+    let gone = unused_address(&environment).await;
     let silent = FakeHttp::start(&environment).await;
     let options = client::Options::new([gone.clone(), silent.address()]);
     let admin = client::Admin::new(environment, options.deadline(client::limits::HTTP_READ_ATTEMPT_MIN)).unwrap();
-    let said = admin.apps().await.unwrap_err().to_string();
-    assert!(said.contains(&gone), "{said}");
+    let message = admin.apps().await.unwrap_err().to_string();
+    assert!(message.contains(&gone), "{message}");
 }
 
 #[tokio::test]
@@ -122,10 +130,14 @@ async fn not_leader_problem_redirects_to_leader() {
     let admin = admin_of(&environment, &[&follower.address()]);
     let node = async {
         let refusal = problem(Code::NotLeader, Some(leader.address()));
-        follower.asked().await.answer(&status(Code::NotLeader), &refusal).await;
-        let asked = leader.asked().await;
-        assert_eq!(asked.line, "POST /v1/changes HTTP/1.1");
-        asked.answer("200 OK", r#"{"change":12}"#).await;
+        follower
+            .next_request()
+            .await
+            .respond(&status(Code::NotLeader), &refusal)
+            .await;
+        let pending = leader.next_request().await;
+        assert_eq!(pending.line, "POST /v1/changes HTTP/1.1");
+        pending.respond("200 OK", r#"{"change":12}"#).await;
     };
     let plan: PlanRequest = serde_json::from_str(PLAN).unwrap();
     assert_eq!(
@@ -141,8 +153,8 @@ async fn possibly_received_plan_is_not_resent() {
     let admin = admin_of(&environment, &[&server.address()]);
     let plan: PlanRequest = serde_json::from_str(PLAN).unwrap();
     let node = async {
-        drop(server.asked().await);
-        let again = server.asked().await;
+        drop(server.next_request().await);
+        let again = server.next_request().await;
         panic!("sent again: {}", again.line);
     };
     let result = play_until(&environment, admin.plan_change(&plan), node).await;
@@ -156,16 +168,16 @@ async fn non_idempotent_request_avoids_hung_node() {
     let admin = admin_of(&environment, &[&hanging.address(), &awake.address()]);
     let plan: PlanRequest = serde_json::from_str(PLAN).unwrap();
     let node = async {
-        let unanswered = hanging.asked().await;
+        let unanswered = hanging.next_request().await;
         assert_eq!(unanswered.line, "GET /healthz HTTP/1.1");
-        awake.asked().await.answer("200 OK", "{}").await;
-        let asked = awake.asked().await;
-        assert_eq!(asked.line, "POST /v1/changes HTTP/1.1");
-        asked.answer("200 OK", r#"{"change":12}"#).await;
+        awake.next_request().await.respond("200 OK", "{}").await;
+        let pending = awake.next_request().await;
+        assert_eq!(pending.line, "POST /v1/changes HTTP/1.1");
+        pending.respond("200 OK", r#"{"change":12}"#).await;
         // The node has just responded, so the client skips the health check.
-        let asked = awake.asked().await;
-        assert_eq!(asked.line, "POST /v1/changes HTTP/1.1");
-        asked.answer("200 OK", r#"{"change":13}"#).await;
+        let pending = awake.next_request().await;
+        assert_eq!(pending.line, "POST /v1/changes HTTP/1.1");
+        pending.respond("200 OK", r#"{"change":13}"#).await;
         drop(unanswered);
     };
     let callers = async { (admin.plan_change(&plan).await, admin.plan_change(&plan).await) };
@@ -180,10 +192,18 @@ async fn unexpected_status_becomes_problem() {
     let admin = admin_of(&environment, &[&server.address()]);
     let node = async {
         let missing = problem(Code::RowNotFound, None);
-        server.asked().await.answer(&status(Code::RowNotFound), &missing).await;
-        server.asked().await.answer("418 I'm a teapot", "short and stout").await;
-        server.asked().await.answer("302 Found", "").await;
-        server.asked().await.answer("200 OK", "not json").await;
+        server
+            .next_request()
+            .await
+            .respond(&status(Code::RowNotFound), &missing)
+            .await;
+        server
+            .next_request()
+            .await
+            .respond("418 I'm a teapot", "short and stout")
+            .await;
+        server.next_request().await.respond("302 Found", "").await;
+        server.next_request().await.respond("200 OK", "not json").await;
     };
     let callers = async {
         let missing = admin
@@ -210,30 +230,30 @@ async fn followed_stream_resumes_after_disconnect() {
     let (one, two) = (FakeHttp::start(&environment).await, FakeHttp::start(&environment).await);
     let admin = admin_of(&environment, &[&one.address(), &two.address()]);
     let node = async {
-        let mut asked = one.asked().await;
+        let mut pending = one.next_request().await;
         assert_eq!(
-            asked.line,
+            pending.line,
             "GET /v1/streams/ledger.transfers?from=7&follow=true HTTP/1.1"
         );
-        asked.begin().await;
-        asked
+        pending.begin().await;
+        pending
             .chunk("{\"offset\":7,\"time_ms\":1,\"value\":1}\n\n\n{\"offset\":8,\"ti")
             .await;
-        asked
+        pending
             .chunk("me_ms\":1,\"key\":\"k\",\"value\":2}\r\n{\"offset\":9,")
             .await;
-        drop(asked);
+        drop(pending);
         drop(one);
-        let mut asked = two.asked().await;
+        let mut pending = two.next_request().await;
         assert_eq!(
-            asked.line,
+            pending.line,
             "GET /v1/streams/ledger.transfers?from=9&follow=true HTTP/1.1"
         );
-        asked.begin().await;
-        asked
+        pending.begin().await;
+        pending
             .chunk("{\"offset\":9,\"time_ms\":1,\"value\":3}\n{\"offset\":11,\"time_ms\":1,\"value\":3}\n")
             .await;
-        asked.end().await;
+        pending.end().await;
     };
     let callers = async {
         let mut events = admin.events("ledger.transfers", 7, true);
@@ -252,12 +272,12 @@ async fn unfollowed_stream_ends() {
     let server = FakeHttp::start(&environment).await;
     let admin = admin_of(&environment, &[&server.address()]);
     let node = async {
-        let mut asked = server.asked().await;
-        asked.begin().await;
-        asked
+        let mut pending = server.next_request().await;
+        pending.begin().await;
+        pending
             .chunk("{\"offset\":0,\"time_ms\":1,\"value_base64\":\"/w==\"}")
             .await;
-        asked.end().await;
+        pending.end().await;
     };
     let callers = async {
         let mut events = admin.events("s", 0, false);
@@ -279,28 +299,28 @@ async fn stream_cut_mid_batch_resumes_on_another_node() {
     let (one, two) = (FakeHttp::start(&environment).await, FakeHttp::start(&environment).await);
     let admin = admin_of(&environment, &[&one.address(), &two.address()]);
     let node = async {
-        let mut asked = one.asked().await;
+        let mut pending = one.next_request().await;
         assert!(
-            asked
+            pending
                 .head
                 .contains("accept: application/vnd.seachange.record-batches, application/x-ndjson;q=0.5"),
             "{}",
-            asked.head
+            pending.head
         );
-        asked.begin_batches().await;
+        pending.begin_batches().await;
         let heartbeat = client::wire::heartbeat();
         // The HTTP chunk boundaries do not align with the batch boundaries.
         let sent = [&heartbeat[..], BATCH, &heartbeat, &BATCH[..70]].concat();
         for piece in sent.chunks(50) {
-            asked.chunk_of(piece).await;
+            pending.chunk_of(piece).await;
         }
-        drop(asked);
+        drop(pending);
         drop(one);
-        let mut asked = two.asked().await;
-        assert_eq!(asked.line, "GET /v1/streams/s?from=8&follow=true HTTP/1.1");
-        asked.begin_batches().await;
-        asked.chunk_of(&[&BATCH[..70], &[0; 30]].concat()).await;
-        asked.end().await;
+        let mut pending = two.next_request().await;
+        assert_eq!(pending.line, "GET /v1/streams/s?from=8&follow=true HTTP/1.1");
+        pending.begin_batches().await;
+        pending.chunk_of(&[&BATCH[..70], &[0; 30]].concat()).await;
+        pending.end().await;
     };
     let callers = async {
         let mut events = admin.events("s", 5, true);
@@ -320,12 +340,12 @@ async fn read_from_start_accepts_any_first_offset() {
     let server = FakeHttp::start(&environment).await;
     let admin = admin_of(&environment, &[&server.address()]);
     let node = async {
-        let mut asked = server.asked().await;
-        assert_eq!(asked.line, "GET /v1/streams/s HTTP/1.1");
-        asked.begin().await;
-        asked.chunk("{\"offset\":7,\"time_ms\":1,\"value\":3}\n").await;
-        asked.chunk("{\"offset\":9,\"time_ms\":1,\"value\":3}\n").await;
-        asked.end().await;
+        let mut pending = server.next_request().await;
+        assert_eq!(pending.line, "GET /v1/streams/s HTTP/1.1");
+        pending.begin().await;
+        pending.chunk("{\"offset\":7,\"time_ms\":1,\"value\":3}\n").await;
+        pending.chunk("{\"offset\":9,\"time_ms\":1,\"value\":3}\n").await;
+        pending.end().await;
     };
     let callers = async {
         let mut events = admin.events_from_start("s", false);
@@ -352,25 +372,25 @@ async fn change_watch_survives_reconnects() {
         )
     };
     let node = async {
-        let mut asked = server.asked().await;
-        assert_eq!(asked.line, "GET /v1/changes/3/watch HTTP/1.1");
-        asked.begin().await;
-        asked
+        let mut pending = server.next_request().await;
+        assert_eq!(pending.line, "GET /v1/changes/3/watch HTTP/1.1");
+        pending.begin().await;
+        pending
             .chunk(&format!("{}\n{}\n", record("preparing", 3), record("ready", 5)))
             .await;
-        asked.end().await;
+        pending.end().await;
         // Simulate a restarted node that has not applied the change yet.
         let unknown = problem(Code::UnknownChange, None);
         server
-            .asked()
+            .next_request()
             .await
-            .answer(&status(Code::UnknownChange), &unknown)
+            .respond(&status(Code::UnknownChange), &unknown)
             .await;
-        let mut asked = server.asked().await;
-        asked.begin().await;
+        let mut pending = server.next_request().await;
+        pending.begin().await;
         let records = [record("preparing", 3), record("ready", 5), record("finalized", 6)];
-        asked.chunk(&format!("{}\n", records.join("\n"))).await;
-        asked.end().await;
+        pending.chunk(&format!("{}\n", records.join("\n"))).await;
+        pending.end().await;
     };
     let callers = async {
         let mut watch = admin.watch_change(3);
@@ -392,9 +412,9 @@ async fn watching_unknown_change_fails() {
     let node = async {
         let unknown = problem(Code::UnknownChange, None);
         server
-            .asked()
+            .next_request()
             .await
-            .answer(&status(Code::UnknownChange), &unknown)
+            .respond(&status(Code::UnknownChange), &unknown)
             .await;
     };
     let mut watch = admin.watch_change(3);
@@ -410,13 +430,13 @@ async fn oversized_response_is_rejected() {
     let request = HttpRequest::post("/v1/anything", "");
     for (bytes, fits) in [(HTTP_BODY_BYTES_MAX, true), (HTTP_BODY_BYTES_MAX + 1, false)] {
         let node = async {
-            let mut asked = server.asked().await;
+            let mut pending = server.next_request().await;
             let head = format!("HTTP/1.1 200 OK\r\ncontent-length: {bytes}\r\nconnection: close\r\n\r\n");
-            asked.write(&head).await;
+            pending.write(&head).await;
             // The client may close the connection before the body is complete.
             let piece = "x".repeat(1 << 20);
             let mut left = bytes;
-            while left > 0 && asked.try_write(&piece[..left.min(piece.len())]).await {
+            while left > 0 && pending.try_write(&piece[..left.min(piece.len())]).await {
                 left -= left.min(piece.len());
             }
         };
@@ -435,16 +455,16 @@ async fn oversized_line_is_rejected() {
     for (bytes, fits) in [(LINE_BYTES_MAX, true), (LINE_BYTES_MAX + (4 << 20), false)] {
         let http = admin_of(&environment, &[&server.address()]).http().clone();
         let node = async {
-            let mut asked = server.asked().await;
-            asked.begin().await;
+            let mut pending = server.next_request().await;
+            pending.begin().await;
             let piece = "x".repeat(1 << 20);
             let mut whole = true;
             for _ in 0..bytes >> 20 {
-                whole = whole && asked.try_write(&format!("{:x}\r\n{piece}\r\n", piece.len())).await;
+                whole = whole && pending.try_write(&format!("{:x}\r\n{piece}\r\n", piece.len())).await;
             }
             if whole {
-                asked.chunk("\n").await;
-                asked.end().await;
+                pending.chunk("\n").await;
+                pending.end().await;
             }
         };
         let caller = async {

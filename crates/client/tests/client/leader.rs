@@ -7,7 +7,7 @@ use client::wire::Code;
 use client::{Client, Error, Options};
 use environment::real::environment;
 
-use crate::fake::{Fake, client_of, client_with, deserted, play, within};
+use crate::fake::{Fake, client_of, client_with, play, unused_address, within};
 
 #[tokio::test]
 async fn follows_not_leader_redirect() {
@@ -131,7 +131,7 @@ async fn overloaded_leader_is_retried_after_delay() {
 async fn unreachable_leader_hint_does_not_loop() {
     let environment = environment();
     let (follower, leader) = (Fake::start(&environment).await, Fake::start(&environment).await);
-    let gone = deserted(&environment).await;
+    let gone = unused_address(&environment).await;
     let client = client_of(&environment, &[&follower, &leader]);
     let server = async {
         let mut connection = follower.accept().await;

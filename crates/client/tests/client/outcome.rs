@@ -7,7 +7,7 @@ use client::wire::{Code, CommandOutcome};
 use client::{Client, Error, Options};
 use environment::real::environment;
 
-use crate::fake::{Fake, client_of, client_with, deserted, play, within};
+use crate::fake::{Fake, client_of, client_with, play, unused_address, within};
 
 #[tokio::test]
 async fn unanswered_command_has_unknown_outcome() {
@@ -66,7 +66,7 @@ async fn denied_retry_leaves_outcome_unknown() {
 #[tokio::test]
 async fn unsent_command_returns_unavailable() {
     let environment = environment();
-    let gone = deserted(&environment).await;
+    let gone = unused_address(&environment).await;
     let options = Options::new([gone]).deadline(Duration::from_millis(300));
     let client = Client::connect(environment.clone(), options).unwrap();
     let traced = within(&environment, client.submit_traced("ledger", "open", 1, "{}")).await;
@@ -163,7 +163,7 @@ async fn refusals_are_replies_and_failures_are_problems() {
 #[tokio::test]
 async fn oversized_command_is_not_sent() {
     let environment = environment();
-    let gone = deserted(&environment).await;
+    let gone = unused_address(&environment).await;
     let client = Client::connect(environment.clone(), Options::new([gone])).unwrap();
     let large = vec![0; client::wire::limits::COMMAND_BYTES_MAX + 1];
     let error = within(&environment, client.submit("ledger", "open", 1, large))

@@ -7,14 +7,14 @@ use environment::real::environment;
 
 use crate::fake::{Connection, Fake, client_of, play};
 
-async fn asked(connection: &mut Connection) -> (u64, Get) {
+async fn receive_get(connection: &mut Connection) -> (u64, Get) {
     match connection.receive().await {
         Some((correlation, FromClient::Get(get))) => (correlation, get),
         other => panic!("expected Get, got {other:?}"),
     }
 }
 
-async fn answer(connection: &mut Connection, correlation: u64, document: Option<&'static str>) {
+async fn send_row(connection: &mut Connection, correlation: u64, document: Option<&'static str>) {
     let document = document.map(Into::into);
     let row = Row { index: 7, document };
     connection.send(correlation, FromServer::Row(row)).await;
@@ -31,13 +31,13 @@ async fn read_returns_row_without_session() {
     let client = client_of(&environment, &[&fake]);
     let server = async {
         let mut connection = fake.accept().await;
-        let (correlation, get) = asked(&mut connection).await;
+        let (correlation, get) = receive_get(&mut connection).await;
         assert_eq!((get.application.as_str(), get.table.as_str()), ("ledger", "accounts"));
         assert_eq!((&get.key[..], get.stale), (&b"ada"[..], false));
-        answer(&mut connection, correlation, Some("document")).await;
-        let (correlation, get) = asked(&mut connection).await;
+        send_row(&mut connection, correlation, Some("document")).await;
+        let (correlation, get) = receive_get(&mut connection).await;
         assert!(get.stale);
-        answer(&mut connection, correlation, None).await;
+        send_row(&mut connection, correlation, None).await;
     };
     let caller = async {
         assert_eq!(ada(&client).await, Ok((7, Some("document".into()))));
@@ -55,15 +55,15 @@ async fn unanswered_read_is_retried() {
     let client = client_of(&environment, &[&fake]);
     let server = async {
         let mut connection = fake.accept().await;
-        asked(&mut connection).await;
+        receive_get(&mut connection).await;
         drop(connection);
         let mut connection = fake.accept().await;
-        let (correlation, _) = asked(&mut connection).await;
+        let (correlation, _) = receive_get(&mut connection).await;
         connection.error(correlation, Code::ReadUnconfirmed, None).await;
         // The client looks for a node that can confirm the read, and reconnects to the only one that it knows.
         let mut connection = fake.accept().await;
-        let (correlation, _) = asked(&mut connection).await;
-        answer(&mut connection, correlation, Some("document")).await;
+        let (correlation, _) = receive_get(&mut connection).await;
+        send_row(&mut connection, correlation, Some("document")).await;
     };
     assert_eq!(
         play(&environment, ada(&client), server).await,
@@ -79,7 +79,7 @@ async fn non_retryable_read_error_is_returned() {
     let client = client_of(&environment, &[&fake]);
     let server = async {
         let mut connection = fake.accept().await;
-        let (correlation, _) = asked(&mut connection).await;
+        let (correlation, _) = receive_get(&mut connection).await;
         connection.error(correlation, Code::UnknownTable, None).await;
     };
     match play(&environment, ada(&client), server).await {

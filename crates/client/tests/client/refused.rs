@@ -12,7 +12,7 @@ use client::{Http, HttpRequest, Options};
 use environment::{BoxFuture, Environment, Listener, Network, Stream};
 use tokio::io::{AsyncRead, ReadBuf};
 
-const WHY: &str = "the server does not like this certificate";
+const REJECTION_REASON: &str = "the server does not like this certificate";
 
 /// A network whose first connection accepts writes and fails on the first read. Later connection attempts never
 /// complete.
@@ -38,7 +38,7 @@ impl Network for Refusing {
 
 impl AsyncRead for Refusal {
     fn poll_read(self: Pin<&mut Self>, _: &mut Context<'_>, _: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        Poll::Ready(Err(io::Error::new(io::ErrorKind::PermissionDenied, WHY)))
+        Poll::Ready(Err(io::Error::new(io::ErrorKind::PermissionDenied, REJECTION_REASON)))
     }
 }
 
@@ -52,5 +52,5 @@ async fn rejection_reason_survives_later_timeouts() {
     let options = Options::new(["node:1"]).deadline(Duration::from_secs(3));
     let http = Http::new(environment, options).unwrap();
     let error = http.send(&HttpRequest::get("/v1/status")).await.unwrap_err();
-    assert!(error.to_string().contains(WHY), "{error}");
+    assert!(error.to_string().contains(REJECTION_REASON), "{error}");
 }

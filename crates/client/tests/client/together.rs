@@ -7,7 +7,7 @@ use client::wire::frames::{Claim, Failure, Outcome, Submit};
 use client::{Client, Command, Error, Options, limits};
 use environment::real::environment;
 
-use crate::fake::{Connection, Fake, client_of, client_with, deserted, play, within};
+use crate::fake::{Connection, Fake, client_of, client_with, play, unused_address, within};
 
 fn command(payload: impl ToString) -> Command {
     Command {
@@ -67,13 +67,13 @@ async fn outcomes_are_returned_in_command_order() {
     };
     let callers = async {
         let results = client.submit_all("ledger", commands(4)).await;
-        let said = results.iter().map(|result| match result {
+        let outcomes = results.iter().map(|result| match result {
             Ok(reply) => format!("{:?} {:?}", reply.outcome, reply.reply),
             Err(error) => format!("{:?}", error.code()),
         });
-        let said: Vec<String> = said.collect();
+        let outcomes: Vec<String> = outcomes.collect();
         assert_eq!(
-            said,
+            outcomes,
             ["Applied b\"done\"", "FuelExhausted", "Malformed", "Refused b\"no\""]
         );
         client.submit("ledger", "open", 1, "5").await.unwrap();
@@ -232,7 +232,7 @@ async fn oversized_commands_fail_individually() {
 #[tokio::test]
 async fn unsent_batch_returns_unavailable() {
     let environment = environment();
-    let gone = deserted(&environment).await;
+    let gone = unused_address(&environment).await;
     let options = Options {
         in_flight_max: 2,
         ..Options::new([gone]).deadline(Duration::from_millis(300))

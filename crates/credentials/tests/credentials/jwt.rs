@@ -9,7 +9,7 @@ use jsonwebtoken::{Algorithm, EncodingKey, Header, encode};
 use rcgen::{KeyPair, PKCS_ECDSA_P256_SHA256, PKCS_ED25519, PublicKeyData};
 use serde_json::{Value, json};
 
-use crate::still::{BEGUN_MS as NOW_MS, Still};
+use crate::still::{ManualClock, START_MS as NOW_MS};
 
 struct Provider {
     key: KeyPair,
@@ -56,14 +56,14 @@ fn claims() -> Value {
     })
 }
 
-struct Site {
+struct Fixture {
     directory: tempfile::TempDir,
-    clock: Arc<Still>,
+    clock: Arc<ManualClock>,
 }
 
-impl Site {
-    fn new() -> Site {
-        Site {
+impl Fixture {
+    fn new() -> Fixture {
+        Fixture {
             directory: tempfile::tempdir().unwrap(),
             clock: Arc::default(),
         }
@@ -93,24 +93,26 @@ impl Site {
 
 #[tokio::test]
 async fn signed_token_is_accepted_until_expiry() {
-    let (site, provider) = (Site::new(), Provider::new("one"));
+    let (fixture, provider) = (Fixture::new(), Provider::new("one"));
     let keys = json!({"keys": [{"kty": "oct", "k": "c2VjcmV0"}, {"kty": "made-up"}, provider.jwk()]});
-    let jwts = site.open(&keys.to_string()).unwrap();
+    let jwts = fixture.open(&keys.to_string()).unwrap();
     let token = provider.sign(&claims());
     let holder = jwts.read(&token).unwrap();
     assert_eq!(holder.name, "ada");
     assert_eq!(holder.groups, ["ops", "audit"].map(str::to_owned).into());
     assert_eq!(holder.expires_ms, NOW_MS + 600_000);
-    let within = site.open_with(&keys.to_string(), "sub", "realm_access.roles").unwrap();
+    let within = fixture
+        .open_with(&keys.to_string(), "sub", "realm_access.roles")
+        .unwrap();
     assert_eq!(within.read(&token).unwrap().groups, ["boss".to_owned()].into());
-    site.clock.0.store(600_000, Ordering::Relaxed);
+    fixture.clock.0.store(600_000, Ordering::Relaxed);
     assert!(jwts.read(&token).unwrap_err().contains("has expired"));
 }
 
 #[tokio::test]
 async fn invalid_claims_and_signatures_are_rejected() {
-    let (site, provider) = (Site::new(), Provider::new("one"));
-    let jwts = site.open(&provider.jwk().to_string()).unwrap();
+    let (fixture, provider) = (Fixture::new(), Provider::new("one"));
+    let jwts = fixture.open(&provider.jwk().to_string()).unwrap();
     let with = |change: &dyn Fn(&mut Value)| {
         let mut claims = claims();
         change(&mut claims);
@@ -144,7 +146,7 @@ async fn invalid_claims_and_signatures_are_rejected() {
 
 #[tokio::test]
 async fn key_files_are_parsed_and_reloaded() {
-    let (site, first, second) = (Site::new(), Provider::new("one"), Provider::new("two"));
+    let (fixture, first, second) = (Fixture::new(), Provider::new("one"), Provider::new("two"));
     let pem = first.key.public_key_pem();
     let ed = KeyPair::generate_for(&PKCS_ED25519).unwrap().public_key_pem();
     for text in [
@@ -153,10 +155,10 @@ async fn key_files_are_parsed_and_reloaded() {
         format!("{ed}\n{pem}"),
         format!("\u{feff}{}", first.jwk()),
     ] {
-        let jwts = site.open(&text).unwrap();
+        let jwts = fixture.open(&text).unwrap();
         assert!(jwts.read(&first.sign(&claims())).is_ok(), "{text}");
     }
-    for (text, says) in [
+    for (text, expected) in [
         (first.key.serialize_pem(), "private key"),
         (String::new(), "openid-configuration"),
         (
@@ -164,20 +166,20 @@ async fn key_files_are_parsed_and_reloaded() {
             "holds no public key",
         ),
     ] {
-        let error = site.open(&text).unwrap_err().to_string();
-        assert!(error.contains(says), "{error}");
+        let error = fixture.open(&text).unwrap_err().to_string();
+        assert!(error.contains(expected), "{error}");
     }
-    let jwts = site.open(&first.jwk().to_string()).unwrap();
-    let path = site.directory.path().join("keys");
+    let jwts = fixture.open(&first.jwk().to_string()).unwrap();
+    let path = fixture.directory.path().join("keys");
     std::fs::write(&path, second.jwk().to_string()).unwrap();
     assert!(
         jwts.read(&second.sign(&claims())).is_err(),
         "the reload interval has not elapsed"
     );
-    site.clock.0.store(1000, Ordering::Relaxed);
+    fixture.clock.0.store(1000, Ordering::Relaxed);
     assert!(jwts.read(&second.sign(&claims())).is_ok());
     std::fs::write(&path, "half").unwrap();
-    site.clock.0.store(2000, Ordering::Relaxed);
+    fixture.clock.0.store(2000, Ordering::Relaxed);
     assert!(
         jwts.read(&second.sign(&claims())).is_ok(),
         "the previous keys stay in use"
@@ -186,7 +188,7 @@ async fn key_files_are_parsed_and_reloaded() {
 
 #[tokio::test]
 async fn unverified_email_is_not_a_principal() {
-    let (site, provider) = (Site::new(), Provider::new("one"));
+    let (fixture, provider) = (Fixture::new(), Provider::new("one"));
     let email = "ada@id.example";
     for (principal, more, is_accepted) in [
         ("email", json!({}), true),
@@ -214,7 +216,7 @@ async fn unverified_email_is_not_a_principal() {
         ("login", json!({"login": "ada", "email_verified": false}), true),
         ("sub", json!({"sub": email, "email_verified": false}), true),
     ] {
-        let jwts = site
+        let jwts = fixture
             .open_with(&provider.jwk().to_string(), principal, "groups")
             .unwrap();
         let mut claims = claims();
@@ -230,8 +232,8 @@ async fn unverified_email_is_not_a_principal() {
 
 #[tokio::test]
 async fn header_cannot_overflow_the_stack() {
-    let site = Site::new();
-    let jwts = site.open(&Provider::new("one").jwk().to_string()).unwrap();
+    let fixture = Fixture::new();
+    let jwts = fixture.open(&Provider::new("one").jwk().to_string()).unwrap();
     let nested = (0..100).fold("1".to_owned(), |inner, _| {
         let escaped = inner.replace('\\', "\\u005c").replace('"', "\\u0022");
         let (open, close) = ("[".repeat(120), "]".repeat(120));

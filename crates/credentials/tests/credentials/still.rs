@@ -6,18 +6,18 @@ use std::time::Duration;
 use environment::{BoxFuture, Clock, Moment};
 
 /// The initial wall-clock time.
-pub const BEGUN_MS: u64 = 1_800_000_000_000;
+pub const START_MS: u64 = 1_800_000_000_000;
 
 /// A clock that advances only when a test sets it.
 #[derive(Default)]
-pub struct Still(pub AtomicU64);
+pub struct ManualClock(pub AtomicU64);
 
-impl Clock for Still {
+impl Clock for ManualClock {
     fn now(&self) -> Moment {
         Moment(Duration::from_millis(self.0.load(Ordering::Relaxed)))
     }
     fn wall_ms(&self) -> u64 {
-        BEGUN_MS + self.0.load(Ordering::Relaxed)
+        START_MS + self.0.load(Ordering::Relaxed)
     }
     fn sleep_until(&self, _: Moment) -> BoxFuture<'static, ()> {
         Box::pin(std::future::pending())

@@ -8,31 +8,31 @@ use credentials::{Accepted, Authority, Certificate, Error, Files, Keeper, Made, 
 use environment::{Clock, Environment, Security, real};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::still::{BEGUN_MS, Still};
+use crate::still::{ManualClock, START_MS};
 
 const DAY_MS: u64 = 24 * 3600 * 1000;
 
 /// A directory of certificates, and a clock that both sides share.
-struct Site {
+struct Fixture {
     directory: tempfile::TempDir,
-    clock: Arc<Still>,
+    clock: Arc<ManualClock>,
     environment: Environment,
 }
 
-impl Site {
-    fn new() -> Site {
-        let clock = Arc::new(Still::default());
+impl Fixture {
+    fn new() -> Fixture {
+        let clock = Arc::new(ManualClock::default());
         let environment = Environment {
             clock: clock.clone(),
             ..real::environment()
         };
-        let site = Site {
+        let fixture = Fixture {
             directory: tempfile::tempdir().unwrap(),
             clock,
             environment,
         };
-        site.write("ca", Authority::make("sea", 3650, BEGUN_MS).unwrap());
-        site
+        fixture.write("ca", Authority::make("sea", 3650, START_MS).unwrap());
+        fixture
     }
 
     fn path(&self, file: &str) -> PathBuf {
@@ -74,22 +74,22 @@ async fn connect(
     address: &str,
     (server, purpose): (&Keeper, Purpose),
 ) -> Result<Option<Certificate>, (String, String)> {
-    let (here, there) = tokio::io::duplex(1 << 16);
-    let asked = async {
-        let mut stream = client.connect(Box::new(here), address).await?;
+    let (client_end, server_end) = tokio::io::duplex(1 << 16);
+    let client_side = async {
+        let mut stream = client.connect(Box::new(client_end), address).await?;
         stream.write_all(b"word").await?;
         stream.flush().await?;
         let mut answer = [0; 4];
         stream.read_exact(&mut answer).await?;
         Ok::<_, std::io::Error>(answer)
     };
-    let answered = async {
+    let server_side = async {
         let Accepted {
             mut stream,
             certificate,
             is_secure,
             ..
-        } = server.take(Box::new(there), purpose).await?;
+        } = server.take(Box::new(server_end), purpose).await?;
         assert!(is_secure);
         let mut word = [0; 4];
         stream.read_exact(&mut word).await?;
@@ -97,25 +97,25 @@ async fn connect(
         stream.flush().await?;
         Ok::<_, std::io::Error>(certificate)
     };
-    match tokio::join!(asked, answered) {
+    match tokio::join!(client_side, server_side) {
         (Ok(answer), Ok(certificate)) => {
             assert_eq!(&answer, b"word");
             Ok(certificate)
         }
-        (asked, answered) => {
+        (client_side, server_side) => {
             let text = |error: Option<std::io::Error>| error.map(|error| error.to_string()).unwrap_or_default();
-            Err((text(asked.err()), text(answered.err())))
+            Err((text(client_side.err()), text(server_side.err())))
         }
     }
 }
 
 #[tokio::test]
 async fn both_sides_authenticate_with_certificates() {
-    let site = Site::new();
-    site.node("a", 365);
+    let fixture = Fixture::new();
+    fixture.node("a", 365);
     let groups = ["ops".to_owned(), "audit".to_owned()];
-    site.write("ada", site.authority().client("ada", &groups, 90).unwrap());
-    let (a, ada) = (site.open("a"), site.open("ada"));
+    fixture.write("ada", fixture.authority().client("ada", &groups, 90).unwrap());
+    let (a, ada) = (fixture.open("a"), fixture.open("ada"));
     let shown = connect(&ada, "127.0.0.1:7070", (&a, Purpose::Clients))
         .await
         .unwrap()
@@ -123,10 +123,10 @@ async fn both_sides_authenticate_with_certificates() {
     assert_eq!(shown.name, "ada");
     assert_eq!(shown.groups, groups.into());
     assert!(!shown.is_servers);
-    let nobody = connect(&site.anonymous(), "[::1]:7070", (&a, Purpose::Clients)).await;
-    assert_eq!(nobody, Ok(None));
-    site.node("b", 365);
-    let b = connect(&site.open("b"), "a:7071", (&a, Purpose::Nodes))
+    let anonymous = connect(&fixture.anonymous(), "[::1]:7070", (&a, Purpose::Clients)).await;
+    assert_eq!(anonymous, Ok(None));
+    fixture.node("b", 365);
+    let b = connect(&fixture.open("b"), "a:7071", (&a, Purpose::Nodes))
         .await
         .unwrap()
         .unwrap();
@@ -138,26 +138,26 @@ async fn both_sides_authenticate_with_certificates() {
 
 #[tokio::test]
 async fn rejected_handshakes_report_the_cause() {
-    let site = Site::new();
-    site.node("a", 365);
-    site.write("ada", site.authority().client("ada", &[], 10).unwrap());
-    let a = site.open("a");
+    let fixture = Fixture::new();
+    fixture.node("a", 365);
+    fixture.write("ada", fixture.authority().client("ada", &[], 10).unwrap());
+    let a = fixture.open("a");
     let why = |refused: Result<_, (String, String)>| {
         let (client, server) = refused.unwrap_err();
         format!("{client}\n{server}")
     };
 
-    let elsewhere = Site::new();
+    let elsewhere = Fixture::new();
     elsewhere.node("a", 365);
     elsewhere.write("eve", elsewhere.authority().client("eve", &[], 10).unwrap());
-    elsewhere.write("own", Authority::make("own", 10, BEGUN_MS).unwrap());
-    std::fs::copy(site.path("ca.crt"), elsewhere.path("ca.crt")).unwrap();
+    elsewhere.write("own", Authority::make("own", 10, START_MS).unwrap());
+    std::fs::copy(fixture.path("ca.crt"), elsewhere.path("ca.crt")).unwrap();
     let foreign = why(connect(&elsewhere.open("eve"), "127.0.0.1:1", (&a, Purpose::Clients)).await);
     assert!(foreign.contains("no authority that is trusted here"), "{foreign}");
     let self_signed = why(connect(&elsewhere.open("own"), "127.0.0.1:1", (&a, Purpose::Clients)).await);
     assert!(self_signed.contains("it is self-signed"), "{self_signed}");
     let impostor = why(connect(
-        &site.open("ada"),
+        &fixture.open("ada"),
         "127.0.0.1:1",
         (&elsewhere.open("a"), Purpose::Clients),
     )
@@ -167,25 +167,25 @@ async fn rejected_handshakes_report_the_cause() {
         "{impostor}"
     );
 
-    let host = why(connect(&site.open("ada"), "10.1.2.3:1", (&a, Purpose::Clients)).await);
+    let host = why(connect(&fixture.open("ada"), "10.1.2.3:1", (&a, Purpose::Clients)).await);
     assert!(host.contains("it is for a, 127.0.0.1"), "{host}");
-    let none = why(connect(&site.anonymous(), "127.0.0.1:1", (&a, Purpose::Nodes)).await);
+    let none = why(connect(&fixture.anonymous(), "127.0.0.1:1", (&a, Purpose::Nodes)).await);
     assert!(none.contains("the client has shown no certificate"), "{none}");
 
-    let ada = site.open("ada");
-    site.clock.0.store(11 * DAY_MS, Ordering::Relaxed);
+    let ada = fixture.open("ada");
+    fixture.clock.0.store(11 * DAY_MS, Ordering::Relaxed);
     let expired = why(connect(&ada, "127.0.0.1:1", (&a, Purpose::Clients)).await);
     assert!(
         expired.contains("the client's certificate is refused: it has expired"),
         "{expired}"
     );
-    let site = Site::new();
-    site.node("a", 365);
-    let a = site.open("a");
-    let early = Site::new();
+    let fixture = Fixture::new();
+    fixture.node("a", 365);
+    let a = fixture.open("a");
+    let early = Fixture::new();
     early.clock.0.store(2 * DAY_MS, Ordering::Relaxed);
     for file in ["ca.crt", "ca.key"] {
-        std::fs::copy(site.path(file), early.path(file)).unwrap();
+        std::fs::copy(fixture.path(file), early.path(file)).unwrap();
     }
     early.write("ada", early.authority().client("ada", &[], 10).unwrap());
     let early = why(connect(&early.open("ada"), "127.0.0.1:1", (&a, Purpose::Clients)).await);
@@ -194,30 +194,30 @@ async fn rejected_handshakes_report_the_cause() {
 
 #[tokio::test]
 async fn certificate_is_replaced_without_restart() {
-    let site = Site::new();
-    site.node("a", 10);
-    let (a, client) = (site.open("a"), site.anonymous());
-    site.clock.0.store(11 * DAY_MS, Ordering::Relaxed);
+    let fixture = Fixture::new();
+    fixture.node("a", 10);
+    let (a, client) = (fixture.open("a"), fixture.anonymous());
+    fixture.clock.0.store(11 * DAY_MS, Ordering::Relaxed);
     let expired = connect(&client, "127.0.0.1:1", (&a, Purpose::Clients)).await;
     assert!(expired.unwrap_err().0.contains("it has expired"));
-    std::fs::write(site.path("a.crt"), "half a file").unwrap();
-    site.clock.0.fetch_add(2000, Ordering::Relaxed);
+    std::fs::write(fixture.path("a.crt"), "half a file").unwrap();
+    fixture.clock.0.fetch_add(2000, Ordering::Relaxed);
     assert_eq!(a.own().unwrap().name, "a", "the previous certificate stays in use");
-    site.node("a", 10);
-    site.clock.0.fetch_add(2000, Ordering::Relaxed);
+    fixture.node("a", 10);
+    fixture.clock.0.fetch_add(2000, Ordering::Relaxed);
     assert_eq!(connect(&client, "127.0.0.1:1", (&a, Purpose::Clients)).await, Ok(None));
 }
 
 #[tokio::test]
 async fn common_file_formats_are_accepted() {
-    let site = Site::new();
-    site.node("a", 365);
-    let (certificate, key) = (site.path("a.crt"), site.path("a.key"));
+    let fixture = Fixture::new();
+    fixture.node("a", 365);
+    let (certificate, key) = (fixture.path("a.crt"), fixture.path("a.key"));
     let pem = std::fs::read_to_string(&certificate).unwrap();
     let opened = |text: &[u8]| {
         std::fs::write(&certificate, text).unwrap();
-        let files = Files::in_directory(site.directory.path(), "a");
-        Keeper::open(&site.environment, files).map(|keeper| keeper.own().unwrap().name.clone())
+        let files = Files::in_directory(fixture.directory.path(), "a");
+        Keeper::open(&fixture.environment, files).map(|keeper| keeper.own().unwrap().name.clone())
     };
     let around = format!(
         "\u{feff}Bag Attributes\r\n  friendlyName: a\r\n{}\r\n",
@@ -235,11 +235,11 @@ async fn common_file_formats_are_accepted() {
     assert!(refused(b"").contains("holds no certificate"));
     assert!(refused(&vec![b' '; (1 << 20) + 1]).contains("are the most"));
     assert!(!refused(&vec![b' '; 1 << 20]).contains("are the most"));
-    site.node("b", 365);
-    std::fs::copy(site.path("b.crt"), &certificate).unwrap();
+    fixture.node("b", 365);
+    std::fs::copy(fixture.path("b.crt"), &certificate).unwrap();
     assert!(
         matches!(
-            opened(&std::fs::read(site.path("b.crt")).unwrap()),
+            opened(&std::fs::read(fixture.path("b.crt")).unwrap()),
             Err(Error::Unusable(_))
         ),
         "the key belongs to another certificate"
@@ -255,10 +255,10 @@ fn only_a_ca_can_issue_certificates() {
         std::fs::write(path("key"), &made.key).unwrap();
         (path("crt"), path("key"))
     };
-    let (certificate, key) = write("ca", &Authority::make("sea", 10, BEGUN_MS).unwrap());
-    let authority = Authority::open(&certificate, &key, BEGUN_MS).unwrap();
+    let (certificate, key) = write("ca", &Authority::make("sea", 10, START_MS).unwrap());
+    let authority = Authority::open(&certificate, &key, START_MS).unwrap();
     let (certificate, key) = write("a", &authority.node("a", &[], 10).unwrap());
-    let refused = Authority::open(&certificate, &key, BEGUN_MS).err().unwrap();
+    let refused = Authority::open(&certificate, &key, START_MS).err().unwrap();
     assert!(
         refused.to_string().contains("is no authority's certificate"),
         "{refused}"
@@ -266,23 +266,23 @@ fn only_a_ca_can_issue_certificates() {
     let about = Certificate::all_in(&certificate).unwrap();
     assert_eq!(
         (about[0].issuer.as_str(), about[0].expires_ms),
-        ("sea", BEGUN_MS + 10 * DAY_MS)
+        ("sea", START_MS + 10 * DAY_MS)
     );
 }
 
 #[tokio::test]
 async fn distrusting_ca_invalidates_open_connections() {
-    let site = Site::new();
-    site.node("a", 365);
-    site.write("ada", site.authority().client("ada", &[], 90).unwrap());
-    let (a, ada) = (site.open("a"), site.open("ada"));
-    let (here, there) = tokio::io::duplex(1 << 16);
-    let connecting = ada.connect(Box::new(here), "127.0.0.1:1");
-    let (_connected, accepted) = tokio::join!(connecting, a.take(Box::new(there), Purpose::Clients));
+    let fixture = Fixture::new();
+    fixture.node("a", 365);
+    fixture.write("ada", fixture.authority().client("ada", &[], 90).unwrap());
+    let (a, ada) = (fixture.open("a"), fixture.open("ada"));
+    let (client_end, server_end) = tokio::io::duplex(1 << 16);
+    let connecting = ada.connect(Box::new(client_end), "127.0.0.1:1");
+    let (_connected, accepted) = tokio::join!(connecting, a.take(Box::new(server_end), Purpose::Clients));
     let proof = accepted.unwrap().proof.unwrap();
     assert!(a.still_takes(&proof));
-    let own = credentials::authorities_in(&std::fs::read(site.path("ca.crt")).unwrap()).unwrap();
-    let next = Authority::make("next", 3650, BEGUN_MS).unwrap();
+    let own = credentials::authorities_in(&std::fs::read(fixture.path("ca.crt")).unwrap()).unwrap();
+    let next = Authority::make("next", 3650, START_MS).unwrap();
     let mut security = environment::Security {
         trusted: credentials::authorities_in(next.certificate.as_bytes()).unwrap(),
         ..environment::Security::default()
@@ -296,21 +296,29 @@ async fn distrusting_ca_invalidates_open_connections() {
 
 #[tokio::test]
 async fn distrusting_ca_disconnects_peers() {
-    let (site, next) = (Site::new(), Site::new());
-    site.node("a", 365);
-    let keeper = site.open("a");
-    let network =
-        SecureNetwork::around(site.environment.clone(), Some(keeper.clone()), Plaintext::Refused, None).network;
-    let (here, there) = tokio::io::duplex(1 << 16);
-    let (caller, called) = tokio::join!(keeper.connect(Box::new(here), "a:1"), network.welcome(Box::new(there)));
+    let (fixture, next) = (Fixture::new(), Fixture::new());
+    fixture.node("a", 365);
+    let keeper = fixture.open("a");
+    let network = SecureNetwork::around(
+        fixture.environment.clone(),
+        Some(keeper.clone()),
+        Plaintext::Refused,
+        None,
+    )
+    .network;
+    let (client_end, server_end) = tokio::io::duplex(1 << 16);
+    let (caller, called) = tokio::join!(
+        keeper.connect(Box::new(client_end), "a:1"),
+        network.welcome(Box::new(server_end))
+    );
     let (mut caller, (mut called, _)) = (caller.unwrap(), called.unwrap());
-    let der = |site: &Site| {
-        credentials::authorities_in(&std::fs::read(site.path("ca.crt")).unwrap())
+    let der = |fixture: &Fixture| {
+        credentials::authorities_in(&std::fs::read(fixture.path("ca.crt")).unwrap())
             .unwrap()
             .remove(0)
     };
-    for distrusted in [vec![], vec![credentials::hash(&der(&site))]] {
-        let is_heard = distrusted.is_empty();
+    for distrusted in [vec![], vec![credentials::hash(&der(&fixture))]] {
+        let is_trusted = distrusted.is_empty();
         network.secure(&Security {
             trusted: vec![der(&next)],
             distrusted,
@@ -318,18 +326,18 @@ async fn distrusting_ca_disconnects_peers() {
         });
         caller.write_u8(7).await.unwrap();
         caller.flush().await.unwrap();
-        assert_eq!(called.read_u8().await.is_ok(), is_heard);
+        assert_eq!(called.read_u8().await.is_ok(), is_trusted);
     }
 }
 
 #[tokio::test]
 async fn non_node_certificate_blocks_tls_change() {
-    let site = Site::new();
-    site.node("a", 365);
-    let a = site.open("a");
+    let fixture = Fixture::new();
+    fixture.node("a", 365);
+    let a = fixture.open("a");
     assert_eq!(a.stands_against(&Security::default()), None);
-    site.write("a", site.authority().gateway("a", &[], 365).unwrap());
-    site.clock.0.fetch_add(2000, Ordering::Relaxed);
+    fixture.write("a", fixture.authority().gateway("a", &[], 365).unwrap());
+    fixture.clock.0.fetch_add(2000, Ordering::Relaxed);
     assert!(
         a.stands_against(&Security::default())
             .unwrap()

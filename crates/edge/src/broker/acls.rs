@@ -6,8 +6,8 @@ use kafka::messages::{
     Acl, AclEntry, AclResource, CreateAcls, CreateAclsResponse, DeleteAcls, DeleteAclsResponse, DescribeAcls,
     DescribeAclsResponse,
 };
-use machine::kafka::{Code, Refusal};
-use machine::{ANONYMOUS, Access, Body, ChangeAccess, Grant, Holder, Pattern, Right, Wish};
+use machine::kafka::{Code, KafkaError};
+use machine::{ANONYMOUS, Access, Action, Body, ChangeAccess, Grant, Holder, Pattern, Right};
 
 use super::connection::Connection;
 
@@ -50,7 +50,7 @@ const RIGHTS: [(i8, i8, Right); 9] = [
 ];
 
 /// A grant that a principal or group has through a role, and its representation as an ACL.
-struct Held {
+struct GrantedAcl {
     acl: Acl,
     to: Holder,
     role: String,
@@ -58,21 +58,24 @@ struct Held {
 }
 
 impl Connection {
-    async fn held(&self) -> Result<Vec<Held>, Refusal> {
+    async fn granted_acls(&self) -> Result<Vec<GrantedAcl>, KafkaError> {
         let catalog = self.broker.fresh().await?;
-        self.require(&Wish::to(Right::Administer), Code::CLUSTER_AUTHORIZATION_FAILED)?;
-        Ok(all_held(&catalog.cluster.access))
+        self.require(&Action::to(Right::Administer), Code::CLUSTER_AUTHORIZATION_FAILED)?;
+        Ok(all_granted_acls(&catalog.cluster.access))
     }
 
     pub(super) async fn describe_acls(&self, request: DescribeAcls) -> DescribeAclsResponse {
-        let held = self.held().await;
-        let found = held.iter().flatten().filter(|held| matches(&request.filter, &held.acl));
+        let existing = self.granted_acls().await;
+        let found = existing
+            .iter()
+            .flatten()
+            .filter(|existing| matches(&request.filter, &existing.acl));
         let resources = found
-            .map(|held| (held.acl.resource.clone(), vec![held.acl.entry.clone()]))
+            .map(|existing| (existing.acl.resource.clone(), vec![existing.acl.entry.clone()]))
             .collect();
         DescribeAclsResponse {
             throttle_ms: 0,
-            outcome: held.into(),
+            outcome: existing.into(),
             resources,
         }
     }
@@ -85,9 +88,9 @@ impl Connection {
         response
     }
 
-    async fn allow(&self, acl: &Acl) -> Result<(), Refusal> {
-        self.require(&Wish::to(Right::Administer), Code::CLUSTER_AUTHORIZATION_FAILED)?;
-        let (to, grants) = grants_of(acl).map_err(|why| Code::INVALID_REQUEST.because(why))?;
+    async fn allow(&self, acl: &Acl) -> Result<(), KafkaError> {
+        self.require(&Action::to(Right::Administer), Code::CLUSTER_AUTHORIZATION_FAILED)?;
+        let (to, grants) = grants_of(acl).map_err(|reason| Code::INVALID_REQUEST.because(reason))?;
         for grant in grants {
             self.control(Body::ChangeAccess(ChangeAccess::Allow { to: to.clone(), grant }))
                 .await?;
@@ -96,14 +99,15 @@ impl Connection {
     }
 
     pub(super) async fn delete_acls(&self, request: DeleteAcls) -> DeleteAclsResponse {
-        let (mut held, mut response) = (self.held().await, DeleteAclsResponse::default());
+        let (mut existing, mut response) = (self.granted_acls().await, DeleteAclsResponse::default());
         for filter in &request.filters {
-            let found = held.as_mut().map(|held| {
-                held.extract_if(.., |held| matches(filter, &held.acl))
+            let found = existing.as_mut().map(|existing| {
+                existing
+                    .extract_if(.., |existing| matches(filter, &existing.acl))
                     .collect::<Vec<_>>()
             });
             let (mut found, mut deleted) = (found.map_err(|refusal| refusal.clone()), Vec::new());
-            for Held { acl, to, role, grant } in found.as_mut().map(std::mem::take).unwrap_or_default() {
+            for GrantedAcl { acl, to, role, grant } in found.as_mut().map(std::mem::take).unwrap_or_default() {
                 let done = match role == to.own_role() {
                     true => {
                         self.control(Body::ChangeAccess(ChangeAccess::Disallow { to, grant }))
@@ -176,7 +180,7 @@ fn grants_of(Acl { resource, entry }: &Acl) -> Result<(Holder, Vec<Grant>), &'st
     }
 }
 
-fn all_held(access: &Access) -> Vec<Held> {
+fn all_granted_acls(access: &Access) -> Vec<GrantedAcl> {
     let given = access
         .given
         .iter()
@@ -189,15 +193,15 @@ fn all_held(access: &Access) -> Vec<Held> {
             .flatten()
             .map(move |grant| (to, role, grant))
     });
-    let held = granted.flat_map(|(to, role, grant)| {
-        acls_of(to, &grant).into_iter().map(move |acl| Held {
+    let existing = granted.flat_map(|(to, role, grant)| {
+        acls_of(to, &grant).into_iter().map(move |acl| GrantedAcl {
             acl,
             to: to.clone(),
             role: role.clone(),
             grant: grant.clone(),
         })
     });
-    held.take(ELEMENTS_MAX).collect()
+    existing.take(ELEMENTS_MAX).collect()
 }
 
 /// Returns the ACLs that represent `grant`. The result is empty if ACLs cannot express the grant.

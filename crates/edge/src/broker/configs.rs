@@ -7,7 +7,7 @@ use kafka::messages::{
     AlterConfigs, AlterConfigsResponse, ConfigChange, DescribeConfigs, DescribeConfigsResponse, DescribedConfig,
     DescribedResource, IncrementalAlterConfigs, Resource,
 };
-use machine::kafka::{CONFIGS, Code, Config, Refusal, Source, Topic, TopicStep};
+use machine::kafka::{CONFIGS, Code, Config, KafkaError, Source, Topic, TopicStep};
 use machine::{Catalog, Setting};
 
 use super::connection::Connection;
@@ -24,7 +24,7 @@ const DELETE: i8 = 1;
 const APPEND: i8 = 2;
 const SUBTRACT: i8 = 3;
 
-type Changes = Result<BTreeMap<String, Option<String>>, Refusal>;
+type Changes = Result<BTreeMap<String, Option<String>>, KafkaError>;
 
 impl Connection {
     pub(super) async fn describe_configs(&self, mut request: DescribeConfigs) -> DescribeConfigsResponse {
@@ -74,7 +74,7 @@ impl Connection {
         changes: fn(&Topic, T) -> Changes,
     ) -> AlterConfigsResponse {
         let mut response = AlterConfigsResponse::default();
-        for (resource, asked) in resources {
+        for (resource, requested) in resources {
             let done = async {
                 if resource.kind != TOPIC {
                     return Err(Code::INVALID_REQUEST.because(
@@ -92,7 +92,7 @@ impl Connection {
                     .unwrap_or_default();
                 let alter = TopicStep::Alter {
                     partitions: None,
-                    configs: changes(&topic, asked)?,
+                    configs: changes(&topic, requested)?,
                 };
                 self.change_topic(&resource.name, alter, validate_only).await
             };
@@ -105,7 +105,7 @@ impl Connection {
 fn changed(
     topic: &Topic,
     ConfigChange { name, operation, value }: ConfigChange,
-) -> Result<(String, Option<String>), Refusal> {
+) -> Result<(String, Option<String>), KafkaError> {
     match operation {
         SET => Ok((name, value)),
         DELETE => Ok((name, None)),
@@ -123,7 +123,7 @@ fn changed(
     }
 }
 
-fn configs_of(catalog: &Catalog, resource: &Resource) -> Result<Vec<DescribedConfig>, Refusal> {
+fn configs_of(catalog: &Catalog, resource: &Resource) -> Result<Vec<DescribedConfig>, KafkaError> {
     let config = |name: &str, value: &str, source, is_read_only| DescribedConfig {
         name: name.to_owned(),
         value: value.to_owned(),

@@ -13,26 +13,26 @@ use futures::future::{Either, ready, select};
 use kafka::limits::{REQUEST_BYTES_MAX, SIGN_IN_BYTES_MAX};
 use kafka::messages::{ApiRange, ApiVersions, ApiVersionsResponse};
 use kafka::{APIS, Call, Header, Reader, Request};
-use machine::kafka::{Code, Operation, Refusal, Source};
-use machine::{Catalog, Right, Wish};
+use machine::kafka::{Code, KafkaError, Operation, Source};
+use machine::{Action, Catalog, Right};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader, BufWriter};
 
 use super::Broker;
 use super::fetch_session::FetchSession;
-use crate::entrance::{Guest, Sasl, Shown};
+use crate::entrance::{AuthenticatedClient, Sasl, TransportInfo};
 use crate::limits::INPUT_BYTES;
 
 /// A future that resolves to a response frame, which may be empty, or to the reason for closing the connection instead.
 pub(super) type Response = BoxFuture<'static, Result<Vec<u8>, String>>;
 
 /// A pending response, and the buffer permit that its request holds until the response is written.
-type Turn = (Response, OwnedSemaphorePermit);
+type PendingResponse = (Response, OwnedSemaphorePermit);
 
 /// The state of a connection. The API handlers are methods of this type.
 pub(super) struct Connection {
     pub broker: Arc<Broker>,
-    pub shown: Shown,
-    pub guest: Guest,
+    pub transport: TransportInfo,
+    pub client: AuthenticatedClient,
     /// The next expected SASL message, while authentication is in progress.
     pub sasl: Option<Sasl>,
     /// Whether authentication has failed. The connection closes after the error response is sent.
@@ -43,11 +43,11 @@ pub(super) struct Connection {
 }
 
 /// Serves a connection. An error contains the reason that the server closed it.
-pub(crate) async fn serve(broker: &Arc<Broker>, stream: Box<dyn Stream>, shown: Shown) -> Result<(), String> {
+pub(crate) async fn serve(broker: &Arc<Broker>, stream: Box<dyn Stream>, shown: TransportInfo) -> Result<(), String> {
     let connection = Connection {
         broker: broker.clone(),
-        guest: broker.doorkeeper.know(&shown, None).map_err(closes)?,
-        shown,
+        client: broker.authenticator.authenticate(&shown, None).map_err(close_reason)?,
+        transport: shown,
         sasl: None,
         is_refused: false,
         fetches: FetchSession::default(),
@@ -56,7 +56,7 @@ pub(crate) async fn serve(broker: &Arc<Broker>, stream: Box<dyn Stream>, shown: 
     let ((input, output), (turns, due)) = (tokio::io::split(stream), mpsc::unbounded_channel());
     let reading = broker
         .stopping
-        .unless_said(connection.read(BufReader::with_capacity(INPUT_BYTES, input), turns));
+        .unless_triggered(connection.read(BufReader::with_capacity(INPUT_BYTES, input), turns));
     match select(pin!(reading), pin!(write(BufWriter::new(output), due))).await {
         Either::Left((read, writing)) => writing.await.and(read.unwrap_or(Ok(()))),
         Either::Right((written, _)) => written,
@@ -64,11 +64,14 @@ pub(crate) async fn serve(broker: &Arc<Broker>, stream: Box<dyn Stream>, shown: 
 }
 
 /// Writes responses in order. A disconnect by the client is not an error.
-async fn write(mut output: impl AsyncWrite + Unpin, mut due: mpsc::UnboundedReceiver<Turn>) -> Result<(), String> {
+async fn write(
+    mut output: impl AsyncWrite + Unpin,
+    mut due: mpsc::UnboundedReceiver<PendingResponse>,
+) -> Result<(), String> {
     loop {
         let mut next = pin!(async {
-            let (response, room) = due.recv().await?;
-            Some((response.await, room))
+            let (response, capacity) = due.recv().await?;
+            Some((response.await, capacity))
         });
         // Flush only if the next response is not ready, so that ready responses share one write.
         let next = match next.as_mut().now_or_never() {
@@ -84,13 +87,13 @@ async fn write(mut output: impl AsyncWrite + Unpin, mut due: mpsc::UnboundedRece
             }
             ended => {
                 let _ = output.shutdown().await;
-                return ended.map_or(Ok(()), |(why, _)| why.map(drop));
+                return ended.map_or(Ok(()), |(reason, _)| reason.map(drop));
             }
         }
     }
 }
 
-fn closes(refusal: crate::codes::Refusal) -> String {
+fn close_reason(refusal: crate::codes::ApiError) -> String {
     refusal.0.detail
 }
 
@@ -98,9 +101,9 @@ impl Connection {
     async fn read(
         mut self,
         mut input: impl AsyncRead + Unpin,
-        turns: mpsc::UnboundedSender<Turn>,
+        turns: mpsc::UnboundedSender<PendingResponse>,
     ) -> Result<(), String> {
-        let room = Arc::new(Semaphore::new(REQUEST_BYTES_MAX));
+        let capacity = Arc::new(Semaphore::new(REQUEST_BYTES_MAX));
         let unreadable = |error| format!("cannot parse a request: {error}");
         while !self.is_refused
             && let Some(frame) = self.next_frame(&mut input).await?
@@ -111,13 +114,13 @@ impl Connection {
                 true => Request::ApiVersions(ApiVersions {}),
                 false => Request::read(&header, &mut reader).map_err(unreadable)?,
             };
-            let takes = match request {
+            let permits = match request {
                 Request::Produce(_) => bytes.max(REQUEST_BYTES_MAX / self.broker.limits.in_flight_max),
                 _ => REQUEST_BYTES_MAX,
             };
-            let taken = room
+            let taken = capacity
                 .clone()
-                .acquire_many_owned(takes as u32)
+                .acquire_many_owned(permits as u32)
                 .await
                 .map_err(|error| error.to_string())?;
             // A send error can be ignored, because this future is not polled again after the writer ends.
@@ -131,10 +134,10 @@ impl Connection {
         let Broker {
             environment,
             limits,
-            doorkeeper,
+            authenticator: doorkeeper,
             ..
         } = &*self.broker;
-        let (silence_max, bytes_max) = match doorkeeper.lets_in(&self.guest) {
+        let (silence_max, bytes_max) = match doorkeeper.is_admitted(&self.client) {
             true if self.sasl.is_none() => (limits.idle_time_max, REQUEST_BYTES_MAX),
             true | false => (limits.head_time_max, SIGN_IN_BYTES_MAX),
         };
@@ -164,77 +167,89 @@ impl Connection {
             request,
             Request::ApiVersions(_) | Request::SaslHandshake(_) | Request::SaslAuthenticate(_)
         ) {
-            return Ok(self.answer(header, request).await);
+            return Ok(self.dispatch(header, request).await);
         }
         if self.sasl.is_some() {
             return Err("the client has not completed SASL authentication".to_owned());
         }
-        let (doorkeeper, catalog) = (&self.broker.doorkeeper, self.broker.cluster.catalog());
-        doorkeeper.require(&self.guest, &Wish::to(Right::See)).map_err(closes)?;
-        doorkeeper.seat(&self.shown, &self.guest).map_err(closes)?;
+        let (doorkeeper, catalog) = (&self.broker.authenticator, self.broker.cluster.catalog());
+        doorkeeper
+            .require(&self.client, &Action::to(Right::See))
+            .map_err(close_reason)?;
+        doorkeeper
+            .count_connection(&self.transport, &self.client)
+            .map_err(close_reason)?;
         let share = doorkeeper
-            .shares
-            .ask(&self.guest, (1, bytes), &catalog)
+            .quotas
+            .acquire(&self.client, (1, bytes), &catalog)
             .await
-            .map_err(closes)?;
-        Ok(Box::pin(self.answer(header, request).await.inspect(|_| drop(share))))
+            .map_err(close_reason)?;
+        Ok(Box::pin(self.dispatch(header, request).await.inspect(|_| drop(share))))
     }
 
-    async fn answer(&mut self, header: Header, request: Request) -> Response {
+    async fn dispatch(&mut self, header: Header, request: Request) -> Response {
         let frame = match request {
             Request::Produce(request) => return self.produce(header, request).await,
             Request::ApiVersions(_) => api_versions(header),
-            Request::SaslHandshake(request) => header.answer(&self.sasl_handshake(&header, &request)),
-            Request::SaslAuthenticate(request) => header.answer(&self.sasl_authenticate(&request).await),
-            Request::Metadata(request) => header.answer(&self.metadata(&header, request).await),
-            Request::JoinGroup(request) => header.answer(&self.join_group(&header, request).await),
-            Request::Fetch(request) => header.answer(&self.fetch(request).await),
-            Request::ListOffsets(request) => header.answer(&self.list_offsets(request).await),
-            Request::OffsetCommit(request) => header.answer(&self.offset_commit(request).await),
-            Request::OffsetFetch(request) => header.answer(&self.offset_fetch(request).await),
-            Request::FindCoordinator(request) => header.answer(&self.find_coordinator(request).await),
-            Request::Heartbeat(request) => header.answer(&self.heartbeat(request).await),
-            Request::LeaveGroup(request) => header.answer(&self.leave_group(request).await),
-            Request::SyncGroup(request) => header.answer(&self.sync_group(request).await),
-            Request::DescribeGroups(request) => header.answer(&self.describe_groups(request).await),
-            Request::ListGroups(_) => header.answer(&self.list_groups().await),
-            Request::CreateTopics(request) => header.answer(&self.create_topics(request).await),
-            Request::DeleteTopics(request) => header.answer(&self.delete_topics(request).await),
-            Request::DeleteRecords(request) => header.answer(&self.delete_records(request).await),
-            Request::InitProducerId(request) => header.answer(&self.init_producer_id(request).await),
-            Request::OffsetForLeaderEpoch(request) => header.answer(&self.offset_for_leader_epoch(request).await),
-            Request::DescribeAcls(request) => header.answer(&self.describe_acls(request).await),
-            Request::CreateAcls(request) => header.answer(&self.create_acls(request).await),
-            Request::DeleteAcls(request) => header.answer(&self.delete_acls(request).await),
-            Request::DescribeConfigs(request) => header.answer(&self.describe_configs(request).await),
-            Request::AlterConfigs(request) => header.answer(&self.alter_configs(request).await),
-            Request::CreatePartitions(request) => header.answer(&self.create_partitions(request).await),
-            Request::DeleteGroups(request) => header.answer(&self.delete_groups(request).await),
-            Request::IncrementalAlterConfigs(request) => header.answer(&self.incremental_alter_configs(request).await),
-            Request::OffsetDelete(request) => header.answer(&self.offset_delete(request).await),
+            Request::SaslHandshake(request) => header.response_frame(&self.sasl_handshake(&header, &request)),
+            Request::SaslAuthenticate(request) => header.response_frame(&self.sasl_authenticate(&request).await),
+            Request::Metadata(request) => header.response_frame(&self.metadata(&header, request).await),
+            Request::JoinGroup(request) => header.response_frame(&self.join_group(&header, request).await),
+            Request::Fetch(request) => header.response_frame(&self.fetch(request).await),
+            Request::ListOffsets(request) => header.response_frame(&self.list_offsets(request).await),
+            Request::OffsetCommit(request) => header.response_frame(&self.offset_commit(request).await),
+            Request::OffsetFetch(request) => header.response_frame(&self.offset_fetch(request).await),
+            Request::FindCoordinator(request) => header.response_frame(&self.find_coordinator(request).await),
+            Request::Heartbeat(request) => header.response_frame(&self.heartbeat(request).await),
+            Request::LeaveGroup(request) => header.response_frame(&self.leave_group(request).await),
+            Request::SyncGroup(request) => header.response_frame(&self.sync_group(request).await),
+            Request::DescribeGroups(request) => header.response_frame(&self.describe_groups(request).await),
+            Request::ListGroups(_) => header.response_frame(&self.list_groups().await),
+            Request::CreateTopics(request) => header.response_frame(&self.create_topics(request).await),
+            Request::DeleteTopics(request) => header.response_frame(&self.delete_topics(request).await),
+            Request::DeleteRecords(request) => header.response_frame(&self.delete_records(request).await),
+            Request::InitProducerId(request) => header.response_frame(&self.init_producer_id(request).await),
+            Request::OffsetForLeaderEpoch(request) => {
+                header.response_frame(&self.offset_for_leader_epoch(request).await)
+            }
+            Request::DescribeAcls(request) => header.response_frame(&self.describe_acls(request).await),
+            Request::CreateAcls(request) => header.response_frame(&self.create_acls(request).await),
+            Request::DeleteAcls(request) => header.response_frame(&self.delete_acls(request).await),
+            Request::DescribeConfigs(request) => header.response_frame(&self.describe_configs(request).await),
+            Request::AlterConfigs(request) => header.response_frame(&self.alter_configs(request).await),
+            Request::CreatePartitions(request) => header.response_frame(&self.create_partitions(request).await),
+            Request::DeleteGroups(request) => header.response_frame(&self.delete_groups(request).await),
+            Request::IncrementalAlterConfigs(request) => {
+                header.response_frame(&self.incremental_alter_configs(request).await)
+            }
+            Request::OffsetDelete(request) => header.response_frame(&self.offset_delete(request).await),
         };
         Box::pin(ready(Ok(frame)))
     }
 
     /// Checks that the client has a permission, and fails with the code `otherwise` if it does not.
-    pub fn require(&self, wish: &Wish<'_>, otherwise: Code) -> Result<(), Refusal> {
+    pub fn require(&self, permission: &Action<'_>, otherwise: Code) -> Result<(), KafkaError> {
         self.broker
-            .doorkeeper
-            .require(&self.guest, wish)
+            .authenticator
+            .require(&self.client, permission)
             .map_err(|refusal| otherwise.because(refusal.0.detail))
     }
 
     /// Returns a request to perform `operation` on behalf of the client.
     pub fn request(&self, operation: Operation) -> machine::kafka::Request {
         machine::kafka::Request {
-            caller: self.guest.asker.caller.clone(),
+            caller: self.client.principal.caller.clone(),
             operation,
         }
     }
 }
 
 /// Resolves a topic partition to the topic's source and the partition's stream name.
-pub(super) fn find<'c>(catalog: &'c Catalog, topic: &'c str, partition: u32) -> Result<(Source<'c>, String), Refusal> {
+pub(super) fn find<'c>(
+    catalog: &'c Catalog,
+    topic: &'c str,
+    partition: u32,
+) -> Result<(Source<'c>, String), KafkaError> {
     let found = catalog
         .source(topic)
         .and_then(|source| Some((source, source.stream(partition)?)));
@@ -256,5 +271,5 @@ fn api_versions(mut header: Header) -> Vec<u8> {
     if !(0..=ApiVersions::API.max).contains(&header.version) {
         (header.version, response.code) = (0, Code::UNSUPPORTED_VERSION);
     }
-    header.answer(&response)
+    header.response_frame(&response)
 }

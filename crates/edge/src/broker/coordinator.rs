@@ -7,48 +7,50 @@ use std::time::Duration;
 
 use environment::{Moment, timeout};
 use machine::Term;
-use machine::kafka::{Answer, Code, Group, GroupStep, Operation, Phase, Refusal, Request, group_wish};
+use machine::kafka::{
+    Code, Group, GroupStep, KafkaError, Operation, OperationResult, Phase, Request, group_permission,
+};
 use parking_lot::Mutex;
 
 use super::Broker;
 use super::connection::Connection;
-use super::packer::answered;
+use super::packer::await_result;
 
 /// The interval between timeout checks.
 const TICK: Duration = Duration::from_millis(100);
 /// The time that the first member of a group waits for others to join.
-const GATHERING: Duration = Duration::from_millis(500);
+const INITIAL_REBALANCE_DELAY: Duration = Duration::from_millis(500);
 
 #[derive(Default)]
-pub(super) struct Coordinator(Mutex<Watched>);
+pub(super) struct Coordinator(Mutex<CoordinatorState>);
 
 #[derive(Default)]
-struct Watched {
+struct CoordinatorState {
     /// The term in which this node is the coordinator. It is set only after the node has caught up with the log.
     term: Option<Term>,
-    groups: BTreeMap<String, Clocks>,
+    groups: BTreeMap<String, GroupTimers>,
 }
 
 #[derive(Default)]
-struct Clocks {
+struct GroupTimers {
     /// The group's generation and phase. `since` is the time at which this node first observed them.
     stage: (u32, Phase),
     since: Moment,
-    heard: BTreeMap<String, Moment>,
+    last_seen: BTreeMap<String, Moment>,
 }
 
-impl Clocks {
+impl GroupTimers {
     /// Returns the step that an expired timeout requires for `group`, if any.
     fn due(&mut self, group: &Group, now: Moment) -> Option<GroupStep> {
         if self.stage != (group.generation, group.phase) {
             (self.stage, self.since) = ((group.generation, group.phase), now);
         }
         let ms = |ms: u32| Duration::from_millis(ms.into());
-        self.heard.retain(|id, _| group.members.contains_key(id));
+        self.last_seen.retain(|id, _| group.members.contains_key(id));
         let silent = group
             .members
             .iter()
-            .filter(|(id, member)| now - *self.heard.entry((*id).clone()).or_insert(now) > ms(member.session_ms));
+            .filter(|(id, member)| now - *self.last_seen.entry((*id).clone()).or_insert(now) > ms(member.session_ms));
         let members: Vec<String> = silent.map(|(id, _)| id.clone()).collect();
         let is_late = group
             .members
@@ -59,7 +61,7 @@ impl Clocks {
         };
         match group.phase {
             _ if !members.is_empty() => Some(GroupStep::Evict { members }),
-            Phase::Gathering => (now - self.since >= GATHERING).then_some(settle),
+            Phase::Gathering => (now - self.since >= INITIAL_REBALANCE_DELAY).then_some(settle),
             Phase::Joining => is_late.then_some(settle),
             Phase::Assigning => is_late.then(|| GroupStep::Evict {
                 members: vec![group.leader.clone()],
@@ -72,11 +74,11 @@ impl Clocks {
 pub(super) async fn run(broker: Arc<Broker>) {
     while broker
         .stopping
-        .unless_said(broker.environment.sleep(TICK))
+        .unless_triggered(broker.environment.sleep(TICK))
         .await
         .is_some()
     {
-        if broker.coordinate().await.is_err() {
+        if broker.ensure_coordinator().await.is_err() {
             continue;
         }
         // A coordinator that lags or is parked would evict members for a phase that the group has already left.
@@ -87,7 +89,7 @@ pub(super) async fn run(broker: Arc<Broker>) {
         for operation in broker.due() {
             queued.push(
                 broker
-                    .packer
+                    .batcher
                     .queue(Request {
                         caller: None,
                         operation,
@@ -97,13 +99,13 @@ pub(super) async fn run(broker: Arc<Broker>) {
         }
         for queued in queued {
             // A failed operation is still due at the next tick, so the error can be ignored.
-            let _ = answered(queued).await;
+            let _ = await_result(queued).await;
         }
     }
 }
 
 /// Maps a log error to a code that makes members rediscover their coordinator without leaving their group.
-pub(super) fn as_coordinator(refusal: Refusal) -> Refusal {
+pub(super) fn as_coordinator(refusal: KafkaError) -> KafkaError {
     match refusal.code {
         Code::NOT_LEADER_OR_FOLLOWER => Code::NOT_COORDINATOR.into(),
         Code::REQUEST_TIMED_OUT | Code::KAFKA_STORAGE_ERROR => Code::COORDINATOR_NOT_AVAILABLE.into(),
@@ -114,15 +116,15 @@ pub(super) fn as_coordinator(refusal: Refusal) -> Refusal {
 impl Broker {
     /// Checks that this node is the coordinator. A new coordinator first catches up with the log, so that it does not
     /// reject a member whose join it has not applied yet.
-    pub(super) async fn coordinate(&self) -> Result<(), Refusal> {
-        if !self.leads() {
-            *self.coordinator.0.lock() = Watched::default();
+    pub(super) async fn ensure_coordinator(&self) -> Result<(), KafkaError> {
+        if !self.is_leader() {
+            *self.coordinator.0.lock() = CoordinatorState::default();
             return Err(Code::NOT_COORDINATOR.into());
         }
         let term = Some(self.cluster.status().term);
         if self.coordinator.0.lock().term != term {
             self.fresh().await.map_err(as_coordinator)?;
-            *self.coordinator.0.lock() = Watched {
+            *self.coordinator.0.lock() = CoordinatorState {
                 term,
                 groups: BTreeMap::new(),
             };
@@ -147,29 +149,29 @@ impl Broker {
         due.collect()
     }
 
-    pub(super) fn hear(&self, group: &str, member: &str) {
+    pub(super) fn record_heartbeat(&self, group: &str, member: &str) {
         let mut watched = self.coordinator.0.lock();
         if let Some(heard) = watched
             .groups
             .get_mut(group)
-            .and_then(|clocks| clocks.heard.get_mut(member))
+            .and_then(|clocks| clocks.last_seen.get_mut(member))
         {
             *heard = self.environment.clock.now();
         }
     }
 
-    /// Waits until `look` returns a value for the member's group. The member's session is kept alive during the wait.
+    /// Waits until `check` returns a value for the member's group. The member's session is kept alive during the wait.
     pub(super) async fn watch<T>(
         &self,
         name: &str,
         member: &str,
-        look: impl Fn(&Group) -> Result<Option<T>, Code>,
-    ) -> Result<T, Refusal> {
+        check: impl Fn(&Group) -> Result<Option<T>, Code>,
+    ) -> Result<T, KafkaError> {
         loop {
-            self.coordinate().await?;
-            self.hear(name, member);
+            self.ensure_coordinator().await?;
+            self.record_heartbeat(name, member);
             let (applied, state) = self.topics.state();
-            if let Some(found) = look(state.groups.get(name).ok_or(Code::UNKNOWN_MEMBER_ID)?)? {
+            if let Some(found) = check(state.groups.get(name).ok_or(Code::UNKNOWN_MEMBER_ID)?)? {
                 return Ok(found);
             }
             let _ = timeout(&self.environment, TICK, self.cluster.applied(applied.next())).await;
@@ -180,20 +182,20 @@ impl Broker {
 }
 
 impl Connection {
-    pub(super) fn require_group(&self, group: &str) -> Result<(), Refusal> {
-        self.require(&group_wish(group), Code::GROUP_AUTHORIZATION_FAILED)
+    pub(super) fn require_group(&self, group: &str) -> Result<(), KafkaError> {
+        self.require(&group_permission(group), Code::GROUP_AUTHORIZATION_FAILED)
     }
 
     /// Authorizes a group operation and proposes it to the log.
-    pub(super) async fn step(&self, group: &str, step: GroupStep) -> Answer {
+    pub(super) async fn step(&self, group: &str, step: GroupStep) -> OperationResult {
         self.require_group(group)?;
         let operation = Operation::Group {
             group: group.to_owned(),
             step,
         };
         self.broker
-            .packer
-            .ask(self.request(operation))
+            .batcher
+            .submit(self.request(operation))
             .await
             .map_err(as_coordinator)
     }
@@ -217,7 +219,7 @@ mod tests {
             (Phase::Joining, 3001, settle),
             (Phase::Assigning, 3001, evict),
         ] {
-            let (mut group, mut clocks) = (Group::default(), Clocks::default());
+            let (mut group, mut clocks) = (Group::default(), GroupTimers::default());
             (group.phase, group.leader) = (phase, "a".into());
             group.members.insert(
                 "a".into(),

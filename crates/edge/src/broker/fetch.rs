@@ -9,11 +9,11 @@ use futures::stream::FuturesUnordered;
 use kafka::batch;
 use kafka::limits::FETCH_BYTES_MAX;
 use kafka::messages::{Fetch, FetchResponse, FetchedPartition};
-use machine::kafka::{Code, Record, Refusal, Source};
+use machine::kafka::{Code, KafkaError, Record, Source};
 use machine::{EVENT_VERSION_FIRST, Event, Fetched, NodeId, Offset, ReadError};
 
 use super::connection::{Connection, find};
-use super::fetch_session::Followed;
+use super::fetch_session::SessionPartition;
 use super::metadata::{id_of, members};
 use super::{Broker, add};
 use crate::limits::{FOLLOW_PAUSE, READY_LAG_MAX};
@@ -50,12 +50,12 @@ impl Connection {
             session: session.id,
             ..Default::default()
         };
-        let followed = session.in_turn();
+        let followed = session.in_read_order();
         let fetched = self.long_poll(&request, &followed).await;
         for (followed, fetched) in followed.into_iter().zip(fetched) {
             let is_quiet = fetched.code == Code::NONE && fetched.batches.is_empty() && fetched.preferred_replica < 0;
             let extent = (fetched.start, fetched.end);
-            if followed.told.replace(extent) != Some(extent) || !is_quiet {
+            if followed.reported.replace(extent) != Some(extent) || !is_quiet {
                 add(&mut response.topics, &followed.topic, fetched);
             }
         }
@@ -63,7 +63,7 @@ impl Connection {
         response
     }
 
-    async fn long_poll(&self, request: &Fetch, followed: &[&mut Followed]) -> Vec<FetchedPartition> {
+    async fn long_poll(&self, request: &Fetch, followed: &[&mut SessionPartition]) -> Vec<FetchedPartition> {
         let Broker {
             environment,
             cluster,
@@ -74,22 +74,26 @@ impl Connection {
         let wait = Duration::from_millis(request.wait_ms_max.try_into().unwrap_or(0));
         let deadline = environment.clock.now() + wait.min(limits.request_time_max);
         let bytes_max = usize::try_from(request.bytes_max).unwrap_or(0).min(FETCH_BYTES_MAX);
-        let nearer = self.broker.nearer(&request.rack);
+        let preferred_replica = self.broker.preferred_replica(&request.rack);
         loop {
             let applied = topics.state().0;
-            let round = self.round(followed, bytes_max, nearer).await;
+            let round = self.round(followed, bytes_max, preferred_replica).await;
             let now = environment.clock.now();
             let has_failed = round.partitions.iter().any(|partition| partition.code != Code::NONE);
-            if has_failed || nearer.is_some() || now >= deadline || round.bytes as i64 >= request.bytes_min.into() {
+            if has_failed
+                || preferred_replica.is_some()
+                || now >= deadline
+                || round.bytes as i64 >= request.bytes_min.into()
+            {
                 // Only an up-to-date, connected node may report that records, offsets or topics do not exist.
-                let says_no = round.bytes == 0
+                let is_negative = round.bytes == 0
                     || round.has(Code::OFFSET_OUT_OF_RANGE)
                     || round.has(Code::UNKNOWN_TOPIC_OR_PARTITION);
-                if !says_no {
+                if !is_negative {
                     return round.partitions;
                 }
                 return match self.broker.fresh().await {
-                    Ok(_) => self.round(followed, bytes_max, nearer).await.partitions,
+                    Ok(_) => self.round(followed, bytes_max, preferred_replica).await.partitions,
                     Err(refusal) => followed.iter().map(|followed| failed(followed, &refusal)).collect(),
                 };
             }
@@ -115,10 +119,15 @@ impl Connection {
         }
     }
 
-    async fn round(&self, followed: &[&mut Followed], bytes_max: usize, nearer: Option<NodeId>) -> Round {
+    async fn round(
+        &self,
+        followed: &[&mut SessionPartition],
+        bytes_max: usize,
+        preferred_replica: Option<NodeId>,
+    ) -> Round {
         let mut round = Round::default();
         for followed in followed {
-            let fetched = self.partition(followed, bytes_max, nearer, &mut round).await;
+            let fetched = self.partition(followed, bytes_max, preferred_replica, &mut round).await;
             round
                 .partitions
                 .push(fetched.unwrap_or_else(|refusal| failed(followed, &refusal)));
@@ -128,28 +137,28 @@ impl Connection {
 
     async fn partition(
         &self,
-        followed: &Followed,
+        followed: &SessionPartition,
         bytes_max: usize,
-        nearer: Option<NodeId>,
+        preferred_replica: Option<NodeId>,
         round: &mut Round,
-    ) -> Result<FetchedPartition, Refusal> {
-        let (broker, asked) = (&self.broker, &followed.asked);
+    ) -> Result<FetchedPartition, KafkaError> {
+        let (broker, requested) = (&self.broker, &followed.request);
         let catalog = broker.cluster.catalog();
-        let (source, stream) = find(&catalog, &followed.topic, asked.partition)?;
-        self.require(&source.to_read(), Code::TOPIC_AUTHORIZATION_FAILED)?;
+        let (source, stream) = find(&catalog, &followed.topic, requested.partition)?;
+        self.require(&source.read_permission(), Code::TOPIC_AUTHORIZATION_FAILED)?;
         let extent = broker.topics.extent(&stream);
-        let from = u64::try_from(asked.offset).ok().map(Offset);
+        let from = u64::try_from(requested.offset).ok().map(Offset);
         let from = from
             .filter(|from| (extent.start..=extent.end).contains(from))
             .ok_or(Code::OFFSET_OUT_OF_RANGE)?;
         let left = bytes_max.saturating_sub(round.bytes);
         let mut batches = Bytes::new();
-        if nearer.is_none() && from < extent.end && (round.bytes == 0 || left > 0) {
-            let room = left.min(asked.bytes_max.try_into().unwrap_or(0));
-            batches = broker.batches(source, stream.clone(), from, room.max(1)).await?;
+        if preferred_replica.is_none() && from < extent.end && (round.bytes == 0 || left > 0) {
+            let capacity = left.min(requested.bytes_max.try_into().unwrap_or(0));
+            batches = broker.batches(source, stream.clone(), from, capacity.max(1)).await?;
             let bytes = batches.len();
             // Only the first batch of a response may exceed the size limits (KIP-74).
-            if round.bytes > 0 && bytes > room {
+            if round.bytes > 0 && bytes > capacity {
                 batches.clear();
             }
             round.bytes += bytes;
@@ -158,22 +167,22 @@ impl Connection {
         let end = broker.topics.extent(&stream).end.0 as i64;
         round.has_compacted |= matches!(source, Source::Plain(topic) if topic.is_compacted());
         round.ends.push((stream, extent.end));
-        let (partition, start) = (asked.partition, extent.start.0 as i64);
+        let (partition, start) = (requested.partition, extent.start.0 as i64);
         Ok(FetchedPartition {
             partition,
             start,
             end,
             stable_end: end,
-            preferred_replica: id_of(nearer),
+            preferred_replica: id_of(preferred_replica),
             batches,
             ..Default::default()
         })
     }
 }
 
-fn failed(followed: &Followed, refusal: &Refusal) -> FetchedPartition {
+fn failed(followed: &SessionPartition, refusal: &KafkaError) -> FetchedPartition {
     FetchedPartition {
-        partition: followed.asked.partition,
+        partition: followed.request.partition,
         code: refusal.code,
         ..Default::default()
     }
@@ -182,12 +191,12 @@ fn failed(followed: &Followed, refusal: &Refusal) -> FetchedPartition {
 impl Broker {
     /// Returns a caught-up member in the client's zone, if this node is the leader and is in a different zone
     /// (KIP-392).
-    fn nearer(&self, rack: &str) -> Option<NodeId> {
+    fn preferred_replica(&self, rack: &str) -> Option<NodeId> {
         let catalog = self.cluster.catalog();
-        if rack.is_empty() || catalog.member_notes(self.node).zone == rack || !self.leads() {
+        if rack.is_empty() || catalog.member_attributes(self.node).zone == rack || !self.is_leader() {
             return None;
         }
-        let (status, silent) = (self.cluster.status(), self.topics.silent());
+        let (status, silent) = (self.cluster.status(), self.topics.unresponsive_members());
         let follows = |node: &NodeId| {
             let matched = status
                 .members
@@ -209,7 +218,7 @@ impl Broker {
         stream: String,
         from: Offset,
         bytes_max: usize,
-    ) -> Result<Bytes, Refusal> {
+    ) -> Result<Bytes, KafkaError> {
         let fetched = match source {
             Source::Stream {
                 version: version @ Some(_),

@@ -18,15 +18,15 @@ pub(super) struct FetchSession {
     pub id: i32,
     epoch_next: i32,
     turn_next: u64,
-    partitions: BTreeMap<(Arc<str>, u32), Followed>,
+    partitions: BTreeMap<(Arc<str>, u32), SessionPartition>,
 }
 
 /// A partition that the client reads.
-pub(super) struct Followed {
+pub(super) struct SessionPartition {
     pub topic: Arc<str>,
-    pub asked: FetchPartition,
+    pub request: FetchPartition,
     /// The start and end offsets last reported to the client.
-    pub told: Option<(i64, i64)>,
+    pub reported: Option<(i64, i64)>,
     /// The read order. The partition with the lowest value is read first.
     turn: u64,
 }
@@ -51,17 +51,17 @@ impl FetchSession {
             // Truncate the name to bound memory use. The extra byte keeps an overlong name from matching an existing
             // topic.
             let topic: Arc<str> = topic[..topic.ceil_char_boundary(TOPIC_NAME_BYTES_MAX + 1)].into();
-            for asked in partitions {
+            for requested in partitions {
                 // Move an updated partition to the end of the read order, so that full responses do not starve other
                 // partitions.
                 self.turn_next += 1;
-                let followed = Followed {
+                let followed = SessionPartition {
                     topic: topic.clone(),
-                    asked: asked.clone(),
-                    told: None,
+                    request: requested.clone(),
+                    reported: None,
                     turn: self.turn_next,
                 };
-                self.partitions.insert((topic.clone(), asked.partition), followed);
+                self.partitions.insert((topic.clone(), requested.partition), followed);
             }
         }
         for (topic, partitions) in &request.forgotten {
@@ -78,7 +78,7 @@ impl FetchSession {
     }
 
     /// Returns the partitions in read order.
-    pub fn in_turn(&mut self) -> Vec<&mut Followed> {
+    pub fn in_read_order(&mut self) -> Vec<&mut SessionPartition> {
         let mut all: Vec<_> = self.partitions.values_mut().collect();
         all.sort_by_key(|followed| followed.turn);
         all

@@ -24,7 +24,7 @@ impl Connection {
     /// Lists groups only on the coordinator, because clients query every node and concatenate the results.
     pub(super) async fn list_groups(&self) -> ListGroupsResponse {
         let mut groups = BTreeMap::new();
-        if self.broker.coordinate().await.is_ok() {
+        if self.broker.ensure_coordinator().await.is_ok() {
             groups.extend(
                 self.broker
                     .cluster

@@ -7,7 +7,7 @@ use kafka::messages::{
     Heartbeat, HeartbeatResponse, JoinGroup, JoinGroupResponse, JoinedMember, LeaveGroup, LeaveGroupResponse,
     SyncGroup, SyncGroupResponse,
 };
-use machine::kafka::{Code, Group, GroupStep, Identity, Member, Phase, Refusal};
+use machine::kafka::{Code, Group, GroupStep, Identity, KafkaError, Member, Phase};
 use machine::limits::NAME_BYTES_MAX;
 
 use super::connection::Connection;
@@ -25,14 +25,14 @@ pub(super) fn identity(id: String, instance: Option<String>, generation: i32) ->
 
 impl Connection {
     pub(super) async fn join_group(&mut self, header: &Header, mut request: JoinGroup) -> JoinGroupResponse {
-        let asked_as = request.member.clone();
+        let requested_member = request.member.clone();
         self.join(header, &mut request)
             .await
-            .unwrap_or_else(|Refusal { code, .. }| {
+            .unwrap_or_else(|KafkaError { code, .. }| {
                 let member = if code == Code::MEMBER_ID_REQUIRED {
                     request.member
                 } else {
-                    asked_as
+                    requested_member
                 };
                 JoinGroupResponse {
                     code,
@@ -42,9 +42,9 @@ impl Connection {
             })
     }
 
-    async fn join(&mut self, header: &Header, request: &mut JoinGroup) -> Result<JoinGroupResponse, Refusal> {
+    async fn join(&mut self, header: &Header, request: &mut JoinGroup) -> Result<JoinGroupResponse, KafkaError> {
         self.require_group(&request.group)?;
-        self.broker.coordinate().await?;
+        self.broker.ensure_coordinator().await?;
         if !SESSION_MS.contains(&request.session_ms) {
             return Err(Code::INVALID_SESSION_TIMEOUT.into());
         }
@@ -64,7 +64,7 @@ impl Connection {
         let member = Member {
             instance: request.instance.clone(),
             client: client.to_owned(),
-            host: format!("/{}", self.guest.host),
+            host: format!("/{}", self.client.host),
             session_ms: request.session_ms,
             rebalance_ms: request.rebalance_ms.try_into().unwrap_or(request.session_ms),
             protocols: std::mem::take(&mut request.protocols),
@@ -100,7 +100,7 @@ impl Connection {
         }
     }
 
-    async fn sync(&self, request: SyncGroup) -> Result<Bytes, Refusal> {
+    async fn sync(&self, request: SyncGroup) -> Result<Bytes, KafkaError> {
         self.require_group(&request.group)?;
         let who = identity(request.member, request.instance, request.generation);
         let assigns = |group: &Group| Ok(Some(group.phase == Phase::Assigning && group.leader == who.id));

@@ -9,14 +9,14 @@ use kafka::messages::{
     TopicMetadata,
 };
 use machine::kafka::{Code, Topic, TopicStep};
-use machine::{Catalog, Feature, MemberNotes, NodeId, Setting};
+use machine::{Catalog, Feature, MemberAttributes, NodeId, Setting};
 
 use super::connection::Connection;
 use super::{Broker, distinct};
 use crate::limits::{CATCH_UP_TIME_MAX, REROUTE_PAUSE};
 
 /// Returns the members that have a Kafka port, voters first.
-pub(super) fn members(catalog: &Catalog) -> impl Iterator<Item = (NodeId, &MemberNotes)> {
+pub(super) fn members(catalog: &Catalog) -> impl Iterator<Item = (NodeId, &MemberAttributes)> {
     let members = catalog.voters.iter().chain(&catalog.learners);
     let noted = members.filter_map(|node| Some((*node, catalog.cluster.members.notes.get(node)?)));
     noted.filter(|(_, notes)| !notes.kafka.is_empty())
@@ -41,7 +41,7 @@ impl Broker {
     }
 
     fn describe(&self, catalog: &Catalog, node: NodeId) -> messages::Broker {
-        let notes = catalog.member_notes(node);
+        let notes = catalog.member_attributes(node);
         // The log may not have this node's address yet.
         let address = if node == self.node { &self.address } else { &notes.kafka };
         let (host, port) = address.rsplit_once(':').unwrap_or_default();
@@ -70,10 +70,10 @@ impl Connection {
             Some(named) if request.may_create && leader.is_some() => self.create_on_first_use(named).await,
             Some(_) | None => BTreeMap::new(),
         };
-        let (catalog, silent) = (broker.cluster.catalog(), broker.topics.silent());
+        let (catalog, silent) = (broker.cluster.catalog(), broker.topics.unresponsive_members());
         if !catalog.has(Feature::Topics) {
-            broker.tell_refused(
-                self.shown.peer,
+            broker.log_rejected(
+                self.transport.peer,
                 "Kafka clients require cluster level 2: see seachange level",
             );
         }

@@ -27,63 +27,63 @@ use std::time::Duration;
 use environment::measure::Rarely;
 use environment::{Environment, timeout};
 use kafka::messages::ByTopic;
-use machine::kafka::{Code, Refusal};
+use machine::kafka::{Code, KafkaError};
 use machine::{Body, Catalog, Cluster, Decision, NodeId, SubmitError, Topics};
 
 pub(crate) use connection::serve;
 
 use self::coordinator::Coordinator;
-use self::packer::Packer;
+use self::packer::Batcher;
 use crate::access_cutover;
-use crate::entrance::Doorkeeper;
+use crate::entrance::Authenticator;
 use crate::limits::{CATCH_UP_TIME_MAX, Limits};
 use crate::stop::Stop;
 use crate::workers::Workers;
 
 /// The minimum interval between log messages about rejected clients.
-const TOLD_EVERY: Duration = Duration::from_secs(10);
+const REJECTION_LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The state shared by all Kafka connections.
 pub(crate) struct Broker {
     environment: Environment,
     cluster: Arc<dyn Cluster>,
     topics: Arc<dyn Topics>,
-    doorkeeper: Arc<Doorkeeper>,
+    authenticator: Arc<Authenticator>,
     workers: Arc<Workers>,
     node: NodeId,
     /// The `HOST:PORT` that is advertised to clients.
     address: String,
     limits: Limits,
     stopping: Stop,
-    packer: Packer,
+    batcher: Batcher,
     coordinator: Coordinator,
-    told: Rarely,
+    rejection_log: Rarely,
 }
 
 impl Broker {
     pub fn start(
         environment: Environment,
         (cluster, topics): (Arc<dyn Cluster>, Arc<dyn Topics>),
-        doorkeeper: Arc<Doorkeeper>,
+        doorkeeper: Arc<Authenticator>,
         workers: Arc<Workers>,
         address: String,
         limits: Limits,
         stopping: Stop,
     ) -> Arc<Broker> {
-        let (packer, waiting) = Packer::new(limits.held_bytes_max);
+        let (packer, waiting) = Batcher::new(limits.held_bytes_max);
         let broker = Arc::new(Broker {
             environment: environment.clone(),
             node: cluster.status().node,
             cluster,
             topics,
-            doorkeeper,
+            authenticator: doorkeeper,
             workers,
             address,
             limits,
             stopping,
-            packer,
+            batcher: packer,
             coordinator: Coordinator::default(),
-            told: Rarely::every(TOLD_EVERY),
+            rejection_log: Rarely::every(REJECTION_LOG_INTERVAL),
         });
         environment.spawn("kafka-packer", packer::run(broker.clone(), waiting));
         environment.spawn("kafka-coordinator", coordinator::run(broker.clone()));
@@ -91,15 +91,15 @@ impl Broker {
     }
 
     /// Logs why a connection was closed, because the Kafka protocol cannot tell the client. Rate-limited.
-    pub fn tell_closed(&self, peer: SocketAddr, reason: &str) {
-        if let Some(also) = self.told.happened(self.environment.clock.now()) {
+    pub fn log_closed(&self, peer: SocketAddr, reason: &str) {
+        if let Some(also) = self.rejection_log.happened(self.environment.clock.now()) {
             tracing::warn!(%peer, reason, also_since_the_last_line = also, "a connection to the Kafka port was closed");
         }
     }
 
     /// Logs why a request was rejected, for cases in which clients display only an error code. Rate-limited.
-    fn tell_refused(&self, peer: SocketAddr, reason: &str) {
-        if let Some(also) = self.told.happened(self.environment.clock.now()) {
+    fn log_rejected(&self, peer: SocketAddr, reason: &str) {
+        if let Some(also) = self.rejection_log.happened(self.environment.clock.now()) {
             tracing::warn!(%peer, reason, also_since_the_last_line = also, "a Kafka client was rejected");
         }
     }
@@ -115,12 +115,12 @@ impl Broker {
             .filter(|_| catalog.serves())
     }
 
-    fn leads(&self) -> bool {
+    fn is_leader(&self) -> bool {
         self.leader() == Some(self.node)
     }
 
     /// Waits until this node has applied every write acknowledged so far, and returns the catalog.
-    async fn fresh(&self) -> Result<Arc<Catalog>, Refusal> {
+    async fn fresh(&self) -> Result<Arc<Catalog>, KafkaError> {
         let fresh = timeout(&self.environment, CATCH_UP_TIME_MAX, self.cluster.fresh()).await;
         let catalog = self.cluster.catalog();
         match fresh {
@@ -130,7 +130,7 @@ impl Broker {
     }
 
     /// Proposes an entry, either locally or through `leader`. Clients retry on each of the returned errors.
-    async fn propose(&self, body: Body, leader: NodeId) -> Result<Decision, Refusal> {
+    async fn propose(&self, body: Body, leader: NodeId) -> Result<Decision, KafkaError> {
         let is_guarded = access_cutover::applies_to(&body);
         let proposal = async {
             if leader == self.node {
@@ -162,9 +162,9 @@ impl Broker {
 }
 
 /// Maps each partition of each topic, preserving the order.
-fn each<A, B>(topics: ByTopic<A>, mut answer: impl FnMut(&str, A) -> B) -> ByTopic<B> {
+fn map_partitions<A, B>(topics: ByTopic<A>, mut answer: impl FnMut(&str, A) -> B) -> ByTopic<B> {
     let answered = topics.into_iter().map(|(topic, partitions)| {
-        let answers = partitions.into_iter().map(|asked| answer(&topic, asked)).collect();
+        let answers = partitions.into_iter().map(|items| answer(&topic, items)).collect();
         (topic, answers)
     });
     answered.collect()
@@ -187,8 +187,8 @@ fn flat<T>(topics: &ByTopic<T>) -> Vec<(&str, &T)> {
 }
 
 /// Removes duplicates, so that a small request cannot amplify the response by repeating an item.
-fn distinct<T: Ord + Clone>(mut asked: Vec<T>) -> Vec<T> {
+fn distinct<T: Ord + Clone>(mut items: Vec<T>) -> Vec<T> {
     let mut seen = std::collections::BTreeSet::new();
-    asked.retain(|one| seen.insert(one.clone()));
-    asked
+    items.retain(|one| seen.insert(one.clone()));
+    items
 }

@@ -9,65 +9,65 @@ use kafka::messages::{
     OffsetFetchResponse, Subscription,
 };
 use kafka::{Reader, Wire};
-use machine::kafka::{Code, Committed, GroupStep, Identity, Refusal};
+use machine::kafka::{Code, Committed, GroupStep, Identity, KafkaError};
 use machine::{Catalog, Consumers, Offset};
 
 use super::connection::{Connection, find};
 use super::coordinator::as_coordinator;
 use super::membership::identity;
-use super::{add, each};
+use super::{add, map_partitions};
 
 /// A partition with the offset and metadata to store for it, or with the error that prevents the update.
-type Wanted = (u32, Result<(Option<Offset>, String), Code>);
+type OffsetUpdate = (u32, Result<(Option<Offset>, String), Code>);
 
 impl Connection {
     pub(super) async fn offset_commit(&self, request: OffsetCommit) -> OffsetCommitResponse {
         let by = (request.generation >= 0).then(|| identity(request.member, request.instance, request.generation));
         // Reject non-members here. Apply treats a negative offset as a deletion, which does not require membership.
         let is_outsider = by.is_none()
-            && self.broker.coordinate().await.is_ok()
+            && self.broker.ensure_coordinator().await.is_ok()
             && self
                 .broker
                 .group(&request.group)
                 .is_some_and(|group| !group.members.is_empty());
-        let wanted = each(request.topics, |_, commit| {
-            let wanted = match commit.metadata.len() <= OFFSET_METADATA_BYTES_MAX {
+        let update = map_partitions(request.topics, |_, commit| {
+            let update = match commit.metadata.len() <= OFFSET_METADATA_BYTES_MAX {
                 _ if is_outsider => Err(Code::UNKNOWN_MEMBER_ID),
                 true => Ok((commit.offset.try_into().ok().map(Offset), commit.metadata)),
                 false => Err(Code::OFFSET_METADATA_TOO_LARGE),
             };
-            (commit.partition, wanted)
+            (commit.partition, update)
         });
         OffsetCommitResponse {
             throttle_ms: 0,
-            topics: self.commit(&request.group, by, wanted).await,
+            topics: self.commit(&request.group, by, update).await,
         }
     }
 
     pub(super) async fn offset_delete(&self, request: OffsetDelete) -> OffsetDeleteResponse {
         let subscribed = match self.subscribed(&request.group).await {
             Ok(subscribed) => subscribed,
-            Err(Refusal { code, .. }) => {
+            Err(KafkaError { code, .. }) => {
                 return OffsetDeleteResponse {
                     code,
                     ..Default::default()
                 };
             }
         };
-        let wanted = each(request.topics, |topic, partition| match subscribed.contains(topic) {
+        let update = map_partitions(request.topics, |topic, partition| match subscribed.contains(topic) {
             true => (partition, Err(Code::GROUP_SUBSCRIBED_TO_TOPIC)),
             false => (partition, Ok((None, String::new()))),
         });
         OffsetDeleteResponse {
-            topics: self.commit(&request.group, None, wanted).await,
+            topics: self.commit(&request.group, None, update).await,
             ..Default::default()
         }
     }
 
     /// Returns the topics that the group's members subscribe to.
-    async fn subscribed(&self, name: &str) -> Result<BTreeSet<String>, Refusal> {
+    async fn subscribed(&self, name: &str) -> Result<BTreeSet<String>, KafkaError> {
         self.require_group(name)?;
-        self.broker.coordinate().await?;
+        self.broker.ensure_coordinator().await?;
         let group = self.broker.group(name).ok_or(Code::GROUP_ID_NOT_FOUND)?;
         let mut topics = BTreeSet::new();
         for (_, bytes) in group.members.values().flat_map(|member| &member.protocols) {
@@ -83,16 +83,16 @@ impl Connection {
     }
 
     /// Validates the offset updates and commits the valid ones in a single operation.
-    async fn commit(&self, group: &str, by: Option<Identity>, wanted: ByTopic<Wanted>) -> ByTopic<(u32, Code)> {
-        let may = self.require_group(group).and(self.broker.coordinate().await);
+    async fn commit(&self, group: &str, by: Option<Identity>, update: ByTopic<OffsetUpdate>) -> ByTopic<(u32, Code)> {
+        let authorized = self.require_group(group).and(self.broker.ensure_coordinator().await);
         let (catalog, mut offsets) = (self.broker.cluster.catalog(), Vec::new());
-        let checked = each(wanted, |topic, (partition, wanted)| {
-            let checked = may.clone().and_then(|()| {
+        let checked = map_partitions(update, |topic, (partition, update)| {
+            let checked = authorized.clone().and_then(|()| {
                 self.require(
-                    &find(&catalog, topic, partition)?.0.to_commit(group),
+                    &find(&catalog, topic, partition)?.0.commit_permission(group),
                     Code::TOPIC_AUTHORIZATION_FAILED,
                 )?;
-                let (offset, metadata) = wanted?;
+                let (offset, metadata) = update?;
                 offsets.push(Committed {
                     topic: topic.to_owned(),
                     partition,
@@ -107,10 +107,10 @@ impl Connection {
             return checked;
         }
         if let Some(by) = &by {
-            self.broker.hear(group, &by.id);
+            self.broker.record_heartbeat(group, &by.id);
         }
         let done = Code::of(&self.step(group, GroupStep::Commit { by, offsets }).await);
-        each(checked, |_, (partition, code)| {
+        map_partitions(checked, |_, (partition, code)| {
             (partition, if code == Code::NONE { done } else { code })
         })
     }
@@ -123,14 +123,14 @@ impl Connection {
         let (catalog, consumers) = (broker.cluster.catalog(), broker.cluster.consumers());
         let group = broker.group(name).filter(|_| {
             broker
-                .doorkeeper
-                .may_still(&self.guest, &machine::kafka::group_wish(name))
+                .authenticator
+                .is_still_allowed(&self.client, &machine::kafka::group_permission(name))
         });
         let mut metadata: BTreeMap<_, _> = group.map(|group| group.metadata.clone()).unwrap_or_default();
-        let asked = request
+        let requested = request
             .topics
             .unwrap_or_else(|| committed_in(&catalog, &consumers, name));
-        let topics = each(asked, |topic, partition| {
+        let topics = map_partitions(requested, |topic, partition| {
             let stream = find(&catalog, topic, partition)
                 .map(|(_, stream)| stream)
                 .unwrap_or_default();

@@ -6,35 +6,35 @@ use std::sync::Arc;
 use environment::channel::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use kafka::limits::BATCH_BYTES_MAX;
 use machine::codec::Codec;
-use machine::kafka::{Answer, Code, Load, Operation, Produce, Refusal, Request};
+use machine::kafka::{Code, KafkaError, Operation, OperationResult, Produce, ProducePayload, Request};
 use machine::limits::ENTRY_COMMANDS_MAX;
 use machine::{Body, Decision};
 
 use super::Broker;
 
 /// The size at which a batch is closed. A batch of this size plus one maximum-size operation fits in an entry.
-const PACK_BYTES: usize = 768 << 10;
+const BATCH_TARGET_BYTES: usize = 768 << 10;
 
-pub(super) struct Packer {
+pub(super) struct Batcher {
     queue: mpsc::UnboundedSender<Waiting>,
     /// The queue's capacity, with one permit per byte.
-    room: Arc<Semaphore>,
+    capacity: Arc<Semaphore>,
 }
 
 pub(super) struct Waiting {
     request: Request,
-    answer: oneshot::Sender<Answer>,
+    answer: oneshot::Sender<OperationResult>,
     bytes: OwnedSemaphorePermit,
 }
 
 /// A queued operation's result channel, or the error that prevented queueing.
-pub(super) type Queued = Result<oneshot::Receiver<Answer>, Refusal>;
+pub(super) type Queued = Result<oneshot::Receiver<OperationResult>, KafkaError>;
 
-impl Packer {
-    pub fn new(bytes_max: usize) -> (Packer, mpsc::UnboundedReceiver<Waiting>) {
+impl Batcher {
+    pub fn new(bytes_max: usize) -> (Batcher, mpsc::UnboundedReceiver<Waiting>) {
         let (queue, waiting) = mpsc::unbounded_channel();
         let room = Arc::new(Semaphore::new(bytes_max.max(BATCH_BYTES_MAX)));
-        (Packer { queue, room }, waiting)
+        (Batcher { queue, capacity: room }, waiting)
     }
 
     /// Queues an operation, waiting for capacity if the queue is full.
@@ -45,21 +45,21 @@ impl Packer {
                 produce:
                     Produce {
                         topic,
-                        load: Load::Batch { bytes, .. },
+                        load: ProducePayload::Batch { bytes, .. },
                         ..
                     },
             } => 64 + request.caller.to_bytes().len() + topic.len() + bytes.len(),
             Operation::NewProducer | Operation::Produce { .. } | Operation::Group { .. } => request.to_bytes().len(),
         };
         if bytes > BATCH_BYTES_MAX {
-            let why = format!(
+            let reason = format!(
                 "the operation needs {bytes} bytes in the log, but the limit is {BATCH_BYTES_MAX}: send smaller \
                      batches"
             );
-            return Err(Code::MESSAGE_TOO_LARGE.because(why));
+            return Err(Code::MESSAGE_TOO_LARGE.because(reason));
         }
         let bytes = self
-            .room
+            .capacity
             .clone()
             .acquire_many_owned(bytes as u32)
             .await
@@ -70,28 +70,28 @@ impl Packer {
     }
 
     /// Queues an operation and waits for its result.
-    pub async fn ask(&self, request: Request) -> Answer {
-        answered(self.queue(request).await).await
+    pub async fn submit(&self, request: Request) -> OperationResult {
+        await_result(self.queue(request).await).await
     }
 }
 
-pub(super) async fn answered(queued: Queued) -> Answer {
+pub(super) async fn await_result(queued: Queued) -> OperationResult {
     queued?.await.map_err(stopping)?
 }
 
-fn stopping<E>(_: E) -> Refusal {
+fn stopping<E>(_: E) -> KafkaError {
     Code::NOT_LEADER_OR_FOLLOWER.because("the node is stopping")
 }
 
 pub(super) async fn run(broker: Arc<Broker>, mut waiting: mpsc::UnboundedReceiver<Waiting>) {
-    while let Some(mut next @ Some(_)) = broker.stopping.unless_said(waiting.recv()).await {
+    while let Some(mut next @ Some(_)) = broker.stopping.unless_triggered(waiting.recv()).await {
         let (mut requests, mut clients, mut bytes, mut work) = (Vec::new(), Vec::new(), 0, 0);
         while let Some(one) = next.take() {
             bytes += one.bytes.num_permits();
             work += work_of(&one.request.operation);
             requests.push(one.request);
             clients.push(one.answer);
-            if bytes < PACK_BYTES && work < ENTRY_COMMANDS_MAX {
+            if bytes < BATCH_TARGET_BYTES && work < ENTRY_COMMANDS_MAX {
                 next = waiting.try_recv().ok();
             }
         }
@@ -109,15 +109,15 @@ pub(super) async fn run(broker: Arc<Broker>, mut waiting: mpsc::UnboundedReceive
 fn work_of(operation: &Operation) -> usize {
     match operation {
         Operation::Produce { produce } => match &produce.load {
-            Load::Records { records } => records.len(),
-            Load::Batch { .. } => 1,
+            ProducePayload::Records { records } => records.len(),
+            ProducePayload::Batch { .. } => 1,
         },
         Operation::NewProducer | Operation::Group { .. } => 1,
     }
 }
 
-async fn propose(broker: &Broker, requests: Vec<Request>) -> Result<Vec<Answer>, Refusal> {
-    let leader = broker.cluster.status().leader.filter(|_| broker.leads());
+async fn propose(broker: &Broker, requests: Vec<Request>) -> Result<Vec<OperationResult>, KafkaError> {
+    let leader = broker.cluster.status().leader.filter(|_| broker.is_leader());
     match broker
         .propose(Body::Kafka(requests), leader.ok_or(Code::NOT_LEADER_OR_FOLLOWER)?)
         .await?

@@ -10,11 +10,11 @@ use kafka::messages::{
     EpochEnd, ListOffsets, ListOffsetsResponse, ListedOffset, OffsetForLeaderEpoch, OffsetForLeaderEpochResponse,
     OffsetQuery,
 };
-use machine::kafka::{Code, Refusal, Source};
+use machine::kafka::{Code, KafkaError, Source};
 use machine::{Catalog, Offset, TimeMs};
 
 use super::connection::{Connection, find};
-use super::{Broker, add, each, flat};
+use super::{Broker, add, flat, map_partitions};
 
 /// Special timestamp values.
 const LATEST: i64 = -1;
@@ -51,14 +51,14 @@ impl Connection {
         topic: &str,
         query: &OffsetQuery,
         deadline: Moment,
-    ) -> Result<(i64, i64), Refusal> {
+    ) -> Result<(i64, i64), KafkaError> {
         let (source, stream) = find(catalog, topic, query.partition)?;
         let extent = self.broker.topics.extent(&stream);
         match query.time_ms {
             LATEST => Ok((extent.end.0 as i64, -1)),
             EARLIEST => Ok((extent.start.0 as i64, -1)),
             time_ms @ 0.. => {
-                self.require(&source.to_read(), Code::TOPIC_AUTHORIZATION_FAILED)?;
+                self.require(&source.read_permission(), Code::TOPIC_AUTHORIZATION_FAILED)?;
                 let found = self
                     .broker
                     .first_since(source, &stream, TimeMs(time_ms as u64), deadline)
@@ -72,7 +72,7 @@ impl Connection {
     /// Returns the partition's end offset for every epoch, because records that were served are never truncated.
     pub(super) async fn offset_for_leader_epoch(&self, request: OffsetForLeaderEpoch) -> OffsetForLeaderEpochResponse {
         let fresh = self.broker.fresh().await;
-        let topics = each(request.topics, |topic, query| {
+        let topics = map_partitions(request.topics, |topic, query| {
             let stream = fresh
                 .clone()
                 .and_then(|catalog| Ok(find(&catalog, topic, query.partition)?.1));
@@ -97,7 +97,7 @@ impl Broker {
         stream: &str,
         since: TimeMs,
         deadline: Moment,
-    ) -> Result<Option<(Offset, TimeMs)>, Refusal> {
+    ) -> Result<Option<(Offset, TimeMs)>, KafkaError> {
         let (mut from, end) = (self.topics.near(stream, since), self.topics.extent(stream).end);
         while from < end {
             if self.environment.clock.now() > deadline {
@@ -126,7 +126,7 @@ fn search(
     mut from: Offset,
     since: TimeMs,
     budget: Budget<'_>,
-) -> Result<ControlFlow<(Offset, TimeMs), Offset>, Refusal> {
+) -> Result<ControlFlow<(Offset, TimeMs), Offset>, KafkaError> {
     while !batches.is_empty() {
         for (offset, time) in Batch::take_within(&mut batches, budget)?.times()? {
             if offset >= from && time >= since {

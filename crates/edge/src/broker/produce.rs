@@ -10,21 +10,23 @@ use kafka::batch::Batch;
 use kafka::compression::Budget;
 use kafka::limits::COMMANDS_MAX;
 use kafka::messages::{self, InitProducerId, InitProducerIdResponse, Outcome, ProduceResponse, Produced};
-use machine::kafka::{Answer, Code, Config, Load, Operation, Produce, Record, Refusal, Sequenced, Source, Topic};
-use machine::{Body, Decision, Right, TimeMs, Wish};
+use machine::kafka::{
+    Code, Config, KafkaError, Operation, OperationResult, Produce, ProducePayload, Record, Sequenced, Source, Topic,
+};
+use machine::{Action, Body, Decision, Right, TimeMs};
 
 use super::connection::{Connection, Response, find};
 use super::coordinator::as_coordinator;
-use super::packer::{Queued, answered};
+use super::packer::{Queued, await_result};
 use super::{add, flat};
 use crate::limits::{DECOMPRESSION_TIME_MAX, INLINE_BYTES_MAX};
 
 impl Connection {
     /// Returns the error for transactional requests. Its code is the closest match among those that all clients treat
     /// as fatal. The reason is also logged, because the Java client does not display it.
-    pub(super) fn no_transactions(&self) -> Refusal {
+    pub(super) fn no_transactions(&self) -> KafkaError {
         let reason = "transactions are not supported: remove transactional.id; idempotent producers are supported";
-        self.broker.tell_refused(self.shown.peer, reason);
+        self.broker.log_rejected(self.transport.peer, reason);
         Code::TRANSACTIONAL_ID_AUTHORIZATION_FAILED.because(reason)
     }
 
@@ -36,7 +38,7 @@ impl Connection {
         for (topic, (partition, batch)) in flat(&request.topics) {
             if !queued.is_empty() {
                 // Yield, because small batches are validated on this thread and a request can contain thousands.
-                let_others_run().await;
+                yield_now().await;
             }
             let mut produced = Produced {
                 partition: *partition,
@@ -50,15 +52,15 @@ impl Connection {
             };
             add(&mut queued, topic, (produced, answer));
         }
-        let is_answered = request.acks != 0;
+        let expects_response = request.acks != 0;
         Box::pin(async move {
             let mut response = ProduceResponse::default();
             for (topic, partitions) in queued {
                 for (produced, queued) in partitions {
-                    let answer = answered(queued).await;
+                    let answer = await_result(queued).await;
                     let base = answer.as_ref().map_or(-1, |base| *base as i64);
                     let Outcome { code, message } = answer.into();
-                    if code != Code::NONE && !is_answered {
+                    if code != Code::NONE && !expects_response {
                         // With `acks=0`, closing the connection is the only way to make the client rediscover the
                         // leader.
                         return Err(format!("a batch with acks=0 was rejected with error {}", code.0));
@@ -75,8 +77,8 @@ impl Connection {
                     );
                 }
             }
-            Ok(if is_answered {
-                header.answer(&response)
+            Ok(if expects_response {
+                header.response_frame(&response)
             } else {
                 Vec::new()
             })
@@ -88,12 +90,12 @@ impl Connection {
         let (broker, partition) = (&self.broker, produced.partition);
         let catalog = broker.cluster.catalog();
         let (source, stream) = find(&catalog, name, partition)?;
-        let (topic, wish, is_looked_into) = match source {
-            Source::Plain(topic) => (topic, Wish::with(Right::Produce, name), topic.is_compacted()),
-            Source::Commands { application } => (&Topic::default(), Wish::with(Right::Send, application), true),
+        let (topic, wish, needs_records) = match source {
+            Source::Plain(topic) => (topic, Action::with(Right::Produce, name), topic.is_compacted()),
+            Source::Commands { application } => (&Topic::default(), Action::with(Right::Send, application), true),
             Source::Stream { .. } => {
-                let why = format!("only its application can write to {name}: send commands to APP.commands.in");
-                return Err(Code::INVALID_TOPIC_EXCEPTION.because(why));
+                let reason = format!("only its application can write to {name}: send commands to APP.commands.in");
+                return Err(Code::INVALID_TOPIC_EXCEPTION.because(reason));
             }
         };
         self.require(&wish, Code::TOPIC_AUTHORIZATION_FAILED)?;
@@ -101,36 +103,36 @@ impl Connection {
         let checked = if Batch::is_compressed(&batch) || batch.len() > INLINE_BYTES_MAX {
             let topic = topic.clone();
             let checking = broker.workers.run_within(time_left, move |is_expired| {
-                check(batch, &topic, is_looked_into, now, Budget::for_client(is_expired))
+                check(batch, &topic, needs_records, now, Budget::for_client(is_expired))
             });
             checking.await
         } else {
-            check(batch, topic, is_looked_into, now, Budget::for_client(&|| false))
+            check(batch, topic, needs_records, now, Budget::for_client(&|| false))
         };
         let Checked {
             sequenced,
             load,
             is_append_time,
         } = checked?;
-        if let (Source::Commands { application }, Load::Records { records }) = (source, &load) {
+        if let (Source::Commands { application }, ProducePayload::Records { records }) = (source, &load) {
             if records.len() > COMMANDS_MAX {
                 return Err(
                     Code::MESSAGE_TOO_LARGE.because(format!("a batch can contain at most {COMMANDS_MAX} commands"))
                 );
             }
-            let caller = self.guest.asker.caller.as_ref();
+            let caller = self.client.principal.caller.as_ref();
             let permissions = records.iter().filter_map(|record| {
                 let payload = record.value.as_deref().unwrap_or_default();
                 Some(catalog.permission_to_send(caller, (application, record.command()?), payload))
             });
             for permission in permissions.collect::<BTreeSet<_>>() {
-                self.require(&permission.wish(), Code::TOPIC_AUTHORIZATION_FAILED)?;
+                self.require(&permission.action(), Code::TOPIC_AUTHORIZATION_FAILED)?;
             }
             // Each command counts as a request.
             let share = broker
-                .doorkeeper
-                .shares
-                .ask(&self.guest, (records.len() - 1, 0), &catalog)
+                .authenticator
+                .quotas
+                .acquire(&self.client, (records.len() - 1, 0), &catalog)
                 .await;
             share.map_err(|refusal| Code::REQUEST_TIMED_OUT.because(refusal.0.detail))?;
         }
@@ -142,7 +144,7 @@ impl Connection {
             sequenced,
             load,
         };
-        broker.packer.queue(self.request(Operation::Produce { produce })).await
+        broker.batcher.queue(self.request(Operation::Produce { produce })).await
     }
 
     pub(super) async fn init_producer_id(&self, request: InitProducerId) -> InitProducerIdResponse {
@@ -158,9 +160,13 @@ impl Connection {
     }
 
     /// Allocates a producer id. Clients may send this request to any node.
-    async fn new_producer(&self) -> Answer {
-        if !self.broker.doorkeeper.may_still(&self.guest, &Wish::to(Right::Send)) {
-            self.require(&Wish::to(Right::Produce), Code::CLUSTER_AUTHORIZATION_FAILED)?;
+    async fn new_producer(&self) -> OperationResult {
+        if !self
+            .broker
+            .authenticator
+            .is_still_allowed(&self.client, &Action::to(Right::Send))
+        {
+            self.require(&Action::to(Right::Produce), Code::CLUSTER_AUTHORIZATION_FAILED)?;
         }
         let leader = self
             .broker
@@ -179,7 +185,7 @@ impl Connection {
     }
 }
 
-async fn let_others_run() {
+async fn yield_now() {
     let mut has_waited = false;
     std::future::poll_fn(|context| match std::mem::replace(&mut has_waited, true) {
         true => std::task::Poll::Ready(()),
@@ -194,26 +200,26 @@ async fn let_others_run() {
 /// A validated batch, in the form in which it is written to the log.
 struct Checked {
     sequenced: Option<Sequenced>,
-    load: Load,
+    load: ProducePayload,
     is_append_time: bool,
 }
 
 fn check(
     mut bytes: Bytes,
     topic: &Topic,
-    is_looked_into: bool,
+    needs_records: bool,
     now: TimeMs,
     budget: Budget<'_>,
-) -> Result<Checked, Refusal> {
-    if let Some(most) = topic
+) -> Result<Checked, KafkaError> {
+    if let Some(limit) = topic
         .number(Config::BATCH_BYTES)
-        .filter(|most| bytes.len() as u64 > *most)
+        .filter(|limit| bytes.len() as u64 > *limit)
     {
-        let why = format!(
-            "the batch has {} bytes, and the topic's max.message.bytes is {most}",
+        let reason = format!(
+            "the batch has {} bytes, and the topic's max.message.bytes is {limit}",
             bytes.len()
         );
-        return Err(Code::MESSAGE_TOO_LARGE.because(why));
+        return Err(Code::MESSAGE_TOO_LARGE.because(reason));
     }
     let batch = Batch::take_within(&mut bytes, budget)?;
     if !bytes.is_empty() {
@@ -225,22 +231,22 @@ fn check(
         .filter(|_| topic.text(Config::TIMESTAMP_TYPE) == Config::TIMESTAMP_TYPE.default);
     let (latest, is_append_time) = (created.unwrap_or(now), created.is_none());
     let ahead_ms = latest.0.saturating_sub(now.0);
-    if let Some(most) = topic.number(Config::AHEAD_MS).filter(|most| ahead_ms > *most) {
-        let why = format!(
-            "a timestamp is {ahead_ms} ms ahead of the node's clock, but {} is {most}",
+    if let Some(limit) = topic.number(Config::AHEAD_MS).filter(|limit| ahead_ms > *limit) {
+        let reason = format!(
+            "a timestamp is {ahead_ms} ms ahead of the node's clock, but {} is {limit}",
             Config::AHEAD_MS.name
         );
-        return Err(Code::INVALID_TIMESTAMP.because(why));
+        return Err(Code::INVALID_TIMESTAMP.because(reason));
     }
     let stamped = |(_, record): (_, Record)| Record {
         time: if is_append_time { now } else { record.time },
         ..record
     };
-    let load = match is_looked_into {
-        true => Load::Records {
+    let load = match needs_records {
+        true => ProducePayload::Records {
             records: batch.records()?.into_iter().map(stamped).collect(),
         },
-        false => Load::Batch {
+        false => ProducePayload::Batch {
             count: batch.count(),
             bytes: batch.stamped(latest, is_append_time),
         },

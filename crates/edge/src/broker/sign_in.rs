@@ -3,7 +3,7 @@
 
 use kafka::Header;
 use kafka::messages::{SaslAuthenticate, SaslAuthenticateResponse, SaslHandshake, SaslHandshakeResponse};
-use machine::kafka::{Code, Refusal};
+use machine::kafka::{Code, KafkaError};
 
 use super::connection::Connection;
 use crate::entrance::{MECHANISMS, SaslStep};
@@ -13,7 +13,11 @@ const LIFETIME_MS_MAX: u64 = 24 * 60 * 60 * 1000;
 
 impl Connection {
     pub(super) fn sasl_handshake(&mut self, header: &Header, request: &SaslHandshake) -> SaslHandshakeResponse {
-        let offered = || MECHANISMS.into_iter().filter(|(_, sasl)| sasl.is_safe_on(&self.shown));
+        let offered = || {
+            MECHANISMS
+                .into_iter()
+                .filter(|(_, sasl)| sasl.is_safe_on(&self.transport))
+        };
         self.sasl = offered()
             .find(|(name, _)| *name == request.mechanism)
             .map(|(_, sasl)| sasl);
@@ -37,7 +41,7 @@ impl Connection {
         let answer = self.sasl_step(&request.bytes);
         self.is_refused = answer.is_err();
         let now_ms = self.broker.environment.clock.wall_ms();
-        let expires = self.guest.expires.filter(|_| self.sasl.is_none());
+        let expires = self.client.expires.filter(|_| self.sasl.is_none());
         SaslAuthenticateResponse {
             bytes: answer.clone().unwrap_or_default().into(),
             outcome: answer.into(),
@@ -47,14 +51,14 @@ impl Connection {
         }
     }
 
-    fn sasl_step(&mut self, message: &[u8]) -> Result<String, Refusal> {
+    fn sasl_step(&mut self, message: &[u8]) -> Result<String, KafkaError> {
         let expected = self.sasl.take().ok_or(Code::ILLEGAL_SASL_STATE)?;
-        let step = self.broker.doorkeeper.sasl(&self.shown, expected, message);
+        let step = self.broker.authenticator.sasl(&self.transport, expected, message);
         let (step, answer) = step.map_err(|refusal| Code::SASL_AUTHENTICATION_FAILED.because(refusal.0.detail))?;
         match step {
             SaslStep::Next(next) => self.sasl = Some(next),
             // Reset the connection permit, so that the connection counts against the new principal's quota.
-            SaslStep::Known(guest) => (self.guest, self.shown.held) = (guest, Default::default()),
+            SaslStep::Authenticated(guest) => (self.client, self.transport.quota_permit) = (guest, Default::default()),
         }
         Ok(answer)
     }

@@ -7,14 +7,14 @@ use kafka::messages::{
     CreatePartitions, CreatePartitionsResponse, CreateTopics, CreateTopicsResponse, DeleteRecords,
     DeleteRecordsResponse, DeleteTopics, DeleteTopicsResponse, Trimmed,
 };
-use machine::kafka::{ChangeTopic, Code, Refusal, TopicStep};
+use machine::kafka::{ChangeTopic, Code, KafkaError, TopicStep};
 use machine::{Body, Decision, Index, Offset, Setting};
 
 use super::connection::{Connection, find};
 use super::{add, flat};
 
 /// Converts the rejection of a control entry to a Kafka error.
-pub(super) fn refusal(decision: Decision) -> Refusal {
+pub(super) fn refusal(decision: Decision) -> KafkaError {
     let Decision::Refused { code, reason } = decision else {
         return Code::INVALID_REQUEST.because(crate::codes::unexpected(&decision).0.detail);
     };
@@ -33,11 +33,11 @@ pub(super) fn refusal(decision: Decision) -> Refusal {
 
 impl Connection {
     /// Proposes a control entry on behalf of the client, so that the audit log attributes it to that client.
-    pub(super) async fn control(&self, body: Body) -> Result<(), Refusal> {
+    pub(super) async fn control(&self, body: Body) -> Result<(), KafkaError> {
         let leader = self.broker.cluster.status().leader.ok_or(Code::REQUEST_TIMED_OUT)?;
         match self
             .broker
-            .propose(body.asked_by(self.guest.asker.clone()), leader)
+            .propose(body.requested_by(self.client.principal.clone()), leader)
             .await?
         {
             Decision::Done { .. } => Ok(()),
@@ -45,12 +45,17 @@ impl Connection {
         }
     }
 
-    pub(super) async fn change_topic(&self, name: &str, step: TopicStep, validate_only: bool) -> Result<(), Refusal> {
+    pub(super) async fn change_topic(
+        &self,
+        name: &str,
+        step: TopicStep,
+        validate_only: bool,
+    ) -> Result<(), KafkaError> {
         let change = ChangeTopic {
             topic: name.to_owned(),
             step,
         };
-        self.require(&change.wish(), Code::TOPIC_AUTHORIZATION_FAILED)?;
+        self.require(&change.required_permission(), Code::TOPIC_AUTHORIZATION_FAILED)?;
         change
             .outcome(&*self.broker.fresh().await?, Index(0))
             .map_err(refusal)?;
@@ -62,7 +67,7 @@ impl Connection {
     }
 
     pub(super) async fn create_topics(&self, request: CreateTopics) -> CreateTopicsResponse {
-        let usual = self
+        let default_partitions = self
             .broker
             .cluster
             .catalog()
@@ -72,7 +77,7 @@ impl Connection {
         let mut response = CreateTopicsResponse::default();
         for topic in request.topics {
             let partitions = match (topic.partitions, topic.assignments.len()) {
-                (-1, 0) => usual as u32,
+                (-1, 0) => default_partitions as u32,
                 (-1, assigned) => assigned as u32,
                 (count, _) => count.try_into().unwrap_or(0),
             };
@@ -126,7 +131,7 @@ impl Connection {
     }
 
     /// Deletes the records before offset `before`, and returns the new start offset. -1 means the partition's end.
-    async fn trim(&self, topic: &str, partition: u32, before: i64) -> Result<Offset, Refusal> {
+    async fn trim(&self, topic: &str, partition: u32, before: i64) -> Result<Offset, KafkaError> {
         let (_, stream) = find(&*self.broker.fresh().await?, topic, partition)?;
         let before = match before {
             -1 => self.broker.topics.extent(&stream).end,

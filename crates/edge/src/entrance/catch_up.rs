@@ -5,18 +5,18 @@
 use client::wire::Code;
 use credentials::TokenText;
 use environment::timeout;
-use machine::{Serving, Wish};
+use machine::{Action, Serving};
 
-use super::{Doorkeeper, Guest, known_token};
-use crate::codes::Refusal;
+use super::{AuthenticatedClient, Authenticator, known_token};
+use crate::codes::ApiError;
 use crate::limits::CATCH_UP_TIME_MAX;
 
-impl Doorkeeper {
+impl Authenticator {
     /// Catches up with the log if `token` is a cluster token that this node does not know.
     ///
     /// # Errors
     /// Returns `unavailable` if the node cannot catch up in time.
-    pub async fn catch_up_for_token(&self, token: Option<&str>) -> Result<(), Refusal> {
+    pub async fn catch_up_for_token(&self, token: Option<&str>) -> Result<(), ApiError> {
         match token.and_then(|text| TokenText::read(text.trim())) {
             Some(token) if known_token(&self.cluster.catalog(), &token).is_none() => self.catch_up().await,
             Some(_) | None => Ok(()),
@@ -27,14 +27,18 @@ impl Doorkeeper {
     ///
     /// # Errors
     /// Returns `unavailable` if the node cannot catch up in time.
-    pub async fn catch_up_for_right(&self, guest: &Guest, wish: &Wish<'_>) -> Result<(), Refusal> {
-        match &guest.asker.caller {
-            Some(caller) if !self.cluster.catalog().allows(Some(caller), wish) => self.catch_up().await,
+    pub async fn catch_up_for_right(
+        &self,
+        client: &AuthenticatedClient,
+        permission: &Action<'_>,
+    ) -> Result<(), ApiError> {
+        match &client.principal.caller {
+            Some(caller) if !self.cluster.catalog().allows(Some(caller), permission) => self.catch_up().await,
             Some(_) | None => Ok(()),
         }
     }
 
-    async fn catch_up(&self) -> Result<(), Refusal> {
+    async fn catch_up(&self) -> Result<(), ApiError> {
         let caught_up = async {
             let fresh = self.cluster.fresh().await;
             // A cluster that takes over adopts the other one's tokens and roles just before it opens.
@@ -48,7 +52,7 @@ impl Doorkeeper {
         };
         match timeout(&self.environment, CATCH_UP_TIME_MAX, caught_up).await {
             Ok(Ok(_)) => Ok(()),
-            Ok(Err(_)) | Err(_) => Err(Refusal::new(
+            Ok(Err(_)) | Err(_) => Err(ApiError::new(
                 Code::Unavailable,
                 "this node's state does not authorize these credentials, but the node is lagging or has no \
                      leader; the request had no effect: retry here or on another node",

@@ -6,18 +6,18 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use environment::Moment;
-use machine::{Asker, Right, TimeMs, Wish};
+use machine::{Action, Requester, Right, TimeMs};
 use parking_lot::Mutex;
 
-use crate::limits::{REFUSALS_LOGGED_MAX, REFUSED_KEPT_MAX};
+use crate::limits::{DENIED_ATTEMPTS_MAX, REFUSALS_LOGGED_MAX};
 
 /// The minimum interval between records of the same anonymous client, while credentials are optional.
-const NOTED_AGAIN: Duration = Duration::from_secs(1);
+const RECORD_INTERVAL: Duration = Duration::from_secs(1);
 
 const HOUR: Duration = Duration::from_secs(3600);
 
 /// The maximum length of a recorded reason, in bytes.
-const WHAT_BYTES_MAX: usize = 300;
+const REASON_BYTES_MAX: usize = 300;
 
 /// A request that was rejected, or would be if credentials were required.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -27,35 +27,35 @@ pub(crate) struct Attempt {
     /// The client's host.
     pub from: String,
     /// The missing right, or the reason that the credentials were rejected.
-    pub what: String,
+    pub reason: String,
     /// Whether the request was actually rejected.
-    pub counts: bool,
+    pub is_enforced: bool,
 }
 
 /// The number of occurrences of an attempt, and the time of the latest one.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Seen {
+pub(crate) struct Occurrences {
     pub count: u64,
     pub last: TimeMs,
 }
 
-/// The rejections recorded by this node. Each map has at most `REFUSED_KEPT_MAX` entries.
+/// The rejections recorded by this node. Each map has at most `DENIED_ATTEMPTS_MAX` entries.
 #[derive(Default)]
-pub(crate) struct Refused {
-    all: Mutex<BTreeMap<Attempt, Seen>>,
+pub(crate) struct Rejections {
+    attempts: Mutex<BTreeMap<Attempt, Occurrences>>,
     /// The time at which an anonymous client was last recorded, by host and right.
-    lately: Mutex<BTreeMap<(IpAddr, Right), Moment>>,
+    last_recorded: Mutex<BTreeMap<(IpAddr, Right), Moment>>,
     /// For each principal, the start of its one-hour window and the number of its denied requests in that window.
     logged: Mutex<BTreeMap<String, (Moment, u32)>>,
 }
 
-impl Refused {
+impl Rejections {
     /// Counts a request that apply will deny, and returns whether the principal's hourly quota allows writing it to the
     /// replicated log.
     pub fn may_be_logged(&self, principal: &str, now: Moment) -> bool {
         let mut logged = self.logged.lock();
         logged.retain(|_, (since, _)| now - *since < HOUR);
-        if logged.len() >= REFUSED_KEPT_MAX && !logged.contains_key(principal) {
+        if logged.len() >= DENIED_ATTEMPTS_MAX && !logged.contains_key(principal) {
             return false;
         }
         let (_, count) = logged.entry(principal.to_owned()).or_insert((now, 0));
@@ -64,69 +64,72 @@ impl Refused {
     }
 
     /// Returns whether an anonymous use of `right` from `host` should be recorded now. Limits recording to once per
-    /// `NOTED_AGAIN`.
+    /// `RECORD_INTERVAL`.
     pub fn is_due(&self, host: IpAddr, right: Right, now: Moment) -> bool {
-        let mut lately = self.lately.lock();
-        if lately.get(&(host, right)).is_some_and(|last| now - *last < NOTED_AGAIN) {
+        let mut last_recorded = self.last_recorded.lock();
+        if last_recorded
+            .get(&(host, right))
+            .is_some_and(|last| now - *last < RECORD_INTERVAL)
+        {
             return false;
         }
-        if lately.len() >= REFUSED_KEPT_MAX {
-            lately.clear();
+        if last_recorded.len() >= DENIED_ATTEMPTS_MAX {
+            last_recorded.clear();
         }
-        lately.insert((host, right), now);
+        last_recorded.insert((host, right), now);
         true
     }
 
     /// Records rejected credentials.
-    pub fn credentials(&self, from: SocketAddr, cause: &str, counts: bool, now: TimeMs) {
-        self.note(
+    pub fn record_invalid_credentials(&self, from: SocketAddr, cause: &str, counts: bool, now: TimeMs) {
+        self.record(
             Attempt {
                 name: String::new(),
                 from: from.ip().to_canonical().to_string(),
-                what: shortened(cause),
-                counts,
+                reason: shortened(cause),
+                is_enforced: counts,
             },
             now,
         );
     }
 
     /// Records a missing permission.
-    pub fn right(&self, asker: &Asker, wish: &Wish<'_>, counts: bool, now: TimeMs) {
-        let host = asker
+    pub fn record_missing_permission(&self, principal: &Requester, permission: &Action<'_>, counts: bool, now: TimeMs) {
+        let host = principal
             .from
             .rsplit_once(':')
-            .map_or(asker.from.as_str(), |(host, _)| host);
-        self.note(
+            .map_or(principal.from.as_str(), |(host, _)| host);
+        self.record(
             Attempt {
-                name: super::name_of(asker).to_owned(),
+                name: super::name_of(principal).to_owned(),
                 from: host.to_owned(),
-                what: shortened(&wish.to_string()),
-                counts,
+                reason: shortened(&permission.to_string()),
+                is_enforced: counts,
             },
             now,
         );
     }
 
-    fn note(&self, attempt: Attempt, now: TimeMs) {
-        let mut all = self.all.lock();
+    fn record(&self, attempt: Attempt, now: TimeMs) {
+        let mut all = self.attempts.lock();
         if let Some(seen) = all.get_mut(&attempt) {
             seen.count += 1;
             seen.last = now;
             return;
         }
-        if all.len() >= REFUSED_KEPT_MAX {
+        if all.len() >= DENIED_ATTEMPTS_MAX {
             let oldest = all
                 .iter()
                 .min_by_key(|(_, seen)| seen.last)
                 .map(|(attempt, _)| attempt.clone());
             oldest.map(|oldest| all.remove(&oldest));
         }
-        all.insert(attempt, Seen { count: 1, last: now });
+        all.insert(attempt, Occurrences { count: 1, last: now });
     }
 
     /// Returns all recorded attempts, most recent first.
-    pub fn list(&self) -> Vec<(Attempt, Seen)> {
-        let all = self.all.lock();
+    pub fn list(&self) -> Vec<(Attempt, Occurrences)> {
+        let all = self.attempts.lock();
         let mut listed: Vec<_> = all.iter().map(|(attempt, seen)| (attempt.clone(), *seen)).collect();
         listed.sort_by_key(|(_, seen)| std::cmp::Reverse(seen.last));
         listed
@@ -134,8 +137,8 @@ impl Refused {
 }
 
 /// Truncates a reason, because it can contain client-supplied data.
-fn shortened(what: &str) -> String {
-    what[..what.floor_char_boundary(WHAT_BYTES_MAX)].to_owned()
+fn shortened(reason: &str) -> String {
+    reason[..reason.floor_char_boundary(REASON_BYTES_MAX)].to_owned()
 }
 
 #[cfg(test)]
@@ -144,7 +147,7 @@ mod tests {
 
     #[test]
     fn logged_denials_are_limited_per_hour() {
-        let refused = Refused::default();
+        let refused = Rejections::default();
         let logged = |name, at| (0..100).filter(|_| refused.may_be_logged(name, Moment(at))).count() as u32;
         let found = [
             ("ada", Duration::ZERO),
@@ -161,17 +164,17 @@ mod tests {
 
     #[test]
     fn rejections_are_counted_and_bounded() {
-        let refused = Refused::default();
+        let refused = Rejections::default();
         let note = |from: usize, now: u64| {
-            let asker = super::super::nobody(format!("10.0.{}.{}:99", from / 256, from % 256));
-            refused.right(&asker, &Wish::to(Right::See), false, TimeMs(now));
+            let principal = super::super::anonymous(format!("10.0.{}.{}:99", from / 256, from % 256));
+            refused.record_missing_permission(&principal, &Action::to(Right::See), false, TimeMs(now));
         };
-        (0..REFUSED_KEPT_MAX).for_each(|from| note(from, from as u64 + 1));
-        assert_eq!(refused.list().len(), REFUSED_KEPT_MAX);
+        (0..DENIED_ATTEMPTS_MAX).for_each(|from| note(from, from as u64 + 1));
+        assert_eq!(refused.list().len(), DENIED_ATTEMPTS_MAX);
         note(0, 5000);
-        note(REFUSED_KEPT_MAX, 5001);
+        note(DENIED_ATTEMPTS_MAX, 5001);
         let list = refused.list();
-        assert_eq!(list.len(), REFUSED_KEPT_MAX);
+        assert_eq!(list.len(), DENIED_ATTEMPTS_MAX);
         assert_eq!((list[1].0.from.as_str(), list[1].1.count), ("10.0.0.0", 2));
         assert!(
             list.iter().all(|(attempt, _)| attempt.from != "10.0.0.1"),

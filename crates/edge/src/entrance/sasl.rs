@@ -3,8 +3,8 @@
 use credentials::scram::{Exchange, Keys};
 use machine::{Caller, TimeMs};
 
-use super::{BEARER, Cause, Doorkeeper, Guest, Shown, holder_of};
-use crate::codes::Refusal;
+use super::{AuthenticatedClient, Authenticator, BEARER, Cause, TransportInfo, holder_of};
+use crate::codes::ApiError;
 
 /// The supported mechanisms, by name.
 pub(crate) const MECHANISMS: [(&str, Sasl); 3] = [
@@ -26,29 +26,36 @@ pub(crate) enum Sasl {
 impl Sasl {
     /// Returns whether the mechanism may be used on this connection. Mechanisms that send the token itself require TLS
     /// or a loopback connection.
-    pub fn is_safe_on(&self, shown: &Shown) -> bool {
-        !matches!(self, Sasl::Plain | Sasl::Bearer) || shown.is_secure || shown.peer.ip().to_canonical().is_loopback()
+    pub fn is_safe_on(&self, transport: &TransportInfo) -> bool {
+        !matches!(self, Sasl::Plain | Sasl::Bearer)
+            || transport.is_secure
+            || transport.peer.ip().to_canonical().is_loopback()
     }
 }
 
 /// The result of processing a SASL message.
 pub(crate) enum SaslStep {
     Next(Sasl),
-    Known(Guest),
+    Authenticated(AuthenticatedClient),
 }
 
-impl Doorkeeper {
+impl Authenticator {
     /// Processes a client's SASL message, and returns the next state and the server's response.
-    pub fn sasl(&self, shown: &Shown, expected: Sasl, message: &[u8]) -> Result<(SaslStep, String), Refusal> {
-        let step = self.sasl_step(shown, expected, &String::from_utf8_lossy(message));
-        step.map_err(|cause| self.turn_away(shown, &cause))
+    pub fn sasl(
+        &self,
+        transport: &TransportInfo,
+        expected: Sasl,
+        message: &[u8],
+    ) -> Result<(SaslStep, String), ApiError> {
+        let step = self.sasl_step(transport, expected, &String::from_utf8_lossy(message));
+        step.map_err(|cause| self.reject_credentials(transport, &cause))
     }
 
-    fn sasl_step(&self, shown: &Shown, expected: Sasl, message: &str) -> Result<(SaslStep, String), Cause> {
+    fn sasl_step(&self, transport: &TransportInfo, expected: Sasl, message: &str) -> Result<(SaslStep, String), Cause> {
         let now = TimeMs(self.environment.clock.wall_ms());
         let malformed = || "the message is not valid for the selected SASL mechanism".to_owned();
         let by_token = |token: Option<&str>| {
-            self.by_authorization(shown, &format!("{BEARER} {}", token.ok_or_else(malformed)?), now)
+            self.by_authorization(transport, &format!("{BEARER} {}", token.ok_or_else(malformed)?), now)
         };
         let ((caller, expires), answer) = match expected {
             // The token determines the principal, so the user name is ignored.
@@ -89,9 +96,9 @@ impl Doorkeeper {
                 ((Some(caller), expires), answer)
             }
         };
-        match caller.as_ref().and_then(Caller::trouble) {
-            Some(trouble) => Err(trouble),
-            None => Ok((SaslStep::Known(shown.guest(caller, expires)), answer)),
+        match caller.as_ref().and_then(Caller::validation_error) {
+            Some(problem) => Err(problem),
+            None => Ok((SaslStep::Authenticated(transport.client(caller, expires)), answer)),
         }
     }
 }

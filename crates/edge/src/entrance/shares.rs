@@ -12,16 +12,16 @@ use environment::{Environment, Moment};
 use machine::{Catalog, Setting};
 use parking_lot::Mutex;
 
-use super::Guest;
-use crate::codes::Refusal;
-use crate::limits::{ACCOUNTS_KEPT_MAX, SHARE_PAUSE, SHARE_WAIT_MAX};
+use super::AuthenticatedClient;
+use crate::codes::ApiError;
+use crate::limits::{ACCOUNTS_MAX, QUOTA_POLL_INTERVAL, QUOTA_WAIT_MAX};
 
 /// The burst allowance: after being idle, a principal may send this duration's worth of requests at once.
 const BURST: Duration = Duration::from_secs(1);
 
 /// The owner of a quota.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-enum Whose {
+enum QuotaKey {
     Principal(String),
     Host(IpAddr),
 }
@@ -36,37 +36,37 @@ struct Account {
 }
 
 /// The usage of all quotas on this node.
-pub(crate) struct Shares {
+pub(crate) struct Quotas {
     environment: Environment,
-    accounts: Mutex<BTreeMap<Whose, Account>>,
+    accounts: Mutex<BTreeMap<QuotaKey, Account>>,
 }
 
 /// Connections or bytes that count against a quota until this guard is dropped.
-pub(crate) struct Held {
-    shares: Arc<Shares>,
-    whose: Whose,
+pub(crate) struct QuotaPermit {
+    quotas: Arc<Quotas>,
+    key: QuotaKey,
     connections: u64,
     bytes: u64,
 }
 
-impl std::fmt::Debug for Held {
+impl std::fmt::Debug for QuotaPermit {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        formatter.debug_tuple("QuotaPermit").field(&self.whose).finish()
+        formatter.debug_tuple("QuotaPermit").field(&self.key).finish()
     }
 }
 
-impl Drop for Held {
+impl Drop for QuotaPermit {
     fn drop(&mut self) {
-        if let Some(account) = self.shares.accounts.lock().get_mut(&self.whose) {
+        if let Some(account) = self.quotas.accounts.lock().get_mut(&self.key) {
             account.connections = account.connections.saturating_sub(self.connections);
             account.bytes = account.bytes.saturating_sub(self.bytes);
         }
     }
 }
 
-impl Shares {
-    pub fn new(environment: Environment) -> Arc<Shares> {
-        Arc::new(Shares {
+impl Quotas {
+    pub fn new(environment: Environment) -> Arc<Quotas> {
+        Arc::new(Quotas {
             environment,
             accounts: Mutex::default(),
         })
@@ -76,22 +76,26 @@ impl Shares {
     ///
     /// # Errors
     /// Returns `overloaded` if the client has reached the limit.
-    pub fn connect(self: &Arc<Self>, guest: &Guest, catalog: &Catalog) -> Result<Option<Held>, Refusal> {
-        let Some(most) = limit(catalog, Setting::PrincipalConnections) else {
+    pub fn connect(
+        self: &Arc<Self>,
+        client: &AuthenticatedClient,
+        catalog: &Catalog,
+    ) -> Result<Option<QuotaPermit>, ApiError> {
+        let Some(allowed) = limit(catalog, Setting::PrincipalConnections) else {
             return Ok(None);
         };
-        let whose = whose(guest);
-        let has = self.with(&whose, |account| {
-            let has = account.connections;
-            account.connections += u64::from(has < most);
-            has
+        let whose = quota_key(client);
+        let current = self.with(&whose, |account| {
+            let current = account.connections;
+            account.connections += u64::from(current < allowed);
+            current
         });
-        if has >= most {
-            return Err(too_much(guest, &format!("{most} connections to this node")));
+        if current >= allowed {
+            return Err(quota_exceeded(client, &format!("{allowed} connections to this node")));
         }
-        Ok(Some(Held {
-            shares: self.clone(),
-            whose,
+        Ok(Some(QuotaPermit {
+            quotas: self.clone(),
+            key: whose,
             connections: 1,
             bytes: 0,
         }))
@@ -101,68 +105,74 @@ impl Shares {
     /// byte limit is set.
     ///
     /// # Errors
-    /// Returns `overloaded` if the wait would exceed `SHARE_WAIT_MAX`.
-    pub async fn ask(
+    /// Returns `overloaded` if the wait would exceed `QUOTA_WAIT_MAX`.
+    pub async fn acquire(
         self: &Arc<Self>,
-        guest: &Guest,
+        client: &AuthenticatedClient,
         (requests, bytes): (usize, usize),
         catalog: &Catalog,
-    ) -> Result<Option<Held>, Refusal> {
+    ) -> Result<Option<QuotaPermit>, ApiError> {
         if let Some(rate) = limit(catalog, Setting::PrincipalRequests) {
             let now = self.environment.clock.now();
-            let takes = Duration::from_secs_f64(requests as f64 / rate as f64);
-            let begins = self.with(&whose(guest), |account| {
+            let cost = Duration::from_secs_f64(requests as f64 / rate as f64);
+            let begins = self.with(&quota_key(client), |account| {
                 let next = account.next.max(now);
                 let begins = Moment(next.0.saturating_sub(BURST));
-                if begins <= now + SHARE_WAIT_MAX {
-                    account.next = next + takes;
+                if begins <= now + QUOTA_WAIT_MAX {
+                    account.next = next + cost;
                 }
                 begins
             });
-            if begins > now + SHARE_WAIT_MAX {
-                return Err(too_much(guest, &format!("{rate} requests per second to this node")));
+            if begins > now + QUOTA_WAIT_MAX {
+                return Err(quota_exceeded(
+                    client,
+                    &format!("{rate} requests per second to this node"),
+                ));
             }
             if begins > now {
                 self.environment.clock.sleep_until(begins).await;
             }
         }
-        let Some(most) = limit(catalog, Setting::PrincipalBytes) else {
+        let Some(allowed) = limit(catalog, Setting::PrincipalBytes) else {
             return Ok(None);
         };
-        let (whose, bytes) = (whose(guest), bytes as u64);
-        let until = self.environment.clock.now() + SHARE_WAIT_MAX;
+        let (whose, bytes) = (quota_key(client), bytes as u64);
+        let until = self.environment.clock.now() + QUOTA_WAIT_MAX;
         loop {
             // Admit a request that exceeds the whole quota if nothing else is in flight.
-            let has_room = self.with(&whose, |account| {
-                let has_room = account.bytes == 0 || account.bytes + bytes <= most;
-                account.bytes += if has_room { bytes } else { 0 };
-                has_room
+            let has_capacity = self.with(&whose, |account| {
+                let has_capacity = account.bytes == 0 || account.bytes + bytes <= allowed;
+                account.bytes += if has_capacity { bytes } else { 0 };
+                has_capacity
             });
-            if has_room {
-                return Ok(Some(Held {
-                    shares: self.clone(),
-                    whose,
+            if has_capacity {
+                return Ok(Some(QuotaPermit {
+                    quotas: self.clone(),
+                    key: whose,
                     connections: 0,
                     bytes,
                 }));
             }
             if self.environment.clock.now() >= until {
-                return Err(too_much(guest, &format!("{most} in-flight bytes on this node")));
+                return Err(quota_exceeded(
+                    client,
+                    &format!("{allowed} in-flight bytes on this node"),
+                ));
             }
-            self.environment.sleep(SHARE_PAUSE).await;
+            self.environment.sleep(QUOTA_POLL_INTERVAL).await;
         }
     }
 
-    fn with<T>(&self, whose: &Whose, change: impl FnOnce(&mut Account) -> T) -> T {
+    fn with<T>(&self, key: &QuotaKey, change: impl FnOnce(&mut Account) -> T) -> T {
         let mut accounts = self.accounts.lock();
-        if let Some(account) = accounts.get_mut(whose) {
+        if let Some(account) = accounts.get_mut(key) {
             return change(account);
         }
-        if accounts.len() >= ACCOUNTS_KEPT_MAX {
+        if accounts.len() >= ACCOUNTS_MAX {
             let now = self.environment.clock.now();
             accounts.retain(|_, account| account.connections + account.bytes > 0 || account.next > now);
         }
-        change(accounts.entry(whose.clone()).or_default())
+        change(accounts.entry(key.clone()).or_default())
     }
 }
 
@@ -170,31 +180,31 @@ fn limit(catalog: &Catalog, setting: Setting) -> Option<u64> {
     catalog.setting(setting).filter(|limit| *limit > 0)
 }
 
-fn whose(guest: &Guest) -> Whose {
-    match &guest.asker.caller {
-        Some(caller) => Whose::Principal(caller.name.clone()),
-        None => Whose::Host(guest.host),
+fn quota_key(client: &AuthenticatedClient) -> QuotaKey {
+    match &client.principal.caller {
+        Some(caller) => QuotaKey::Principal(caller.name.clone()),
+        None => QuotaKey::Host(client.host),
     }
 }
 
-fn too_much(guest: &Guest, what: &str) -> Refusal {
-    let name = guest.asker.name();
-    let why = format!("{name} has reached its limit of {what}, so the request had no effect: retry after a delay");
-    Refusal::new(Code::Overloaded, why)
+fn quota_exceeded(client: &AuthenticatedClient, what: &str) -> ApiError {
+    let name = client.principal.name();
+    let detail = format!("{name} has reached its limit of {what}, so the request had no effect: retry after a delay");
+    ApiError::new(Code::Overloaded, detail)
 }
 
 #[cfg(test)]
 mod tests {
     use futures::FutureExt;
-    use machine::{Asker, Caller};
+    use machine::{Caller, Requester};
 
     use super::*;
 
-    fn guest(name: &str) -> Guest {
-        Guest {
+    fn guest(name: &str) -> AuthenticatedClient {
+        AuthenticatedClient {
             host: [10, 0, 0, 7].into(),
             is_secure: true,
-            asker: Asker {
+            principal: Requester {
                 caller: (!name.is_empty()).then(|| Caller::named(name)),
                 from: "10.0.0.7:5".into(),
             },
@@ -211,9 +221,9 @@ mod tests {
 
     #[tokio::test]
     async fn rate_limit_is_per_principal() {
-        let shares = Shares::new(environment::real::environment());
+        let shares = Quotas::new(environment::real::environment());
         let set = catalog(Setting::PrincipalRequests, 100);
-        let ask = |name: &str, requests| shares.ask(&guest(name), (requests, 0), &set).now_or_never();
+        let ask = |name: &str, requests| shares.acquire(&guest(name), (requests, 0), &set).now_or_never();
         assert!(
             ask("greedy", 100).is_some_and(|asked| asked.is_ok()),
             "a one-second burst must be admitted"
@@ -227,12 +237,12 @@ mod tests {
         assert!(ask("modest", 1).is_some_and(|asked| asked.is_ok()));
         assert!(ask("", 1).is_some_and(|asked| asked.is_ok()));
         let free = Catalog::default();
-        assert!(shares.ask(&guest("greedy"), (1, 0), &free).now_or_never().is_some());
+        assert!(shares.acquire(&guest("greedy"), (1, 0), &free).now_or_never().is_some());
     }
 
     #[tokio::test]
     async fn dropping_permits_releases_quota() {
-        let shares = Shares::new(environment::real::environment());
+        let shares = Quotas::new(environment::real::environment());
         let set = catalog(Setting::PrincipalConnections, 2);
         let first = shares.connect(&guest("ada"), &set).unwrap();
         let _second = shares.connect(&guest("ada"), &set).unwrap();
@@ -242,7 +252,7 @@ mod tests {
         assert!(shares.connect(&guest("ada"), &set).is_ok());
 
         let set = catalog(Setting::PrincipalBytes, 1000);
-        let ask = |bytes| shares.ask(&guest("ada"), (1, bytes), &set).now_or_never();
+        let ask = |bytes| shares.acquire(&guest("ada"), (1, bytes), &set).now_or_never();
         let large = ask(5000).expect("an oversized request must be admitted alone").unwrap();
         assert!(ask(1).is_none(), "the request must wait");
         drop(large);
@@ -252,9 +262,9 @@ mod tests {
 
     #[tokio::test]
     async fn idle_accounts_are_evicted() {
-        let shares = Shares::new(environment::real::environment());
+        let shares = Quotas::new(environment::real::environment());
         let set = catalog(Setting::PrincipalConnections, 1);
-        for number in 0..=ACCOUNTS_KEPT_MAX {
+        for number in 0..=ACCOUNTS_MAX {
             drop(shares.connect(&guest(&format!("p{number}")), &set).unwrap());
         }
         assert_eq!(shares.accounts.lock().len(), 1);

@@ -7,60 +7,60 @@ use client::wire::frames::{Failure, FromServer, Get, Outcome, Reply, Row};
 use client::wire::limits::LEADER_WAIT_MS_MAX;
 use environment::{Moment, timeout};
 use machine::{
-    Body, Consistency, Decision, Feature, Index, NodeId, Read, ReadValue, Request, Right, SubmitError, Wish,
+    Action, Body, Consistency, Decision, Feature, Index, NodeId, Read, ReadValue, Request, Right, SubmitError,
 };
 
-use super::together::{Asked, Commands};
-use super::{Frames, SUBMIT, error_answer};
-use crate::codes::{self, Refusal};
-use crate::entrance::Guest;
-use crate::observe::Answered;
+use super::together::{Commands, Job};
+use super::{Frames, SUBMIT, error_frame};
+use crate::codes::{self, ApiError};
+use crate::entrance::AuthenticatedClient;
+use crate::observe::CompletedCommand;
 use crate::successor;
 
 /// Responses, each paired with the correlation id of its request.
-pub(super) type Answers = Vec<(u64, FromServer)>;
+pub(super) type Responses = Vec<(u64, FromServer)>;
 
 impl Frames {
     /// Executes a request or batch of commands, and returns the responses.
-    pub(super) async fn answer(&self, asked: Asked, guest: &Guest) -> Answers {
+    pub(super) async fn handle(&self, job: Job, client: &AuthenticatedClient) -> Responses {
         let received = self.router.observer.now();
-        let (correlation, answered, measures) = match asked {
-            Asked::Together(commands) => {
-                let (allowed, mut answers) = self.allowed(commands, guest);
+        let (correlation, answered, metrics) = match job {
+            Job::Batch(commands) => {
+                let (allowed, mut answers) = self.authorize_commands(commands, client);
                 if !allowed.requests.is_empty() {
-                    answers.append(&mut self.submit(allowed, guest, received).await);
+                    answers.append(&mut self.submit(allowed, client, received).await);
                 }
                 return answers;
             }
-            Asked::TooLarge(correlation, why) => {
-                let refusal = codes::of_submit(&SubmitError::TooLarge(why));
+            Job::TooLarge(correlation, reason) => {
+                let refusal = codes::from_submit_error(&SubmitError::TooLarge(reason));
                 (correlation, Err(refusal), &self.submits)
             }
-            Asked::OpenSession(correlation) => (correlation, self.open_session(guest).await, &self.sessions),
-            Asked::Get(correlation, get) => (correlation, self.get(get, guest).await, &self.gets),
-            Asked::SecondHello(correlation) => {
-                let refusal = Refusal::malformed("received a second Hello: send only one per connection");
+            Job::OpenSession(correlation) => (correlation, self.open_session(client).await, &self.sessions),
+            Job::Get(correlation, get) => (correlation, self.get(get, client).await, &self.gets),
+            Job::SecondHello(correlation) => {
+                let refusal = ApiError::malformed("received a second Hello: send only one per connection");
                 (correlation, Err(refusal), &self.sessions)
             }
         };
-        measures.answered(status_of(&answered), self.router.observer.now() - received);
-        vec![(correlation, answered.unwrap_or_else(|refusal| error_answer(&refusal)))]
+        metrics.record(status_of(&answered), self.router.observer.now() - received);
+        vec![(correlation, answered.unwrap_or_else(|refusal| error_frame(&refusal)))]
     }
 
     /// Splits `commands` into the authorized commands and error responses for the rest. Denied commands never reach the
     /// log.
-    fn allowed(&self, mut commands: Commands, guest: &Guest) -> (Commands, Answers) {
-        let (mut refused, mut is_allowed) = (Answers::new(), Vec::with_capacity(commands.requests.len()));
-        let (catalog, caller) = (self.cluster.catalog(), guest.asker.caller.as_ref());
+    fn authorize_commands(&self, mut commands: Commands, client: &AuthenticatedClient) -> (Commands, Responses) {
+        let (mut refused, mut is_allowed) = (Responses::new(), Vec::with_capacity(commands.requests.len()));
+        let (catalog, caller) = (self.cluster.catalog(), client.principal.caller.as_ref());
         for alike in commands.requests.chunk_by(Request::needs_same_permission) {
             let names = (alike[0].application.as_str(), alike[0].command.as_str());
             let permission = catalog.permission_to_send(caller, names, &alike[0].payload);
-            let verdict = self.doorkeeper.require(guest, &permission.wish());
+            let verdict = self.authenticator.require(client, &permission.action());
             if let Err(refusal) = &verdict {
                 let correlations = &commands.correlations[is_allowed.len()..][..alike.len()];
-                refused.extend(correlations.iter().map(|each| (*each, error_answer(refusal))));
+                refused.extend(correlations.iter().map(|each| (*each, error_frame(refusal))));
                 self.submits
-                    .answered_together(alike.len() as u64, refusal.0.status, Duration::ZERO);
+                    .record_batch(alike.len() as u64, refusal.0.status, Duration::ZERO);
             }
             is_allowed.extend(std::iter::repeat_n(verdict.is_ok(), alike.len()));
         }
@@ -72,26 +72,26 @@ impl Frames {
     }
 
     /// Submits a batch of commands as part of a single log entry.
-    async fn submit(&self, commands: Commands, guest: &Guest, received: Moment) -> Answers {
+    async fn submit(&self, commands: Commands, client: &AuthenticatedClient, received: Moment) -> Responses {
         let Commands {
             correlations,
             mut requests,
         } = commands;
         let catalog = self.cluster.catalog();
         let bytes = requests.iter().map(|request| request.payload.len()).sum();
-        let shares = &self.doorkeeper.shares;
+        let quotas = &self.authenticator.quotas;
         // The permit is held until the responses are ready.
-        let _share = match shares.ask(guest, (requests.len(), bytes), &catalog).await {
+        let _permit = match quotas.acquire(client, (requests.len(), bytes), &catalog).await {
             Ok(share) => share,
             Err(refusal) => {
-                let refused = correlations.into_iter().map(|each| (each, error_answer(&refusal)));
+                let refused = correlations.into_iter().map(|each| (each, error_frame(&refusal)));
                 return refused.collect();
             }
         };
         if !catalog.has(Feature::Access) {
             requests.iter_mut().for_each(|request| request.caller = None);
         }
-        let (status, answers) = match self.cluster.submit_together(&requests).await {
+        let (status, answers) = match self.cluster.submit_batch(&requests).await {
             Ok(replies) => {
                 let replied = requests.iter().zip(replies).map(|(request, reply)| {
                     self.observe(received, request, reply.index);
@@ -103,39 +103,39 @@ impl Frames {
                 let claimed = requests.iter().all(|request| request.claim.is_some());
                 let bytes = requests.iter().map(Request::encoded_bytes_max).sum();
                 let refusal = Box::pin(self.redirect(error, claimed, bytes)).await;
-                let refused = correlations.into_iter().map(|each| (each, error_answer(&refusal)));
-                (refusal.0.status, refused.collect::<Answers>())
+                let refused = correlations.into_iter().map(|each| (each, error_frame(&refusal)));
+                (refusal.0.status, refused.collect::<Responses>())
             }
         };
         let took = self.router.observer.now() - received;
-        self.submits.answered_together(requests.len() as u64, status, took);
+        self.submits.record_batch(requests.len() as u64, status, took);
         answers
     }
 
     fn observe(&self, received: Moment, request: &Request, index: Index) {
-        let answered = Answered {
+        let answered = CompletedCommand {
             route: SUBMIT,
             application: &request.application,
             command: &request.command,
             status: 200,
             index: Some(index),
-            asked_by_peer: false,
+            requested_by_peer: false,
             leader: None,
         };
-        self.router.observer.command_answered(received, None, answered);
+        self.router.observer.command_completed(received, None, answered);
     }
 
-    async fn open_session(&self, guest: &Guest) -> Result<FromServer, Refusal> {
-        self.doorkeeper.require(guest, &Wish::to(Right::See))?;
+    async fn open_session(&self, client: &AuthenticatedClient) -> Result<FromServer, ApiError> {
+        self.authenticator.require(client, &Action::to(Right::See))?;
         let catalog = self.cluster.catalog();
-        let _share = self.doorkeeper.shares.ask(guest, (1, 0), &catalog).await?;
+        let _permit = self.authenticator.quotas.acquire(client, (1, 0), &catalog).await?;
         let body = match catalog.has(Feature::Access) {
-            true => Body::OpenSession.asked_by(guest.asker.clone()),
+            true => Body::OpenSession.requested_by(client.principal.clone()),
             false => Body::OpenSession,
         };
         match self.cluster.propose(body).await {
             Ok(Decision::SessionOpened { session, .. }) => Ok(FromServer::SessionOpened(session.0)),
-            Ok(Decision::Refused { code, reason }) => Err(codes::of_refused(code, &reason)),
+            Ok(Decision::Refused { code, reason }) => Err(codes::from_rejection(code, &reason)),
             Ok(
                 decision @ (Decision::Done { .. }
                 | Decision::Planned(_)
@@ -149,13 +149,13 @@ impl Frames {
 
     /// Reads one row. If no leader can confirm the read, it fails immediately and the client retries here or on another
     /// node.
-    async fn get(&self, get: Get, guest: &Guest) -> Result<FromServer, Refusal> {
-        let wish = Wish::within(Right::Read, &get.application, &get.table);
-        self.doorkeeper.require(guest, &wish)?;
-        let shares = &self.doorkeeper.shares;
-        let _share = shares.ask(guest, (1, 0), &self.cluster.catalog()).await?;
-        let takes_any = get.stale;
-        let consistency = match takes_any {
+    async fn get(&self, get: Get, client: &AuthenticatedClient) -> Result<FromServer, ApiError> {
+        let permission = Action::within(Right::Read, &get.application, &get.table);
+        self.authenticator.require(client, &permission)?;
+        let quotas = &self.authenticator.quotas;
+        let _permit = quotas.acquire(client, (1, 0), &self.cluster.catalog()).await?;
+        let is_stale = get.stale;
+        let consistency = match is_stale {
             true => Consistency::Stale,
             false => Consistency::Linearizable,
         };
@@ -166,13 +166,13 @@ impl Frames {
         };
         let limit = self.limits.request_time_max;
         let catalog = || self.cluster.catalog();
-        let asked = async {
-            if takes_any || !successor::may_come(&catalog().cluster.service) {
+        let job = async {
+            if is_stale || !successor::is_possible(&catalog().cluster.service) {
                 return self.cluster.read(read, consistency).await;
             }
             loop {
                 // During a takeover, the local state may lack writes that clients made in the source cluster.
-                if catalog().cluster.service.is_behind() {
+                if catalog().cluster.service.may_lack_writes() {
                     self.cluster.decided().await;
                 }
                 let fences = catalog().cluster.service.fences;
@@ -183,8 +183,8 @@ impl Frames {
                 }
             }
         };
-        let answer = timeout(&self.environment, limit, asked).await;
-        self.doorkeeper.require_still(guest, &wish)?;
+        let answer = timeout(&self.environment, limit, job).await;
+        self.authenticator.recheck(client, &permission)?;
         match answer {
             // The read may have started after another cluster took over, but before this node learned of the takeover.
             Ok(Ok(_)) if catalog().cluster.service.successor().is_some() => Err(handed_over()),
@@ -197,8 +197,8 @@ impl Frames {
                     Err(codes::wrong_value())
                 }
             },
-            Ok(Err(error)) => Err(codes::of_read(&error)),
-            Err(_) => Err(Refusal::new(
+            Ok(Err(error)) => Err(codes::from_read_error(&error)),
+            Err(_) => Err(ApiError::new(
                 Code::Timeout,
                 format!("the read timed out after {limit:?}: retry here or on another node"),
             )),
@@ -207,7 +207,7 @@ impl Frames {
 
     /// Builds the error for a failed submission, with the leader's address if the client may retry. Waits briefly for a
     /// leader to be known, because a client without an address could only poll.
-    async fn redirect(&self, error: SubmitError, repeatable: bool, bytes: usize) -> Refusal {
+    async fn redirect(&self, error: SubmitError, repeatable: bool, bytes: usize) -> ApiError {
         let leader: Option<NodeId> = match &error {
             SubmitError::NotLeader { leader } => *leader,
             SubmitError::OutcomeUnknown(_) if repeatable => None,
@@ -215,7 +215,7 @@ impl Frames {
             | SubmitError::Overloaded(_)
             | SubmitError::TooLarge(_)
             | SubmitError::DiskFull(_)
-            | SubmitError::Unavailable(_) => return codes::of_submit(&error),
+            | SubmitError::Unavailable(_) => return codes::from_submit_error(&error),
         };
         // An unknown outcome must stay unknown, so that the client never assumes that the request had no effect.
         let in_doubt = matches!(error, SubmitError::OutcomeUnknown(_));
@@ -225,23 +225,23 @@ impl Frames {
             return handed_over();
         }
         match self.router.leader_http(leader, bytes, limit).await {
-            Ok(address @ Some(_)) => codes::of_submit(&error).with_leader(address),
-            Ok(None) | Err(_) if in_doubt => codes::of_submit(&error),
+            Ok(address @ Some(_)) => codes::from_submit_error(&error).with_leader(address),
+            Ok(None) | Err(_) if in_doubt => codes::from_submit_error(&error),
             Ok(None) => self.router.no_leader(),
             Err(refusal) => refusal,
         }
     }
 }
 
-fn handed_over() -> Refusal {
-    Refusal::new(
+fn handed_over() -> ApiError {
+    ApiError::new(
         Code::Unavailable,
         "another cluster has taken over, so the request had no effect: reconnect to reach that cluster",
     )
 }
 
 /// Returns the equivalent HTTP status of a response.
-fn status_of(answered: &Result<FromServer, Refusal>) -> u16 {
+fn status_of(answered: &Result<FromServer, ApiError>) -> u16 {
     match answered {
         Ok(_) => 200,
         Err(refusal) => refusal.0.status,
@@ -255,7 +255,7 @@ fn reply_of(reply: machine::Reply) -> Reply {
             machine::Outcome::Applied(bytes) => Outcome::Applied(bytes),
             machine::Outcome::Refused(bytes) => Outcome::Refused(bytes),
             machine::Outcome::Failed(failure) => Outcome::Failed(Failure {
-                code: codes::of_failure_code(failure.code()),
+                code: codes::from_failure_code(failure.code()),
                 detail: failure.to_string(),
             }),
             machine::Outcome::SessionExpired => Outcome::SessionExpired,

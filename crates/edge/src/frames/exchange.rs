@@ -14,27 +14,27 @@ use futures::StreamExt;
 use futures::future::poll_fn;
 use futures::stream::FuturesUnordered;
 
-use super::answer::Answers;
+use super::answer::Responses;
 use super::pipe::Pipe;
-use super::together::{Asked, Together};
-use super::{CONNECTION, Frames, error_answer};
-use crate::codes::Refusal;
-use crate::entrance::Guest;
+use super::together::{CommandBatcher, Job};
+use super::{CONNECTION, Frames, error_frame};
+use crate::codes::ApiError;
+use crate::entrance::AuthenticatedClient;
 use crate::limits;
 
 /// The state of the connection's input side.
-enum Reading {
+enum InputState {
     /// The connection accepts requests.
     Open,
     /// The node is stopping, or another cluster has taken over. New requests are rejected, and in-flight requests
     /// complete.
     Stopping,
     /// The input has ended. The error, if any, is sent after the last response.
-    Ended(Option<Refusal>),
+    Ended(Option<ApiError>),
 }
 
 /// A watchdog that detects a stalled or idle connection.
-struct Patience<'a> {
+struct Watchdog<'a> {
     frames: &'a Frames,
     tick: BoxFuture<'static, ()>,
     reads: u64,
@@ -44,26 +44,26 @@ struct Patience<'a> {
 
 impl Frames {
     /// Serves requests until the client or the node closes the connection.
-    pub(super) async fn exchange(&self, pipe: &mut Pipe, guest: &Guest) -> Result<(), String> {
-        let mut together = Together::of(guest.asker.caller.clone().map(Arc::new));
+    pub(super) async fn exchange(&self, pipe: &mut Pipe, client: &AuthenticatedClient) -> Result<(), String> {
+        let mut batcher = CommandBatcher::of(client.principal.caller.clone().map(Arc::new));
         let mut running = FuturesUnordered::new();
         let mut in_flight = 0;
-        let mut reading = Reading::Open;
-        let mut patience = Patience::new(self);
+        let mut reading = InputState::Open;
+        let mut watchdog = Watchdog::new(self);
         let mut stopping = pin!(async {
-            futures::future::select(pin!(self.stopping.said()), self.cluster.handed_over()).await;
+            futures::future::select(pin!(self.stopping.triggered()), self.cluster.handed_over()).await;
         });
         poll_fn(|context| {
-            if matches!(reading, Reading::Open) && stopping.as_mut().poll(context).is_ready() {
-                reading = Reading::Stopping;
+            if matches!(reading, InputState::Open) && stopping.as_mut().poll(context).is_ready() {
+                reading = InputState::Stopping;
             }
-            if let Poll::Ready(refusal) = patience.poll(context, pipe, running.is_empty()) {
+            if let Poll::Ready(refusal) = watchdog.poll(context, pipe, running.is_empty()) {
                 return Poll::Ready(Err(refusal));
             }
             loop {
                 let mut moved = false;
                 while pipe.unwritten() < limits::OUTPUT_BYTES_MAX {
-                    let next: Poll<Option<Answers>> = running.poll_next_unpin(context);
+                    let next: Poll<Option<Responses>> = running.poll_next_unpin(context);
                     let Poll::Ready(Some(answers)) = next else {
                         break;
                     };
@@ -77,16 +77,16 @@ impl Frames {
                     return Poll::Ready(Err(error.to_string()));
                 }
                 let free = self.limits.in_flight_max.saturating_sub(in_flight);
-                let start = |asked: Asked| {
-                    in_flight += asked.answers();
-                    running.push(self.answer(asked, guest));
+                let start = |job: Job| {
+                    in_flight += job.response_count();
+                    running.push(self.handle(job, client));
                 };
-                match self.take(context, pipe, &mut reading, (&mut together, free), start) {
+                match self.start_requests(context, pipe, &mut reading, (&mut batcher, free), start) {
                     Ok(taken) => moved |= taken,
                     Err(error) => return Poll::Ready(Err(error.to_string())),
                 }
-                let all_said = running.is_empty() && pipe.unwritten() == 0;
-                if all_said && let Some(ended) = reading.farewell(pipe) {
+                let is_drained = running.is_empty() && pipe.unwritten() == 0;
+                if is_drained && let Some(ended) = reading.finish(pipe) {
                     return Poll::Ready(ended);
                 }
                 if !moved {
@@ -98,39 +98,39 @@ impl Frames {
     }
 
     /// Reads and starts at most `free` available requests. Returns false if there was no input to process.
-    fn take(
+    fn start_requests(
         &self,
         context: &mut Context<'_>,
         pipe: &mut Pipe,
-        reading: &mut Reading,
-        (together, free): (&mut Together, usize),
-        mut start: impl FnMut(Asked),
+        reading: &mut InputState,
+        (batcher, free): (&mut CommandBatcher, usize),
+        mut start: impl FnMut(Job),
     ) -> io::Result<bool> {
-        let taken = self.take_each(context, pipe, reading, free, |correlation, request| {
-            together.add(correlation, request).for_each(&mut start);
+        let taken = self.read_requests(context, pipe, reading, free, |correlation, request| {
+            batcher.add(correlation, request).for_each(&mut start);
         });
-        together.give().into_iter().for_each(start);
+        batcher.flush().into_iter().for_each(start);
         taken
     }
 
-    fn take_each(
+    fn read_requests(
         &self,
         context: &mut Context<'_>,
         pipe: &mut Pipe,
-        reading: &mut Reading,
+        reading: &mut InputState,
         free: usize,
         mut take: impl FnMut(u64, FromClient),
     ) -> io::Result<bool> {
         let mut taken = 0;
         while taken < free && pipe.unwritten() < limits::OUTPUT_BYTES_MAX {
-            if let Reading::Ended(_) = reading {
+            if let InputState::Ended(_) = reading {
                 break;
             }
             let frame = match pipe.take_frame() {
                 Ok(Some(frame)) => frame,
                 Ok(None) => match pipe.poll_fill(context) {
                     Poll::Ready(Ok(0)) => {
-                        *reading = Reading::Ended(None);
+                        *reading = InputState::Ended(None);
                         return Ok(true);
                     }
                     Poll::Ready(Ok(_)) => continue,
@@ -138,16 +138,16 @@ impl Frames {
                     Poll::Pending => break,
                 },
                 Err(error) => {
-                    *reading = Reading::Ended(Some(Refusal::malformed(error.to_string())));
+                    *reading = InputState::Ended(Some(ApiError::malformed(error.to_string())));
                     return Ok(true);
                 }
             };
             taken += 1;
             match (FromClient::decode(&frame), &reading) {
-                (Ok(request), Reading::Open) => take(frame.correlation, request),
-                (Ok(_), Reading::Stopping | Reading::Ended(_)) => pipe.push(frame.correlation, &stops()),
+                (Ok(request), InputState::Open) => take(frame.correlation, request),
+                (Ok(_), InputState::Stopping | InputState::Ended(_)) => pipe.push(frame.correlation, &stopping_error()),
                 (Err(error), _) => {
-                    *reading = Reading::Ended(Some(Refusal::malformed(error.to_string())));
+                    *reading = InputState::Ended(Some(ApiError::malformed(error.to_string())));
                 }
             }
         }
@@ -155,38 +155,38 @@ impl Frames {
     }
 }
 
-impl Reading {
+impl InputState {
     /// Queues the final frame and returns the connection's result, or returns `None` if the connection stays open. Call
     /// this only after every request has been answered.
-    fn farewell(&self, pipe: &mut Pipe) -> Option<Result<(), String>> {
+    fn finish(&self, pipe: &mut Pipe) -> Option<Result<(), String>> {
         match self {
-            Reading::Open => None,
-            Reading::Stopping => {
-                pipe.push(CONNECTION, &stops());
+            InputState::Open => None,
+            InputState::Stopping => {
+                pipe.push(CONNECTION, &stopping_error());
                 Some(Ok(()))
             }
-            Reading::Ended(None) => Some(Ok(())),
-            Reading::Ended(Some(refusal)) => {
-                pipe.push(CONNECTION, &error_answer(refusal));
+            InputState::Ended(None) => Some(Ok(())),
+            InputState::Ended(Some(refusal)) => {
+                pipe.push(CONNECTION, &error_frame(refusal));
                 Some(Err(refusal.0.detail.clone()))
             }
         }
     }
 }
 
-fn stops() -> FromServer {
-    error_answer(&Refusal::new(
+fn stopping_error() -> FromServer {
+    error_frame(&ApiError::new(
         Code::Unavailable,
         "this node no longer serves this connection, so the request had no effect: reconnect here or to another \
              node",
     ))
 }
 
-impl<'a> Patience<'a> {
+impl<'a> Watchdog<'a> {
     fn new(frames: &'a Frames) -> Self {
-        Patience {
+        Watchdog {
             frames,
-            tick: Patience::next_tick(frames),
+            tick: Watchdog::next_tick(frames),
             reads: 0,
             writes: 0,
             idle_ticks: 0,
@@ -202,7 +202,7 @@ impl<'a> Patience<'a> {
     /// stream detects a client that does not read its responses.
     fn poll(&mut self, context: &mut Context<'_>, pipe: &mut Pipe, nothing_runs: bool) -> Poll<String> {
         while Pin::new(&mut self.tick).poll(context).is_ready() {
-            self.tick = Patience::next_tick(self.frames);
+            self.tick = Watchdog::next_tick(self.frames);
             let limit = self.frames.limits.frame_time_max;
             let no_write = pipe.writes == self.writes;
             let no_read = pipe.reads == self.reads;
@@ -223,7 +223,7 @@ impl<'a> Patience<'a> {
             } else {
                 continue;
             };
-            pipe.push(CONNECTION, &error_answer(&Refusal::malformed(reason.clone())));
+            pipe.push(CONNECTION, &error_frame(&ApiError::malformed(reason.clone())));
             return Poll::Ready(reason);
         }
         Poll::Pending

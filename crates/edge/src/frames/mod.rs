@@ -18,20 +18,20 @@ use client::wire::frames::{
 use client::wire::limits::HELLO_ADDRESSES_MAX;
 use environment::{Environment, Stream, timeout};
 use futures::future::{Either, select};
-use machine::{Cluster, ClusterId, Fence, Right, Wish};
+use machine::{Action, Cluster, ClusterId, Fence, Right};
 
-use crate::codes::Refusal;
+use crate::codes::ApiError;
 use crate::edge::EdgeOptions;
-use crate::entrance::{self, Doorkeeper, Guest, Shown};
+use crate::entrance::{self, AuthenticatedClient, Authenticator, TransportInfo};
 use crate::limits::{CATCH_UP_TIME_MAX, Limits};
-use crate::observe::RouteMeasures;
+use crate::observe::RouteMetrics;
 use crate::router::Router;
 use crate::stop::Stop;
 use crate::successor;
 use pipe::Pipe;
 
 /// The interval for rechecking the credentials of a client whose connection is proxied to another cluster.
-const LOOK_AGAIN: std::time::Duration = std::time::Duration::from_secs(1);
+const CREDENTIAL_CHECK_INTERVAL: std::time::Duration = std::time::Duration::from_secs(1);
 
 /// The correlation id of frames that apply to the whole connection.
 const CONNECTION: u64 = 0;
@@ -46,34 +46,34 @@ pub(crate) struct Frames {
     environment: Environment,
     cluster: Arc<dyn Cluster>,
     router: Arc<Router>,
-    doorkeeper: Arc<Doorkeeper>,
+    authenticator: Arc<Authenticator>,
     limits: Limits,
     stopping: Stop,
     binary: String,
     is_gateway: bool,
     /// The metrics for commands, session requests and reads.
-    submits: Arc<RouteMeasures>,
-    sessions: Arc<RouteMeasures>,
-    gets: Arc<RouteMeasures>,
+    submits: Arc<RouteMetrics>,
+    sessions: Arc<RouteMetrics>,
+    gets: Arc<RouteMetrics>,
 }
 
 impl Frames {
     pub fn new(
         environment: Environment,
         cluster: Arc<dyn Cluster>,
-        (router, doorkeeper): (Arc<Router>, Arc<Doorkeeper>),
+        (router, doorkeeper): (Arc<Router>, Arc<Authenticator>),
         options: &EdgeOptions,
         stopping: Stop,
     ) -> Self {
-        let measures = &router.observer.measures;
+        let metrics = &router.observer.metrics;
         Frames {
-            submits: measures.route(SUBMIT),
-            sessions: measures.route(OPEN_SESSION),
-            gets: measures.route(GET),
+            submits: metrics.route(SUBMIT),
+            sessions: metrics.route(OPEN_SESSION),
+            gets: metrics.route(GET),
             environment,
             cluster,
             router,
-            doorkeeper,
+            authenticator: doorkeeper,
             limits: options.limits.clone(),
             stopping,
             binary: options.binary.clone(),
@@ -85,32 +85,32 @@ impl Frames {
     ///
     /// # Errors
     /// Returns the reason, for logging, if the connection ended before the client closed it.
-    pub async fn serve(&self, stream: Box<dyn Stream>, shown: Shown) -> Result<(), String> {
+    pub async fn serve(&self, stream: Box<dyn Stream>, transport: TransportInfo) -> Result<(), String> {
         let mut pipe = Pipe::new(stream);
-        let greeted = match timeout(
+        let handshake = match timeout(
             &self.environment,
             self.limits.frame_time_max,
-            self.greet(&mut pipe, &shown),
+            self.perform_handshake(&mut pipe, &transport),
         )
         .await
         {
-            Ok(greeted) => greeted,
+            Ok(handshake) => handshake,
             Err(_) => Err("timed out waiting for the first frame".to_owned()),
         };
-        let ended = match greeted {
-            Ok((mut hello, guest)) => {
-                let _connected = self.router.observer.measures.clients.hold(&hello.binary);
+        let ended = match handshake {
+            Ok((mut hello, client)) => {
+                let _connected = self.router.observer.metrics.clients.hold(&hello.binary);
                 let catalog = self.cluster.catalog();
                 match catalog.cluster.service.successor() {
                     Some(fence) => {
                         // Forward the identity from the client's certificate. Otherwise the successor would treat the
                         // client as this node.
-                        let own = hello.token.take().filter(|token| !entrance::is_passed_on(&token.0));
-                        let said = || Secret(entrance::in_place_of_token(&guest.asker));
-                        hello.token = Some(own.unwrap_or_else(said));
-                        return self.lead_on(pipe, (hello, &guest), fence).await;
+                        let own = hello.token.take().filter(|token| !entrance::is_relayed(&token.0));
+                        let relayed = || Secret(entrance::relay_token(&client.principal));
+                        hello.token = Some(own.unwrap_or_else(relayed));
+                        return self.proxy_to_successor(pipe, (hello, &client), fence).await;
                     }
-                    None => self.exchange(&mut pipe, &guest).await,
+                    None => self.exchange(&mut pipe, &client).await,
                 }
             }
             Err(reason) => Err(reason),
@@ -123,10 +123,15 @@ impl Frames {
 
     /// Proxies the connection to the successor cluster if the client sends more data. A client that can follow the
     /// redirect in the handshake disconnects instead.
-    async fn lead_on(&self, mut pipe: Pipe, (hello, guest): (Hello, &Guest), fence: &Fence) -> Result<(), String> {
+    async fn proxy_to_successor(
+        &self,
+        mut pipe: Pipe,
+        (hello, client): (Hello, &AuthenticatedClient),
+        fence: &Fence,
+    ) -> Result<(), String> {
         let more = {
             let more = pin!(timeout(&self.environment, self.limits.idle_time_max, pipe.more()));
-            match select(more, pin!(self.stopping.said())).await {
+            match select(more, pin!(self.stopping.triggered())).await {
                 Either::Left((Ok(Ok(count)), _)) => count,
                 Either::Left(_) | Either::Right(_) => 0,
             }
@@ -136,11 +141,11 @@ impl Frames {
             // The client reconnects, and is then served here.
             _ if !self.still_has_successor().await => Ok(()),
             _ => {
-                successor::join(
+                successor::proxy_connection(
                     &self.environment,
                     (fence, self.is_gateway),
                     (hello, pipe.into_parts()),
-                    self.while_fresh(guest),
+                    self.until_credentials_expire(client),
                 )
                 .await
             }
@@ -156,16 +161,20 @@ impl Frames {
 
     /// Completes when the node stops or the client's credentials become invalid. This node must check them, because the
     /// successor never sees the client's certificate.
-    async fn while_fresh(&self, guest: &Guest) {
+    async fn until_credentials_expire(&self, client: &AuthenticatedClient) {
         let fresh = async {
-            while self.doorkeeper.require_fresh(guest).is_ok() {
-                self.environment.sleep(LOOK_AGAIN).await;
+            while self.authenticator.require_valid_credentials(client).is_ok() {
+                self.environment.sleep(CREDENTIAL_CHECK_INTERVAL).await;
             }
         };
-        self.stopping.unless_said(fresh).await;
+        self.stopping.unless_triggered(fresh).await;
     }
 
-    async fn greet(&self, pipe: &mut Pipe, shown: &Shown) -> Result<(Hello, Guest), String> {
+    async fn perform_handshake(
+        &self,
+        pipe: &mut Pipe,
+        transport: &TransportInfo,
+    ) -> Result<(Hello, AuthenticatedClient), String> {
         let first = match pipe.next_frame().await {
             Ok(Some(frame)) => FromClient::decode(&frame),
             Ok(None) => return Err("the connection ended before its first frame".into()),
@@ -173,44 +182,53 @@ impl Frames {
             Err(pipe::Error::Io(error)) => return Err(error.to_string()),
         };
         let refusal = match first {
-            Ok(FromClient::Hello(hello)) => match self.let_in(&hello, shown).await {
-                Ok((answer, guest)) => {
+            Ok(FromClient::Hello(hello)) => match self.admit(&hello, transport).await {
+                Ok((answer, client)) => {
                     pipe.push(CONNECTION, &FromServer::HelloAnswer(answer));
                     pipe.flush().await.map_err(|error| error.to_string())?;
-                    return Ok((hello, guest));
+                    return Ok((hello, client));
                 }
                 Err(refusal) => refusal,
             },
             Ok(FromClient::Submit(_) | FromClient::OpenSession | FromClient::Get(_)) => {
-                Refusal::malformed("the first frame must be a Hello, which specifies the client's protocol version")
+                ApiError::malformed("the first frame must be a Hello, which specifies the client's protocol version")
             }
-            Err(error) => Refusal::malformed(error.to_string()),
+            Err(error) => ApiError::malformed(error.to_string()),
         };
-        pipe.push(CONNECTION, &error_answer(&refusal));
+        pipe.push(CONNECTION, &error_frame(&refusal));
         Err(refusal.0.detail)
     }
 
     /// Authenticates and authorizes a handshake. A gateway leaves authorization to the upstream cluster.
-    async fn let_in(&self, hello: &Hello, shown: &Shown) -> Result<(HelloAnswer, Guest), Refusal> {
+    async fn admit(
+        &self,
+        hello: &Hello,
+        transport: &TransportInfo,
+    ) -> Result<(HelloAnswer, AuthenticatedClient), ApiError> {
         let token = hello.token.as_ref().map(|token| token.0.as_str());
         if self.is_gateway {
-            let guest = self
-                .doorkeeper
-                .at_gateway(shown, token.and_then(entrance::relayed_caller), None)?;
-            shown.has_signed_in();
-            return Ok((self.welcome(hello)?, guest));
+            let client = self.authenticator.authenticate_at_gateway(
+                transport,
+                token.and_then(entrance::relayed_caller),
+                None,
+            )?;
+            transport.mark_authenticated();
+            return Ok((self.hello_response(hello)?, client));
         }
-        self.doorkeeper.catch_up_for_token(token).await?;
-        let (guest, wish) = (self.doorkeeper.greeted(shown, token)?, Wish::to(Right::See));
-        self.doorkeeper.catch_up_for_right(&guest, &wish).await?;
-        self.doorkeeper.require(&guest, &wish)?;
-        self.doorkeeper.seat(shown, &guest)?;
-        Ok((self.welcome(hello)?, guest))
+        self.authenticator.catch_up_for_token(token).await?;
+        let (client, permission) = (
+            self.authenticator.authenticate_hello(transport, token)?,
+            Action::to(Right::See),
+        );
+        self.authenticator.catch_up_for_right(&client, &permission).await?;
+        self.authenticator.require(&client, &permission)?;
+        self.authenticator.count_connection(transport, &client)?;
+        Ok((self.hello_response(hello)?, client))
     }
 
-    fn welcome(&self, hello: &Hello) -> Result<HelloAnswer, Refusal> {
+    fn hello_response(&self, hello: &Hello) -> Result<HelloAnswer, ApiError> {
         let Some(version) = negotiate(hello.version_min, hello.version_max) else {
-            return Err(Refusal::new(
+            return Err(ApiError::new(
                 Code::VersionUnsupported,
                 format!(
                     "the client supports versions {} to {} of the client protocol, but this node supports \
@@ -221,17 +239,17 @@ impl Frames {
         };
         let status = self.cluster.status();
         if status.cluster.0 == 0 {
-            return Err(Refusal::new(
+            return Err(ApiError::new(
                 Code::Unavailable,
                 "this node is not part of a cluster yet: wait until it has joined one, or connect to another node",
             ));
         }
         let catalog = self.cluster.catalog();
         let predecessors = &catalog.cluster.service.predecessors;
-        let is_its =
+        let serves_cluster =
             |cluster: u64| self.is_gateway || cluster == status.cluster.0 || predecessors.contains(&ClusterId(cluster));
-        if let Some(wanted) = hello.cluster.filter(|wanted| !is_its(*wanted)) {
-            return Err(Refusal::new(
+        if let Some(wanted) = hello.cluster.filter(|wanted| !serves_cluster(*wanted)) {
+            return Err(ApiError::new(
                 Code::WrongCluster,
                 format!(
                     "the client belongs to cluster {wanted:016x}, but this node belongs to {:016x}: check the \
@@ -269,14 +287,14 @@ impl Frames {
 }
 
 /// Encodes the rejection of a connection as its first and only frame.
-pub(crate) fn bare(refusal: &Refusal) -> Vec<u8> {
+pub(crate) fn encode_connection_error(refusal: &ApiError) -> Vec<u8> {
     let mut frame = Vec::new();
     // A short message always fits in a frame. If encoding failed, the connection would close without an explanation.
-    let _ = error_answer(refusal).encode(CONNECTION, &mut frame);
+    let _ = error_frame(refusal).encode(CONNECTION, &mut frame);
     frame
 }
 
-fn error_answer(refusal: &Refusal) -> FromServer {
+fn error_frame(refusal: &ApiError) -> FromServer {
     FromServer::Error(ErrorAnswer {
         code: refusal.0.code,
         detail: refusal.0.detail.clone(),

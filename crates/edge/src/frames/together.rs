@@ -6,12 +6,14 @@
 use std::sync::Arc;
 
 use client::wire::frames::{FromClient, Get, Submit};
-use machine::{Caller, Claim, Request, Sequence, SessionId, TOGETHER_BYTES_MAX, TOGETHER_COMMANDS_MAX};
+use machine::{
+    ATOMIC_BATCH_BYTES_MAX, ATOMIC_BATCH_COMMANDS_MAX, Caller, IdempotencyKey, Request, Sequence, SessionId,
+};
 
 /// A unit of work that is submitted to the cluster, with the correlation ids of its responses.
-pub(super) enum Asked {
+pub(super) enum Job {
     /// A batch of commands. Either all of them have an idempotency key, or none has.
-    Together(Commands),
+    Batch(Commands),
     /// A command that exceeds the log's size limit, with the error message.
     TooLarge(u64, String),
     /// A request to open a session.
@@ -29,55 +31,55 @@ pub(super) struct Commands {
     pub requests: Vec<Request>,
 }
 
-impl Asked {
+impl Job {
     /// Returns the number of responses that this job produces.
-    pub fn answers(&self) -> usize {
+    pub fn response_count(&self) -> usize {
         match self {
-            Asked::Together(commands) => commands.requests.len(),
-            Asked::TooLarge(..) | Asked::OpenSession(_) | Asked::Get(..) | Asked::SecondHello(_) => 1,
+            Job::Batch(commands) => commands.requests.len(),
+            Job::TooLarge(..) | Job::OpenSession(_) | Job::Get(..) | Job::SecondHello(_) => 1,
         }
     }
 }
 
 /// A buffer of commands that have been received but not yet submitted.
 #[derive(Default)]
-pub(super) struct Together {
+pub(super) struct CommandBatcher {
     commands: Commands,
     bytes: usize,
     caller: Option<Arc<Caller>>,
 }
 
-impl Together {
+impl CommandBatcher {
     /// Creates a batcher for `caller`, whose identity counts towards the size of each command.
-    pub fn of(caller: Option<Arc<Caller>>) -> Together {
-        Together {
+    pub fn of(caller: Option<Arc<Caller>>) -> CommandBatcher {
+        CommandBatcher {
             caller,
-            ..Together::default()
+            ..CommandBatcher::default()
         }
     }
 
     /// Adds a request, and returns the jobs that must be started now.
-    pub fn add(&mut self, correlation: u64, request: FromClient) -> impl Iterator<Item = Asked> + use<> {
+    pub fn add(&mut self, correlation: u64, request: FromClient) -> impl Iterator<Item = Job> + use<> {
         let (before, now) = match request {
             FromClient::Submit(submit) => self.add_command(correlation, request_of(submit, self.caller.clone())),
-            FromClient::OpenSession => (self.give(), Some(Asked::OpenSession(correlation))),
-            FromClient::Get(get) => (self.give(), Some(Asked::Get(correlation, get))),
-            FromClient::Hello(_) => (self.give(), Some(Asked::SecondHello(correlation))),
+            FromClient::OpenSession => (self.flush(), Some(Job::OpenSession(correlation))),
+            FromClient::Get(get) => (self.flush(), Some(Job::Get(correlation, get))),
+            FromClient::Hello(_) => (self.flush(), Some(Job::SecondHello(correlation))),
         };
         before.into_iter().chain(now)
     }
 
-    fn add_command(&mut self, correlation: u64, request: Request) -> (Option<Asked>, Option<Asked>) {
-        if let Err(why) = request.check_size() {
-            return (None, Some(Asked::TooLarge(correlation, why)));
+    fn add_command(&mut self, correlation: u64, request: Request) -> (Option<Job>, Option<Job>) {
+        if let Err(reason) = request.check_size() {
+            return (None, Some(Job::TooLarge(correlation, reason)));
         }
         let requests = &self.commands.requests;
         let bytes = request.encoded_bytes_max();
-        let full = requests.len() == TOGETHER_COMMANDS_MAX || self.bytes + bytes > TOGETHER_BYTES_MAX;
+        let full = requests.len() == ATOMIC_BATCH_COMMANDS_MAX || self.bytes + bytes > ATOMIC_BATCH_BYTES_MAX;
         // Do not mix commands with and without an idempotency key, because only those with a key can be retried.
         let first = requests.first();
         let other = first.is_some_and(|first| first.claim.is_some() != request.claim.is_some());
-        let before = if full || other { self.give() } else { None };
+        let before = if full || other { self.flush() } else { None };
         self.bytes += bytes;
         self.commands.correlations.push(correlation);
         self.commands.requests.push(request);
@@ -85,17 +87,17 @@ impl Together {
     }
 
     /// Removes and returns the buffered commands, if there are any.
-    pub fn give(&mut self) -> Option<Asked> {
+    pub fn flush(&mut self) -> Option<Job> {
         self.bytes = 0;
         let commands = std::mem::take(&mut self.commands);
-        (!commands.requests.is_empty()).then_some(Asked::Together(commands))
+        (!commands.requests.is_empty()).then_some(Job::Batch(commands))
     }
 }
 
 fn request_of(submit: Submit, caller: Option<Arc<Caller>>) -> Request {
     Request {
         caller,
-        claim: submit.claim.map(|claim| Claim {
+        claim: submit.claim.map(|claim| IdempotencyKey {
             session: SessionId(claim.session),
             sequence: Sequence(claim.sequence),
             settled: Sequence(claim.settled),
@@ -130,55 +132,55 @@ mod tests {
     }
 
     /// Returns the sizes of the jobs that a sequence of requests produces.
-    fn given(requests: impl IntoIterator<Item = FromClient>) -> Vec<usize> {
-        let mut together = Together::default();
+    fn job_sizes(requests: impl IntoIterator<Item = FromClient>) -> Vec<usize> {
+        let mut together = CommandBatcher::default();
         let mut given = Vec::new();
         for (correlation, request) in (1..).zip(requests) {
             given.extend(together.add(correlation, request));
         }
-        given.extend(together.give());
-        given.iter().map(Asked::answers).collect()
+        given.extend(together.flush());
+        given.iter().map(Job::response_count).collect()
     }
 
     #[test]
     fn batches_are_limited_by_count_and_size() {
-        let most = TOGETHER_COMMANDS_MAX;
-        assert_eq!(given((0..most).map(|_| submit(true, 0))), [most]);
-        assert_eq!(given((0..=most).map(|_| submit(true, 0))), [most, 1]);
-        let half = TOGETHER_BYTES_MAX / 2 - 66;
-        assert_eq!(given([half, half, 0].map(|bytes| submit(true, bytes))), [2, 1]);
-        let more = [TOGETHER_BYTES_MAX, TOGETHER_BYTES_MAX, 0];
-        assert_eq!(given(more.map(|bytes| submit(true, bytes))), [1, 1, 1]);
-        assert_eq!(given([]), [0_usize; 0]);
+        let most = ATOMIC_BATCH_COMMANDS_MAX;
+        assert_eq!(job_sizes((0..most).map(|_| submit(true, 0))), [most]);
+        assert_eq!(job_sizes((0..=most).map(|_| submit(true, 0))), [most, 1]);
+        let half = ATOMIC_BATCH_BYTES_MAX / 2 - 66;
+        assert_eq!(job_sizes([half, half, 0].map(|bytes| submit(true, bytes))), [2, 1]);
+        let more = [ATOMIC_BATCH_BYTES_MAX, ATOMIC_BATCH_BYTES_MAX, 0];
+        assert_eq!(job_sizes(more.map(|bytes| submit(true, bytes))), [1, 1, 1]);
+        assert_eq!(job_sizes([]), [0_usize; 0]);
     }
 
     #[test]
     fn caller_counts_towards_batch_size() {
-        let mut together = Together::of(Some(Arc::new(Caller::named("ada"))));
-        let half = || submit(true, TOGETHER_BYTES_MAX / 2 - 66);
+        let mut together = CommandBatcher::of(Some(Arc::new(Caller::named("ada"))));
+        let half = || submit(true, ATOMIC_BATCH_BYTES_MAX / 2 - 66);
         let given = (0..4).flat_map(|correlation| together.add(correlation, half()));
-        assert_eq!(given.map(|asked| asked.answers()).collect::<Vec<_>>(), [1, 1, 1]);
+        assert_eq!(given.map(|asked| asked.response_count()).collect::<Vec<_>>(), [1, 1, 1]);
     }
 
     #[test]
     fn batches_are_homogeneous_and_ordered() {
         let mixed = [true, true, false, false, true].map(|claimed| submit(claimed, 0));
-        assert_eq!(given(mixed), [2, 2, 1]);
-        let mut together = Together::default();
+        assert_eq!(job_sizes(mixed), [2, 2, 1]);
+        let mut together = CommandBatcher::default();
         assert_eq!(together.add(1, submit(true, 0)).count(), 0);
-        let given: Vec<Asked> = together.add(2, FromClient::OpenSession).collect();
-        assert!(matches!(&given[0], Asked::Together(commands) if commands.correlations == [1]));
-        assert!(matches!(given[1], Asked::OpenSession(2)));
+        let given: Vec<Job> = together.add(2, FromClient::OpenSession).collect();
+        assert!(matches!(&given[0], Job::Batch(commands) if commands.correlations == [1]));
+        assert!(matches!(given[1], Job::OpenSession(2)));
     }
 
     #[test]
     fn oversized_command_does_not_split_batch() {
-        let mut together = Together::default();
+        let mut together = CommandBatcher::default();
         assert_eq!(together.add(1, submit(true, 0)).count(), 0);
-        let given: Vec<Asked> = together.add(2, submit(true, COMMAND_BYTES_MAX + 1)).collect();
-        assert!(matches!(given[..], [Asked::TooLarge(2, _)]));
+        let given: Vec<Job> = together.add(2, submit(true, COMMAND_BYTES_MAX + 1)).collect();
+        assert!(matches!(given[..], [Job::TooLarge(2, _)]));
         assert_eq!(together.add(3, submit(true, 0)).count(), 0);
-        let rest = together.give();
-        assert!(matches!(rest, Some(Asked::Together(commands)) if commands.correlations == [1, 3]));
+        let rest = together.flush();
+        assert!(matches!(rest, Some(Job::Batch(commands)) if commands.correlations == [1, 3]));
     }
 }

@@ -10,13 +10,13 @@ use client::wire::{
     AccessChanged, AccessCheck, AccessCheckParameters, AccessInfo, AccessRecovery, AccessRequest, Code, RefusedList,
     RefusedRecord,
 };
-use machine::{Body, Caller, ChangeAccess, Grant, Holder, Verdict, Wish};
+use machine::{Action, Body, Caller, ChangeAccess, Grant, Holder, Verdict};
 
 use super::body::{self, Media};
 use super::extract::{Parameters, UrlQuery};
 use super::problems::{ANY, WRITE, problems};
 use super::{Api, parse, sign_in};
-use crate::codes::Refusal;
+use crate::codes::ApiError;
 use crate::entrance;
 use crate::forward::Forward;
 use crate::limits::DOCUMENT_BODY_BYTES_MAX;
@@ -29,14 +29,14 @@ problems!(pub(super) ChangeProblems: WRITE, &[Code::ChangeRefused]);
     get, path = "/v1/access", tag = "access", operation_id = "show_access",
     responses((status = 200, description = "The caller's identity as authenticated by this node, and whether credentials are required.", body = AccessInfo), ShowProblems),
 )]
-pub(super) async fn show(State(api): State<Arc<Api>>, headers: HeaderMap) -> Result<Json<AccessInfo>, Refusal> {
-    let (index, catalog) = api.decided_catalog().await?;
-    let asker = sign_in::asker_of(&headers);
-    let groups = asker.caller.iter().flat_map(|caller| caller.groups.iter().cloned());
+pub(super) async fn show(State(api): State<Arc<Api>>, headers: HeaderMap) -> Result<Json<AccessInfo>, ApiError> {
+    let (index, catalog) = api.fresh_catalog().await?;
+    let principal = sign_in::principal_of(&headers);
+    let groups = principal.caller.iter().flat_map(|caller| caller.groups.iter().cloned());
     Ok(Json(AccessInfo {
         index: index.0,
         required: catalog.cluster.access.required,
-        you: entrance::name_of(&asker).to_owned(),
+        you: entrance::name_of(&principal).to_owned(),
         groups: groups.collect(),
     }))
 }
@@ -50,11 +50,13 @@ pub(super) async fn show(State(api): State<Arc<Api>>, headers: HeaderMap) -> Res
     request_body(content = AccessRequest, description = "Whether to require credentials.", example = json!({"required": true})),
     responses((status = 200, description = "The index of the log entry that applied the change.", body = AccessChanged), ChangeProblems),
 )]
-pub(super) async fn set(State(api): State<Arc<Api>>, request: Request) -> Result<Response, Refusal> {
+pub(super) async fn set(State(api): State<Arc<Api>>, request: Request) -> Result<Response, ApiError> {
     body::check_media(request.headers(), Media::Json)?;
-    let request = api.take(request, DOCUMENT_BODY_BYTES_MAX, "this body").await?;
-    let asked: AccessRequest = parse(&request.body, "{\"required\"}")?;
-    let credentials = asked.required;
+    let request = api
+        .buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "this body")
+        .await?;
+    let requested: AccessRequest = parse(&request.body, "{\"required\"}")?;
+    let credentials = requested.required;
     change(&api, request, ChangeAccess::Require { credentials }).await
 }
 
@@ -67,17 +69,17 @@ pub(super) async fn set(State(api): State<Arc<Api>>, request: Request) -> Result
 pub(super) async fn check(
     State(api): State<Arc<Api>>,
     UrlQuery(parameters): UrlQuery<AccessCheckParameters>,
-) -> Result<Json<AccessCheck>, Refusal> {
-    let (index, catalog) = api.decided_catalog().await?;
-    let asked = parameters.right.parse::<Grant>();
-    asked.map_err(|error| Refusal::malformed(error.to_string()))?;
+) -> Result<Json<AccessCheck>, ApiError> {
+    let (index, catalog) = api.fresh_catalog().await?;
+    let requested = parameters.right.parse::<Grant>();
+    requested.map_err(|error| ApiError::malformed(error.to_string()))?;
     let mut words = parameters.right.split_whitespace();
     let right = words.next().and_then(machine::Right::read);
     let right = right.unwrap_or(machine::Right::See);
     // An omitted resource name defaults to `*`.
-    let mut name = |place: usize| words.next().or((place < right.names()).then_some("*"));
+    let mut name = |position: usize| words.next().or((position < right.names()).then_some("*"));
     let (of, what) = (name(0), name(1));
-    let wish = Wish { right, of, what };
+    let permission = Action { right, of, what };
     let groups = parameters
         .groups
         .as_deref()
@@ -93,7 +95,7 @@ pub(super) async fn check(
         groups: groups.chain(group).collect(),
         ..Caller::named(name)
     };
-    let (allowed, role, grant, holder) = match catalog.cluster.access.judge(Some(&caller), &wish) {
+    let (allowed, role, grant, holder) = match catalog.cluster.access.evaluate(Some(&caller), &permission) {
         Verdict::Granted { to, role, grant } => (
             true,
             Some(role.to_owned()),
@@ -124,12 +126,12 @@ impl Parameters for AccessCheckParameters {
     responses((status = 200, description = "The rejected clients, most recent first.", body = RefusedList), ShowProblems),
 )]
 pub(super) async fn refused(State(api): State<Arc<Api>>) -> Json<RefusedList> {
-    let listed = api.doorkeeper.refused.list().into_iter();
+    let listed = api.authenticator.rejections.list().into_iter();
     let refused = listed.map(|(attempt, seen)| RefusedRecord {
         principal: attempt.name,
         from: attempt.from,
-        what: attempt.what,
-        refused: attempt.counts,
+        what: attempt.reason,
+        refused: attempt.is_enforced,
         count: seen.count,
         last_ms: seen.last.0,
     });
@@ -146,8 +148,10 @@ pub(super) async fn refused(State(api): State<Arc<Api>>) -> Json<RefusedList> {
     post, path = "/v1/access/recover", tag = "access", operation_id = "recover_access",
     responses((status = 200, description = "The number of owners that have reported the loss, and the number required.", body = AccessRecovery), ChangeProblems),
 )]
-pub(super) async fn recover(State(api): State<Arc<Api>>, request: Request) -> Result<Response, Refusal> {
-    let request = api.take(request, DOCUMENT_BODY_BYTES_MAX, "this body").await?;
+pub(super) async fn recover(State(api): State<Arc<Api>>, request: Request) -> Result<Response, ApiError> {
+    let request = api
+        .buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "this body")
+        .await?;
     let answer = |index: machine::Index| {
         let catalog = api.cluster.catalog();
         let access = &catalog.cluster.access;
@@ -158,12 +162,13 @@ pub(super) async fn recover(State(api): State<Arc<Api>>, request: Request) -> Re
             recovered: access.reclaimed,
         }
     };
-    api.done(request, Body::ChangeAccess(ChangeAccess::Recover), true, answer)
+    api.propose_and_respond(request, Body::ChangeAccess(ChangeAccess::Recover), true, answer)
         .await
 }
 
 /// Proposes a change to tokens, roles or the authentication requirement.
-pub(super) async fn change(api: &Api, request: Forward, asked: ChangeAccess) -> Result<Response, Refusal> {
+pub(super) async fn change(api: &Api, request: Forward, requested: ChangeAccess) -> Result<Response, ApiError> {
     let answer = |index: machine::Index| AccessChanged { index: index.0 };
-    api.done(request, Body::ChangeAccess(asked), true, answer).await
+    api.propose_and_respond(request, Body::ChangeAccess(requested), true, answer)
+        .await
 }

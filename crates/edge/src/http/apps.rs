@@ -19,7 +19,7 @@ use machine::{
 use super::extract::{UrlPath, parameter_bytes};
 use super::problems::{ANY, problems};
 use super::{Api, conversion, indexes, moves, schema};
-use crate::codes::{self, Refusal};
+use crate::codes::{self, ApiError};
 
 problems!(ListProblems: ANY, &[Code::Unavailable]);
 problems!(ShowProblems: ANY, &[Code::UnknownApplication, Code::NotFound, Code::Unavailable]);
@@ -29,8 +29,8 @@ problems!(ShowProblems: ANY, &[Code::UnknownApplication, Code::NotFound, Code::U
     get, path = "/v1/apps", tag = "applications", operation_id = "list_applications",
     responses((status = 200, description = "The applications, ordered by name.", body = ApplicationList), ListProblems),
 )]
-pub(super) async fn list(State(api): State<Arc<Api>>) -> Result<Json<ApplicationList>, Refusal> {
-    let (index, catalog) = api.decided_catalog().await?;
+pub(super) async fn list(State(api): State<Arc<Api>>) -> Result<Json<ApplicationList>, ApiError> {
+    let (index, catalog) = api.fresh_catalog().await?;
     let apps = catalog
         .applications
         .iter()
@@ -57,23 +57,23 @@ pub(super) async fn show(
     State(api): State<Arc<Api>>,
     UrlPath(name): UrlPath<String>,
     uri: Uri,
-) -> Result<Json<ApplicationInfo>, Refusal> {
-    let (_, catalog) = api.decided_catalog().await?;
+) -> Result<Json<ApplicationInfo>, ApiError> {
+    let (_, catalog) = api.fresh_catalog().await?;
     let Some(application) = catalog.applications.get(&name) else {
-        return Err(codes::of_read(&machine::ReadError::UnknownApplication(name)));
+        return Err(codes::from_read_error(&machine::ReadError::UnknownApplication(name)));
     };
     let mut app = info(&catalog, &name, application);
     // Not `UrlQuery`: released versions of this route ignore unknown parameters.
     if let Some(version) = parameter_bytes(&uri, "version") {
         let version = std::str::from_utf8(&version).ok().and_then(|text| text.parse().ok());
-        let version = version.ok_or_else(|| Refusal::malformed("`version` must be a version number"))?;
+        let version = version.ok_or_else(|| ApiError::malformed("`version` must be a version number"))?;
         select_version(&api, &mut app, version).await?;
     }
     Ok(Json(app))
 }
 
 /// Reduces `app` to one version, which is read from the archive if the catalog no longer has it.
-async fn select_version(api: &Api, app: &mut ApplicationInfo, version: u32) -> Result<(), Refusal> {
+async fn select_version(api: &Api, app: &mut ApplicationInfo, version: u32) -> Result<(), ApiError> {
     app.versions.retain(|known| known.manifest.version == version);
     app.history.retain(|switch| switch.version == version);
     if !app.versions.is_empty() {
@@ -82,13 +82,13 @@ async fn select_version(api: &Api, app: &mut ApplicationInfo, version: u32) -> R
     let read = ArchivedVersion::read(&app.name, Version(version));
     // The state is at least as recent as the catalog from which `app` was built.
     let ReadValue::Document(Some(row)) = api.read(read, Consistency::Stale).await?.value else {
-        return Err(Refusal::new(
+        return Err(ApiError::new(
             Code::NotFound,
             format!("{} has no version {version}", app.name),
         ));
     };
     let archived = ArchivedVersion::from_bytes(&row).map_err(|error| {
-        Refusal::new(
+        ApiError::new(
             Code::Internal,
             format!("archived version {version} is unreadable: {error}"),
         )
@@ -102,27 +102,27 @@ async fn select_version(api: &Api, app: &mut ApplicationInfo, version: u32) -> R
     Ok(())
 }
 
-pub(super) fn show_version(version: &ApplicationVersion, contract: Option<&Contract>, let_go: bool) -> VersionInfo {
+pub(super) fn show_version(version: &ApplicationVersion, contract: Option<&Contract>, is_retired: bool) -> VersionInfo {
     VersionInfo {
         manifest: show_manifest(&version.manifest, contract),
         indexes: show_indexes(contract),
         moves: moves::show(contract),
         config: show_config(contract),
         code: show_code(&version.code),
-        let_go,
+        let_go: is_retired,
     }
 }
 
 pub(super) fn info(catalog: &Catalog, name: &str, application: &Application) -> ApplicationInfo {
-    let to_come = catalog.running_change(name).map(|(_, _, upgrade)| upgrade.to);
+    let target = catalog.running_change(name).map(|(_, _, upgrade)| upgrade.to);
     let show = |version: &ApplicationVersion| {
         let number = version.manifest.version;
-        let let_go = catalog.is_let_go(name, number) && to_come != Some(number);
-        show_version(version, catalog.contract(name, number), let_go)
+        let is_retired = catalog.is_retired(name, number) && target != Some(number);
+        show_version(version, catalog.contract(name, number), is_retired)
     };
     ApplicationInfo {
         name: name.to_owned(),
-        in_force: application.in_force.map(|version| version.0),
+        in_force: application.active.map(|version| version.0),
         versions: application.versions.values().map(show).collect(),
         change: catalog.running_change(name).map(|(id, ..)| id.0),
         reversible: application.reversible.map(|id| id.0),

@@ -10,21 +10,21 @@ use axum::extract::Request;
 use bytes::Bytes;
 use client::wire::Code;
 use environment::timeout;
-use machine::{Asker, Body, Catalog, Decision, Feature, SubmitError};
+use machine::{Body, Catalog, Decision, Feature, Requester, SubmitError};
 
 pub(super) use self::entries::Operation;
 use super::Api;
 use super::body::{self, Media};
-use super::takes::Asked;
-use crate::codes::{self, Refusal};
+use super::takes::RequestTarget;
+use crate::codes::{self, ApiError};
 use crate::limits::{CATCH_UP_TIME_MAX, DOCUMENT_BODY_BYTES_MAX};
 use crate::router;
 
 /// A request that was rejected for a missing permission.
 pub(super) struct Rejection<'a> {
     pub operation: Operation,
-    pub asked: &'a Asked,
-    pub asker: &'a Asker,
+    pub route: &'a RequestTarget,
+    pub principal: &'a Requester,
     /// The result of [`read_body`].
     pub body: Bytes,
     /// The state against which the request was authorized.
@@ -37,11 +37,11 @@ impl Rejection<'_> {
     /// # Errors
     /// Returns an error if there is no leader, or if apply did not reject the entry. The client must get this error
     /// instead of the rejection.
-    pub async fn record(self, api: &Api) -> Result<(), Refusal> {
+    pub async fn record(self, api: &Api) -> Result<(), ApiError> {
         let Rejection {
             operation,
-            asked,
-            asker,
+            route: asked,
+            principal: asker,
             body,
             catalog,
         } = self;
@@ -49,22 +49,28 @@ impl Rejection<'_> {
             return Ok(());
         };
         // A route can require more than its entry does. Apply would accept the entry from such a caller.
-        let is_denied = catalog.has(Feature::Access) && !catalog.allows(asker.caller.as_ref(), &entry.wish(catalog));
+        let is_denied =
+            catalog.has(Feature::Access) && !catalog.allows(asker.caller.as_ref(), &entry.required_action(catalog));
         let now = api.environment.clock.now();
-        if !is_denied || !api.doorkeeper.refused.may_be_logged(asker.name(), now) {
+        if !is_denied || !api.authenticator.rejections.may_be_logged(asker.name(), now) {
             return Ok(());
         }
         let time_max = api.limits.request_time_max;
-        let proposed = timeout(&api.environment, time_max, propose(api, entry.asked_by(asker.clone()))).await;
+        let proposed = timeout(
+            &api.environment,
+            time_max,
+            propose(api, entry.requested_by(asker.clone())),
+        )
+        .await;
         match proposed.map_err(|_| router::too_slow(time_max))? {
             Ok(Decision::Refused { .. }) => Ok(()),
-            Ok(_) => Err(Refusal::new(
+            Ok(_) => Err(ApiError::new(
                 Code::OutcomeUnknown,
                 "the caller's permissions changed while the request was being authorized, and it may have been applied: check \
                  its effect before you send it again",
             )),
             Err(SubmitError::NotLeader { .. }) => Err(api.router.no_leader()),
-            Err(error @ SubmitError::OutcomeUnknown(_)) => Err(codes::of_submit(&error)),
+            Err(error @ SubmitError::OutcomeUnknown(_)) => Err(codes::from_submit_error(&error)),
             Err(error) => {
                 tracing::warn!(principal = asker.name(), %error, "cannot record a rejected request in the audit stream");
                 Ok(())
@@ -78,8 +84,8 @@ pub(super) async fn read_body(api: &Api, operation: Operation, request: Request)
     if !operation.is_described_by_body() || body::check_media(request.headers(), Media::Json).is_err() {
         return Bytes::new();
     }
-    let taken = api.take(request, DOCUMENT_BODY_BYTES_MAX, "this body").await;
-    taken.map(|request| request.body).unwrap_or_default()
+    let buffered = api.buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "this body").await;
+    buffered.map(|request| request.body).unwrap_or_default()
 }
 
 /// Proposes the entry once. The router is not used, because it may forward the HTTP request, and a leader of an earlier release

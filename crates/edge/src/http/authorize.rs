@@ -14,69 +14,69 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use machine::manifest::is_name;
-use machine::{Asker, Caller, Catalog, ChangeId, DOCUMENTS, Permission, Right, Wish};
+use machine::{Action, Caller, Catalog, ChangeId, DOCUMENTS, Permission, Requester, Right};
 
 use super::audit::{self, Operation, Rejection};
-use super::takes::{Asked, Takes};
+use super::takes::{RequestTarget, RoutePermission};
 use super::{Api, collections, sign_in};
-use crate::codes::Refusal;
-use crate::entrance::{self, Guest};
+use crate::codes::ApiError;
+use crate::entrance::{self, AuthenticatedClient};
 
 /// Rejects a request unless the client has the permission that follows from its path.
-pub(super) async fn authorize(api: &Api, asked: &Asked, guest: &Guest) -> Result<(), Refusal> {
-    match asked.wish() {
+pub(super) async fn authorize(api: &Api, route: &RequestTarget, client: &AuthenticatedClient) -> Result<(), ApiError> {
+    match route.permission() {
         Some(wish) => {
-            api.doorkeeper.catch_up_for_right(guest, &wish).await?;
-            api.doorkeeper.require(guest, &wish)
+            api.authenticator.catch_up_for_right(client, &wish).await?;
+            api.authenticator.require(client, &wish)
         }
-        None if asked.takes == Takes::Ownership => api.doorkeeper.require_owner(guest),
+        None if route.requires == RoutePermission::Ownership => api.authenticator.require_owner(client),
         None => Ok(()),
     }
 }
 
-/// Runs the handler of a request that this cluster handles, if the client has the permissions beyond [`Asked::wish`].
+/// Runs the handler of a request that this cluster handles, if the client has the permissions beyond [`RequestTarget::permission`].
 pub(super) async fn authorize_locally(State(api): State<Arc<Api>>, request: Request, next: Next) -> Response {
-    if api.is_gateway || !Takes::of(&request).is_checked_locally() {
+    if api.is_gateway || !RoutePermission::of(&request).is_checked_locally() {
         return next.run(request).await;
     }
-    let (asked, asker) = (Asked::of(&request), sign_in::asker_of(request.headers()));
-    let caller = asker.caller.as_ref();
+    let (route, principal) = (RequestTarget::of(&request), sign_in::principal_of(request.headers()));
+    let caller = principal.caller.as_ref();
     let mut catalog = api.cluster.catalog();
-    if !missing(&asked, &catalog, caller).is_empty() {
+    if !missing(&route, &catalog, caller).is_empty() {
         // This node may not have applied a grant, a change or a collection yet.
-        catalog = match api.decided_catalog().await {
+        catalog = match api.fresh_catalog().await {
             Ok((_, catalog)) => catalog,
             Err(refusal) => return refusal.into_response(),
         };
     }
-    let missing = missing(&asked, &catalog, caller);
+    let missing = missing(&route, &catalog, caller);
     let Some(first) = missing.first() else {
         // While credentials are optional, `access require --dry-run` lists what would be rejected. The handler of an audited
         // route reports that when it proposes its entry.
-        if !matches!(asked.takes, Takes::Audited(..)) {
-            for permission in required(&asked, &catalog, caller) {
-                api.doorkeeper.note_lack(&asker, &permission.wish());
+        if !matches!(route.requires, RoutePermission::Audited(..)) {
+            for permission in required(&route, &catalog, caller) {
+                api.authenticator.record_denial(&principal, &permission.action());
             }
         }
         return next.run(request).await;
     };
-    let operation = audited_operation(asked.takes, &missing);
+    let operation = audited_operation(route.requires, &missing);
     let mut body = Bytes::new();
-    if asked.takes == Takes::SetCollection {
+    if route.requires == RoutePermission::SetCollection {
         // Programs send this request at startup to make sure that their collection exists.
-        let name = asked.collection().unwrap_or_default();
+        let name = route.collection().unwrap_or_default();
         if let Some(response) = collections::confirm_unchanged(&api, &catalog, name, request).await {
             return response;
         }
     } else if let Some(operation) = operation {
         body = audit::read_body(&api, operation, request).await;
     }
-    api.doorkeeper.note_lack(&asker, &first.wish());
+    api.authenticator.record_denial(&principal, &first.action());
     if let Some(operation) = operation {
         let rejection = Rejection {
             operation,
-            asked: &asked,
-            asker: &asker,
+            route: &route,
+            principal: &principal,
             body,
             catalog: &catalog,
         };
@@ -84,53 +84,56 @@ pub(super) async fn authorize_locally(State(api): State<Arc<Api>>, request: Requ
             return error.into_response();
         }
     }
-    entrance::no_right(&asker, &first.wish()).into_response()
+    entrance::permission_error(&principal, &first.action()).into_response()
 }
 
 /// Returns the operation under which a request is recorded in the audit stream if the caller lacks the `missing` permissions.
-fn audited_operation(takes: Takes, missing: &[Permission<'_>]) -> Option<Operation> {
-    if let Takes::Audited(_, operation) = takes {
+fn audited_operation(takes: RoutePermission, missing: &[Permission<'_>]) -> Option<Operation> {
+    if let RoutePermission::Audited(_, operation) = takes {
         return Some(operation);
     }
     // The other routes are those of collections and documents.
     let lacks_change = missing
         .iter()
-        .any(|permission| permission.wish().right == Right::Change);
+        .any(|permission| permission.action().right == Right::Change);
     lacks_change.then_some(Operation::ChangeCollections)
 }
 
-fn missing<'a>(asked: &'a Asked, catalog: &'a Catalog, caller: Option<&Caller>) -> Vec<Permission<'a>> {
-    let mut permissions = required(asked, catalog, caller);
-    permissions.retain(|permission| !catalog.allows(caller, &permission.wish()));
+fn missing<'a>(route: &'a RequestTarget, catalog: &'a Catalog, caller: Option<&Caller>) -> Vec<Permission<'a>> {
+    let mut permissions = required(route, catalog, caller);
+    permissions.retain(|permission| !catalog.allows(caller, &permission.action()));
     permissions
 }
 
-/// Returns the permissions beyond [`Asked::wish`]. It may omit those that the caller is known to have.
-fn required<'a>(asked: &'a Asked, catalog: &'a Catalog, caller: Option<&Caller>) -> Vec<Permission<'a>> {
-    let collection = asked.collection().unwrap_or_default();
+/// Returns the permissions beyond [`RequestTarget::permission`]. It may omit those that the caller is known to have.
+fn required<'a>(route: &'a RequestTarget, catalog: &'a Catalog, caller: Option<&Caller>) -> Vec<Permission<'a>> {
+    let collection = route.collection().unwrap_or_default();
     let command = |command| catalog.missing_for_collection(caller, command, collection);
     let mut required = Vec::new();
-    if matches!(asked.takes, Takes::SetCollection | Takes::DropCollection) {
-        required.push(Wish::with(Right::Change, DOCUMENTS).into());
+    if matches!(
+        route.requires,
+        RoutePermission::SetCollection | RoutePermission::DropCollection
+    ) {
+        required.push(Action::with(Right::Change, DOCUMENTS).into());
     }
-    match asked.takes {
-        Takes::Audited(Takes::Step, _) => {
-            let change = ChangeId(asked.value("{change}").parse().unwrap_or_default());
-            required.push(Wish::to_steer(catalog, change).into());
+    match route.requires {
+        RoutePermission::Audited(RoutePermission::Step, _) => {
+            let change = ChangeId(route.value("{change}").parse().unwrap_or_default());
+            required.push(Action::to_control_change(catalog, change).into());
         }
-        Takes::Audited(takes, _) => required.extend(asked.wish_of(*takes).map(Permission::from)),
-        Takes::WriteDocuments => {
+        RoutePermission::Audited(takes, _) => required.extend(route.permission_for(*takes).map(Permission::from)),
+        RoutePermission::WriteDocuments => {
             required.extend(command("write"));
-            if asked.is_file {
+            if route.is_file {
                 required.extend(command("piece"));
             }
-            let active = catalog.in_force(DOCUMENTS);
+            let active = catalog.active_version(DOCUMENTS);
             let exists = active.is_some_and(|version| version.manifest.table(collection).is_some());
-            if !exists && is_name(collection) && asked.method != Method::DELETE {
-                required.push(Wish::with(Right::Change, DOCUMENTS).into());
+            if !exists && is_name(collection) && route.method != Method::DELETE {
+                required.push(Action::with(Right::Change, DOCUMENTS).into());
             }
         }
-        Takes::DropCollection if asked.is_permanent => required.extend(command("clear")),
+        RoutePermission::DropCollection if route.is_permanent => required.extend(command("clear")),
         _ => {}
     }
     required
@@ -138,26 +141,31 @@ fn required<'a>(asked: &'a Asked, catalog: &'a Catalog, caller: Option<&Caller>)
 
 impl Api {
     /// Requires a permission that depends on the request's body, and lists a missing one under `/v1/access/refused`.
-    pub(super) fn require(&self, catalog: &Catalog, asker: &Asker, wish: &Wish<'_>) -> Result<(), Refusal> {
-        self.doorkeeper.note_lack(asker, wish);
-        if catalog.allows(asker.caller.as_ref(), wish) {
+    pub(super) fn require(&self, catalog: &Catalog, principal: &Requester, wish: &Action<'_>) -> Result<(), ApiError> {
+        self.authenticator.record_denial(principal, wish);
+        if catalog.allows(principal.caller.as_ref(), wish) {
             return Ok(());
         }
-        Err(entrance::no_right(asker, wish))
+        Err(entrance::permission_error(principal, wish))
     }
 
     /// Requires the permissions that the payload of a `documents` command needs.
-    pub(super) async fn require_to_send(&self, asker: &Asker, command: &str, payload: &[u8]) -> Result<(), Refusal> {
-        let caller = asker.caller.as_ref();
+    pub(super) async fn require_to_send(
+        &self,
+        principal: &Requester,
+        command: &str,
+        payload: &[u8],
+    ) -> Result<(), ApiError> {
+        let caller = principal.caller.as_ref();
         let decide = |catalog: Arc<Catalog>| {
             let permission = catalog.permission_to_send(caller, (DOCUMENTS, command), payload);
             (catalog, permission)
         };
         let (mut catalog, mut permission) = decide(self.cluster.catalog());
-        if !catalog.allows(caller, &permission.wish()) {
+        if !catalog.allows(caller, &permission.action()) {
             // This node may not have applied the grant yet.
-            (catalog, permission) = decide(self.decided_catalog().await?.1);
+            (catalog, permission) = decide(self.fresh_catalog().await?.1);
         }
-        self.require(&catalog, asker, &permission.wish())
+        self.require(&catalog, principal, &permission.action())
     }
 }

@@ -12,22 +12,24 @@ use bytes::Bytes;
 use client::wire::{Blob, Code, CommandOutcome, CommandReply, ConsistencyParameter, SEQUENCE_HEADER, SESSION_HEADER};
 use environment::channel::oneshot;
 use environment::timeout;
-use machine::{Claim, Digest, FailureCode, Index, Outcome, Read, ReadValue, Reply, Sequence, SubmitError, upload_name};
+use machine::{
+    Digest, FailureCode, IdempotencyKey, Index, Outcome, Read, ReadValue, Reply, Sequence, SubmitError, upload_name,
+};
 use serde::Deserialize;
 
-use super::body::Expected;
+use super::body::BodyOptions;
 use super::extract::{UrlPath, UrlQuery, path_bytes};
 use super::problems::{CALL, READ, WRITE, problems};
-use super::takes::Asked;
+use super::takes::RequestTarget;
 use super::{Api, commands, documents, inner, tables};
-use crate::codes::{self, Refusal};
+use crate::codes::{self, ApiError};
 use crate::forward::Forward;
-use crate::limits::PIECE_BYTES;
-use crate::router::Work;
+use crate::limits::CHUNK_BYTES;
+use crate::router::PendingWrite;
 use client::wire::limits::BLOB_BYTES_MAX;
 
 /// The application table that stores the chunks.
-pub(super) const PIECES: &str = "pieces";
+pub(super) const CHUNKS_TABLE: &str = "pieces";
 /// The field of a collection's row that references the document's file.
 const DOCUMENT_FILE: &str = "/value";
 
@@ -49,7 +51,7 @@ pub(super) async fn store(
     State(api): State<Arc<Api>>,
     UrlPath(application): UrlPath<String>,
     request: Request,
-) -> Result<Json<Blob>, Refusal> {
+) -> Result<Json<Blob>, ApiError> {
     let mut headers = request.headers().clone();
     // Ignore the session headers. Each upload is a separate blob, independent of the command that later references it.
     for name in [SESSION_HEADER, SEQUENCE_HEADER] {
@@ -82,8 +84,8 @@ pub(super) async fn read_field(
     State(api): State<Arc<Api>>,
     uri: Uri,
     UrlQuery(parameters): UrlQuery<ConsistencyParameter>,
-) -> Result<Response, Refusal> {
-    let [application, field] = [2, 8].map(|place| String::from_utf8_lossy(&path_bytes(&uri, place)).into_owned());
+) -> Result<Response, ApiError> {
+    let [application, field] = [2, 8].map(|position| String::from_utf8_lossy(&path_bytes(&uri, position)).into_owned());
     let Json(answer) = tables::row(State(api.clone()), uri, UrlQuery(parameters)).await?;
     let pointer = match field.starts_with('/') {
         true => field.clone(),
@@ -94,23 +96,23 @@ pub(super) async fn read_field(
     // The rest of a collection's row is JSON that a user wrote, and can name any file.
     let found = found.filter(|_| pointer == DOCUMENT_FILE || !api.cluster.catalog().is_builtin_documents(&application));
     let Some(blob) = found.and_then(|found| Blob::deserialize(found).ok()) else {
-        let why = format!("the field {field:?} of the row's document does not reference a blob");
-        return Err(Refusal::new(Code::RowNotFound, why).at(Index(answer.index)));
+        let detail = format!("the field {field:?} of the row's document does not reference a blob");
+        return Err(ApiError::new(Code::RowNotFound, detail).at(Index(answer.index)));
     };
     // Read the first chunk now, so that a missing blob is reported before the response starts.
     read(&api, application.clone(), &blob, 0)
         .await
-        .map_err(|error| Refusal::new(Code::RowNotFound, error.to_string()).at(Index(answer.index)))?;
+        .map_err(|error| ApiError::new(Code::RowNotFound, error.to_string()).at(Index(answer.index)))?;
     Ok(self::answer(api, &application, blob).into_response())
 }
 
 /// Rejects a multipart form, which would otherwise be stored together with its boundaries and part headers.
-fn check_media(headers: &HeaderMap) -> Result<(), Refusal> {
+fn check_media(headers: &HeaderMap) -> Result<(), ApiError> {
     let media = headers
         .get(header::CONTENT_TYPE)
         .map_or(&b""[..], HeaderValue::as_bytes);
     match media.to_ascii_lowercase().starts_with(b"multipart/") {
-        true => Err(Refusal::new(
+        true => Err(ApiError::new(
             Code::UnsupportedMediaType,
             "multipart forms are not supported, so the request had no effect: send the file as the request body, \
                  with its own content type (curl --data-binary @FILE -H 'content-type: image/png')",
@@ -120,11 +122,11 @@ fn check_media(headers: &HeaderMap) -> Result<(), Refusal> {
 }
 
 /// Checks an upload's content type and waits for a permit. Hold the permit for as long as the [`Upload`] is in memory.
-pub(super) async fn admit<'a>(api: &'a Api, headers: &HeaderMap) -> Result<impl Sized + use<'a>, Refusal> {
+pub(super) async fn admit<'a>(api: &'a Api, headers: &HeaderMap) -> Result<impl Sized + use<'a>, ApiError> {
     check_media(headers)?;
     let Ok(Ok(permit)) = timeout(&api.environment, api.limits.hold_max, api.blobs.acquire()).await else {
-        let why = "too many uploads are in progress".to_owned();
-        return Err(codes::of_submit(&SubmitError::Overloaded(why)));
+        let detail = "too many uploads are in progress".to_owned();
+        return Err(codes::from_submit_error(&SubmitError::Overloaded(detail)));
     };
     Ok(permit)
 }
@@ -142,15 +144,15 @@ impl Upload {
         application: &str,
         headers: &HeaderMap,
         request: Request,
-    ) -> Result<Upload, Refusal> {
-        let expected = Expected {
+    ) -> Result<Upload, ApiError> {
+        let expected = BodyOptions {
             bytes_max: BLOB_BYTES_MAX,
             what: "a blob",
             as_is: true,
         };
-        let asked = Asked::of(&request);
-        let request = api.take_expected(request, expected).await?;
-        let unique = match commands::claim_of(headers)? {
+        let route = RequestTarget::of(&request);
+        let request = api.buffer_request_with(request, expected).await?;
+        let unique = match commands::idempotency_key(headers)? {
             Some(claim) => {
                 require_own_session(api, application, claim, &request).await?;
                 repeatable_id(api, claim, &request).await?
@@ -168,33 +170,33 @@ impl Upload {
         let blob = Blob {
             media: media.unwrap_or("application/octet-stream").to_owned(),
             bytes: bytes.len() as u64,
-            upload: upload_name(asked.collection(), unique),
-            pieces: u32::try_from(bytes.len().div_ceil(PIECE_BYTES)).unwrap_or(u32::MAX),
+            upload: upload_name(route.collection(), unique),
+            pieces: u32::try_from(bytes.len().div_ceil(CHUNK_BYTES)).unwrap_or(u32::MAX),
         };
         Ok(Upload { blob, bytes })
     }
 
     /// Stores the chunks. They expire after an hour unless a write references them.
-    pub async fn store(&self, api: &Arc<Api>, application: &str, headers: &HeaderMap) -> Result<(), Refusal> {
+    pub async fn store(&self, api: &Arc<Api>, application: &str, headers: &HeaderMap) -> Result<(), ApiError> {
         // The session and sequence number belong to the write that references the chunks.
         let mut inner_headers = headers.clone();
         for name in [SESSION_HEADER, SEQUENCE_HEADER] {
             inner_headers.remove(name);
         }
         let upload = &self.blob.upload;
-        for (number, piece) in (0_u32..).zip(self.bytes.chunks(PIECE_BYTES)) {
+        for (number, chunk) in (0_u32..).zip(self.bytes.chunks(CHUNK_BYTES)) {
             let length = u8::try_from(upload.len()).unwrap_or_default();
-            let payload = [&[length], upload.as_bytes(), &number.to_le_bytes(), piece].concat();
+            let payload = [&[length], upload.as_bytes(), &number.to_le_bytes(), chunk].concat();
             let path = format!("/v1/apps/{}/commands/piece", client::escape(application));
             let body = ("application/octet-stream", payload);
             let request = inner::request(&inner_headers, (Method::POST, &path), body)?;
             let names = (application.to_owned(), "piece".to_owned());
-            let response = commands::submit_first(State(api.clone()), names, request).await;
-            let reply: CommandReply = inner::answer(response.map_err(without_pieces)?)
+            let response = commands::submit_v1(State(api.clone()), names, request).await;
+            let reply: CommandReply = inner::parse_response(response.map_err(add_blob_support_hint)?)
                 .await
-                .map_err(without_pieces)?;
+                .map_err(add_blob_support_hint)?;
             if reply.outcome == CommandOutcome::Refused {
-                return Err(documents::refusal_of(&reply.reply));
+                return Err(documents::error_from_refusal(&reply.reply));
             }
         }
         Ok(())
@@ -203,22 +205,22 @@ impl Upload {
 
 /// Identifies an upload in a session. A retry must get the same name, so that its write is the same command. Any other request
 /// must get a different name, because its chunks are stored before its write can be rejected.
-async fn repeatable_id(api: &Api, claim: Claim, request: &Forward) -> Result<Digest, Refusal> {
+async fn repeatable_id(api: &Api, claim: IdempotencyKey, request: &Forward) -> Result<Digest, ApiError> {
     let (sender, receiver) = oneshot::channel();
     let bytes = request.body.clone();
     api.environment.spawn_worker("edge-upload-digest", async move {
         let _ = sender.send(Digest::of(&bytes));
     });
     let stopped = |_| {
-        Refusal::new(
+        ApiError::new(
             Code::Unavailable,
             "this node is stopping, so the request had no effect. Use another node",
         )
     };
     let content = receiver.await.map_err(stopped)?;
-    let (session, sequence, asker) = (claim.session.0, claim.sequence.0, request.asker());
+    let (session, sequence, principal) = (claim.session.0, claim.sequence.0, request.principal());
     Ok(Digest::of(
-        format!("{content} {session} {sequence} {}", asker.name()).as_bytes(),
+        format!("{content} {session} {sequence} {}", principal.name()).as_bytes(),
     ))
 }
 
@@ -226,10 +228,15 @@ async fn repeatable_id(api: &Api, claim: Claim, request: &Forward) -> Result<Dig
 ///
 /// Only apply knows who owns a session. It checks the owner first, and never runs a command with sequence 0. If this probe
 /// gets no reply, the write that follows the upload is still rejected.
-async fn require_own_session(api: &Api, application: &str, claim: Claim, request: &Forward) -> Result<(), Refusal> {
+async fn require_own_session(
+    api: &Api,
+    application: &str,
+    claim: IdempotencyKey,
+    request: &Forward,
+) -> Result<(), ApiError> {
     let probe = machine::Request {
         caller: request.caller(&api.cluster.catalog()),
-        claim: Some(Claim {
+        claim: Some(IdempotencyKey {
             sequence: Sequence(0),
             ..claim
         }),
@@ -238,7 +245,7 @@ async fn require_own_session(api: &Api, application: &str, claim: Claim, request
         version: 1,
         payload: Bytes::new(),
     };
-    let work = Work {
+    let work = PendingWrite {
         bytes: 0,
         repeatable: true,
         time_max: api.limits.request_time_max,
@@ -248,13 +255,13 @@ async fn require_own_session(api: &Api, application: &str, claim: Claim, request
         Ok(Ok(Reply {
             index,
             outcome: Outcome::Failed(failure),
-        })) if failure.code() == FailureCode::PermissionDenied => Err(codes::of_failure(&failure, index)),
+        })) if failure.code() == FailureCode::PermissionDenied => Err(codes::from_failure(&failure, index)),
         Ok(_) | Err(_) => Ok(()),
     }
 }
 
 /// Adds a hint to the error if the application does not support blobs.
-fn without_pieces(mut refusal: Refusal) -> Refusal {
+fn add_blob_support_hint(mut refusal: ApiError) -> ApiError {
     if refusal.0.code == Code::UnknownCommand {
         refusal.0.detail += ". Its manifest must declare the command \"piece\" and the table \"pieces\" to accept blobs \
                  (sdk::Blob)";
@@ -274,29 +281,29 @@ pub(super) fn answer(api: Arc<Api>, application: &str, value: Blob) -> impl Into
         (header::CONTENT_SECURITY_POLICY, HeaderValue::from_static("sandbox")),
     ];
     let application = application.to_owned();
-    let pieces = futures::stream::unfold((api, value, 0), move |(api, value, place)| {
+    let pieces = futures::stream::unfold((api, value, 0), move |(api, value, position)| {
         let application = application.clone();
         async move {
-            if place >= value.pieces {
+            if position >= value.pieces {
                 return None;
             }
-            let piece = read(&api, application, &value, place).await;
-            Some((piece, (api, value, place + 1)))
+            let chunk = read(&api, application, &value, position).await;
+            Some((chunk, (api, value, position + 1)))
         }
     });
     (headers, Body::from_stream(pieces))
 }
 
-async fn read(api: &Api, application: String, value: &Blob, place: u32) -> Result<Bytes, std::io::Error> {
+async fn read(api: &Api, application: String, value: &Blob, position: u32) -> Result<Bytes, std::io::Error> {
     let read = Read::Get {
         application,
-        table: PIECES.to_owned(),
-        key: format!("{}/{place:08x}", value.upload).into(),
+        table: CHUNKS_TABLE.to_owned(),
+        key: format!("{}/{position:08x}", value.upload).into(),
     };
     // A stale read is sufficient, because the row that references the chunks was read on this node.
     match api.read(read, machine::Consistency::Stale).await {
         Ok(answer) => match answer.value {
-            ReadValue::Document(Some(piece)) => Ok(piece),
+            ReadValue::Document(Some(chunk)) => Ok(chunk),
             _ => Err(std::io::Error::other(
                 "part of the blob is missing: it has expired, or was deleted or replaced during the read",
             )),

@@ -10,7 +10,7 @@ use kafka::compression::{self, Budget};
 
 use super::Api;
 use super::headers::media_type;
-use crate::codes::Refusal;
+use crate::codes::ApiError;
 use crate::limits;
 
 /// Media types that mean plain JSON on every route. The last two are the defaults of browsers and curl.
@@ -32,16 +32,16 @@ pub(crate) enum Media {
 
 /// Rejects a body whose `Content-Type` the route does not accept. A JSON route also accepts a missing type and the
 /// defaults of curl and browsers, and leaves validation to the parser.
-pub(crate) fn check_media(headers: &HeaderMap, media: Media) -> Result<(), Refusal> {
-    let Some(announced) = headers.get(header::CONTENT_TYPE) else {
+pub(crate) fn check_media(headers: &HeaderMap, media: Media) -> Result<(), ApiError> {
+    let Some(declared) = headers.get(header::CONTENT_TYPE) else {
         return match media {
             Media::Json => Ok(()),
             Media::Lines => Err(unsupported("nothing", media)),
         };
     };
-    let kind = media_type(announced);
-    let announced = announced.to_str().unwrap_or_default();
-    let takes = match media {
+    let kind = media_type(declared);
+    let declared = declared.to_str().unwrap_or_default();
+    let is_accepted = match media {
         // `headers::check` has already rejected patch formats that the route does not implement.
         Media::Json => PLAIN_JSON.contains(&kind.as_str()) || kind.ends_with("+json"),
         Media::Lines => [
@@ -53,13 +53,13 @@ pub(crate) fn check_media(headers: &HeaderMap, media: Media) -> Result<(), Refus
         ]
         .contains(&kind.as_str()),
     };
-    match takes {
+    match is_accepted {
         true => Ok(()),
-        false => Err(unsupported(announced, media)),
+        false => Err(unsupported(declared, media)),
     }
 }
 
-fn unsupported(announced: &str, media: Media) -> Refusal {
+fn unsupported(declared: &str, media: Media) -> ApiError {
     let what = match media {
         Media::Json => {
             "send application/json, or send a batch of commands as application/x-ndjson to POST \
@@ -70,15 +70,15 @@ fn unsupported(announced: &str, media: Media) -> Refusal {
                  /v1/apps/{app}/commands/{command}"
         }
     };
-    Refusal::new(
+    ApiError::new(
         Code::UnsupportedMediaType,
-        format!("the content type {announced:?} is not supported by this route, so the request had no effect: {what}"),
+        format!("the content type {declared:?} is not supported by this route, so the request had no effect: {what}"),
     )
 }
 
 /// The options for reading a request body.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Expected<'w> {
+pub(crate) struct BodyOptions<'w> {
     /// The maximum size, in bytes.
     pub bytes_max: usize,
     /// A description of the body for error messages, such as "a command's payload".
@@ -89,8 +89,8 @@ pub(crate) struct Expected<'w> {
 
 /// Returns whether the content type is `application/octet-stream`.
 pub(crate) fn is_bytes(headers: &HeaderMap) -> bool {
-    let announced = headers.get(header::CONTENT_TYPE);
-    announced.is_some_and(|media| media.as_bytes().eq_ignore_ascii_case(b"application/octet-stream"))
+    let declared = headers.get(header::CONTENT_TYPE);
+    declared.is_some_and(|media| media.as_bytes().eq_ignore_ascii_case(b"application/octet-stream"))
 }
 
 /// Reads an entire body, and decompresses it if necessary.
@@ -98,20 +98,20 @@ pub(crate) async fn read(
     api: &Api,
     headers: &HeaderMap,
     body: Body,
-    Expected { bytes_max, what, as_is }: Expected<'_>,
-) -> Result<Bytes, Refusal> {
+    BodyOptions { bytes_max, what, as_is }: BodyOptions<'_>,
+) -> Result<Bytes, ApiError> {
     let (environment, limits) = (&api.environment, &api.limits);
-    let announced = headers
+    let declared = headers
         .get(header::CONTENT_LENGTH)
         .and_then(|value| value.to_str().ok())
         .and_then(|text| text.parse::<usize>().ok());
     // A client that sent `Expect` has not sent the body yet, so reject the request immediately.
-    if announced.is_some_and(|bytes| bytes > bytes_max) && headers.contains_key(header::EXPECT) {
+    if declared.is_some_and(|bytes| bytes > bytes_max) && headers.contains_key(header::EXPECT) {
         return Err(too_large(what, bytes_max));
     }
-    let is_packed = is_gzip_encoded(headers)?;
+    let is_gzip = is_gzip_encoded(headers)?;
     let mut body = body;
-    let mut arrived = Arrived::default();
+    let mut arrived = BodyBuffer::default();
     let mut before = 0;
     let ended = loop {
         match timeout(environment, limits.body_time_max, arrived.collect(&mut body, bytes_max)).await {
@@ -123,20 +123,22 @@ pub(crate) async fn read(
     match ended {
         // No accepted format starts with the gzip magic bytes, so a gzip body can be detected without
         // `Content-Encoding`.
-        Ok(Ok(())) => match arrived.whole() {
-            bytes if is_packed || (!as_is && bytes.starts_with(&GZIP)) => decompress(api, bytes, bytes_max, what).await,
+        Ok(Ok(())) => match arrived.into_bytes() {
+            bytes if is_gzip || (!as_is && bytes.starts_with(&GZIP_MAGIC)) => {
+                decompress(api, bytes, bytes_max, what).await
+            }
             bytes => Ok(bytes),
         },
-        Ok(Err(Ended::Broken(why))) => Err(Refusal::malformed(format!(
-            "the body could not be read: {why}; the request had no effect"
+        Ok(Err(BodyError::Broken(reason))) => Err(ApiError::malformed(format!(
+            "the body could not be read: {reason}; the request had no effect"
         ))),
-        Ok(Err(Ended::Past(read))) => {
+        Ok(Err(BodyError::TooLarge(read))) => {
             // Drain the body, because closing a socket with unread data could make the client miss the error response.
             let rest = discard(&mut body, limits::DISCARD_BYTES_MAX.saturating_sub(read));
             let _ = timeout(environment, limits::DISCARD_TIME_MAX, rest).await;
             Err(too_large(what, bytes_max))
         }
-        Err(_) => Err(Refusal::malformed(format!(
+        Err(_) => Err(ApiError::malformed(format!(
             "the body did not arrive within {} s, so the request had no effect: send it again",
             limits.body_time_max.as_secs()
         ))),
@@ -144,21 +146,21 @@ pub(crate) async fn read(
 }
 
 /// The gzip magic bytes (RFC 1952, section 2.3.1).
-const GZIP: [u8; 2] = [0x1f, 0x8b];
+const GZIP_MAGIC: [u8; 2] = [0x1f, 0x8b];
 
 /// Returns whether `Content-Encoding` names gzip, and rejects any other encoding or combination.
-fn is_gzip_encoded(headers: &HeaderMap) -> Result<bool, Refusal> {
+fn is_gzip_encoded(headers: &HeaderMap) -> Result<bool, ApiError> {
     let mut is_gzip = false;
     for encoding in headers.get_all(header::CONTENT_ENCODING) {
         match encoding.as_bytes().to_ascii_lowercase().as_slice() {
             b"" | b"identity" => {}
             b"gzip" | b"x-gzip" if !is_gzip => is_gzip = true,
             _ => {
-                let why = format!(
+                let reason = format!(
                     "the content encoding {encoding:?} is not supported, so the request had no effect: send the \
                          body uncompressed, or compressed once with gzip"
                 );
-                return Err(Refusal::new(Code::UnsupportedMediaType, why));
+                return Err(ApiError::new(Code::UnsupportedMediaType, reason));
             }
         }
     }
@@ -166,10 +168,10 @@ fn is_gzip_encoded(headers: &HeaderMap) -> Result<bool, Refusal> {
 }
 
 /// Decompresses on a worker thread. The output has the same size limit as an uncompressed body.
-async fn decompress(api: &Api, packed: Bytes, bytes_max: usize, what: &str) -> Result<Bytes, Refusal> {
+async fn decompress(api: &Api, compressed: Bytes, bytes_max: usize, what: &str) -> Result<Bytes, ApiError> {
     let mut time_left = limits::DECOMPRESSION_TIME_MAX;
     let plain = api.workers.run_within(&mut time_left, move |is_expired| {
-        compression::gunzip(&packed, bytes_max, Budget::for_client(is_expired))
+        compression::gunzip(&compressed, bytes_max, Budget::for_client(is_expired))
     });
     plain.await.map(Bytes::from).map_err(|error| {
         let (code, advice) = match error {
@@ -179,30 +181,30 @@ async fn decompress(api: &Api, packed: Bytes, bytes_max: usize, what: &str) -> R
             compression::Error::Expired => (Code::Overloaded, ": retry, or send it uncompressed"),
             compression::Error::Corrupt(_) => (Code::Malformed, ""),
         };
-        let why = format!("the gzip body cannot be decompressed: {error}; the request had no effect{advice}");
-        Refusal::new(code, why)
+        let reason = format!("the gzip body cannot be decompressed: {error}; the request had no effect{advice}");
+        ApiError::new(code, reason)
     })
 }
 
-enum Ended {
+enum BodyError {
     Broken(String),
-    Past(usize),
+    TooLarge(usize),
 }
 
 /// The part of a body that has been received so far.
 #[derive(Default)]
-struct Arrived {
+struct BodyBuffer {
     /// The first chunk. Most bodies have only one chunk, which then needs no copy.
     first: Bytes,
     joined: BytesMut,
 }
 
-impl Arrived {
+impl BodyBuffer {
     fn bytes(&self) -> usize {
         self.first.len() + self.joined.len()
     }
 
-    fn whole(self) -> Bytes {
+    fn into_bytes(self) -> Bytes {
         match self.joined.is_empty() {
             true => self.first,
             false => self.joined.freeze(),
@@ -210,15 +212,15 @@ impl Arrived {
     }
 
     /// Reads the rest of the body. This method is cancel-safe.
-    async fn collect(&mut self, body: &mut Body, bytes_max: usize) -> Result<(), Ended> {
+    async fn collect(&mut self, body: &mut Body, bytes_max: usize) -> Result<(), BodyError> {
         while let Some(frame) = body.frame().await {
-            let frame = frame.map_err(|error| Ended::Broken(error.to_string()))?;
+            let frame = frame.map_err(|error| BodyError::Broken(error.to_string()))?;
             let Ok(data) = frame.into_data() else {
                 continue; // trailers
             };
             let bytes = self.bytes() + data.len();
             if bytes > bytes_max {
-                return Err(Ended::Past(bytes));
+                return Err(BodyError::TooLarge(bytes));
             }
             if self.bytes() == 0 {
                 self.first = data;
@@ -244,8 +246,8 @@ async fn discard(body: &mut Body, bytes_max: usize) {
     }
 }
 
-fn too_large(what: &str, bytes_max: usize) -> Refusal {
-    Refusal::new(
+fn too_large(what: &str, bytes_max: usize) -> ApiError {
+    ApiError::new(
         Code::TooLarge,
         format!("{what} must not exceed {bytes_max} bytes; the request had no effect"),
     )

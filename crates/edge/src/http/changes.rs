@@ -20,11 +20,11 @@ use machine::{
 
 use super::body::{self, Media};
 use super::extract::UrlPath;
-use super::feed::{Feed, Form, last_event_id};
+use super::feed::{Feed, FeedFormat, last_event_id};
 use super::problems::{ANY, WRITE, problems};
-use super::sign_in::asker_of;
-use super::{Api, Now, apps, check_numbers, conversion, members, parse, parse_or_nothing, programs, quotes, rehearsal};
-use crate::codes::Refusal;
+use super::sign_in::principal_of;
+use super::{Api, Now, apps, check_numbers, conversion, members, parse, parse_optional, programs, quotes, rehearsal};
+use crate::codes::ApiError;
 use crate::limits::{DOCUMENT_BODY_BYTES_MAX, FOLLOW_PAUSE};
 
 problems!(ListProblems: ANY, &[Code::Unavailable]);
@@ -40,9 +40,9 @@ problems!(StepProblems: WRITE, &[Code::NotFound, Code::UnknownChange, Code::Chan
     get, path = "/v1/changes", tag = "changes", operation_id = "list_changes",
     responses((status = 200, description = "The changes, ordered by id.", body = ChangeList), ListProblems),
 )]
-pub(super) async fn list(State(api): State<Arc<Api>>, headers: HeaderMap) -> Result<Json<ChangeList>, Refusal> {
-    let (index, catalog) = api.decided_catalog().await?;
-    let (now, caller) = (api.now(), asker_of(&headers).caller);
+pub(super) async fn list(State(api): State<Arc<Api>>, headers: HeaderMap) -> Result<Json<ChangeList>, ApiError> {
+    let (index, catalog) = api.fresh_catalog().await?;
+    let (now, caller) = (api.now(), principal_of(&headers).caller);
     let changes = catalog
         .upgrades()
         .map(|upgrade| record(&catalog, upgrade, now, caller.as_ref()));
@@ -60,12 +60,12 @@ pub(super) async fn list(State(api): State<Arc<Api>>, headers: HeaderMap) -> Res
     get, path = "/v1/changes/all", tag = "changes", operation_id = "list_all_changes",
     responses((status = 200, description = "The changes, ordered by id.", body = AnyChangeList), ListProblems),
 )]
-pub(super) async fn list_all(State(api): State<Arc<Api>>, headers: HeaderMap) -> Result<Json<AnyChangeList>, Refusal> {
-    let (index, catalog) = api.decided_catalog().await?;
-    let (now, caller) = (api.now(), asker_of(&headers).caller);
+pub(super) async fn list_all(State(api): State<Arc<Api>>, headers: HeaderMap) -> Result<Json<AnyChangeList>, ApiError> {
+    let (index, catalog) = api.fresh_catalog().await?;
+    let (now, caller) = (api.now(), principal_of(&headers).caller);
     let show = |(id, change): (&ChangeId, &Change)| {
-        let has_quotes = quotes::are_shown(&catalog, change, caller.as_ref());
-        let blockers = quotes::blockers(machine::change::report(&catalog, *id, now.log).blockers, has_quotes);
+        let shows_data = quotes::may_see_data(&catalog, change, caller.as_ref());
+        let blockers = quotes::blockers(machine::change::report(&catalog, *id, now.log).blockers, shows_data);
         AnyChange {
             id: id.0,
             kind: change.subject.kind().to_owned(),
@@ -75,7 +75,7 @@ pub(super) async fn list_all(State(api): State<Arc<Api>>, headers: HeaderMap) ->
             confirm_by_ms: confirm_by(&catalog, *id, now),
             readiness: show_readiness(&catalog, change),
             blockers: show_blockers(&catalog, blockers, now),
-            history: show_history(change, has_quotes),
+            history: show_history(change, shows_data),
         }
     };
     Ok(Json(AnyChangeList {
@@ -86,7 +86,7 @@ pub(super) async fn list_all(State(api): State<Arc<Api>>, headers: HeaderMap) ->
 
 fn confirm_by(catalog: &Catalog, id: ChangeId, now: Now) -> Option<u64> {
     let deadline = catalog.guarded.get(&id)?.deadline?;
-    Some(now.by_clock(deadline))
+    Some(now.to_wall_clock(deadline))
 }
 
 /// Show a change
@@ -101,9 +101,9 @@ pub(super) async fn show(
     State(api): State<Arc<Api>>,
     UrlPath(id): UrlPath<u64>,
     headers: HeaderMap,
-) -> Result<Json<ChangeRecord>, Refusal> {
-    let caller = asker_of(&headers).caller;
-    let (_, catalog) = api.decided_catalog().await?;
+) -> Result<Json<ChangeRecord>, ApiError> {
+    let caller = principal_of(&headers).caller;
+    let (_, catalog) = api.fresh_catalog().await?;
     match catalog.upgrade_record(ChangeId(id)) {
         Some(upgrade) => Ok(Json(record(&catalog, upgrade, api.now(), caller.as_ref()))),
         None => Err(unknown(id)),
@@ -136,20 +136,20 @@ pub(super) async fn show(
     })),
     responses((status = 200, description = "The change's id.", body = Planned), PlanProblems),
 )]
-pub(super) async fn plan(State(api): State<Arc<Api>>, request: Request) -> Result<Response, Refusal> {
+pub(super) async fn plan(State(api): State<Arc<Api>>, request: Request) -> Result<Response, ApiError> {
     body::check_media(request.headers(), Media::Json)?;
-    let request = api.take(request, DOCUMENT_BODY_BYTES_MAX, "a plan").await?;
+    let request = api.buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a plan").await?;
     let (plan, safeguards) = super::internal_commands::parse_plan(&request.body, &api)?;
     // Apply repeats this check on every node. Checking here keeps an invalid manifest out of the log.
     plan.manifest
         .check()
-        .map_err(|error| Refusal::new(Code::ManifestInvalid, format!("{error}; the request had no effect")))?;
+        .map_err(|error| ApiError::new(Code::ManifestInvalid, format!("{error}; the request had no effect")))?;
     programs::require(&api, &plan.manifest, safeguards.contract.as_deref()).await?;
     let body = match safeguards.is_none() {
         true => Body::PlanApplication(plan),
         false => Body::PlanGuarded(PlanGuarded { plan, safeguards }),
     };
-    api.planned(request, body).await
+    api.propose_plan(request, body).await
 }
 
 /// Approve, abort, revert, confirm or finalize a change
@@ -170,17 +170,17 @@ pub(super) async fn step(
     State(api): State<Arc<Api>>,
     UrlPath((id, step)): UrlPath<(u64, String)>,
     request: Request,
-) -> Result<Response, Refusal> {
+) -> Result<Response, ApiError> {
     let step = step_named(&step)?;
     body::check_media(request.headers(), Media::Json)?;
-    let request = api.take(request, DOCUMENT_BODY_BYTES_MAX, "a step").await?;
-    let asked: StepRequest = parse_or_nothing(&request.body, "a step, {\"reason\"} or an empty body")?;
+    let request = api.buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a step").await?;
+    let requested: StepRequest = parse_optional(&request.body, "a step, {\"reason\"} or an empty body")?;
     let body = Body::ChangeStep(ChangeStep {
         change: ChangeId(id),
         step,
-        reason: asked.reason.unwrap_or_default(),
+        reason: requested.reason.unwrap_or_default(),
     });
-    api.done(request, body, false, |index| StepTaken {
+    api.propose_and_respond(request, body, false, |index| StepTaken {
         change: id,
         index: index.0,
     })
@@ -188,14 +188,14 @@ pub(super) async fn step(
 }
 
 /// Returns the step that a client may request under `name`.
-pub(super) fn step_named(name: &str) -> Result<Step, Refusal> {
+pub(super) fn step_named(name: &str) -> Result<Step, ApiError> {
     match name {
         "revert" => Ok(Step::Revert),
         "finalize" => Ok(Step::Finalize),
         "confirm" => Ok(Step::Confirm),
         "approve" => Ok(Step::Approve),
         "abort" => Ok(Step::Abort),
-        other => Err(Refusal::new(
+        other => Err(ApiError::new(
             Code::NotFound,
             format!("unknown step {other:?}: the steps are approve, revert, finalize, confirm and abort"),
         )),
@@ -217,15 +217,17 @@ pub(super) async fn without(
     State(api): State<Arc<Api>>,
     UrlPath(id): UrlPath<u64>,
     request: Request,
-) -> Result<Response, Refusal> {
+) -> Result<Response, ApiError> {
     body::check_media(request.headers(), Media::Json)?;
-    let request = api.take(request, DOCUMENT_BODY_BYTES_MAX, "a list of nodes").await?;
-    let asked: WithoutRequest = parse(&request.body, "{\"nodes\": [names]}")?;
+    let request = api
+        .buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a list of nodes")
+        .await?;
+    let requested: WithoutRequest = parse(&request.body, "{\"nodes\": [names]}")?;
     let body = Body::GoOnWithout(GoOnWithout {
         change: ChangeId(id),
-        nodes: members::named(&api.cluster.catalog(), &asked.nodes)?,
+        nodes: members::resolve_names(&api.cluster.catalog(), &requested.nodes)?,
     });
-    api.done(request, body, false, |index| StepTaken {
+    api.propose_and_respond(request, body, false, |index| StepTaken {
         change: id,
         index: index.0,
     })
@@ -252,30 +254,30 @@ pub(super) async fn watch(
     State(api): State<Arc<Api>>,
     UrlPath(id): UrlPath<u64>,
     headers: HeaderMap,
-) -> Result<Response, Refusal> {
-    let (_, catalog) = api.decided_catalog().await?;
+) -> Result<Response, ApiError> {
+    let (_, catalog) = api.fresh_catalog().await?;
     let Some((_, change, _)) = catalog.upgrade_record(ChangeId(id)) else {
         return Err(unknown(id));
     };
-    let form = Form::of(&headers);
-    if form.is_again(&headers) && change.stage.is_final() {
+    let form = FeedFormat::of(&headers);
+    if form.is_reconnect(&headers) && change.stage.is_final() {
         let last = change.history.last().map_or(id, |event| event.index.0);
         if last_event_id(&headers)? == Some(last) {
             return Ok(StatusCode::NO_CONTENT.into_response());
         }
     }
-    Ok(form.answer(Watch {
+    Ok(form.response(Watch {
         api,
         form,
-        caller: asker_of(&headers).caller,
+        caller: principal_of(&headers).caller,
         id: ChangeId(id),
-        shown: None,
+        last_sent: None,
         ended: false,
     }))
 }
 
-fn unknown(id: u64) -> Refusal {
-    Refusal::new(
+fn unknown(id: u64) -> ApiError {
+    ApiError::new(
         Code::UnknownChange,
         format!("change {id} does not exist or is no longer retained: `GET /v1/changes` lists the changes"),
     )
@@ -285,12 +287,12 @@ fn unknown(id: u64) -> Refusal {
 pub(super) const PLAN_FORM: &str = "a plan, {\"manifest\", \"code\", \"finalize\", \"confirm_within_ms\", \"revert_on_trap\", \"refusals_max\", \
      \"allow_breaking\", \"rehearse\", \"verify_data\"}";
 
-pub(super) fn read_plan(plan: PlanRequest, api: &Api) -> Result<(PlanApplication, Safeguards), Refusal> {
+pub(super) fn read_plan(plan: PlanRequest, api: &Api) -> Result<(PlanApplication, Safeguards), ApiError> {
     super::manifest_depth::check(&api.cluster.catalog(), &plan.manifest)?;
     for command in &plan.manifest.commands {
         let is_schema = |spec: &wire::SchemaSpec| spec.schema.is_object() || spec.schema.is_boolean();
         if let Some(spec) = command.schemas.iter().find(|spec| !is_schema(spec)) {
-            return Err(Refusal::malformed(format!(
+            return Err(ApiError::malformed(format!(
                 "the schema of version {} of command {} is invalid: `schema` must be an object or a boolean; the \
                      request had no effect",
                 spec.version, command.name
@@ -298,11 +300,16 @@ pub(super) fn read_plan(plan: PlanRequest, api: &Api) -> Result<(PlanApplication
         }
     }
     check_numbers([plan.confirm_within_ms, plan.refusals_max])?;
-    if let Some(asked) = &plan.rehearse {
-        check_numbers([asked.commands, asked.for_ms, asked.one_in, asked.differences_max])?;
+    if let Some(requested) = &plan.rehearse {
+        check_numbers([
+            requested.commands,
+            requested.for_ms,
+            requested.one_in,
+            requested.differences_max,
+        ])?;
     }
     let contract = apps::read_contract(&plan.manifest)
-        .map_err(|why| Refusal::malformed(format!("invalid manifest: {why}; the request had no effect")))?;
+        .map_err(|reason| ApiError::malformed(format!("invalid manifest: {reason}; the request had no effect")))?;
     let mut safeguards = Safeguards {
         confirm_within_ms: plan.confirm_within_ms,
         revert_on_trap: plan.revert_on_trap.unwrap_or(!plan.finalize),
@@ -314,7 +321,7 @@ pub(super) fn read_plan(plan: PlanRequest, api: &Api) -> Result<(PlanApplication
         thorough: false,
     };
     // The flag matters only for a change that is rehearsed or can revert automatically.
-    safeguards.thorough = safeguards.rehearse.is_some() || safeguards.may_go_back();
+    safeguards.thorough = safeguards.rehearse.is_some() || safeguards.may_revert();
     let plan = PlanApplication {
         manifest: apps::read_manifest(plan.manifest),
         code: read_code(plan.code, api.meter)?,
@@ -323,12 +330,12 @@ pub(super) fn read_plan(plan: PlanRequest, api: &Api) -> Result<(PlanApplication
     Ok((plan, safeguards))
 }
 
-fn read_code(code: CodeSource, meter_default: MeterNumber) -> Result<machine::Code, Refusal> {
+fn read_code(code: CodeSource, meter_default: MeterNumber) -> Result<machine::Code, ApiError> {
     match code {
         CodeSource::Native => Ok(machine::Code::Native),
         CodeSource::Module { digest, meter } => Ok(machine::Code::Wasm {
             module: Digest::parse(&digest).ok_or_else(|| {
-                Refusal::malformed(format!(
+                ApiError::malformed(format!(
                     "{digest:?} is not a SHA-256 digest: specify 64 hexadecimal digits; the request had no effect"
                 ))
             })?,
@@ -347,7 +354,7 @@ pub(super) fn record(
     let blockers = machine::change::report(catalog, id, now.log).blockers;
     let guarded = catalog.guarded.get(&id);
     let refusals_max = guarded.and_then(|guarded| guarded.safeguards.refusals_max);
-    let has_quotes = quotes::are_shown(catalog, change, to);
+    let shows_data = quotes::may_see_data(catalog, change, to);
     let mut record = ChangeRecord {
         id: id.0,
         kind: ChangeKind::Application,
@@ -371,23 +378,23 @@ pub(super) fn record(
         rehearsal: rehearsal::record(catalog, id),
         verified: conversion::verified(catalog, id),
         readiness: show_readiness(catalog, change),
-        blockers: show_blockers(catalog, quotes::blockers(blockers, has_quotes), now),
-        history: show_history(change, has_quotes),
+        blockers: show_blockers(catalog, quotes::blockers(blockers, shows_data), now),
+        history: show_history(change, shows_data),
     };
-    if !has_quotes {
-        quotes::withhold(&mut record);
+    if !shows_data {
+        quotes::redact_record(&mut record);
     }
     record
 }
 
-fn show_history(change: &Change, has_quotes: bool) -> Vec<wire::ChangeEvent> {
+fn show_history(change: &Change, shows_data: bool) -> Vec<wire::ChangeEvent> {
     let show = |event: &ChangeEvent| wire::ChangeEvent {
         index: event.index.0,
         time_ms: event.time.0,
         code: event.what.code().to_owned(),
-        what: match has_quotes {
+        what: match shows_data {
             true => event.to_string(),
-            false => quotes::event_without(event).to_string(),
+            false => quotes::redacted_event(event).to_string(),
         },
     };
     change.history.iter().map(show).collect()
@@ -398,7 +405,7 @@ pub(super) fn show_blockers(catalog: &Catalog, blockers: Vec<Blocker>, now: Now)
     let show = |blocker: Blocker| wire::Blocker {
         node: blocker.node.map(|node| node.0),
         name: blocker.node.map(|node| catalog.node_name(node)),
-        since_ms: now.by_clock(blocker.since),
+        since_ms: now.to_wall_clock(blocker.since),
         code: blocker.what.code().to_owned(),
         what: blocker.what.to_string(),
     };
@@ -448,10 +455,10 @@ fn show_readiness(catalog: &Catalog, change: &Change) -> Vec<NodeReadiness> {
 
 struct Watch {
     api: Arc<Api>,
-    form: Form,
+    form: FeedFormat,
     caller: Option<Caller>,
     id: ChangeId,
-    shown: Option<ChangeRecord>,
+    last_sent: Option<ChangeRecord>,
     ended: bool,
 }
 
@@ -465,8 +472,8 @@ impl Feed for Watch {
             };
             // Compare records built for a fixed time, so that a blocker's growing age does not count as an update.
             let timeless = record(&catalog, upgrade, Now::default(), self.caller.as_ref());
-            if self.shown.as_ref() != Some(&timeless) {
-                self.shown = Some(timeless);
+            if self.last_sent.as_ref() != Some(&timeless) {
+                self.last_sent = Some(timeless);
                 let (_, change, _) = upgrade;
                 self.ended = change.stage.is_final();
                 let mut out = Vec::new();
@@ -507,7 +514,7 @@ impl Watch {
         }
         .fuse();
         let heartbeat = environment.sleep(self.api.limits.heartbeat).fuse();
-        let stopped = self.api.stopping.said().fuse();
+        let stopped = self.api.stopping.triggered().fuse();
         futures::pin_mut!(applied, heartbeat, stopped);
         futures::select_biased! {
             () = applied => Woken::Applied,

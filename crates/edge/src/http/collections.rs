@@ -19,7 +19,7 @@ use axum::response::{IntoResponse, Response};
 use client::wire::{
     Code, Collection, CollectionList, CollectionRules, IndexSpec, Manifest, ModuleStored, Planned, StepTaken, TableSpec,
 };
-use machine::{Catalog, ChangeId, Consistency, Level, Read, ReadValue, Right, Stage, Wish};
+use machine::{Action, Catalog, ChangeId, Consistency, Level, Read, ReadValue, Right, Stage};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -27,14 +27,14 @@ use serde_json::json;
 pub use self::builtin::Documents;
 pub(super) use self::builtin::next_version;
 use self::expiry::ExpiryImpact;
-use super::blobs::PIECES;
+use super::blobs::CHUNKS_TABLE;
 use super::body::{self, Media};
 use super::documents::{input, preconditions};
 use super::extract::{Parameters, UrlPath, UrlQuery, parameter_bytes};
 use super::problems::{ANY, WRITE, problems};
-use super::sign_in::asker_of;
+use super::sign_in::principal_of;
 use super::{Api, changes, documents, inner, modules, parse};
-use crate::codes::{self, Refusal};
+use crate::codes::{self, ApiError};
 use crate::limits::{DOCUMENT_BODY_BYTES_MAX, REROUTE_PAUSE};
 
 /// The application that owns the collections.
@@ -42,9 +42,9 @@ pub(super) const APPLICATION: &str = "documents";
 /// The table that stores previous versions of documents.
 pub(super) const HISTORY: &str = "history";
 /// The application's internal tables, which are not collections.
-const OWN: [&str; 2] = [HISTORY, PIECES];
+const INTERNAL_TABLES: [&str; 2] = [HISTORY, CHUNKS_TABLE];
 /// The JSON pointer to the user's document within a row.
-const WITHIN: &str = "/document";
+const DOCUMENT_POINTER: &str = "/document";
 /// The shape of every collection's table.
 const SHAPE: u16 = 1;
 
@@ -61,8 +61,8 @@ problems!(ChangeProblems: WRITE, &[
     get, path = "/v1/collections", tag = "documents", operation_id = "list_collections",
     responses((status = 200, description = "The collections, ordered by name.", body = CollectionList), ListProblems),
 )]
-pub(super) async fn list(State(api): State<Arc<Api>>) -> Result<Json<CollectionList>, Refusal> {
-    let (index, catalog) = api.decided_catalog().await?;
+pub(super) async fn list(State(api): State<Arc<Api>>) -> Result<Json<CollectionList>, ApiError> {
+    let (index, catalog) = api.fresh_catalog().await?;
     let manifest = api.collections_manifest(&catalog)?;
     Ok(Json(CollectionList {
         index: index.0,
@@ -79,8 +79,8 @@ pub(super) async fn list(State(api): State<Arc<Api>>) -> Result<Json<CollectionL
 pub(super) async fn show(
     State(api): State<Arc<Api>>,
     UrlPath(name): UrlPath<String>,
-) -> Result<Json<Collection>, Refusal> {
-    let (_, catalog) = api.decided_catalog().await?;
+) -> Result<Json<Collection>, ApiError> {
+    let (_, catalog) = api.fresh_catalog().await?;
     let rules = rules_of(&api, &catalog, &name)?.ok_or_else(|| unknown(&name))?;
     Ok(Json(Collection { name, rules }))
 }
@@ -111,15 +111,15 @@ pub(super) async fn set(
     State(api): State<Arc<Api>>,
     UrlPath(name): UrlPath<String>,
     request: Request,
-) -> Result<Response, Refusal> {
+) -> Result<Response, ApiError> {
     check(&name)?;
     let parameters = SetParameters::of(request.uri())?;
     let headers = request.headers().clone();
     let Some(rules) = read_rules(&api, request).await? else {
         require(&api, &headers, &name).await?;
-        return Ok(Changed::new(None, true).answer(name));
+        return Ok(Changed::new(None, true).into_response(name));
     };
-    let active = rules_of(&api, &api.decided_catalog().await?.1, &name)?.unwrap_or_default();
+    let active = rules_of(&api, &api.fresh_catalog().await?.1, &name)?.unwrap_or_default();
     input::check_rules(&rules, &active)?;
     permanent_drop::require_finished(&api, &headers, &name).await?;
     if let Some(schema) = rules.schema.as_ref().filter(|_| rules.schema != active.schema) {
@@ -128,15 +128,15 @@ pub(super) async fn set(
     }
     let (before, confirmed) = (active.expire_after_ms, parameters.shorten_expiry);
     let changed = expiry::set_rules(&api, &headers, &name, &rules, before, confirmed).await?;
-    Ok(changed.answer(name))
+    Ok(changed.into_response(name))
 }
 
 /// Reads the body of a `PUT`. Returns `None` if it is empty.
-async fn read_rules(api: &Api, request: Request) -> Result<Option<CollectionRules>, Refusal> {
+async fn read_rules(api: &Api, request: Request) -> Result<Option<CollectionRules>, ApiError> {
     preconditions::reject_others(request.headers(), &[])?;
     body::check_media(request.headers(), Media::Json)?;
     let request = api
-        .take(request, DOCUMENT_BODY_BYTES_MAX, "a collection's rules")
+        .buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a collection's rules")
         .await?;
     if request.body.is_empty() {
         return Ok(None);
@@ -156,13 +156,15 @@ pub(super) async fn confirm_unchanged(api: &Api, catalog: &Catalog, name: &str, 
     let active = rules_of(api, catalog, name).ok()??;
     let rules = read_rules(api, request).await.ok()?;
     let is_unchanged = rules.is_none_or(|rules| rules == active);
-    is_unchanged.then(|| Changed::new(None, true).answer(name.to_owned()))
+    is_unchanged.then(|| Changed::new(None, true).into_response(name.to_owned()))
 }
 
 /// Returns whether a response to the caller may include ids, values and counts of the collection's documents.
 fn may_read(api: &Api, headers: &HeaderMap, name: &str) -> bool {
-    let wish = Wish::within(Right::Read, APPLICATION, name);
-    api.cluster.catalog().allows(asker_of(headers).caller.as_ref(), &wish)
+    let permission = Action::within(Right::Read, APPLICATION, name);
+    api.cluster
+        .catalog()
+        .allows(principal_of(headers).caller.as_ref(), &permission)
 }
 
 /// The query string of a change of rules.
@@ -176,12 +178,12 @@ pub(super) struct SetParameters {
 
 impl SetParameters {
     /// Parses the query string. It ignores unknown parameters, because 0.2.0 did on this route.
-    fn of(uri: &Uri) -> Result<SetParameters, Refusal> {
+    fn of(uri: &Uri) -> Result<SetParameters, ApiError> {
         let shorten_expiry = match parameter_bytes(uri, "shorten_expiry").as_deref() {
             None | Some(b"false") => false,
             Some(b"true") => true,
             Some(_) => {
-                return Err(Refusal::malformed(
+                return Err(ApiError::malformed(
                     "shorten_expiry must be true or false; the request had no effect",
                 ));
             }
@@ -209,10 +211,10 @@ pub(super) async fn drop_one(
     UrlPath(name): UrlPath<String>,
     UrlQuery(parameters): UrlQuery<DropParameters>,
     headers: HeaderMap,
-) -> Result<Response, Refusal> {
+) -> Result<Response, ApiError> {
     check(&name)?;
     preconditions::reject_others(&headers, &[])?;
-    let (_, catalog) = api.decided_catalog().await?;
+    let (_, catalog) = api.fresh_catalog().await?;
     let is_repeated = parameters.for_good && permanent_drop::is_pending(&catalog, &name);
     if !exists(&catalog, &name) && !is_repeated {
         return Err(unknown(&name));
@@ -222,7 +224,7 @@ pub(super) async fn drop_one(
     } else {
         change(&api, &headers, &|manifest| remove_collection(manifest, &name)).await?
     };
-    Ok(changed.answer(name))
+    Ok(changed.into_response(name))
 }
 
 /// The query string of a request to drop a collection.
@@ -239,29 +241,29 @@ impl Parameters for DropParameters {
 }
 
 /// Returns whether `table` is an internal table that all collections share.
-pub(super) fn is_own(table: &str) -> bool {
-    OWN.contains(&table)
+pub(super) fn is_internal_table(table: &str) -> bool {
+    INTERNAL_TABLES.contains(&table)
 }
 
 /// Returns whether a collection exists in `catalog`. Fails if the name is invalid, or if the application is a user's own.
-fn find_in(api: &Api, catalog: &Catalog, name: &str) -> Result<bool, Refusal> {
+fn find_in(api: &Api, catalog: &Catalog, name: &str) -> Result<bool, ApiError> {
     check(name)?;
-    if catalog.in_force(APPLICATION).is_some() {
+    if catalog.active_version(APPLICATION).is_some() {
         api.builtin()?.check_origin(catalog)?;
     }
     Ok(exists(catalog, name))
 }
 
 /// Returns whether a collection exists, even if this node has not applied its creation yet.
-pub(super) async fn find(api: &Api, name: &str) -> Result<bool, Refusal> {
+pub(super) async fn find(api: &Api, name: &str) -> Result<bool, ApiError> {
     if find_in(api, &api.cluster.catalog(), name)? {
         return Ok(true);
     }
-    find_in(api, &api.decided_catalog().await?.1, name)
+    find_in(api, &api.fresh_catalog().await?.1, name)
 }
 
 /// Creates a collection without rules if it does not exist.
-pub(super) async fn require(api: &Arc<Api>, headers: &HeaderMap, name: &str) -> Result<(), Refusal> {
+pub(super) async fn require(api: &Arc<Api>, headers: &HeaderMap, name: &str) -> Result<(), ApiError> {
     require_with(api, headers, name, &CollectionRules::default()).await
 }
 
@@ -271,7 +273,7 @@ pub(super) async fn require_with(
     headers: &HeaderMap,
     name: &str,
     rules: &CollectionRules,
-) -> Result<(), Refusal> {
+) -> Result<(), ApiError> {
     if find_in(api, &api.cluster.catalog(), name)? {
         return Ok(());
     }
@@ -284,29 +286,29 @@ pub(super) async fn require_with(
     let changed = change(api, headers, &add).await?;
     match changed.done {
         true => Ok(()),
-        false => Err(Refusal::new(
+        false => Err(ApiError::new(
             Code::Unavailable,
             format!("collection {name} is still being created, so nothing was written: retry after a delay"),
         )),
     }
 }
 
-pub(super) fn unknown(name: &str) -> Refusal {
+pub(super) fn unknown(name: &str) -> ApiError {
     let detail = format!("collection {name:?} does not exist: `GET /v1/collections` lists the collections");
-    Refusal::new(Code::UnknownTable, detail)
+    ApiError::new(Code::UnknownTable, detail)
 }
 
 /// Rejects an invalid or reserved collection name.
-fn check(name: &str) -> Result<(), Refusal> {
+fn check(name: &str) -> Result<(), ApiError> {
     if !machine::manifest::is_name(name) {
-        let why = format!(
+        let detail = format!(
             "{name:?} is not a valid collection name: start with a letter, and use only a-z 0-9 - _; the request had \
              no effect"
         );
-        return Err(Refusal::new(Code::UnknownTable, why));
+        return Err(ApiError::new(Code::UnknownTable, detail));
     }
-    match OWN.contains(&name) {
-        true => Err(Refusal::new(
+    match INTERNAL_TABLES.contains(&name) {
+        true => Err(ApiError::new(
             Code::UnknownTable,
             format!(
                 "{name:?} is reserved for an internal table: choose another collection name; the request had no \
@@ -323,12 +325,12 @@ fn has(manifest: &Manifest, name: &str) -> bool {
 
 /// Returns whether the active version has a table for the collection, and is not deleting it.
 pub(super) fn exists(catalog: &Catalog, name: &str) -> bool {
-    let active = catalog.in_force(APPLICATION);
+    let active = catalog.active_version(APPLICATION);
     active.is_some_and(|version| version.manifest.table(name).is_some()) && !permanent_drop::is_pending(catalog, name)
 }
 
 /// Returns a collection's rules, or `None` if it does not exist.
-pub(super) fn rules_of(api: &Api, catalog: &Catalog, name: &str) -> Result<Option<CollectionRules>, Refusal> {
+pub(super) fn rules_of(api: &Api, catalog: &Catalog, name: &str) -> Result<Option<CollectionRules>, ApiError> {
     let Some(mut manifest) = api.collections_manifest(catalog)? else {
         return Ok(None);
     };
@@ -338,7 +340,7 @@ pub(super) fn rules_of(api: &Api, catalog: &Catalog, name: &str) -> Result<Optio
 
 fn collections_of(manifest: &Manifest) -> Vec<Collection> {
     let collections = manifest.tables.iter().filter(|table| {
-        !is_own(&table.name) && !manifest.config.get(&table.name).is_some_and(permanent_drop::is_marker)
+        !is_internal_table(&table.name) && !manifest.config.get(&table.name).is_some_and(permanent_drop::is_marker)
     });
     let show = |table: &TableSpec| {
         let rules = manifest.config.get(&table.name).cloned().unwrap_or_default();
@@ -360,7 +362,7 @@ fn collections_of(manifest: &Manifest) -> Vec<Collection> {
 /// Converts a field path within the row to the corresponding path within the user's document.
 fn outer_field(field: &str) -> String {
     let field = field.strip_prefix('/').unwrap_or(field);
-    let within = WITHIN.trim_start_matches('/');
+    let within = DOCUMENT_POINTER.trim_start_matches('/');
     let field = field.strip_prefix(within).and_then(|field| field.strip_prefix('/'));
     field.unwrap_or_default().to_owned()
 }
@@ -371,7 +373,7 @@ fn put_collection(manifest: &mut Manifest, name: &str, rules: &CollectionRules) 
         fields: index
             .fields
             .iter()
-            .map(|field| format!("{WITHIN}/{}", field.strip_prefix('/').unwrap_or(field)))
+            .map(|field| format!("{DOCUMENT_POINTER}/{}", field.strip_prefix('/').unwrap_or(field)))
             .collect(),
         ..index.clone()
     };
@@ -438,7 +440,7 @@ impl Changed {
         }
     }
 
-    fn answer(self, name: String) -> Response {
+    fn into_response(self, name: String) -> Response {
         let status = if self.done {
             StatusCode::OK
         } else {
@@ -456,12 +458,12 @@ impl Changed {
 }
 
 /// Installs or upgrades the module if necessary, so that its commands and queries can be used.
-async fn require_module(api: &Arc<Api>, headers: &HeaderMap) -> Result<(), Refusal> {
+async fn require_module(api: &Arc<Api>, headers: &HeaderMap) -> Result<(), ApiError> {
     if change(api, headers, &|_| ()).await?.done {
         return Ok(());
     }
-    let why = "the documents module is still being installed: retry later; the collection was not changed";
-    Err(Refusal::new(Code::Unavailable, why))
+    let detail = "the documents module is still being installed: retry later; the collection was not changed";
+    Err(ApiError::new(Code::Unavailable, detail))
 }
 
 /// Applies `alter` to the active manifest and plans the result, after any running change of the application has ended.
@@ -470,32 +472,32 @@ async fn change(
     api: &Arc<Api>,
     headers: &HeaderMap,
     alter: &(dyn Fn(&mut Manifest) + Send + Sync),
-) -> Result<Changed, Refusal> {
+) -> Result<Changed, ApiError> {
     let deadline = api.environment.clock.now() + api.limits.hold_max;
     loop {
-        let (_, catalog) = api.decided_catalog().await?;
+        let (_, catalog) = api.fresh_catalog().await?;
         if catalog.cluster.level == Level(0) {
             // A new cluster briefly has a leader but not yet its first entry, which sets the level.
             if api.environment.clock.now() > deadline {
-                let why = "the cluster is still initializing, so the request had no effect: retry after a delay";
-                return Err(Refusal::new(Code::Unavailable, why));
+                let detail = "the cluster is still initializing, so the request had no effect: retry after a delay";
+                return Err(ApiError::new(Code::Unavailable, detail));
             }
             api.environment.sleep(REROUTE_PAUSE).await;
             continue;
         }
         if let Some((id, ..)) = catalog.running_change(APPLICATION) {
-            if duplicate(api, headers, &catalog, id).is_some() {
+            if unique_violation(api, headers, &catalog, id).is_some() {
                 // The change is blocked by duplicates, and the request that planned it is no longer waiting to abort
                 // it.
                 abort(api, headers, id).await?;
                 continue;
             }
             if api.environment.clock.now() > deadline {
-                let why = format!(
+                let detail = format!(
                     "change {id} of the collections is still in progress, so the request had no effect: `GET \
                          /v1/changes/{id}` shows its blockers"
                 );
-                return Err(Refusal::new(Code::ChangeRefused, why));
+                return Err(ApiError::new(Code::ChangeRefused, detail));
             }
             api.environment.sleep(REROUTE_PAUSE).await;
             continue;
@@ -506,20 +508,25 @@ async fn change(
         permanent_drop::check_preserved(&catalog, &manifest)?;
         let version = manifest.version;
         let refused = match plan(api, headers, &catalog, manifest).await {
-            Ok(change) => return ended(api, headers, change).await,
+            Ok(change) => return wait_for_change(api, headers, change).await,
             Err(refusal) => refusal,
         };
         // Retry if the plan lost a race with a concurrent change.
-        let (_, now) = api.decided_catalog().await?;
-        let came_between = now.running_change(APPLICATION).is_some() || next_version(&now) != version;
-        if refused.code() != Code::ChangeRefused || !came_between {
+        let (_, now) = api.fresh_catalog().await?;
+        let lost_race = now.running_change(APPLICATION).is_some() || next_version(&now) != version;
+        if refused.code() != Code::ChangeRefused || !lost_race {
             return Err(refused);
         }
     }
 }
 
 /// Uploads the module unless it is already active, and plans the change.
-async fn plan(api: &Arc<Api>, headers: &HeaderMap, catalog: &Catalog, manifest: Manifest) -> Result<ChangeId, Refusal> {
+async fn plan(
+    api: &Arc<Api>,
+    headers: &HeaderMap,
+    catalog: &Catalog,
+    manifest: Manifest,
+) -> Result<ChangeId, ApiError> {
     let release = api.builtin()?.release(catalog);
     if !release.is_active(catalog) {
         let (module, digest) = (&release.module, release.digest);
@@ -527,17 +534,17 @@ async fn plan(api: &Arc<Api>, headers: &HeaderMap, catalog: &Catalog, manifest: 
         let body = ("application/octet-stream", module.clone());
         let upload = inner::request(headers, (Method::PUT, &path), body)?;
         let stored = modules::store(State(api.clone()), UrlPath(digest.to_string()), upload).await?;
-        inner::answer::<ModuleStored>(stored).await?;
+        inner::parse_response::<ModuleStored>(stored).await?;
     }
     let plan = serde_json::to_vec(&release.plan(manifest)).unwrap_or_default();
     let plan = inner::request(headers, (Method::POST, "/v1/changes"), ("application/json", plan))?;
     let planned = changes::plan(State(api.clone()), plan).await?;
-    let Planned { change } = inner::answer(planned).await?;
+    let Planned { change } = inner::parse_response(planned).await?;
     Ok(ChangeId(change))
 }
 
 /// Waits until a change ends or the request's hold time expires.
-async fn ended(api: &Arc<Api>, headers: &HeaderMap, id: ChangeId) -> Result<Changed, Refusal> {
+async fn wait_for_change(api: &Arc<Api>, headers: &HeaderMap, id: ChangeId) -> Result<Changed, ApiError> {
     let deadline = api.environment.clock.now() + api.limits.hold_max;
     loop {
         let catalog = api.cluster.catalog();
@@ -546,17 +553,17 @@ async fn ended(api: &Arc<Api>, headers: &HeaderMap, id: ChangeId) -> Result<Chan
         let done = match stage {
             Some(Stage::Finalized) => true,
             Some(Stage::Aborted | Stage::Reverted) => {
-                let why = format!("change {id} was aborted or reverted, so the request had no effect");
-                return Err(Refusal::new(Code::ChangeRefused, why));
+                let detail = format!("change {id} was aborted or reverted, so the request had no effect");
+                return Err(ApiError::new(Code::ChangeRefused, detail));
             }
             Some(Stage::Preparing | Stage::Ready | Stage::Switched) | None => false,
         };
-        if !done && let Some(why) = duplicate(api, headers, &catalog, id) {
+        if !done && let Some(detail) = unique_violation(api, headers, &catalog, id) {
             // Abort the change, which would otherwise block all other changes until the duplicates are fixed.
             abort(api, headers, id).await?;
-            return Err(Refusal::new(
+            return Err(ApiError::new(
                 Code::DocumentDuplicate,
-                format!("{why}; the request had no effect"),
+                format!("{detail}; the request had no effect"),
             ));
         }
         if done || api.environment.clock.now() > deadline {
@@ -566,17 +573,18 @@ async fn ended(api: &Arc<Api>, headers: &HeaderMap, id: ChangeId) -> Result<Chan
     }
 }
 
-async fn abort(api: &Arc<Api>, headers: &HeaderMap, id: ChangeId) -> Result<(), Refusal> {
+async fn abort(api: &Arc<Api>, headers: &HeaderMap, id: ChangeId) -> Result<(), ApiError> {
     let path = format!("/v1/changes/{id}/abort");
     let request = inner::request(headers, (Method::POST, &path), ("application/json", "{}"))?;
     let aborted = changes::step(State(api.clone()), UrlPath((id.0, "abort".to_owned())), request).await?;
-    inner::answer::<StepTaken>(aborted).await.map(drop)
+    inner::parse_response::<StepTaken>(aborted).await.map(drop)
 }
 
 /// Describes the duplicates that violate a unique index added by change `id`, once that index is fully built.
-fn duplicate(api: &Api, headers: &HeaderMap, catalog: &Catalog, id: ChangeId) -> Option<String> {
+fn unique_violation(api: &Api, headers: &HeaderMap, catalog: &Catalog, id: ChangeId) -> Option<String> {
     let mut indexes = catalog.indexes.get(APPLICATION)?.stored.values();
-    let index = indexes.find(|index| index.ahead == Some(id) && index.done.is_some() && index.duplicates > 0)?;
+    let index =
+        indexes.find(|index| index.pending_change == Some(id) && index.done.is_some() && index.duplicates > 0)?;
     let (count, name, table) = (index.duplicates, &index.spec.name, &index.spec.table);
     if !may_read(api, headers, table) {
         return Some(format!(
@@ -593,11 +601,11 @@ fn duplicate(api: &Api, headers: &HeaderMap, catalog: &Catalog, id: ChangeId) ->
 }
 
 /// Runs a query of the module. It checks no permission, so the caller must decide what the client may see of the reply.
-async fn read_query<T: DeserializeOwned>(api: &Api, query: Read) -> Result<T, Refusal> {
+async fn read_query<T: DeserializeOwned>(api: &Api, query: Read) -> Result<T, ApiError> {
     match api.read(query, Consistency::Linearizable).await?.value {
         ReadValue::Answer(reply) => serde_json::from_slice(&reply)
-            .map_err(|error| Refusal::new(Code::Internal, format!("cannot read the reply to a query: {error}"))),
-        ReadValue::Refused(reason) => Err(documents::refusal_of(&reason)),
+            .map_err(|error| ApiError::new(Code::Internal, format!("cannot read the reply to a query: {error}"))),
+        ReadValue::Refused(reason) => Err(documents::error_from_refusal(&reason)),
         ReadValue::Document(_) | ReadValue::Pairs { .. } | ReadValue::Usage(_) => Err(codes::wrong_value()),
     }
 }

@@ -14,15 +14,15 @@ use client::wire::{
 use machine::{Catalog, ChangeId, ClusterId, Migration, Stage};
 
 use super::collections::takeover::{self, Followed};
-use super::migrations::{self, no_answer};
+use super::migrations::{self, remote_error};
 use super::{Api, collections, inner};
-use crate::codes::Refusal;
+use crate::codes::ApiError;
 use crate::limits::REROUTE_PAUSE;
 
 /// Tells the source cluster that this cluster may take over from it.
-pub(super) async fn announce(api: &Api, there: &Admin, cluster: ClusterId) -> Result<(), Refusal> {
+pub(super) async fn announce(api: &Api, source_admin: &Admin, cluster: ClusterId) -> Result<(), ApiError> {
     let catalog = api.cluster.catalog();
-    let asked = HandoverRequest {
+    let requested = HandoverRequest {
         cluster: cluster.name(),
         to: catalog.cluster.id.name(),
         change: 0,
@@ -31,47 +31,48 @@ pub(super) async fn announce(api: &Api, there: &Admin, cluster: ClusterId) -> Re
         addresses: catalog.http_addresses(),
         hold_ms: None,
     };
-    there.hand_over(&asked).await.map(drop).map_err(no_answer)
+    source_admin.hand_over(&requested).await.map(drop).map_err(remote_error)
 }
 
 /// Copies the source's new tables and the rules of its collections. Tables are added only to applications that are migrated as a
 /// whole. The source keeps serving meanwhile, so the takeover compares both again after the fence.
-pub(super) async fn bring(
+pub(super) async fn sync(
     api: &Arc<Api>,
     headers: &HeaderMap,
-    (there, cluster): (&Admin, ClusterId),
+    (source_admin, cluster): (&Admin, ClusterId),
     left_behind: &[String],
-) -> Result<(), Refusal> {
+) -> Result<(), ApiError> {
     // Before a revert, this cluster would otherwise forward its own changes to the other one.
     let mut headers = headers.clone();
     headers.insert(HERE_HEADER, HeaderValue::from_static("1"));
     let headers = &headers;
-    let catalog = api.decided_catalog().await?.1;
+    let catalog = api.fresh_catalog().await?.1;
     let whole = catalog.migrations_from(cluster).map(|(.., migration)| migration);
     let whole = whole.filter(|migration| migration.plan.whole);
     // Deduplicate by application, because several migrations can copy tables of the same application.
     let whole: BTreeMap<&String, &Migration> = whole.map(|one| (&one.plan.application, one)).collect();
     for (application, migration) in whole {
-        let tables = there.tables(application).await.map_err(no_answer)?.tables;
-        let known = coming(&catalog, cluster, application);
+        let tables = source_admin.tables(application).await.map_err(remote_error)?.tables;
+        let known = migrated_tables(&catalog, cluster, application);
         let is_new = |table: &String| {
-            let is_left = left_behind.contains(application) || left_behind.contains(&format!("{application}.{table}"));
-            let has_place = application == collections::APPLICATION
+            let is_excluded =
+                left_behind.contains(application) || left_behind.contains(&format!("{application}.{table}"));
+            let has_target = application == collections::APPLICATION
                 || catalog
-                    .in_force(application)
+                    .active_version(application)
                     .is_some_and(|here| here.manifest.table(table).is_some());
-            !is_left && has_place && !known.contains(table.as_str())
+            !is_excluded && has_target && !known.contains(table.as_str())
         };
         let new: Vec<String> = tables.into_iter().map(|table| table.name).filter(is_new).collect();
         if !new.is_empty() {
             follow(api, headers, migration, new).await?;
         }
     }
-    bring_rules(api, headers, (there, cluster)).await
+    sync_rules(api, headers, (source_admin, cluster)).await
 }
 
 /// Returns the source names of the application's tables that migrations from `cluster` copy.
-fn coming<'a>(catalog: &'a Catalog, cluster: ClusterId, application: &str) -> BTreeSet<&'a str> {
+fn migrated_tables<'a>(catalog: &'a Catalog, cluster: ClusterId, application: &str) -> BTreeSet<&'a str> {
     let all = catalog.migrations_from(cluster).map(|(.., migration)| &migration.plan);
     let its = all.filter(|plan| plan.application == application);
     its.flat_map(|plan| plan.tables.iter().map(|table| table.from.as_str()))
@@ -83,7 +84,7 @@ async fn follow(
     headers: &HeaderMap,
     migration: &Migration,
     tables: Vec<String>,
-) -> Result<(), Refusal> {
+) -> Result<(), ApiError> {
     let table = |from| MigrationTableSpec {
         from,
         to: None,
@@ -91,7 +92,7 @@ async fn follow(
         undo: None,
         command: None,
     };
-    let asked = MigrationRequest {
+    let requested = MigrationRequest {
         from: migration.plan.from.clone(),
         application: migration.plan.application.clone(),
         tables: tables.into_iter().map(table).collect(),
@@ -100,15 +101,15 @@ async fn follow(
         rows_per_second: Some(migration.plan.rate),
         within_ms: None,
     };
-    let body = serde_json::to_vec(&asked).unwrap_or_default();
+    let body = serde_json::to_vec(&requested).unwrap_or_default();
     let request = inner::request(headers, (Method::POST, "/v1/migrations"), ("application/json", body))?;
     let planned = migrations::plan(State(api.clone()), request).await?;
-    let Planned { change } = inner::answer(planned).await?;
-    here(api, ChangeId(change)).await
+    let Planned { change } = inner::parse_response(planned).await?;
+    wait_for_initial_copy(api, ChangeId(change)).await
 }
 
 /// Waits until a migration has finished its initial copy, or half of the request's hold time has passed.
-async fn here(api: &Api, id: ChangeId) -> Result<(), Refusal> {
+async fn wait_for_initial_copy(api: &Api, id: ChangeId) -> Result<(), ApiError> {
     let deadline = api.environment.clock.now() + api.limits.hold_max / 2;
     loop {
         let catalog = api.cluster.catalog();
@@ -117,20 +118,20 @@ async fn here(api: &Api, id: ChangeId) -> Result<(), Refusal> {
             return Ok(());
         }
         if api.environment.clock.now() > deadline {
-            let why =
+            let detail =
                 format!("migration {id} is still copying the source cluster's new tables: retry when it has finished");
-            return Err(Refusal::new(Code::ChangeRefused, why));
+            return Err(ApiError::new(Code::ChangeRefused, detail));
         }
         api.environment.sleep(REROUTE_PAUSE).await;
     }
 }
 
-async fn bring_rules(
+async fn sync_rules(
     api: &Arc<Api>,
     headers: &HeaderMap,
-    (there, cluster): (&Admin, ClusterId),
-) -> Result<(), Refusal> {
-    let catalog = api.decided_catalog().await?.1;
+    (source_admin, cluster): (&Admin, ClusterId),
+) -> Result<(), ApiError> {
+    let catalog = api.fresh_catalog().await?.1;
     let plans = catalog.migrations_from(cluster).map(|(.., migration)| &migration.plan);
     let plans: Vec<_> = plans
         .filter(|plan| plan.follow && catalog.is_builtin_documents(&plan.application))
@@ -138,11 +139,15 @@ async fn bring_rules(
     if plans.is_empty() {
         return Ok(());
     }
-    let list: CollectionList = there.http().get_json("/v1/collections").await.map_err(no_answer)?;
+    let list: CollectionList = source_admin
+        .http()
+        .get_json("/v1/collections")
+        .await
+        .map_err(remote_error)?;
     if list.collections.is_empty() {
         return Ok(());
     }
-    let source = there.app(collections::APPLICATION).await.map_err(no_answer)?;
+    let source = source_admin.app(collections::APPLICATION).await.map_err(remote_error)?;
     let followed = |Collection { name: from, rules }| {
         let mut tables = plans.iter().flat_map(|plan| &plan.tables);
         // Transformed documents may need other rules.
@@ -158,7 +163,7 @@ async fn bring_rules(
 }
 
 /// Returns the serving cluster's rules for a collection, plus any non-unique indexes that only the other cluster has.
-pub(super) fn both(serving: &CollectionRules, other: &CollectionRules) -> CollectionRules {
+pub(super) fn merge_rules(serving: &CollectionRules, other: &CollectionRules) -> CollectionRules {
     let mut both = serving.clone();
     let is_new = |index: &&IndexSpec| !index.unique && serving.indexes.iter().all(|known| known.name != index.name);
     both.indexes.extend(other.indexes.iter().filter(is_new).cloned());
@@ -192,6 +197,6 @@ mod tests {
             versions: Some(3),
             ..CollectionRules::default()
         };
-        assert_eq!(both(&serving, &other), expected);
+        assert_eq!(merge_rules(&serving, &other), expected);
     }
 }

@@ -8,16 +8,16 @@ use axum::response::Response;
 use bytes::Bytes;
 use client::wire::{Code, CommandOutcome, CommandReply, SEQUENCE_HEADER, SESSION_HEADER};
 use machine::manifest::is_name;
-use machine::{Claim, DOCUMENTS, Outcome, Reply, Sequence, SessionId};
+use machine::{DOCUMENTS, IdempotencyKey, Outcome, Reply, Sequence, SessionId};
 use serde::Deserialize;
 use serde_json::value::RawValue;
 
 use super::body::{self, Media};
 use super::extract::{Parameters, UrlPath, UrlQuery};
 use super::problems::{CALL, WRITE, problems};
-use super::{Api, NUMBER_MAX, decided};
-use crate::codes::{self, Refusal};
-use crate::router::{Routed, Work};
+use super::{Api, NUMBER_MAX, write_response};
+use crate::codes::{self, ApiError};
+use crate::router::{PendingWrite, Routed};
 
 /// A header that is reserved for future use. It is rejected, because ignoring it would imply an idempotency guarantee
 /// that does not exist.
@@ -68,16 +68,16 @@ pub(super) async fn submit(
     UrlPath((application, command)): UrlPath<(String, String)>,
     UrlQuery(parameters): UrlQuery<CommandParameters>,
     request: Request,
-) -> Result<Response, Refusal> {
+) -> Result<Response, ApiError> {
     run(&api, (application, command), parameters.version, request).await
 }
 
 /// Submits a command with payload version 1 on behalf of another handler.
-pub(super) async fn submit_first(
+pub(super) async fn submit_v1(
     State(api): State<Arc<Api>>,
     names: (String, String),
     request: Request,
-) -> Result<Response, Refusal> {
+) -> Result<Response, ApiError> {
     run(&api, names, 1, request).await
 }
 
@@ -86,25 +86,26 @@ async fn run(
     (application, command): (String, String),
     version: u16,
     request: Request,
-) -> Result<Response, Refusal> {
+) -> Result<Response, ApiError> {
     check_name(Code::UnknownApplication, "an application", &application)?;
     check_name(Code::UnknownCommand, "a command", &command)?;
     let is_bytes = body::is_bytes(request.headers());
     if !is_bytes {
         body::check_media(request.headers(), Media::Json)?;
     }
-    let claim = claim_of(request.headers())?;
-    let expected = body::Expected {
+    let claim = idempotency_key(request.headers())?;
+    let expected = body::BodyOptions {
         bytes_max: machine::limits::COMMAND_BYTES_MAX,
         what: "a command's payload",
         as_is: is_bytes,
     };
-    let forward = api.take_expected(request, expected).await?;
+    let forward = api.buffer_request_with(request, expected).await?;
     if !is_bytes {
         check_json(&forward.body)?;
     }
     if application == DOCUMENTS {
-        api.require_to_send(&forward.asker(), &command, &forward.body).await?;
+        api.require_to_send(&forward.principal(), &command, &forward.body)
+            .await?;
     }
     let request = machine::Request {
         caller: forward.caller(&api.cluster.catalog()),
@@ -114,23 +115,23 @@ async fn run(
         version,
         payload: forward.body.clone(),
     };
-    let work = Work {
+    let work = PendingWrite {
         bytes: request.encoded_bytes_max(),
         repeatable: claim.is_some(),
         time_max: api.limits.request_time_max,
         request: forward,
     };
     match api.router.route(&work, || api.router.submit(&work, &request)).await? {
-        Routed::Here(reply) => answer(reply),
-        Routed::Elsewhere(response) => Ok(response),
+        Routed::Local(reply) => to_response(reply),
+        Routed::Remote(response) => Ok(response),
     }
 }
 
-fn answer(reply: Reply) -> Result<Response, Refusal> {
+fn to_response(reply: Reply) -> Result<Response, ApiError> {
     let (outcome, bytes) = match reply.outcome {
         Outcome::Applied(bytes) => (CommandOutcome::Applied, bytes),
         Outcome::Refused(bytes) => (CommandOutcome::Refused, bytes),
-        Outcome::Failed(failure) => return Err(codes::of_failure(&failure, reply.index)),
+        Outcome::Failed(failure) => return Err(codes::from_failure(&failure, reply.index)),
         Outcome::SessionExpired => return Err(codes::session_expired()),
     };
     let answer = CommandReply {
@@ -138,13 +139,13 @@ fn answer(reply: Reply) -> Result<Response, Refusal> {
         outcome,
         reply: bytes,
     };
-    Ok(decided(reply.index, answer))
+    Ok(write_response(reply.index, answer))
 }
 
 /// Parses the idempotency key from the session and sequence headers.
-pub(super) fn claim_of(headers: &HeaderMap) -> Result<Option<Claim>, Refusal> {
+pub(super) fn idempotency_key(headers: &HeaderMap) -> Result<Option<IdempotencyKey>, ApiError> {
     if headers.contains_key(IDEMPOTENCY_HEADER) {
-        return Err(Refusal::malformed(format!(
+        return Err(ApiError::malformed(format!(
             "{IDEMPOTENCY_HEADER} is not supported, so the request had no effect: remove the header; for \
                  idempotent retries, open a session (POST /v1/sessions) and send {SESSION_HEADER} and \
                  {SEQUENCE_HEADER}"
@@ -152,35 +153,35 @@ pub(super) fn claim_of(headers: &HeaderMap) -> Result<Option<Claim>, Refusal> {
     }
     match (headers.get(SESSION_HEADER), headers.get(SEQUENCE_HEADER)) {
         (None, None) => Ok(None),
-        (Some(session), Some(sequence)) => Ok(Some(Claim {
+        (Some(session), Some(sequence)) => Ok(Some(IdempotencyKey {
             session: SessionId(number(SESSION_HEADER, session)?),
             sequence: Sequence(number(SEQUENCE_HEADER, sequence)?),
             // HTTP clients cannot report settled requests, so their replies are retained for the session's entire
             // window.
             settled: Sequence(0),
         })),
-        (Some(_), None) | (None, Some(_)) => Err(Refusal::malformed(format!(
+        (Some(_), None) | (None, Some(_)) => Err(ApiError::malformed(format!(
             "{SESSION_HEADER} and {SEQUENCE_HEADER} must be sent together; the request had no effect"
         ))),
     }
 }
 
-fn number(header: &str, value: &HeaderValue) -> Result<u64, Refusal> {
+fn number(header: &str, value: &HeaderValue) -> Result<u64, ApiError> {
     let parsed = value.to_str().ok().and_then(|text| text.parse().ok());
     parsed
         .filter(|number| (1..=NUMBER_MAX).contains(number))
         .ok_or_else(|| {
-            Refusal::malformed(format!(
+            ApiError::malformed(format!(
                 "{header} {value:?} is not a positive integer; the request had no effect"
             ))
         })
 }
 
 /// Rejects a syntactically invalid name. Apply checks whether the name exists.
-pub(super) fn check_name(code: Code, what: &str, name: &str) -> Result<(), Refusal> {
+pub(super) fn check_name(code: Code, what: &str, name: &str) -> Result<(), ApiError> {
     match is_name(name) {
         true => Ok(()),
-        false => Err(Refusal::new(
+        false => Err(ApiError::new(
             code,
             format!(
                 "{name:?} is not a valid name for {what}: `GET /v1/apps` lists the existing names; the request had \
@@ -191,14 +192,14 @@ pub(super) fn check_name(code: Code, what: &str, name: &str) -> Result<(), Refus
 }
 
 /// Rejects invalid JSON before it reaches the log.
-fn check_json(payload: &Bytes) -> Result<(), Refusal> {
+fn check_json(payload: &Bytes) -> Result<(), ApiError> {
     match serde_json::from_slice::<&RawValue>(payload) {
         Ok(_) => Ok(()),
-        Err(error) if payload.is_empty() => Err(Refusal::malformed(format!(
+        Err(error) if payload.is_empty() => Err(ApiError::malformed(format!(
             "the payload is empty ({error}): send the command's JSON, or {{}} if it has no fields; the request \
                  had no effect"
         ))),
-        Err(error) => Err(Refusal::malformed(format!(
+        Err(error) => Err(ApiError::malformed(format!(
             "the payload is not valid JSON: {error}; the request had no effect"
         ))),
     }

@@ -15,7 +15,7 @@ use super::body::{self, Media};
 use super::extract::{UrlPath, UrlQuery};
 use super::problems::{ANY, WRITE, problems};
 use super::{Api, consistency, parse};
-use crate::codes::{self, Refusal};
+use crate::codes::{self, ApiError};
 use crate::limits::DOCUMENT_BODY_BYTES_MAX;
 
 problems!(ListProblems: ANY, &[Code::ReadUnconfirmed, Code::Unavailable]);
@@ -46,8 +46,8 @@ problems!(RemoveProblems: WRITE, &[Code::UnknownStream, Code::UnknownConsumer]);
 pub(super) async fn list(
     State(api): State<Arc<Api>>,
     UrlQuery(parameters): UrlQuery<ConsistencyParameter>,
-) -> Result<Json<ConsumerList>, Refusal> {
-    let index = api.shown(consistency(parameters.consistency)).await?;
+) -> Result<Json<ConsumerList>, ApiError> {
+    let index = api.read_barrier(consistency(parameters.consistency)).await?;
     // Read the consumers before the streams, so that no reported offset is beyond the reported end of its stream.
     let consumers = api.cluster.consumers();
     let streams = api.cluster.streams();
@@ -76,8 +76,8 @@ pub(super) async fn show(
     State(api): State<Arc<Api>>,
     UrlPath((stream, name)): UrlPath<(String, String)>,
     UrlQuery(parameters): UrlQuery<ConsistencyParameter>,
-) -> Result<Json<ConsumerRecord>, Refusal> {
-    api.shown(consistency(parameters.consistency)).await?;
+) -> Result<Json<ConsumerRecord>, ApiError> {
+    api.read_barrier(consistency(parameters.consistency)).await?;
     let consumer = find(&api, &stream, &name)?;
     let status = api.cluster.streams().get(&stream).copied().unwrap_or_default();
     let pin = api.cluster.catalog().pin(&stream, &name);
@@ -101,23 +101,23 @@ pub(super) async fn commit(
     State(api): State<Arc<Api>>,
     UrlPath((stream, name)): UrlPath<(String, String)>,
     request: Request,
-) -> Result<Response, Refusal> {
+) -> Result<Response, ApiError> {
     body::check_media(request.headers(), Media::Json)?;
-    let request = api.take(request, DOCUMENT_BODY_BYTES_MAX, "a commit").await?;
-    let asked: CommitRequest = parse(&request.body, "a commit, {\"offset\", \"expected\", \"reset\"}")?;
+    let request = api.buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a commit").await?;
+    let requested: CommitRequest = parse(&request.body, "a commit, {\"offset\", \"expected\", \"reset\"}")?;
     let body = Body::CommitConsumer(CommitConsumer {
         stream: stream.clone(),
         consumer: name.clone(),
-        offset: Offset(asked.offset),
-        expected: asked.expected.map(Offset),
-        reset: asked.reset,
+        offset: Offset(requested.offset),
+        expected: requested.expected.map(Offset),
+        reset: requested.reset,
     });
     // A commit is idempotent, except for an unconditional reset, whose retry could undo a commit made in between.
-    let repeatable = !asked.reset || asked.expected.is_some();
-    api.done(request, body, repeatable, |index| ConsumerCommitted {
+    let repeatable = !requested.reset || requested.expected.is_some();
+    api.propose_and_respond(request, body, repeatable, |index| ConsumerCommitted {
         stream,
         name,
-        offset: asked.offset,
+        offset: requested.offset,
         index: index.0,
     })
     .await
@@ -141,19 +141,19 @@ pub(super) async fn pin(
     State(api): State<Arc<Api>>,
     UrlPath((stream, name)): UrlPath<(String, String)>,
     request: Request,
-) -> Result<Response, Refusal> {
+) -> Result<Response, ApiError> {
     body::check_media(request.headers(), Media::Json)?;
-    let request = api.take(request, DOCUMENT_BODY_BYTES_MAX, "a pin").await?;
-    let asked: PinRequest = parse(&request.body, "a pin, {\"event_version\"}")?;
+    let request = api.buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a pin").await?;
+    let requested: PinRequest = parse(&request.body, "a pin, {\"event_version\"}")?;
     let body = Body::PinConsumer(PinConsumer {
         stream: stream.clone(),
         consumer: name.clone(),
-        version: asked.event_version,
+        version: requested.event_version,
     });
-    api.done(request, body, true, |index| ConsumerPinned {
+    api.propose_and_respond(request, body, true, |index| ConsumerPinned {
         stream,
         name,
-        event_version: asked.event_version,
+        event_version: requested.event_version,
         index: index.0,
     })
     .await
@@ -172,14 +172,16 @@ pub(super) async fn remove(
     State(api): State<Arc<Api>>,
     UrlPath((stream, name)): UrlPath<(String, String)>,
     request: Request,
-) -> Result<Response, Refusal> {
-    let request = api.take(request, DOCUMENT_BODY_BYTES_MAX, "this body").await?;
+) -> Result<Response, ApiError> {
+    let request = api
+        .buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "this body")
+        .await?;
     let body = Body::RemoveConsumer(RemoveConsumer {
         stream: stream.clone(),
         consumer: name.clone(),
     });
     // Do not retry: a second removal would fail because the first one succeeded.
-    api.done(request, body, false, |index| ConsumerRemoved {
+    api.propose_and_respond(request, body, false, |index| ConsumerRemoved {
         stream,
         name,
         index: index.0,
@@ -188,14 +190,14 @@ pub(super) async fn remove(
 }
 
 /// Looks up a consumer in this node's state.
-pub(super) fn find(api: &Api, stream: &str, name: &str) -> Result<Consumer, Refusal> {
+pub(super) fn find(api: &Api, stream: &str, name: &str) -> Result<Consumer, ApiError> {
     if let Some(consumer) = api.cluster.consumers().get(stream, name) {
         return Ok(consumer);
     }
     if !api.cluster.streams().contains_key(stream) {
-        return Err(codes::of_read(&ReadError::UnknownStream(stream.to_owned())));
+        return Err(codes::from_read_error(&ReadError::UnknownStream(stream.to_owned())));
     }
-    Err(Refusal::new(
+    Err(ApiError::new(
         Code::UnknownConsumer,
         format!(
             "stream {stream} has no consumer {name:?}: `GET /v1/consumers` lists the consumers, and a commit creates \
@@ -205,17 +207,17 @@ pub(super) fn find(api: &Api, stream: &str, name: &str) -> Result<Consumer, Refu
 }
 
 /// Converts the failure to read a stream from a consumer's offset.
-pub(super) fn of_read(error: &ReadError, name: &str, stands: Offset) -> Refusal {
+pub(super) fn from_read_error(error: &ReadError, name: &str, position: Offset) -> ApiError {
     let ReadError::EventsTrimmed { stream, start } = error else {
-        return codes::of_read(error);
+        return codes::from_read_error(error);
     };
-    let missed = start.0.saturating_sub(stands.0);
+    let missed = start.0.saturating_sub(position.0);
     let detail = format!(
-        "consumer {name} is at offset {stands}, but stream {stream} starts at {start}: {missed} events were \
+        "consumer {name} is at offset {position}, but stream {stream} starts at {start}: {missed} events were \
              removed before the consumer read them. To continue, commit offset {start} or later (seachange consumer \
              reset {stream} {name} --to start)"
     );
-    Refusal::new(Code::EventsTrimmed, detail).with_first_offset(*start)
+    ApiError::new(Code::EventsTrimmed, detail).with_first_offset(*start)
 }
 
 fn record(

@@ -5,13 +5,13 @@ use std::sync::Arc;
 use axum::extract::{Request, State};
 use axum::response::Response;
 use client::wire::{Code, ConversionRecord, ConversionRequest, ConversionSteered, UnconvertedRow, VerifiedRecord};
-use machine::{Body, Catalog, ChangeId, Conversion, SteerConversion, Unconverted};
+use machine::{Body, Catalog, ChangeId, ControlConversion, Conversion, Unconverted};
 
 use super::body::{self, Media};
 use super::extract::UrlPath;
 use super::problems::{WRITE, problems};
 use super::{Api, parse};
-use crate::codes::Refusal;
+use crate::codes::ApiError;
 use crate::limits::DOCUMENT_BODY_BYTES_MAX;
 
 problems!(Problems: WRITE, &[Code::ChangeRefused]);
@@ -30,16 +30,18 @@ pub(super) async fn steer(
     State(api): State<Arc<Api>>,
     UrlPath(application): UrlPath<String>,
     request: Request,
-) -> Result<Response, Refusal> {
+) -> Result<Response, ApiError> {
     body::check_media(request.headers(), Media::Json)?;
-    let request = api.take(request, DOCUMENT_BODY_BYTES_MAX, "a conversion").await?;
-    let asked: ConversionRequest = parse(&request.body, "{\"paused\", \"rows_per_second\"}")?;
-    let body = Body::SteerConversion(SteerConversion {
+    let request = api
+        .buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a conversion")
+        .await?;
+    let requested: ConversionRequest = parse(&request.body, "{\"paused\", \"rows_per_second\"}")?;
+    let body = Body::SteerConversion(ControlConversion {
         application,
-        paused: asked.paused,
-        rate: asked.rows_per_second,
+        paused: requested.paused,
+        rate: requested.rows_per_second,
     });
-    api.done(request, body, true, |index| ConversionSteered { index: index.0 })
+    api.propose_and_respond(request, body, true, |index| ConversionSteered { index: index.0 })
         .await
 }
 
@@ -80,7 +82,7 @@ fn record(table: &str, conversion: &Conversion) -> ConversionRecord {
     ConversionRecord {
         table: table.to_owned(),
         to: conversion.to.0,
-        looked: conversion.looked,
+        looked: conversion.examined,
         converted: conversion.converted,
         failed: conversion.failed,
         reached: String::from_utf8_lossy(&conversion.reached).into_owned(),

@@ -14,7 +14,7 @@ use machine::{CopyId, Index, ReadError};
 use super::Api;
 use super::extract::{Parameters, UrlPath, UrlQuery};
 use super::problems::{ANY, problems};
-use crate::codes::{self, Refusal};
+use crate::codes::{self, ApiError};
 
 impl Parameters for EntriesParameters {
     const NAMES: &'static [&'static str] = &["from"];
@@ -35,8 +35,12 @@ problems!(EndProblems: ANY, &[Code::UnknownCopy]);
     post, path = "/v1/copies", tag = "cluster", operation_id = "begin_copy",
     responses((status = 200, description = "The copy's id, and the available snapshots and log range.", body = CopyRecord), BeginProblems),
 )]
-pub(super) async fn begin(State(api): State<Arc<Api>>) -> Result<Json<CopyRecord>, Refusal> {
-    let listing = api.cluster.begin_copy().await.map_err(|error| codes::of_read(&error))?;
+pub(super) async fn begin(State(api): State<Arc<Api>>) -> Result<Json<CopyRecord>, ApiError> {
+    let listing = api
+        .cluster
+        .begin_copy()
+        .await
+        .map_err(|error| codes::from_read_error(&error))?;
     let snapshots = listing.snapshots.iter().map(|snapshot| CopiedSnapshot {
         index: snapshot.index.0,
         digest: snapshot.digest.to_string(),
@@ -75,10 +79,10 @@ pub(super) async fn snapshot(
     State(api): State<Arc<Api>>,
     UrlPath((copy, index)): UrlPath<(String, u64)>,
     UrlQuery(parameters): UrlQuery<PieceParameters>,
-) -> Result<Response, Refusal> {
+) -> Result<Response, ApiError> {
     let copy = parse(&copy)?;
-    let piece = api.cluster.copy_snapshot(copy, Index(index), parameters.from).await;
-    bytes(piece)
+    let chunk = api.cluster.copy_snapshot(copy, Index(index), parameters.from).await;
+    bytes(chunk)
 }
 
 /// Download log entries
@@ -99,7 +103,7 @@ pub(super) async fn entries(
     State(api): State<Arc<Api>>,
     UrlPath(copy): UrlPath<String>,
     UrlQuery(parameters): UrlQuery<EntriesParameters>,
-) -> Result<Response, Refusal> {
+) -> Result<Response, ApiError> {
     let copy = parse(&copy)?;
     bytes(api.cluster.copy_entries(copy, Index(parameters.from)).await)
 }
@@ -112,18 +116,18 @@ pub(super) async fn entries(
     params(("copy" = String, Path, description = "The copy's id, as returned by `POST /v1/copies`.")),
     responses((status = 204, description = "The copy has ended."), EndProblems),
 )]
-pub(super) async fn end(State(api): State<Arc<Api>>, UrlPath(copy): UrlPath<String>) -> Result<StatusCode, Refusal> {
+pub(super) async fn end(State(api): State<Arc<Api>>, UrlPath(copy): UrlPath<String>) -> Result<StatusCode, ApiError> {
     api.cluster.end_copy(parse(&copy)?);
     Ok(StatusCode::NO_CONTENT)
 }
 
-fn bytes(given: Result<Bytes, ReadError>) -> Result<Response, Refusal> {
-    let bytes = given.map_err(|error| codes::of_read(&error))?;
+fn bytes(given: Result<Bytes, ReadError>) -> Result<Response, ApiError> {
+    let bytes = given.map_err(|error| codes::from_read_error(&error))?;
     Ok(([(header::CONTENT_TYPE, "application/octet-stream")], bytes).into_response())
 }
 
 /// Parses a copy id. A malformed id is reported as an unknown copy.
-fn parse(copy: &str) -> Result<CopyId, Refusal> {
+fn parse(copy: &str) -> Result<CopyId, ApiError> {
     let id = u64::from_str_radix(copy, 16).ok().map(CopyId);
-    id.ok_or_else(|| codes::of_read(&ReadError::UnknownCopy))
+    id.ok_or_else(|| codes::from_read_error(&ReadError::UnknownCopy))
 }

@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use machine::limits::KEY_BYTES_MAX;
 
-use crate::codes::Refusal;
+use crate::codes::ApiError;
 
 /// A key range from `start` (inclusive) to `end` (exclusive). An `end` of `None` means the end of the table.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -15,21 +15,21 @@ pub(super) struct Range {
 
 /// Returns the cursor for a page whose last key is `last`.
 pub(super) fn at(last: &[u8], reverse: bool) -> String {
-    format!("{}{}", direction(reverse), digits(last))
+    format!("{}{}", direction(reverse), to_hex(last))
 }
 
 /// Encodes bytes in hexadecimal.
-pub(super) fn digits(bytes: &[u8]) -> String {
+pub(super) fn to_hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 /// Returns the part of `range` that follows the cursor in scan order.
-pub(super) fn behind(cursor: &str, range: Range, reverse: bool) -> Result<Range, Refusal> {
-    let last = last(cursor, reverse).filter(|last| last.len() <= KEY_BYTES_MAX);
-    let last = last.ok_or_else(|| foreign(cursor))?;
+pub(super) fn remaining_range(cursor: &str, range: Range, reverse: bool) -> Result<Range, ApiError> {
+    let last = last_key(cursor, reverse).filter(|last| last.len() <= KEY_BYTES_MAX);
+    let last = last.ok_or_else(|| invalid_cursor(cursor))?;
     let inside = last >= range.start && range.end.as_ref().is_none_or(|end| last < *end);
     if !inside {
-        return Err(Refusal::malformed(
+        return Err(ApiError::malformed(
             "the cursor is outside the requested key range: use the same parameters as for the previous page",
         ));
     }
@@ -47,20 +47,20 @@ pub(super) fn behind(cursor: &str, range: Range, reverse: bool) -> Result<Range,
 }
 
 /// Returns the error for a cursor that the previous page did not produce.
-pub(super) fn foreign(cursor: &str) -> Refusal {
-    Refusal::malformed(format!(
+pub(super) fn invalid_cursor(cursor: &str) -> ApiError {
+    ApiError::malformed(format!(
         "{cursor:?} is not a valid cursor for this scan: use the previous page's `next`, and leave all other \
              parameters unchanged, including reverse"
     ))
 }
 
 /// Decodes a cursor to the last key of its page.
-pub(super) fn last(cursor: &str, reverse: bool) -> Option<Bytes> {
-    bytes(cursor.strip_prefix(direction(reverse))?)
+pub(super) fn last_key(cursor: &str, reverse: bool) -> Option<Bytes> {
+    from_hex(cursor.strip_prefix(direction(reverse))?)
 }
 
 /// Decodes the output of [`digits`].
-pub(super) fn bytes(digits: &str) -> Option<Bytes> {
+pub(super) fn from_hex(digits: &str) -> Option<Bytes> {
     let digits = digits.as_bytes();
     if !digits.len().is_multiple_of(2) {
         return None;
@@ -98,10 +98,10 @@ mod tests {
     #[test]
     fn next_page_starts_after_last_key() {
         for last in [&b"a"[..], b"\xff\x00", b"", "ü".as_bytes(), &[7; KEY_BYTES_MAX]] {
-            let forward = behind(&at(last, false), range(b"", None), false).unwrap();
+            let forward = remaining_range(&at(last, false), range(b"", None), false).unwrap();
             assert_eq!(forward.start, [last, &[0]].concat());
             assert_eq!(forward.end, None);
-            let back = behind(&at(last, true), range(b"", None), true).unwrap();
+            let back = remaining_range(&at(last, true), range(b"", None), true).unwrap();
             assert_eq!(
                 back,
                 Range {
@@ -115,10 +115,10 @@ mod tests {
     #[test]
     fn invalid_cursor_is_rejected() {
         let all = || range(b"b", Some(b"d"));
-        assert!(behind(&at(b"b", false), all(), false).is_ok());
+        assert!(remaining_range(&at(b"b", false), all(), false).is_ok());
         let long = at(&[7; KEY_BYTES_MAX + 1], false);
         for cursor in ["", "f6", "f6x", "x61", "r62", "f61", "f64", "ü", "f6ü", &long] {
-            assert!(behind(cursor, all(), false).is_err(), "{cursor}");
+            assert!(remaining_range(cursor, all(), false).is_err(), "{cursor}");
         }
     }
 }

@@ -7,7 +7,7 @@ use client::wire::Code;
 
 use super::extract::UrlPath;
 use super::problems::{ANY, problems};
-use crate::codes::Refusal;
+use crate::codes::ApiError;
 
 problems!(Problems: ANY);
 problems!(FileProblems: ANY, &[Code::NotFound]);
@@ -45,11 +45,11 @@ pub(super) async fn page() -> Response {
     params(("file" = String, Path, description = "`page.js` or `page.css`.", example = "page.js")),
     responses((status = 200, description = "The file.", body = String, content_type = "text/javascript"), FileProblems),
 )]
-pub(super) async fn file(UrlPath(name): UrlPath<String>) -> Result<Response, Refusal> {
+pub(super) async fn file(UrlPath(name): UrlPath<String>) -> Result<Response, ApiError> {
     match name.as_str() {
         "page.js" => Ok(asset("text/javascript; charset=utf-8", SCRIPT)),
         "page.css" => Ok(asset("text/css; charset=utf-8", STYLE)),
-        other => Err(Refusal::new(
+        other => Err(ApiError::new(
             Code::NotFound,
             format!("the API reference has no file {other:?}: see `GET /v1/docs`"),
         )),

@@ -27,7 +27,7 @@ use super::collections::{self, APPLICATION, permanent_drop};
 use super::extract::{Parameters, UrlPath, UrlQuery, parameter_bytes};
 use super::problems::{CALL, READ, WRITE, problems};
 use super::{Api, INDEX_HEADER, consistency, indexes, parse, tables};
-use crate::codes::{self, Refusal};
+use crate::codes::{self, ApiError};
 
 /// The expiry time of the document that was read, in milliseconds since the Unix epoch.
 const EXPIRES_HEADER: HeaderName = HeaderName::from_static("seachange-expires-at-ms");
@@ -132,15 +132,15 @@ pub(super) struct Stored {
 }
 
 impl Stored {
-    pub fn read(row: &[u8]) -> Result<Stored, Refusal> {
+    pub fn read(row: &[u8]) -> Result<Stored, ApiError> {
         serde_json::from_slice(row).map_err(|error| {
-            let why = format!("a row of the documents application is not a valid document: {error}");
-            Refusal::new(Code::Internal, why)
+            let detail = format!("a row of the documents application is not a valid document: {error}");
+            ApiError::new(Code::Internal, detail)
         })
     }
 
     /// Returns whether the row contains exactly this JSON document, and no file.
-    pub fn is(&self, document: &RawValue) -> bool {
+    pub fn has_document(&self, document: &RawValue) -> bool {
         self.value.is_none() && self.document.get() == document.get()
     }
 
@@ -184,15 +184,15 @@ pub(super) async fn get_one(
     UrlPath((collection, id)): UrlPath<(String, String)>,
     UrlQuery(parameters): UrlQuery<DocumentReadParameters>,
     headers: HeaderMap,
-) -> Result<Response, Refusal> {
+) -> Result<Response, ApiError> {
     preconditions::reject_others(&headers, &[header::IF_MATCH, header::IF_NONE_MATCH])?;
     let (index, current) = read_row(&api, &collection, &id, consistency(parameters.consistency)).await?;
     let is_current = |version: &u64| current.as_ref().is_some_and(|current| current.version == *version);
     if let Some(version) = parameters.version.filter(|version| !is_current(version)) {
         let stored = versions::read_earlier(&api, &collection, &id, version).await?;
         let stored = stored.ok_or_else(|| {
-            let why = format!("version {version} of document {id:?} in {collection} is not retained");
-            Refusal::new(Code::RowNotFound, why).at(index)
+            let detail = format!("version {version} of document {id:?} in {collection} is not retained");
+            ApiError::new(Code::RowNotFound, detail).at(index)
         })?;
         return show_one(api, index, stored, &headers);
     }
@@ -207,14 +207,14 @@ async fn read_row(
     table: &str,
     key: &str,
     consistency: machine::Consistency,
-) -> Result<(Index, Option<Stored>), Refusal> {
+) -> Result<(Index, Option<Stored>), ApiError> {
     let read = Read::Get {
         application: APPLICATION.to_owned(),
         table: table.to_owned(),
         key: Bytes::from(key.to_owned()),
     };
     let answer = api.read(read, consistency).await;
-    let answer = answer.map_err(|refusal| without_application(refusal, table))?;
+    let answer = answer.map_err(|refusal| as_unknown_collection(refusal, table))?;
     reject_dropped(api, table)?;
     let ReadValue::Document(row) = answer.value else {
         return Err(codes::wrong_value());
@@ -223,7 +223,7 @@ async fn read_row(
 }
 
 /// Fails for a collection that is being deleted. Call it after a read, so that the catalog is at least as fresh as the rows.
-fn reject_dropped(api: &Api, collection: &str) -> Result<(), Refusal> {
+fn reject_dropped(api: &Api, collection: &str) -> Result<(), ApiError> {
     if permanent_drop::is_pending(&api.cluster.catalog(), collection) {
         return Err(collections::unknown(collection));
     }
@@ -231,7 +231,7 @@ fn reject_dropped(api: &Api, collection: &str) -> Result<(), Refusal> {
 }
 
 /// Returns the expiry time of a document that this node has just read.
-async fn expires_at(api: &Api, collection: &str, id: &str) -> Result<Option<u64>, Refusal> {
+async fn expires_at(api: &Api, collection: &str, id: &str) -> Result<Option<u64>, ApiError> {
     let catalog = api.cluster.catalog();
     let application = catalog.applications.get(APPLICATION);
     let table = application.and_then(|application| application.tables.get(collection));
@@ -249,13 +249,16 @@ async fn expires_at(api: &Api, collection: &str, id: &str) -> Result<Option<u64>
     Ok(at_ms.and_then(|at_ms| std::str::from_utf8(&at_ms).ok()?.parse().ok()))
 }
 
-fn show_one(api: Arc<Api>, index: Index, stored: Stored, headers: &HeaderMap) -> Result<Response, Refusal> {
-    let matches = |states: Vec<String>| states.iter().any(|state| *state == "*" || *state == stored.etag);
-    if !states(headers, &header::IF_MATCH)?.is_none_or(matches) {
-        let why = "the document's ETag does not match If-Match: read the document without that header";
-        return Err(Refusal::new(Code::PreconditionFailed, why).at(index));
+fn show_one(api: Arc<Api>, index: Index, stored: Stored, headers: &HeaderMap) -> Result<Response, ApiError> {
+    let matches = |tags: Vec<String>| {
+        tags.iter()
+            .any(|entity_tag| *entity_tag == "*" || *entity_tag == stored.etag)
+    };
+    if !entity_tags(headers, &header::IF_MATCH)?.is_none_or(matches) {
+        let detail = "the document's ETag does not match If-Match: read the document without that header";
+        return Err(ApiError::new(Code::PreconditionFailed, detail).at(index));
     }
-    let is_known = states(headers, &header::IF_NONE_MATCH)?.is_some_and(matches);
+    let is_known = entity_tags(headers, &header::IF_NONE_MATCH)?.is_some_and(matches);
     let headers = [
         (INDEX_HEADER, HeaderValue::from(index.0)),
         (header::ETAG, etag(&stored.etag)),
@@ -286,7 +289,7 @@ pub(super) async fn list(
     uri: Uri,
     UrlQuery(parameters): UrlQuery<DocumentsParameters>,
     headers: HeaderMap,
-) -> Result<Json<DocumentList>, Refusal> {
+) -> Result<Json<DocumentList>, ApiError> {
     // A list has no ETag, so `If-None-Match` never matches.
     preconditions::reject_others(&headers, &[header::IF_NONE_MATCH])?;
     let DocumentsParameters {
@@ -317,7 +320,7 @@ pub(super) async fn list(
             indexes::rows(State(api.clone()), names, parameters).await
         }
         None if equals.is_some() => {
-            return Err(Refusal::malformed("`equals` requires an index: specify one with `by`"));
+            return Err(ApiError::malformed("`equals` requires an index: specify one with `by`"));
         }
         None => {
             let names = UrlPath((application, collection.clone()));
@@ -334,11 +337,11 @@ pub(super) async fn list(
         }
     };
     reject_dropped(&api, &collection)?;
-    let Json(page) = page.map_err(|refusal| without_application(refusal, &collection))?;
+    let Json(page) = page.map_err(|refusal| as_unknown_collection(refusal, &collection))?;
     show_rows(&api, &collection, page).await.map(Json)
 }
 
-async fn show_rows(api: &Api, collection: &str, page: Rows) -> Result<DocumentList, Refusal> {
+async fn show_rows(api: &Api, collection: &str, page: Rows) -> Result<DocumentList, ApiError> {
     let mut documents = Vec::with_capacity(page.rows.len());
     for row in &page.rows {
         let id = String::from_utf8_lossy(&row.key).into_owned();
@@ -372,10 +375,10 @@ pub(super) async fn versions(
     UrlPath((collection, id)): UrlPath<(String, String)>,
     UrlQuery(parameters): UrlQuery<VersionsParameters>,
     headers: HeaderMap,
-) -> Result<Response, Refusal> {
+) -> Result<Response, ApiError> {
     preconditions::reject_others(&headers, &[header::IF_NONE_MATCH])?;
     if parameters.limit == Some(0) {
-        return Err(Refusal::malformed("limit must be at least 1"));
+        return Err(ApiError::malformed("limit must be at least 1"));
     }
     let is_paged = parameters.limit.is_some() || parameters.cursor.is_some();
     let cursor = parameters.cursor.as_deref().filter(|cursor| !cursor.is_empty());
@@ -417,7 +420,7 @@ pub(super) async fn create(
     UrlPath(collection): UrlPath<String>,
     UrlQuery(parameters): UrlQuery<DocumentParameters>,
     request: Request,
-) -> Result<Response, Refusal> {
+) -> Result<Response, ApiError> {
     // A generated id is new, so `If-None-Match` always holds.
     write_one(&api, (collection, None), DocumentHow::Create, parameters, request).await
 }
@@ -449,14 +452,14 @@ pub(super) async fn put_one(
     UrlPath((collection, id)): UrlPath<(String, String)>,
     UrlQuery(parameters): UrlQuery<DocumentParameters>,
     request: Request,
-) -> Result<Response, Refusal> {
-    let how = match states(request.headers(), &header::IF_NONE_MATCH)? {
+) -> Result<Response, ApiError> {
+    let how = match entity_tags(request.headers(), &header::IF_NONE_MATCH)? {
         None => DocumentHow::Replace,
-        Some(states) if states == ["*"] => DocumentHow::Create,
+        Some(tags) if tags == ["*"] => DocumentHow::Create,
         Some(_) => {
-            let why = "this route supports only `*` in If-None-Match, which writes the document if it does not exist; the \
+            let detail = "this route supports only `*` in If-None-Match, which writes the document if it does not exist; the \
                  request had no effect";
-            return Err(Refusal::malformed(why));
+            return Err(ApiError::malformed(detail));
         }
     };
     write_one(&api, (collection, Some(id)), how, parameters, request).await
@@ -482,7 +485,7 @@ pub(super) async fn patch_one(
     UrlPath((collection, id)): UrlPath<(String, String)>,
     UrlQuery(parameters): UrlQuery<DocumentParameters>,
     request: Request,
-) -> Result<Response, Refusal> {
+) -> Result<Response, ApiError> {
     write_one(&api, (collection, Some(id)), DocumentHow::Merge, parameters, request).await
 }
 
@@ -500,7 +503,7 @@ pub(super) async fn delete_one(
     State(api): State<Arc<Api>>,
     UrlPath((collection, id)): UrlPath<(String, String)>,
     request: Request,
-) -> Result<Response, Refusal> {
+) -> Result<Response, ApiError> {
     let parameters = DocumentParameters::default();
     write_one(&api, (collection, Some(id)), DocumentHow::Delete, parameters, request).await
 }
@@ -520,17 +523,17 @@ pub(super) async fn bulk(
     State(api): State<Arc<Api>>,
     UrlPath(collection): UrlPath<String>,
     request: Request,
-) -> Result<Response, Refusal> {
+) -> Result<Response, ApiError> {
     preconditions::reject_others(request.headers(), &[])?;
     if parameter_bytes(request.uri(), "expires_at_ms").is_some() {
-        let why = "a bulk request does not support ?expires_at_ms=, so it had no effect: set `expires_at_ms` in each \
+        let detail = "a bulk request does not support ?expires_at_ms=, so it had no effect: set `expires_at_ms` in each \
                  write";
-        return Err(Refusal::malformed(why));
+        return Err(ApiError::malformed(detail));
     }
     body::check_media(request.headers(), Media::Json)?;
     let headers = request.headers().clone();
     let request = api
-        .take(request, machine::limits::COMMAND_BYTES_MAX, "documents")
+        .buffer_request(request, machine::limits::COMMAND_BYTES_MAX, "documents")
         .await?;
     let form = "{\"writes\": [{\"how\", \"id\", \"document\", \"if_match\", \"expires_at_ms\"}]}";
     let DocumentWrites { writes } = parse(&request.body, form)?;
@@ -545,7 +548,7 @@ async fn write_one(
     how: DocumentHow,
     parameters: DocumentParameters,
     request: Request,
-) -> Result<Response, Refusal> {
+) -> Result<Response, ApiError> {
     let headers = request.headers().clone();
     match how {
         DocumentHow::Create => preconditions::reject_others(&headers, &[header::IF_MATCH, header::IF_NONE_MATCH])?,
@@ -557,7 +560,7 @@ async fn write_one(
         input::check_target(id.as_deref(), parameters.expires_at_ms)?;
         input::check_content_type(&headers)?;
     }
-    let if_match = states(&headers, &header::IF_MATCH)?;
+    let if_match = entity_tags(&headers, &header::IF_MATCH)?;
     let (document, file) = match how {
         DocumentHow::Delete => (None, None),
         DocumentHow::Create | DocumentHow::Replace if body::check_media(&headers, Media::Json).is_err() => {
@@ -578,25 +581,25 @@ async fn write_one(
     let (index, written) = write::run(api, &headers, &collection, &[write_of_one], upload).await?;
     let written = written.into_iter().next().ok_or_else(codes::wrong_value)?;
     let index = [(INDEX_HEADER, HeaderValue::from(index.0))];
-    let Some(state) = &written.etag else {
+    let Some(entity_tag) = &written.etag else {
         return Ok((StatusCode::NO_CONTENT, index).into_response());
     };
-    let state = [(header::ETAG, etag(state))];
+    let entity_tag = [(header::ETAG, etag(entity_tag))];
     if !written.created {
-        return Ok((index, state, Json(written)).into_response());
+        return Ok((index, entity_tag, Json(written)).into_response());
     }
     let path = format!("/v1/collections/{collection}/documents/{}", client::escape(&written.id));
-    let place = HeaderValue::try_from(path).map(|path| [(header::LOCATION, path)]);
-    let place = place.map_err(|_| codes::wrong_value())?;
-    Ok((StatusCode::CREATED, index, state, place, Json(written)).into_response())
+    let location = HeaderValue::try_from(path).map(|path| [(header::LOCATION, path)]);
+    let location = location.map_err(|_| codes::wrong_value())?;
+    Ok((StatusCode::CREATED, index, entity_tag, location, Json(written)).into_response())
 }
 
-async fn read_json(api: &Api, request: Request) -> Result<Box<RawValue>, Refusal> {
+async fn read_json(api: &Api, request: Request) -> Result<Box<RawValue>, ApiError> {
     body::check_media(request.headers(), Media::Json)?;
     let bytes_max = machine::limits::COMMAND_BYTES_MAX;
-    let request = api.take(request, bytes_max, "a document").await?;
+    let request = api.buffer_request(request, bytes_max, "a document").await?;
     serde_json::from_slice(&request.body).map_err(|error| {
-        Refusal::malformed(format!(
+        ApiError::malformed(format!(
             "the document is not valid JSON: {error}; the request had no effect: send a file with its own \
                  content type, and plain text as application/octet-stream"
         ))
@@ -604,7 +607,7 @@ async fn read_json(api: &Api, request: Request) -> Result<Box<RawValue>, Refusal
 }
 
 /// Converts a refusal by the `documents` application to an API error.
-pub(super) fn refusal_of(reply: &[u8]) -> Refusal {
+pub(super) fn error_from_refusal(reply: &[u8]) -> ApiError {
     #[derive(Deserialize)]
     struct Refused {
         code: String,
@@ -621,49 +624,49 @@ pub(super) fn refusal_of(reply: &[u8]) -> Refusal {
         "duplicate" => Code::DocumentDuplicate,
         _ => Code::DocumentInvalid,
     };
-    Refusal::new(code, format!("{reason}; the request had no effect"))
+    ApiError::new(code, format!("{reason}; the request had no effect"))
 }
 
 /// Reports a missing `documents` application or table as an unknown collection.
-fn without_application(refusal: Refusal, collection: &str) -> Refusal {
+fn as_unknown_collection(refusal: ApiError, collection: &str) -> ApiError {
     match refusal.code() {
         Code::UnknownApplication | Code::UnknownTable | Code::ApplicationMisuse => collections::unknown(collection),
         _ => refusal,
     }
 }
 
-fn missing(collection: &str, id: &str) -> Refusal {
-    Refusal::new(
+fn missing(collection: &str, id: &str) -> ApiError {
+    ApiError::new(
         Code::RowNotFound,
         format!("there is no document {id:?} in {collection}"),
     )
 }
 
-fn etag(state: &str) -> HeaderValue {
-    HeaderValue::try_from(format!("\"{state}\"")).unwrap_or(HeaderValue::from_static("\"\""))
+fn etag(entity_tag: &str) -> HeaderValue {
+    HeaderValue::try_from(format!("\"{entity_tag}\"")).unwrap_or(HeaderValue::from_static("\"\""))
 }
 
 /// Parses the entity tags in a header and removes their quotes (RFC 9110, section 13.1). Returns `None` if the header
 /// is absent.
-fn states(headers: &HeaderMap, name: &header::HeaderName) -> Result<Option<Vec<String>>, Refusal> {
-    let mut states = Vec::new();
+fn entity_tags(headers: &HeaderMap, name: &header::HeaderName) -> Result<Option<Vec<String>>, ApiError> {
+    let mut tags = Vec::new();
     for value in headers.get_all(name) {
-        for state in value.to_str().unwrap_or_default().split(',').map(str::trim) {
-            let tag = state.strip_prefix("W/").unwrap_or(state);
+        for entity_tag in value.to_str().unwrap_or_default().split(',').map(str::trim) {
+            let tag = entity_tag.strip_prefix("W/").unwrap_or(entity_tag);
             match tag.strip_prefix('"').and_then(|tag| tag.strip_suffix('"')) {
-                Some(tag) => states.push(tag.to_owned()),
-                None if tag == "*" => states.push(tag.to_owned()),
+                Some(tag) => tags.push(tag.to_owned()),
+                None if tag == "*" => tags.push(tag.to_owned()),
                 None => {
-                    let why = format!(
-                        "{name} contains {state:?}, which is not a valid ETag: include the quotes, or use `*`; \
+                    let detail = format!(
+                        "{name} contains {entity_tag:?}, which is not a valid ETag: include the quotes, or use `*`; \
                              the request had no effect"
                     );
-                    return Err(Refusal::malformed(why));
+                    return Err(ApiError::malformed(detail));
                 }
             }
         }
     }
-    Ok((!states.is_empty()).then_some(states))
+    Ok((!tags.is_empty()).then_some(tags))
 }
 
 #[cfg(test)]
@@ -675,12 +678,12 @@ mod tests {
         let named = |value: &'static str| {
             let mut headers = HeaderMap::new();
             headers.insert(header::IF_MATCH, HeaderValue::from_static(value));
-            states(&headers, &header::IF_MATCH)
+            entity_tags(&headers, &header::IF_MATCH)
         };
-        let text = |states: &[&str]| Ok(Some(states.iter().map(|state| (*state).to_owned()).collect()));
+        let text = |tags: &[&str]| Ok(Some(tags.iter().map(|entity_tag| (*entity_tag).to_owned()).collect()));
         assert_eq!(named(r#""a", W/"b""#), text(&["a", "b"]));
         assert_eq!(named("*"), text(&["*"]));
         assert!(named("a").is_err());
-        assert_eq!(states(&HeaderMap::new(), &header::IF_MATCH), Ok(None));
+        assert_eq!(entity_tags(&HeaderMap::new(), &header::IF_MATCH), Ok(None));
     }
 }

@@ -10,7 +10,7 @@ use machine::change::{self, Preview};
 use super::body::{self, Media};
 use super::problems::{READ, problems};
 use super::{Api, internal_commands, moves, programs, timers, usage};
-use crate::codes::{self, Refusal};
+use crate::codes::{self, ApiError};
 use crate::limits::DOCUMENT_BODY_BYTES_MAX;
 
 problems!(Problems: READ, &[Code::Malformed, Code::TooLarge, Code::UnsupportedMediaType, Code::Overloaded, Code::ChangeRefused]);
@@ -32,14 +32,14 @@ problems!(Problems: READ, &[Code::Malformed, Code::TooLarge, Code::UnsupportedMe
     })),
     responses((status = 200, description = "The results of the checks, and the predicted steps.", body = DryRun), Problems),
 )]
-pub(super) async fn look(State(api): State<Arc<Api>>, request: Request) -> Result<Json<DryRun>, Refusal> {
+pub(super) async fn look(State(api): State<Arc<Api>>, request: Request) -> Result<Json<DryRun>, ApiError> {
     body::check_media(request.headers(), Media::Json)?;
-    let request = api.take(request, DOCUMENT_BODY_BYTES_MAX, "a plan").await?;
-    let asker = request.asker();
+    let request = api.buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a plan").await?;
+    let principal = request.principal();
     let (plan, safeguards) = internal_commands::parse_plan(&request.body, &api)?;
-    let index = api.shown(machine::Consistency::Linearizable).await?;
-    let wish = machine::Wish::with(machine::Right::Change, &plan.manifest.application);
-    api.require(&api.cluster.catalog(), &asker, &wish)?;
+    let index = api.read_barrier(machine::Consistency::Linearizable).await?;
+    let permission = machine::Action::with(machine::Right::Change, &plan.manifest.application);
+    api.require(&api.cluster.catalog(), &principal, &permission)?;
     let preview = change::preview(&api.cluster.catalog(), &plan, &safeguards);
     let Preview {
         from,
@@ -48,8 +48,8 @@ pub(super) async fn look(State(api): State<Arc<Api>>, request: Request) -> Resul
         moves,
     } = preview;
     let moved = moves::size(&api, &plan, &moves).await?;
-    let unasked = usage::of_dropped(&api, (&plan, &safeguards), api.now().log.0).await?;
-    let stranded = timers::of_dropped(&api, &plan, &safeguards).await?;
+    let dropped_usage = usage::check_dropped_commands(&api, (&plan, &safeguards), api.now().log.0).await?;
+    let stranded = timers::check_dropped_commands(&api, &plan, &safeguards).await?;
     let compiled = programs::checks(&api, &plan.manifest, safeguards.contract.as_deref()).await?;
     let checks: Vec<Check> = checks
         .into_iter()
@@ -57,14 +57,14 @@ pub(super) async fn look(State(api): State<Arc<Api>>, request: Request) -> Resul
             name: check.name.to_owned(),
             verdict: show_verdict(check.verdict),
             what: match check.code {
-                Some(code) => codes::of_refused(code, &check.what).0.detail,
+                Some(code) => codes::from_rejection(code, &check.what).0.detail,
                 None => check.what,
             },
         })
         .chain(moved)
-        .chain(unasked)
+        .chain(dropped_usage)
         .chain(stranded)
-        .chain(usage::of_tables_dropped(&api, (&plan, &safeguards), api.now().log.0))
+        .chain(usage::check_dropped_tables(&api, (&plan, &safeguards), api.now().log.0))
         .chain(compiled)
         .collect();
     Ok(Json(DryRun {

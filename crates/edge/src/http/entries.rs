@@ -11,8 +11,8 @@ use machine::{Body, Index, SkipEntry, Skipped};
 use super::body::{self, Media};
 use super::extract::UrlPath;
 use super::problems::{ANY, WRITE, problems};
-use super::{Api, parse_or_nothing};
-use crate::codes::Refusal;
+use super::{Api, parse_optional};
+use crate::codes::ApiError;
 use crate::limits::DOCUMENT_BODY_BYTES_MAX;
 
 problems!(ListProblems: ANY, &[Code::Unavailable]);
@@ -32,19 +32,21 @@ pub(super) async fn skip(
     State(api): State<Arc<Api>>,
     UrlPath(entry): UrlPath<u64>,
     request: Request,
-) -> Result<Response, Refusal> {
+) -> Result<Response, ApiError> {
     body::check_media(request.headers(), Media::Json)?;
-    let request = api.take(request, DOCUMENT_BODY_BYTES_MAX, "a skip request").await?;
-    let asked: SkipRequest = parse_or_nothing(
+    let request = api
+        .buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a skip request")
+        .await?;
+    let requested: SkipRequest = parse_optional(
         &request.body,
         "a request to skip an entry, {\"reason\"} or an empty body",
     )?;
     let body = Body::SkipEntry(SkipEntry {
         entry: Index(entry),
-        reason: asked.reason.unwrap_or_default(),
+        reason: requested.reason.unwrap_or_default(),
     });
     // Retrying is safe, because a second decision to skip the same entry has no further effect.
-    api.done(request, body, true, |index| SkipDecided { entry, index: index.0 })
+    api.propose_and_respond(request, body, true, |index| SkipDecided { entry, index: index.0 })
         .await
 }
 
@@ -56,8 +58,8 @@ pub(super) async fn skip(
     get, path = "/v1/entries/skipped", tag = "cluster", operation_id = "list_skipped",
     responses((status = 200, description = "The skipped entries, in log order.", body = SkippedList), ListProblems),
 )]
-pub(super) async fn skipped(State(api): State<Arc<Api>>) -> Result<Json<SkippedList>, Refusal> {
-    let (index, catalog) = api.decided_catalog().await?;
+pub(super) async fn skipped(State(api): State<Arc<Api>>) -> Result<Json<SkippedList>, ApiError> {
+    let (index, catalog) = api.fresh_catalog().await?;
     let entries = catalog.skipped.iter().map(|(entry, skipped)| record(*entry, skipped));
     Ok(Json(SkippedList {
         index: index.0,

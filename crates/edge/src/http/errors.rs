@@ -5,7 +5,7 @@ use client::wire::{Code, ErrorInfo, ErrorList};
 
 use super::extract::UrlPath;
 use super::problems::{ANY, problems};
-use crate::codes::Refusal;
+use crate::codes::ApiError;
 
 problems!(ListProblems: ANY);
 problems!(ShowProblems: ANY, &[Code::NotFound]);
@@ -31,10 +31,10 @@ pub(super) async fn list() -> Json<ErrorList> {
     params(("code" = Code, Path, description = "The error code.", example = "outcome_unknown")),
     responses((status = 200, description = "The code's meaning and the recommended action.", body = ErrorInfo), ShowProblems),
 )]
-pub(super) async fn show(UrlPath(name): UrlPath<String>) -> Result<Json<ErrorInfo>, Refusal> {
+pub(super) async fn show(UrlPath(name): UrlPath<String>) -> Result<Json<ErrorInfo>, ApiError> {
     match Code::from_name(&name) {
         Some(code) => Ok(Json(code.into())),
-        None => Err(Refusal::new(
+        None => Err(ApiError::new(
             Code::NotFound,
             format!("there is no error code {name:?}: `GET /v1/errors` lists them all"),
         )),

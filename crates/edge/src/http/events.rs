@@ -9,7 +9,7 @@ use futures::FutureExt;
 use machine::{Event, EventPage, Offset};
 
 use super::Api;
-use super::feed::{Feed, Form};
+use super::feed::{Feed, FeedFormat};
 use crate::limits::{CATALOG_TIME_MAX, EVENT_BATCHES_BYTES, EVENT_PAGE_BYTES, FOLLOW_PAUSE};
 
 /// The part of a stream that remains to be sent.
@@ -28,7 +28,7 @@ pub(super) struct Span {
 /// A feed of individual events in JSON.
 pub(super) struct Records {
     pub span: Span,
-    pub form: Form,
+    pub form: FeedFormat,
     /// A page that has been read but not sent yet.
     pub page: Option<EventPage>,
 }
@@ -162,15 +162,15 @@ impl Span {
         }
         .fuse();
         let heartbeat = environment.sleep(self.api.limits.heartbeat).fuse();
-        let stopped = self.api.stopping.said().fuse();
+        let stopped = self.api.stopping.triggered().fuse();
         // After a handover, new events come from the successor. End the response, so that the client reconnects and is
         // routed there.
-        let gone = self.api.cluster.handed_over().fuse();
-        futures::pin_mut!(grown, heartbeat, stopped, gone);
+        let handed_over = self.api.cluster.handed_over().fuse();
+        futures::pin_mut!(grown, heartbeat, stopped, handed_over);
         futures::select_biased! {
             () = grown => Woken::Grown,
             () = stopped => Woken::Stopped,
-            () = gone => Woken::Stopped,
+            () = handed_over => Woken::Stopped,
             () = heartbeat => Woken::Heartbeat,
         }
     }

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use serde::de::DeserializeOwned;
 
 use super::check_numbers;
-use crate::codes::Refusal;
+use crate::codes::ApiError;
 
 /// An extractor for path parameters.
 pub(crate) struct UrlPath<T>(pub T);
@@ -16,12 +16,12 @@ pub(crate) struct UrlPath<T>(pub T);
 pub(crate) struct UrlQuery<T>(pub T);
 
 impl<S: Send + Sync, T: DeserializeOwned + Send> FromRequestParts<S> for UrlPath<T> {
-    type Rejection = Refusal;
+    type Rejection = ApiError;
 
-    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Refusal> {
+    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, ApiError> {
         match Path::<T>::from_request_parts(parts, state).await {
             Ok(Path(value)) => Ok(UrlPath(value)),
-            Err(rejection) => Err(Refusal::malformed(format!(
+            Err(rejection) => Err(ApiError::malformed(format!(
                 "invalid path {:?}: {}",
                 parts.uri.path(),
                 rejection.body_text()
@@ -39,9 +39,9 @@ pub(crate) trait Parameters {
 }
 
 impl<S: Send + Sync, T: DeserializeOwned + Parameters + Send> FromRequestParts<S> for UrlQuery<T> {
-    type Rejection = Refusal;
+    type Rejection = ApiError;
 
-    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Refusal> {
+    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, ApiError> {
         let names = parts
             .uri
             .query()
@@ -50,7 +50,7 @@ impl<S: Send + Sync, T: DeserializeOwned + Parameters + Send> FromRequestParts<S
             .filter(|pair| !pair.is_empty());
         for (name, value) in names.map(|pair| pair.split_once('=').unwrap_or((pair, ""))) {
             if !T::NAMES.contains(&name) {
-                return Err(Refusal::malformed(format!(
+                return Err(ApiError::malformed(format!(
                     "unknown parameter {name:?}: this route accepts {}",
                     T::NAMES.join(", ")
                 )));
@@ -61,7 +61,7 @@ impl<S: Send + Sync, T: DeserializeOwned + Parameters + Send> FromRequestParts<S
         }
         match Query::<T>::from_request_parts(parts, state).await {
             Ok(Query(value)) => Ok(UrlQuery(value)),
-            Err(rejection) => Err(Refusal::malformed(format!(
+            Err(rejection) => Err(ApiError::malformed(format!(
                 "invalid query string {:?}: {}",
                 parts.uri.query().unwrap_or_default(),
                 rejection.body_text()
@@ -71,8 +71,8 @@ impl<S: Send + Sync, T: DeserializeOwned + Parameters + Send> FromRequestParts<S
 }
 
 /// Returns the percent-decoded path segment at a zero-based position.
-pub(crate) fn path_bytes(uri: &Uri, place: usize) -> Bytes {
-    let part = uri.path().split('/').nth(place + 1).unwrap_or_default();
+pub(crate) fn path_bytes(uri: &Uri, position: usize) -> Bytes {
+    let part = uri.path().split('/').nth(position + 1).unwrap_or_default();
     unescape(part.as_bytes()).into()
 }
 

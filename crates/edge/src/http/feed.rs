@@ -7,7 +7,7 @@ use bytes::Bytes;
 use futures::stream;
 use serde::Serialize;
 
-use crate::codes::Refusal;
+use crate::codes::ApiError;
 
 /// The header that a server-sent events client uses to resume.
 const LAST_EVENT_HEADER: &str = "last-event-id";
@@ -24,13 +24,13 @@ pub(super) const UNBUFFERED: (HeaderName, HeaderValue) = (
 );
 
 /// Parses the id of the last record that the client received, if the request has one.
-pub(super) fn last_event_id(headers: &HeaderMap) -> Result<Option<u64>, Refusal> {
+pub(super) fn last_event_id(headers: &HeaderMap) -> Result<Option<u64>, ApiError> {
     let Some(value) = headers.get(LAST_EVENT_HEADER) else {
         return Ok(None);
     };
     match value.to_str().ok().and_then(|text| text.parse().ok()) {
         Some(last) => Ok(Some(last)),
-        None => Err(Refusal::malformed(format!(
+        None => Err(ApiError::malformed(format!(
             "{LAST_EVENT_HEADER} {value:?} is not a number: send the id of the last record received"
         ))),
     }
@@ -38,7 +38,7 @@ pub(super) fn last_event_id(headers: &HeaderMap) -> Result<Option<u64>, Refusal>
 
 /// The format of a streaming response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Form {
+pub(super) enum FeedFormat {
     /// One JSON object per line.
     Lines,
     /// Server-sent events.
@@ -54,35 +54,35 @@ pub(super) trait Feed: Send + 'static {
     fn next(&mut self) -> impl Future<Output = Result<Option<Bytes>, String>> + Send;
 }
 
-impl Form {
+impl FeedFormat {
     /// Returns the format that the client's `Accept` header prefers.
-    pub fn of(headers: &HeaderMap) -> Form {
-        Form::named(preferred(headers, &[LINES, EVENTS]))
+    pub fn of(headers: &HeaderMap) -> FeedFormat {
+        FeedFormat::named(preferred(headers, &[LINES, EVENTS]))
     }
 
     /// Returns the format for a media type.
-    pub fn named(media_type: &str) -> Form {
+    pub fn named(media_type: &str) -> FeedFormat {
         match media_type {
-            EVENTS => Form::Events,
-            _ => Form::Lines,
+            EVENTS => FeedFormat::Events,
+            _ => FeedFormat::Lines,
         }
     }
 
     /// Returns whether the request is a browser's automatic reconnection. Browsers reconnect whenever the response
     /// ends, until they receive a 204 (HTML, section 9.2.3).
-    pub fn is_again(self, headers: &HeaderMap) -> bool {
-        self == Form::Events && headers.contains_key(LAST_EVENT_HEADER)
+    pub fn is_reconnect(self, headers: &HeaderMap) -> bool {
+        self == FeedFormat::Events && headers.contains_key(LAST_EVENT_HEADER)
     }
 
     /// Appends one record. A client sends `id` as `Last-Event-ID` to resume after this record.
     pub fn put(self, id: impl std::fmt::Display, record: &impl Serialize, out: &mut Vec<u8>) -> Result<(), String> {
-        if self == Form::Events {
+        if self == FeedFormat::Events {
             out.extend_from_slice(format!("id: {id}\ndata: ").as_bytes());
         }
         serde_json::to_writer(&mut *out, record).map_err(|error| error.to_string())?;
         out.extend_from_slice(match self {
-            Form::Lines => b"\n",
-            Form::Events => b"\n\n",
+            FeedFormat::Lines => b"\n",
+            FeedFormat::Events => b"\n\n",
         });
         Ok(())
     }
@@ -90,18 +90,18 @@ impl Form {
     /// Returns a keep-alive message for an idle feed: an empty line, or a comment in server-sent events.
     pub fn heartbeat(self) -> Bytes {
         Bytes::from_static(match self {
-            Form::Lines => b"\n",
-            Form::Events => b": still here\n\n",
+            FeedFormat::Lines => b"\n",
+            FeedFormat::Events => b": still here\n\n",
         })
     }
 
     /// Builds a response that streams `feed` in this format.
-    pub fn answer(self, feed: impl Feed) -> Response {
+    pub fn response(self, feed: impl Feed) -> Response {
         let media_type = match self {
-            Form::Lines => LINES,
-            Form::Events => EVENTS,
+            FeedFormat::Lines => LINES,
+            FeedFormat::Events => EVENTS,
         };
-        answer(media_type, feed)
+        response(media_type, feed)
     }
 }
 
@@ -150,7 +150,7 @@ impl Weight {
         // The most specific matching range applies, regardless of its position in the header.
         let fitting = ranges.filter_map(|range| {
             let (range, parameters) = range.split_once(';').unwrap_or((range, ""));
-            let closeness = match range.trim() {
+            let specificity = match range.trim() {
                 "*/*" => 0,
                 range if range.eq_ignore_ascii_case(media_type) => 2,
                 range
@@ -162,13 +162,13 @@ impl Weight {
                 }
                 _ => return None,
             };
-            Some((closeness, thousandths(parameters)))
+            Some((specificity, thousandths(parameters)))
         });
-        match fitting.max_by_key(|(closeness, _)| *closeness) {
+        match fitting.max_by_key(|(specificity, _)| *specificity) {
             Some((_, 0)) | None => Weight::default(),
-            Some((closeness, thousandths)) => Weight {
+            Some((specificity, thousandths)) => Weight {
                 thousandths,
-                is_named: closeness == 2,
+                is_named: specificity == 2,
             },
         }
     }
@@ -190,7 +190,7 @@ fn thousandths(parameters: &str) -> u16 {
 }
 
 /// Builds a response that streams `feed`.
-pub(super) fn answer(media_type: &'static str, feed: impl Feed) -> Response {
+pub(super) fn response(media_type: &'static str, feed: impl Feed) -> Response {
     let chunks = stream::unfold(Some(feed), |feed| async {
         let mut feed = feed?;
         match feed.next().await {

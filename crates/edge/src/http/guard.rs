@@ -12,7 +12,7 @@ use axum::response::{IntoResponse, Response};
 use client::wire::Code;
 
 use super::Api;
-use crate::codes::Refusal;
+use crate::codes::ApiError;
 
 /// Headers in which browsers report a request's origin. A page cannot change or omit them (Fetch Metadata, section 2).
 const FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
@@ -28,13 +28,13 @@ pub(crate) struct Peer(pub SocketAddr);
 /// Middleware that rejects browser requests that another site initiated.
 pub(super) async fn guard(State(api): State<Arc<Api>>, request: Request, next: Next) -> Response {
     let peer = request.extensions().get::<Peer>();
-    let asked = Asked {
+    let origin_info = OriginInfo {
         method: request.method(),
         uri: request.uri(),
         headers: request.headers(),
         over_loopback: peer.is_some_and(|peer| peer.0.ip().to_canonical().is_loopback()),
     };
-    let checked = asked.check(&api.allowed_hosts, |host| {
+    let checked = origin_info.check(&api.allowed_hosts, |host| {
         let catalog = api.cluster.catalog();
         catalog
             .cluster
@@ -49,28 +49,28 @@ pub(super) async fn guard(State(api): State<Arc<Api>>, request: Request, next: N
 }
 
 /// The parts of a request that identify its origin.
-struct Asked<'a> {
+struct OriginInfo<'a> {
     method: &'a Method,
     uri: &'a Uri,
     headers: &'a HeaderMap,
     over_loopback: bool,
 }
 
-impl Asked<'_> {
+impl OriginInfo<'_> {
     /// Validates the request's host, origin and content type. `allowed` lists the host names under which proxies expose
     /// the cluster, and `is_node` returns whether a host name belongs to a node.
-    fn check(&self, allowed: &[String], is_node: impl Fn(&str) -> bool) -> Result<(), Refusal> {
+    fn check(&self, allowed: &[String], is_node: impl Fn(&str) -> bool) -> Result<(), ApiError> {
         let is_allowed = |host: &str| allowed.iter().any(|name| name.eq_ignore_ascii_case(host));
-        let asked_for = self.asked_for();
+        let target = self.target_host();
         if self.over_loopback
-            && let Some(authority) = &asked_for
+            && let Some(authority) = &target
         {
-            let host = name_in(authority.host());
+            let host = normalize_host(authority.host());
             if !is_local(host) && !is_allowed(host) && !is_node(host) {
                 return Err(unknown_host(host));
             }
         }
-        if let Some(site) = self.foreign_site(asked_for.as_ref(), is_allowed) {
+        if let Some(site) = self.foreign_site(target.as_ref(), is_allowed) {
             return Err(foreign_site(&site));
         }
         match self.form_type() {
@@ -80,20 +80,20 @@ impl Asked<'_> {
     }
 
     /// Returns the host that the client addressed.
-    fn asked_for(&self) -> Option<Authority> {
+    fn target_host(&self) -> Option<Authority> {
         let host = || self.text(&header::HOST)?.parse().ok();
         self.uri.authority().cloned().or_else(host)
     }
 
     /// Returns the origin of the page that sent the request, unless it is this node or an allowed host.
-    fn foreign_site(&self, asked_for: Option<&Authority>, is_allowed: impl Fn(&str) -> bool) -> Option<String> {
+    fn foreign_site(&self, target: Option<&Authority>, is_allowed: impl Fn(&str) -> bool) -> Option<String> {
         let origin = self.headers.get(header::ORIGIN);
         let origin = origin.map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned());
         let from: Option<Uri> = origin.as_ref().and_then(|origin| origin.parse().ok());
         if from
             .as_ref()
             .and_then(Uri::host)
-            .is_some_and(|host| is_allowed(name_in(host)))
+            .is_some_and(|host| is_allowed(normalize_host(host)))
         {
             return None;
         }
@@ -102,7 +102,7 @@ impl Asked<'_> {
             // Allow a user to follow a link to the node's own page.
             Some(_) if self.method.is_safe() && self.text(&FETCH_MODE) == Some("navigate") => false,
             Some(_) => true,
-            None => origin.is_some() && !from.is_some_and(|from| is_same(&from, asked_for)),
+            None => origin.is_some() && !from.is_some_and(|from| is_same_origin(&from, target)),
         };
         is_foreign.then(|| origin.unwrap_or_else(|| "another site".to_owned()))
     }
@@ -130,32 +130,32 @@ fn is_local(host: &str) -> bool {
 }
 
 /// Removes the brackets of an IPv6 address, and the trailing dot of a fully qualified name.
-fn name_in(host: &str) -> &str {
+fn normalize_host(host: &str) -> &str {
     let bare = host.strip_prefix('[').and_then(|host| host.strip_suffix(']'));
     bare.unwrap_or(host).trim_end_matches('.')
 }
 
 fn is_host_of(host: &str, address: &str) -> bool {
     let authority = address.parse::<Authority>();
-    authority.is_ok_and(|authority| name_in(authority.host()).eq_ignore_ascii_case(host))
+    authority.is_ok_and(|authority| normalize_host(authority.host()).eq_ignore_ascii_case(host))
 }
 
 /// Returns whether `origin` has the same host and port as the request's target. A proxy may have terminated TLS, so the
 /// scheme only determines the default port.
-fn is_same(origin: &Uri, asked_for: Option<&Authority>) -> bool {
+fn is_same_origin(origin: &Uri, target: Option<&Authority>) -> bool {
     let port = match origin.scheme_str() {
         Some("https") => 443,
         _ => 80,
     };
-    let (Some(from), Some(asked_for)) = (origin.authority(), asked_for) else {
+    let (Some(from), Some(target)) = (origin.authority(), target) else {
         return false;
     };
-    from.host().eq_ignore_ascii_case(asked_for.host())
-        && from.port_u16().unwrap_or(port) == asked_for.port_u16().unwrap_or(port)
+    from.host().eq_ignore_ascii_case(target.host())
+        && from.port_u16().unwrap_or(port) == target.port_u16().unwrap_or(port)
 }
 
-fn unknown_host(host: &str) -> Refusal {
-    Refusal::new(
+fn unknown_host(host: &str) -> ApiError {
+    ApiError::new(
         Code::UnknownHost,
         format!(
             "the request arrived over loopback with the unknown host name {host:?}, so it had no effect: use the \
@@ -165,8 +165,8 @@ fn unknown_host(host: &str) -> Refusal {
     )
 }
 
-fn foreign_site(site: &str) -> Refusal {
-    Refusal::new(
+fn foreign_site(site: &str) -> ApiError {
+    ApiError::new(
         Code::ForeignSite,
         format!(
             "a page from {site} sent this request, but only the node's own page may do so; the request had no \
@@ -175,8 +175,8 @@ fn foreign_site(site: &str) -> Refusal {
     )
 }
 
-fn form(announced: &str) -> Refusal {
-    Refusal::new(
+fn form(announced: &str) -> ApiError {
+    ApiError::new(
         Code::UnsupportedMediaType,
         format!(
             "the content type {announced:?} is not accepted from a browser, because any site's form can send it; \
@@ -200,13 +200,13 @@ mod tests {
             let name = HeaderName::from_bytes(name.as_bytes()).unwrap();
             headers.append(name, value.parse().unwrap());
         }
-        let asked = Asked {
+        let origin_info = OriginInfo {
             method: &method,
             uri: &Uri::from_static("/v1/status"),
             headers: &headers,
             over_loopback,
         };
-        let checked = asked.check(&["sea.example".to_owned()], |host| {
+        let checked = origin_info.check(&["sea.example".to_owned()], |host| {
             is_host_of(host, "node-1.example:7070")
         });
         checked.err().map(|refusal| refusal.code().name())

@@ -16,19 +16,19 @@ use client::wire::{
 };
 use machine::codec::Codec;
 use machine::{
-    Body, Catalog, ChangeId, ClusterId, Consistency, Decision, HandOver, HandoverStep, Heirs, Index, Serving, Stage,
-    Subject,
+    Body, Catalog, ChangeId, ClusterId, Consistency, Decision, HandOver, HandoverStep, Index, Serving, Stage, Subject,
+    Successors,
 };
 
 use super::body::{self, Media};
 use super::extract::{Parameters, UrlQuery};
 use super::migrations::other_cluster;
 use super::problems::{ANY, READ, WRITE, problems};
-use super::{Api, check_numbers, cursor, decided, index_of, parse};
-use crate::codes::{self, Refusal};
+use super::{Api, check_numbers, cursor, index_of, parse, write_response};
+use crate::codes::{self, ApiError};
 use crate::forward::Forward;
 use crate::limits::DOCUMENT_BODY_BYTES_MAX;
-use crate::router::{Routed, Work};
+use crate::router::{PendingWrite, Routed};
 
 problems!(ShowProblems: ANY, &[Code::ReadUnconfirmed, Code::Unavailable]);
 problems!(StepProblems: WRITE, &[Code::ChangeRefused, Code::WrongCluster]);
@@ -47,13 +47,13 @@ impl Parameters for CarriedParameters {
     get, path = "/v1/handover", tag = "migrations", operation_id = "show_handover",
     responses((status = 200, description = "The serving cluster.", body = HandoverRecord), ShowProblems),
 )]
-pub(super) async fn show(State(api): State<Arc<Api>>) -> Result<Response, Refusal> {
-    let index = api.shown(Consistency::Linearizable).await?;
+pub(super) async fn show(State(api): State<Arc<Api>>) -> Result<Response, ApiError> {
+    let index = api.read_barrier(Consistency::Linearizable).await?;
     let catalog = api.cluster.catalog();
     let (served_by, fence) = match &catalog.cluster.service.serving {
         Serving::Here => (ServedBy::Itself, None),
         Serving::Fenced { fence } => (ServedBy::Undecided, Some(fence)),
-        Serving::TakingOver { .. } | Serving::Doubtful { .. } => (ServedBy::Undecided, None),
+        Serving::TakingOver { .. } | Serving::Unresolved { .. } => (ServedBy::Undecided, None),
         Serving::HandedOver { fence, .. } => (ServedBy::Another, Some(fence)),
     };
     let record = HandoverRecord {
@@ -79,7 +79,7 @@ fn successors(catalog: &Catalog) -> String {
         let Subject::Takeover(takeover) = &change.subject else {
             return None;
         };
-        (takeover.returns() || change.stage == Stage::Reverted).then_some(takeover.plan.cluster)
+        (takeover.is_reverse() || change.stage == Stage::Reverted).then_some(takeover.plan.cluster)
     });
     let current = catalog.cluster.service.successor().map(|fence| fence.to);
     let names: BTreeSet<String> = earlier.chain(current).map(|cluster| cluster.name()).collect();
@@ -98,43 +98,43 @@ fn successors(catalog: &Catalog) -> String {
     })),
     responses((status = 200, description = "The index of the log entry that applied the step.", body = HandoverDecided), StepProblems),
 )]
-pub(super) async fn step(State(api): State<Arc<Api>>, request: Request) -> Result<Response, Refusal> {
+pub(super) async fn step(State(api): State<Arc<Api>>, request: Request) -> Result<Response, ApiError> {
     body::check_media(request.headers(), Media::Json)?;
-    let request = api.take(request, DOCUMENT_BODY_BYTES_MAX, "a step").await?;
+    let request = api.buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a step").await?;
     let form = "{\"cluster\", \"to\", \"change\", \"step\", \"fence\", \"addresses\", \"hold_ms\"}";
-    let asked: HandoverRequest = parse(&request.body, form)?;
-    check_numbers([Some(asked.change), asked.fence, asked.hold_ms])?;
-    let to = u64::from_str_radix(&asked.to, 16).map(ClusterId);
+    let requested: HandoverRequest = parse(&request.body, form)?;
+    check_numbers([Some(requested.change), requested.fence, requested.hold_ms])?;
+    let to = u64::from_str_radix(&requested.to, 16).map(ClusterId);
     let to = to.map_err(|_| {
-        Refusal::malformed(format!(
+        ApiError::malformed(format!(
             "{:?} is not a valid cluster id; the request had no effect",
-            asked.to
+            requested.to
         ))
     })?;
     let own = api.cluster.catalog().cluster.id.name();
-    if asked.cluster != own {
-        let why = format!(
+    if requested.cluster != own {
+        let detail = format!(
             "this is cluster {own}, but the request is for cluster {}; the request had no effect",
-            asked.cluster
+            requested.cluster
         );
-        return Err(Refusal::new(Code::WrongCluster, why));
+        return Err(ApiError::new(Code::WrongCluster, detail));
     }
-    let fence = asked.fence.map(Index);
-    let missing = || Refusal::malformed("`commit` requires the `fence` field; the request had no effect");
-    let step = match asked.step {
+    let fence = requested.fence.map(Index);
+    let missing = || ApiError::malformed("`commit` requires the `fence` field; the request had no effect");
+    let step = match requested.step {
         HandoverStepName::Fence => HandoverStep::Fence {
-            addresses: asked.addresses,
-            hold_ms: asked.hold_ms.unwrap_or(super::takeovers::HOLD_MS),
+            addresses: requested.addresses,
+            hold_ms: requested.hold_ms.unwrap_or(super::takeovers::HOLD_MS),
         },
         HandoverStepName::Commit => HandoverStep::Commit {
             fence: fence.ok_or_else(missing)?,
         },
         HandoverStepName::Lift => HandoverStep::Lift { fence },
         HandoverStepName::Announce => HandoverStep::Announce {
-            addresses: asked.addresses,
+            addresses: requested.addresses,
         },
     };
-    let change = ChangeId(asked.change);
+    let change = ChangeId(requested.change);
     propose_unless_stale(&api, request, HandOver { to, change, step }, fence).await
 }
 
@@ -142,33 +142,34 @@ pub(super) async fn step(State(api): State<Arc<Api>>, request: Request) -> Resul
 async fn propose_unless_stale(
     api: &Api,
     request: Forward,
-    asked: HandOver,
+    requested: HandOver,
     known_fence: Option<Index>,
-) -> Result<Response, Refusal> {
-    let (body, catalog) = (Body::HandOver(asked.clone()), api.cluster.catalog());
-    api.doorkeeper.foresee(&request.asker(), &body.wish(&catalog))?;
-    let work = Work {
+) -> Result<Response, ApiError> {
+    let (body, catalog) = (Body::HandOver(requested.clone()), api.cluster.catalog());
+    api.authenticator
+        .precheck_entry(&request.principal(), &body.required_action(&catalog))?;
+    let work = PendingWrite {
         bytes: request.body.len(),
         repeatable: true,
         time_max: api.limits.request_time_max,
         request,
     };
     let propose = |step| {
-        let body = work.request.asked(Body::HandOver(step), &api.cluster.catalog());
+        let body = work.request.attribute(Body::HandOver(step), &api.cluster.catalog());
         api.cluster.propose(body)
     };
     let attempt = || async {
-        match stale::check(api, &asked, known_fence).await? {
+        match stale::check(api, &requested, known_fence).await? {
             Ok(checked) => lower_level::propose_unless_lossy(api, checked, &propose).await,
             Err(refusal) => Ok(refusal),
         }
     };
     match api.router.route(&work, attempt).await? {
-        Routed::Here(Decision::Done { index }) => Ok(decided(index, HandoverDecided { index: index.0 })),
-        Routed::Here(Decision::Refused { code, reason }) => Err(codes::of_refused(code, &reason)),
-        Routed::Here(decision) => Err(codes::unexpected(&decision)),
-        Routed::Elsewhere(response) => {
-            api.show_here(index_of(response.headers())).await;
+        Routed::Local(Decision::Done { index }) => Ok(write_response(index, HandoverDecided { index: index.0 })),
+        Routed::Local(Decision::Refused { code, reason }) => Err(codes::from_rejection(code, &reason)),
+        Routed::Local(decision) => Err(codes::unexpected(&decision)),
+        Routed::Remote(response) => {
+            api.wait_for_forwarded(index_of(response.headers())).await;
             Ok(response)
         }
     }
@@ -184,43 +185,43 @@ async fn propose_unless_stale(
     request_body(content = Option<ReopenRequest>, description = "Optional.", example = json!({"force": true})),
     responses((status = 200, description = "The index of the log entry that applied the request.", body = HandoverDecided), StepProblems),
 )]
-pub(super) async fn reopen(State(api): State<Arc<Api>>, request: Request) -> Result<Response, Refusal> {
+pub(super) async fn reopen(State(api): State<Arc<Api>>, request: Request) -> Result<Response, ApiError> {
     body::check_media(request.headers(), Media::Json)?;
-    let request = api.take(request, DOCUMENT_BODY_BYTES_MAX, "a step").await?;
+    let request = api.buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a step").await?;
     let ReopenRequest { force } = match request.body.is_empty() {
         true => ReopenRequest::default(),
         false => parse(&request.body, "{\"force\"}")?,
     };
     let others = api.cluster.catalog().cluster.service.others();
-    if !force && let Some(address) = answering(&api, &others).await {
-        let why = format!(
+    if !force && let Some(address) = find_reachable_node(&api, &others).await {
+        let detail = format!(
             "the other cluster is reachable at {address}, and the writes that it has accepted since the takeover \
                  would be lost: revert the takeover (seachange migrate revert), stop the other cluster permanently, \
                  or set `force`; the request had no effect"
         );
-        return Err(Refusal::new(Code::ChangeRefused, why));
+        return Err(ApiError::new(Code::ChangeRefused, detail));
     }
     let body = Body::HandOver(HandOver {
         to: ClusterId(0),
         change: ChangeId(0),
         step: HandoverStep::Reopen,
     });
-    api.done(request, body, true, |index| HandoverDecided { index: index.0 })
+    api.propose_and_respond(request, body, true, |index| HandoverDecided { index: index.0 })
         .await
 }
 
 /// Returns the address of a reachable node of any of these clusters.
-pub(super) async fn answering(api: &Api, clusters: &Heirs) -> Option<String> {
-    let is_its = async |(cluster, address): (&ClusterId, &String)| {
-        let there = other_cluster(api, std::slice::from_ref(address)).ok()?;
-        let status = there.status().await.ok()?;
+pub(super) async fn find_reachable_node(api: &Api, clusters: &Successors) -> Option<String> {
+    let probe = async |(cluster, address): (&ClusterId, &String)| {
+        let remote = other_cluster(api, std::slice::from_ref(address)).ok()?;
+        let status = remote.status().await.ok()?;
         (status.cluster == cluster.name()).then(|| address.clone())
     };
     let nodes = clusters
         .iter()
         .flat_map(|(cluster, addresses)| addresses.iter().map(move |address| (cluster, address)));
-    let asked = futures::future::join_all(nodes.map(is_its));
-    asked.await.into_iter().flatten().next()
+    let requested = futures::future::join_all(nodes.map(probe));
+    requested.await.into_iter().flatten().next()
 }
 
 /// Read the client state for a takeover
@@ -237,14 +238,14 @@ pub(super) async fn answering(api: &Api, clusters: &Heirs) -> Option<String> {
 pub(super) async fn carried(
     State(api): State<Arc<Api>>,
     UrlQuery(parameters): UrlQuery<CarriedParameters>,
-) -> Result<Response, Refusal> {
+) -> Result<Response, ApiError> {
     let behind =
-        cursor::bytes(&parameters.behind).ok_or_else(|| Refusal::malformed("`behind` is not a valid cursor"))?;
-    api.shown(Consistency::Linearizable).await?;
+        cursor::from_hex(&parameters.behind).ok_or_else(|| ApiError::malformed("`behind` is not a valid cursor"))?;
+    api.read_barrier(Consistency::Linearizable).await?;
     let carried = api
         .cluster
-        .carried(behind)
+        .client_state(behind)
         .await
-        .map_err(|error| codes::of_read(&error))?;
+        .map_err(|error| codes::from_read_error(&error))?;
     Ok(([(header::CONTENT_TYPE, "application/octet-stream")], carried.to_bytes()).into_response())
 }

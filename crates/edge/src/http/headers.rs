@@ -10,7 +10,7 @@ use axum::response::{IntoResponse, Response};
 use client::wire::Code;
 
 use super::body::PLAIN_JSON;
-use crate::codes::Refusal;
+use crate::codes::ApiError;
 
 /// The only patch format that `PATCH` routes implement (RFC 7396).
 const MERGE_PATCH: &str = "application/merge-patch+json";
@@ -39,9 +39,9 @@ pub(super) async fn check_transfer_coding(request: Request, next: Next) -> Respo
     if codings.all(|coding| coding.as_bytes().trim_ascii().eq_ignore_ascii_case(b"chunked")) {
         return next.run(request).await;
     }
-    let why = "only the transfer coding chunked is supported, so the request had no effect: use Content-Encoding to send \
+    let detail = "only the transfer coding chunked is supported, so the request had no effect: use Content-Encoding to send \
          gzip";
-    Refusal::malformed(why).into_response()
+    ApiError::malformed(detail).into_response()
 }
 
 /// Returns the media type of a `Content-Type` value, in lowercase and without parameters.
@@ -50,7 +50,7 @@ pub(super) fn media_type(value: &HeaderValue) -> String {
     text.split(';').next().unwrap_or_default().trim().to_ascii_lowercase()
 }
 
-fn check_preconditions(route: &str, method: &Method, headers: &HeaderMap) -> Result<(), Refusal> {
+fn check_preconditions(route: &str, method: &Method, headers: &HeaderMap) -> Result<(), ApiError> {
     // Only documents have entity tags. Their handlers evaluate or reject preconditions themselves.
     let below_collection = route.strip_prefix("/v1/collections/{collection}/");
     if below_collection.is_some_and(|rest| rest == "bulk" || rest.starts_with("documents")) {
@@ -63,7 +63,7 @@ fn check_preconditions(route: &str, method: &Method, headers: &HeaderMap) -> Res
     let unsupported = &preconditions[..if method.is_safe() { 2 } else { 3 }];
     match unsupported.iter().find(|name| headers.contains_key(*name)) {
         None => Ok(()),
-        Some(name) => Err(Refusal::malformed(format!(
+        Some(name) => Err(ApiError::malformed(format!(
             "the precondition {name} is not supported on {method} {route}, because only documents have entity \
                  tags; the request had no effect: remove the header to send the request unconditionally"
         ))),
@@ -71,17 +71,17 @@ fn check_preconditions(route: &str, method: &Method, headers: &HeaderMap) -> Res
 }
 
 /// Rejects a partial write (RFC 9110, section 14.5).
-fn check_range(method: &Method, headers: &HeaderMap) -> Result<(), Refusal> {
+fn check_range(method: &Method, headers: &HeaderMap) -> Result<(), ApiError> {
     if method.is_safe() || !headers.contains_key(header::CONTENT_RANGE) {
         return Ok(());
     }
-    Err(Refusal::malformed(
+    Err(ApiError::malformed(
         "partial writes with content-range are not supported, so the request had no effect: send the whole body \
              without that header",
     ))
 }
 
-fn check_patch_format(route: &str, method: &Method, headers: &HeaderMap) -> Result<(), Refusal> {
+fn check_patch_format(route: &str, method: &Method, headers: &HeaderMap) -> Result<(), ApiError> {
     for media in headers.get_all(header::CONTENT_TYPE).iter().map(media_type) {
         let advice = match *method {
             // The media type defines what a PATCH does (RFC 5789, section 2), so an unknown `+json` type is not a merge patch.
@@ -93,11 +93,11 @@ fn check_patch_format(route: &str, method: &Method, headers: &HeaderMap) -> Resu
             }
             _ => continue,
         };
-        let why = format!(
+        let detail = format!(
             "the content type {media:?} is not supported on {method} {route}, so the request had no effect: \
                  {advice}"
         );
-        return Err(Refusal::new(Code::UnsupportedMediaType, why));
+        return Err(ApiError::new(Code::UnsupportedMediaType, detail));
     }
     Ok(())
 }

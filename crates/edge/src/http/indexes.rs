@@ -13,7 +13,7 @@ use serde::de::IgnoredAny;
 use super::extract::{Parameters, UrlPath, UrlQuery};
 use super::problems::{READ, problems};
 use super::{Api, consistency, cursor};
-use crate::codes::{self, Refusal};
+use crate::codes::{self, ApiError};
 use crate::limits::SCAN_ROWS_DEFAULT;
 
 problems!(RowsProblems: READ, &[
@@ -54,11 +54,11 @@ pub(super) async fn rows(
     State(api): State<Arc<Api>>,
     UrlPath((application, table, index)): UrlPath<(String, String, String)>,
     UrlQuery(parameters): UrlQuery<IndexRowsParameters>,
-) -> Result<Json<Rows>, Refusal> {
+) -> Result<Json<Rows>, ApiError> {
     let (start, end) = bounds(&parameters)?;
     let limit = parameters.limit.unwrap_or(SCAN_ROWS_DEFAULT);
     if limit == 0 {
-        return Err(Refusal::malformed("limit must be at least 1"));
+        return Err(ApiError::malformed("limit must be at least 1"));
     }
     let read = Read::Scan {
         application,
@@ -73,7 +73,7 @@ pub(super) async fn rows(
         // The scan's arguments came from this request, so report misuse as a client error.
         Code::ApplicationMisuse => {
             let detail = &refusal.0.detail;
-            Refusal::malformed(format!(
+            ApiError::malformed(format!(
                 "{detail}; `equals` accepts at most one value per indexed field, or one fewer if `prefix`, \
                      `start` or `end` is given"
             ))
@@ -86,11 +86,11 @@ pub(super) async fn rows(
     let last = pairs.last().filter(|_| more);
     Ok(Json(Rows {
         index: answer.index.0,
-        next: last.map(|(place, _)| cursor::at(place, parameters.reverse)),
+        next: last.map(|(index_key, _)| cursor::at(index_key, parameters.reverse)),
         rows: pairs
             .iter()
-            .map(|(place, document)| Row {
-                key: place.slice_ref(row_key(place)),
+            .map(|(index_key, document)| Row {
+                key: index_key.slice_ref(row_key(index_key)),
                 document: document.clone(),
             })
             .collect(),
@@ -99,24 +99,24 @@ pub(super) async fn rows(
 }
 
 /// Returns the start and end bounds of the scan. Each is either the JSON filter or an index key from the cursor.
-fn bounds(parameters: &IndexRowsParameters) -> Result<(Bytes, Bytes), Refusal> {
-    let wanted = Bytes::from(wanted(parameters));
+fn bounds(parameters: &IndexRowsParameters) -> Result<(Bytes, Bytes), ApiError> {
+    let wanted = Bytes::from(encode_filter(parameters));
     let Some(cursor) = parameters.cursor.as_ref().filter(|cursor| !cursor.is_empty()) else {
         return Ok((wanted.clone(), wanted));
     };
-    let place = cursor::last(cursor, parameters.reverse);
+    let index_key = cursor::last_key(cursor, parameters.reverse);
     // Accept the cursor if the filter is invalid, because the scan then reports the better error.
-    let place = place.filter(|place| covers(&wanted, place) != Some(false));
-    let place = place.ok_or_else(|| cursor::foreign(cursor))?;
+    let index_key = index_key.filter(|index_key| covers(&wanted, index_key) != Some(false));
+    let index_key = index_key.ok_or_else(|| cursor::invalid_cursor(cursor))?;
     Ok(match parameters.reverse {
-        true => (wanted, place),
+        true => (wanted, index_key),
         // Appending a zero byte gives the smallest index key after the cursor.
-        false => ([&place, &[0][..]].concat().into(), wanted),
+        false => ([&index_key, &[0][..]].concat().into(), wanted),
     })
 }
 
 /// Encodes the parameters as the JSON filter that an index scan expects.
-fn wanted(parameters: &IndexRowsParameters) -> String {
+fn encode_filter(parameters: &IndexRowsParameters) -> String {
     let quoted = |text: &String| serde_json::Value::from(text.as_str()).to_string();
     // Pass valid JSON through unchanged, because parsing a number could lose precision.
     let value = |text: &String| match serde_json::from_str::<IgnoredAny>(text) {
@@ -142,8 +142,8 @@ pub(super) fn records(catalog: &Catalog, application: &str) -> Vec<IndexRecord> 
     let records = indexes.map(|(indexes, index)| IndexRecord {
         table: index.spec.table.clone(),
         name: index.spec.name.clone(),
-        change: index.ahead.map(|change| change.0),
-        looked: index.looked,
+        change: index.pending_change.map(|change| change.0),
+        looked: index.scanned,
         done_ms: index.done.map(|done| done.0),
         duplicates: index.duplicates,
         failed: index.failed,
@@ -169,18 +169,18 @@ mod tests {
             ..IndexRowsParameters::default()
         };
         let expected = r#"{"equals":["Ada", 1.50],"prefix":"12","start":12345678901234567890123,"end":"say \"no\""}"#;
-        assert_eq!(wanted(&parameters), expected);
-        assert_eq!(wanted(&IndexRowsParameters::default()), "{}");
+        assert_eq!(encode_filter(&parameters), expected);
+        assert_eq!(encode_filter(&IndexRowsParameters::default()), "{}");
     }
 
     #[test]
     fn cursor_resumes_after_row_within_filter() {
         // An index key: a two-byte length, the encoded string "Ada", and the row's key.
-        let place = b"\0\x06\x07Ada\0\x01k";
+        let index_key = b"\0\x06\x07Ada\0\x01k";
         let ask = |equals: &str, reverse: bool| {
             bounds(&IndexRowsParameters {
                 equals: Some(equals.to_owned()),
-                cursor: Some(cursor::at(place, reverse)),
+                cursor: Some(cursor::at(index_key, reverse)),
                 reverse,
                 ..IndexRowsParameters::default()
             })
@@ -189,10 +189,10 @@ mod tests {
         let forward = ask("Ada", false).unwrap();
         assert_eq!(
             (&forward.0[..], &forward.1[..]),
-            (&[&place[..], &[0]].concat()[..], &wanted[..])
+            (&[&index_key[..], &[0]].concat()[..], &wanted[..])
         );
         let back = ask("Ada", true).unwrap();
-        assert_eq!((&back.0[..], &back.1[..]), (&wanted[..], &place[..]));
+        assert_eq!((&back.0[..], &back.1[..]), (&wanted[..], &index_key[..]));
         assert!(ask("Bob", false).is_err());
     }
 }

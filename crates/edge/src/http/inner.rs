@@ -9,13 +9,13 @@ use client::wire::Problem;
 use machine::limits::COMMAND_BYTES_MAX;
 use serde::de::DeserializeOwned;
 
-use crate::codes::Refusal;
+use crate::codes::ApiError;
 
 /// The largest response: a reply of the maximum size, in base64, with its envelope.
 const RESPONSE_BYTES_MAX: usize = 2 * COMMAND_BYTES_MAX;
 
 /// The headers that apply only to the outer request.
-const NOT_PASSED: [header::HeaderName; 6] = [
+const OUTER_ONLY_HEADERS: [header::HeaderName; 6] = [
     header::CONTENT_LENGTH,
     header::CONTENT_ENCODING,
     header::TRANSFER_ENCODING,
@@ -29,9 +29,9 @@ pub(super) fn request(
     outer: &HeaderMap,
     (method, path): (Method, &str),
     (media, body): (&'static str, impl Into<Body>),
-) -> Result<Request, Refusal> {
+) -> Result<Request, ApiError> {
     let uri: Uri = path.parse().map_err(|error| {
-        Refusal::malformed(format!(
+        ApiError::malformed(format!(
             "{path:?} is not a valid path: {error}; the request had no effect"
         ))
     })?;
@@ -39,25 +39,25 @@ pub(super) fn request(
     *request.method_mut() = method;
     *request.uri_mut() = uri;
     let mut headers = outer.clone();
-    NOT_PASSED.iter().for_each(|name| drop(headers.remove(name)));
+    OUTER_ONLY_HEADERS.iter().for_each(|name| drop(headers.remove(name)));
     headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(media));
     *request.headers_mut() = headers;
     Ok(request)
 }
 
 /// Parses the response to a subrequest, which may have come from the leader.
-pub(super) async fn answer<T: DeserializeOwned>(response: Response) -> Result<T, Refusal> {
-    let unreadable = |why: String| {
-        let what = format!("cannot parse the response to an internal subrequest: {why}; please report this bug");
-        Refusal::new(client::wire::Code::Internal, what)
+pub(super) async fn parse_response<T: DeserializeOwned>(response: Response) -> Result<T, ApiError> {
+    let unreadable = |reason: String| {
+        let what = format!("cannot parse the response to an internal subrequest: {reason}; please report this bug");
+        ApiError::new(client::wire::Code::Internal, what)
     };
-    let is_answer = response.status().is_success();
+    let is_success = response.status().is_success();
     let body = to_bytes(response.into_body(), RESPONSE_BYTES_MAX).await;
     let body = body.map_err(|error| unreadable(error.to_string()))?;
-    match is_answer {
+    match is_success {
         true => serde_json::from_slice(&body).map_err(|error| unreadable(error.to_string())),
         false => match serde_json::from_slice::<Problem>(&body) {
-            Ok(problem) => Err(Refusal(Box::new(problem))),
+            Ok(problem) => Err(ApiError(Box::new(problem))),
             Err(error) => Err(unreadable(error.to_string())),
         },
     }

@@ -11,7 +11,7 @@ use machine::{PlanApplication, ReadError, Safeguards};
 use super::extract::UrlPath;
 use super::problems::{ANY, problems};
 use super::{Api, changes, parse};
-use crate::codes::{self, Refusal};
+use crate::codes::{self, ApiError};
 
 problems!(Problems: ANY, &[Code::UnknownApplication, Code::Unavailable]);
 
@@ -27,10 +27,10 @@ problems!(Problems: ANY, &[Code::UnknownApplication, Code::Unavailable]);
 pub(super) async fn list(
     State(api): State<Arc<Api>>,
     UrlPath(application): UrlPath<String>,
-) -> Result<Json<InternalCommands>, Refusal> {
-    let (_, catalog) = api.decided_catalog().await?;
+) -> Result<Json<InternalCommands>, ApiError> {
+    let (_, catalog) = api.fresh_catalog().await?;
     if !catalog.applications.contains_key(&application) {
-        return Err(codes::of_read(&ReadError::UnknownApplication(application)));
+        return Err(codes::from_read_error(&ReadError::UnknownApplication(application)));
     }
     let mut response = InternalCommands::default();
     for (version, contract) in catalog.contracts.get(&application).into_iter().flatten() {
@@ -42,12 +42,12 @@ pub(super) async fn list(
 }
 
 /// Parses the body of a plan or a dry run.
-pub(super) fn parse_plan(body: &Bytes, api: &Api) -> Result<(PlanApplication, Safeguards), Refusal> {
+pub(super) fn parse_plan(body: &Bytes, api: &Api) -> Result<(PlanApplication, Safeguards), ApiError> {
     read_plan(parse(body, changes::PLAN_FORM)?, api)
 }
 
 /// Converts a plan to the form that the log stores.
-pub(super) fn read_plan(request: ExtendedPlanRequest, api: &Api) -> Result<(PlanApplication, Safeguards), Refusal> {
+pub(super) fn read_plan(request: ExtendedPlanRequest, api: &Api) -> Result<(PlanApplication, Safeguards), ApiError> {
     let (plan, mut safeguards) = changes::read_plan(request.plan, api)?;
     if !request.internal_commands.is_empty() {
         safeguards.contract.get_or_insert_default().internal = request.internal_commands;

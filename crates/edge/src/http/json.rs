@@ -3,26 +3,26 @@
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
 
-use crate::codes::Refusal;
+use crate::codes::ApiError;
 
 /// Parses a JSON request body. `what` describes the expected form for error messages.
-pub(super) fn parse<T: DeserializeOwned>(body: &Bytes, what: &str) -> Result<T, Refusal> {
+pub(super) fn parse<T: DeserializeOwned>(body: &Bytes, what: &str) -> Result<T, ApiError> {
     // Reject arrays, because Serde would assign their elements to the fields by position.
     if body.trim_ascii_start().starts_with(b"[") {
-        return Err(Refusal::malformed(format!(
+        return Err(ApiError::malformed(format!(
             "invalid body: expected {what}, but found an array; the request had no effect"
         )));
     }
     let read = serde_json::from_slice(body).or_else(|error| with_whole_numbers(body).ok_or(error));
     read.map_err(|error| {
-        Refusal::malformed(format!(
+        ApiError::malformed(format!(
             "invalid body: expected {what}: {error}; the request had no effect"
         ))
     })
 }
 
 /// Parses an optional JSON request body. An empty body or `null` gives the default value.
-pub(super) fn parse_or_nothing<T: DeserializeOwned + Default>(body: &Bytes, what: &str) -> Result<T, Refusal> {
+pub(super) fn parse_optional<T: DeserializeOwned + Default>(body: &Bytes, what: &str) -> Result<T, ApiError> {
     match body.is_empty() {
         true => Ok(T::default()),
         false => Ok(parse::<Option<T>>(body, what)?.unwrap_or_default()),
@@ -33,18 +33,18 @@ pub(super) fn parse_or_nothing<T: DeserializeOwned + Default>(body: &Bytes, what
 /// distinguish that from `2`.
 fn with_whole_numbers<T: DeserializeOwned>(body: &[u8]) -> Option<T> {
     let mut whole = Vec::with_capacity(body.len());
-    let (mut in_text, mut escaped, mut at) = (false, false, 0);
+    let (mut in_string, mut escaped, mut at) = (false, false, 0);
     while let Some(byte) = body.get(at) {
-        if !in_text && *byte == b'.' {
-            let noughts = body[at + 1..].iter().take_while(|digit| **digit == b'0').count();
-            let next = body.get(at + 1 + noughts);
-            if noughts > 0 && !next.is_some_and(|next| next.is_ascii_digit() || b"eE".contains(next)) {
-                at += 1 + noughts;
+        if !in_string && *byte == b'.' {
+            let zeros = body[at + 1..].iter().take_while(|digit| **digit == b'0').count();
+            let next = body.get(at + 1 + zeros);
+            if zeros > 0 && !next.is_some_and(|next| next.is_ascii_digit() || b"eE".contains(next)) {
+                at += 1 + zeros;
                 continue;
             }
         }
-        in_text ^= *byte == b'"' && !escaped;
-        escaped = in_text && *byte == b'\\' && !escaped;
+        in_string ^= *byte == b'"' && !escaped;
+        escaped = in_string && *byte == b'\\' && !escaped;
         whole.push(*byte);
         at += 1;
     }

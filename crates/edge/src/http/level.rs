@@ -11,8 +11,8 @@ use machine::{Body, Catalog, Index, NextLevel, RaiseWithout, next_level};
 
 use super::body::{self, Media};
 use super::problems::{ANY, WRITE, problems};
-use super::{Api, changes, members, parse_or_nothing};
-use crate::codes::Refusal;
+use super::{Api, changes, members, parse_optional};
+use crate::codes::ApiError;
 use crate::limits::DOCUMENT_BODY_BYTES_MAX;
 
 problems!(ShowProblems: ANY, &[Code::Unavailable]);
@@ -26,8 +26,8 @@ problems!(Problems: WRITE, &[Code::ChangeRefused]);
     get, path = "/v1/level", tag = "cluster", operation_id = "show_level",
     responses((status = 200, description = "The current level, and the blockers of the next one.", body = LevelInfo), ShowProblems),
 )]
-pub(super) async fn show(State(api): State<Arc<Api>>) -> Result<Json<LevelInfo>, Refusal> {
-    let (index, catalog) = api.decided_catalog().await?;
+pub(super) async fn show(State(api): State<Arc<Api>>) -> Result<Json<LevelInfo>, ApiError> {
+    let (index, catalog) = api.fresh_catalog().await?;
     let next = next_level(&catalog, &BTreeSet::new(), api.now().log);
     let show_next = |next: NextLevel| LevelAhead {
         level: next.level.0,
@@ -71,17 +71,17 @@ pub(super) async fn show(State(api): State<Arc<Api>>) -> Result<Json<LevelInfo>,
     request_body(content = Option<RaiseRequest>, description = "Optional.", example = json!({"without": ["c"]})),
     responses((status = 200, description = "The new level, and the index of the log entry that raised it.", body = LevelDecided), Problems),
 )]
-pub(super) async fn raise(State(api): State<Arc<Api>>, request: Request) -> Result<Response, Refusal> {
+pub(super) async fn raise(State(api): State<Arc<Api>>, request: Request) -> Result<Response, ApiError> {
     body::check_media(request.headers(), Media::Json)?;
     let request = api
-        .take(request, DOCUMENT_BODY_BYTES_MAX, "a request to raise the level")
+        .buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a request to raise the level")
         .await?;
-    let asked: RaiseRequest = parse_or_nothing(
+    let requested: RaiseRequest = parse_optional(
         &request.body,
         "a request to raise the level, {\"without\": [names]} or an empty body",
     )?;
-    let (index, catalog) = api.decided_catalog().await?;
-    let without = members::named(&catalog, &asked.without)?;
+    let (index, catalog) = api.fresh_catalog().await?;
+    let without = members::resolve_names(&catalog, &requested.without)?;
     let Some(next) = next_level(&catalog, &without, api.now().log) else {
         return Err(refused(format!(
             "the level is {}, and no member supports a higher one: upgrade all members to a newer binary first",
@@ -89,14 +89,14 @@ pub(super) async fn raise(State(api): State<Arc<Api>>, request: Request) -> Resu
         )));
     };
     if !next.blockers.is_empty() {
-        let whats: Vec<String> = next
+        let reasons: Vec<String> = next
             .blockers
             .into_iter()
             .map(|blocker| blocker.what.to_string())
             .collect();
-        return Err(refused(whats.join("; ")));
+        return Err(refused(reasons.join("; ")));
     }
-    if asked.dry_run {
+    if requested.dry_run {
         let (index, level) = (index.0, next.level.0);
         return Ok(Json(LevelDecided { index, level }).into_response());
     }
@@ -107,7 +107,8 @@ pub(super) async fn raise(State(api): State<Arc<Api>>, request: Request) -> Resu
             without,
         }),
     };
-    api.done(request, body, false, |index| decided(&api, index)).await
+    api.propose_and_respond(request, body, false, |index| decided(&api, index))
+        .await
 }
 
 /// Hold the level
@@ -118,17 +119,17 @@ pub(super) async fn raise(State(api): State<Arc<Api>>, request: Request) -> Resu
     post, path = "/v1/level/hold", tag = "cluster", operation_id = "hold_level",
     responses((status = 200, description = "The level, and the log index at which it is held.", body = LevelDecided), Problems),
 )]
-pub(super) async fn hold(State(api): State<Arc<Api>>, request: Request) -> Result<Response, Refusal> {
+pub(super) async fn hold(State(api): State<Arc<Api>>, request: Request) -> Result<Response, ApiError> {
     let request = api
-        .take(request, DOCUMENT_BODY_BYTES_MAX, "a request to hold the level")
+        .buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a request to hold the level")
         .await?;
-    let (_, catalog) = api.decided_catalog().await?;
+    let (_, catalog) = api.fresh_catalog().await?;
     if catalog.hold_level().is_empty() && !catalog.is_level_held() {
         return Err(refused(
             "the level does not need a hold: no member supports a higher level".to_owned(),
         ));
     }
-    api.registered(request, Catalog::hold_level, |index| decided(&api, index))
+    api.propose_registrations(request, Catalog::hold_level, |index| decided(&api, index))
         .await
 }
 
@@ -140,11 +141,11 @@ pub(super) async fn hold(State(api): State<Arc<Api>>, request: Request) -> Resul
     post, path = "/v1/level/release", tag = "cluster", operation_id = "release_level",
     responses((status = 200, description = "The level, and the log index at which the hold is released.", body = LevelDecided), Problems),
 )]
-pub(super) async fn release(State(api): State<Arc<Api>>, request: Request) -> Result<Response, Refusal> {
+pub(super) async fn release(State(api): State<Arc<Api>>, request: Request) -> Result<Response, ApiError> {
     let request = api
-        .take(request, DOCUMENT_BODY_BYTES_MAX, "a request to release the level")
+        .buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a request to release the level")
         .await?;
-    api.registered(request, Catalog::release_level, |index| decided(&api, index))
+    api.propose_registrations(request, Catalog::release_level, |index| decided(&api, index))
         .await
 }
 
@@ -155,6 +156,6 @@ fn decided(api: &Api, index: Index) -> LevelDecided {
     }
 }
 
-fn refused(why: String) -> Refusal {
-    Refusal::new(Code::ChangeRefused, why)
+fn refused(detail: String) -> ApiError {
+    ApiError::new(Code::ChangeRefused, detail)
 }

@@ -5,11 +5,11 @@ use machine::{Catalog, Contract};
 use serde_json::Value;
 
 use super::collections;
-use crate::codes::Refusal;
+use crate::codes::ApiError;
 use crate::limits::MANIFEST_DEPTH_MAX;
 
 /// Rejects a command schema or `config` value that is too deep, unless the application already has one as deep under that name.
-pub(super) fn check(catalog: &Catalog, manifest: &Manifest) -> Result<(), Refusal> {
+pub(super) fn check(catalog: &Catalog, manifest: &Manifest) -> Result<(), ApiError> {
     let contracts = catalog.contracts.get(&manifest.application);
     let stored_depth = |find: &dyn Fn(&Contract) -> Option<Value>| {
         let values = contracts.into_iter().flat_map(|it| it.values()).filter_map(find);
@@ -24,7 +24,7 @@ pub(super) fn check(catalog: &Catalog, manifest: &Manifest) -> Result<(), Refusa
             "the manifest is rejected: {what} is nested {depth} levels deep, but the limit is \
                  {MANIFEST_DEPTH_MAX}. Flatten it, for example with `$ref`; the request had no effect"
         );
-        Err(Refusal::new(Code::ManifestInvalid, detail))
+        Err(ApiError::new(Code::ManifestInvalid, detail))
     };
     for command in &manifest.commands {
         for spec in &command.schemas {

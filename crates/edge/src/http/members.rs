@@ -9,13 +9,13 @@ use axum::response::Response;
 use client::wire::{
     Code, MemberList, MemberNoted, MemberRequest, MembersCaution, MembersOutlook, MembersRequest, MembersStep, Planned,
 };
-use machine::{Beside, Body, Catalog, MemberNote, Newcomer, NodeId, NoteMember, PlanMembers, Way};
+use machine::{Body, Catalog, MemberNote, MembershipOptions, Newcomer, NodeId, NoteMember, PlanMembers, Way};
 
 use super::body::{self, Media};
 use super::extract::UrlPath;
 use super::problems::{ANY, WRITE, problems};
 use super::{Api, parse, status};
-use crate::codes::{self, Refusal};
+use crate::codes::{self, ApiError};
 use crate::forward::Forward;
 use crate::limits::DOCUMENT_BODY_BYTES_MAX;
 
@@ -49,9 +49,9 @@ pub(super) async fn list(State(api): State<Arc<Api>>) -> Json<MemberList> {
     request_body(content = MembersRequest, description = "The future voters.", example = json!({"voters": ["a", "b", "d"]})),
     responses((status = 200, description = "The change's id.", body = Planned), ChangeProblems),
 )]
-pub(super) async fn change(State(api): State<Arc<Api>>, request: Request) -> Result<Response, Refusal> {
+pub(super) async fn change(State(api): State<Arc<Api>>, request: Request) -> Result<Response, ApiError> {
     let (request, plan) = read(&api, request).await?;
-    api.planned(request, Body::PlanMembers(plan)).await
+    api.propose_plan(request, Body::PlanMembers(plan)).await
 }
 
 /// Dry-run a membership change
@@ -64,10 +64,13 @@ pub(super) async fn change(State(api): State<Arc<Api>>, request: Request) -> Res
         example = json!({"voters": ["a", "b", "d"]})),
     responses((status = 200, description = "The fault tolerance in each phase of the change.", body = MembersOutlook), ChangeProblems),
 )]
-pub(super) async fn look_ahead(State(api): State<Arc<Api>>, request: Request) -> Result<Json<MembersOutlook>, Refusal> {
+pub(super) async fn look_ahead(
+    State(api): State<Arc<Api>>,
+    request: Request,
+) -> Result<Json<MembersOutlook>, ApiError> {
     let (_, plan) = read(&api, request).await?;
-    let outlook = api.cluster.outlook(Some(plan.clone())).await;
-    let outlook = outlook.map_err(|error| codes::of_submit(&error))?;
+    let outlook = api.cluster.fault_tolerance(Some(plan.clone())).await;
+    let outlook = outlook.map_err(|error| codes::from_submit_error(&error))?;
     let mut catalog = Catalog::clone(&api.cluster.catalog());
     let refused = machine::change::check_members(&catalog, &plan).or_else(|| outlook.degrades(&plan));
     // Add the expected nodes to this copy of the catalog, so that their names can be resolved.
@@ -113,9 +116,11 @@ pub(super) async fn note(
     State(api): State<Arc<Api>>,
     UrlPath(member): UrlPath<String>,
     request: Request,
-) -> Result<Response, Refusal> {
+) -> Result<Response, ApiError> {
     body::check_media(request.headers(), Media::Json)?;
-    let request = api.take(request, DOCUMENT_BODY_BYTES_MAX, "a member request").await?;
+    let request = api
+        .buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a member request")
+        .await?;
     let what = match parse(&request.body, "{\"lead\": true} or {\"drained\": BOOL}")? {
         MemberRequest {
             lead: Some(true),
@@ -126,52 +131,54 @@ pub(super) async fn note(
             drained: Some(is),
         } => MemberNote::Drained { is },
         MemberRequest { .. } => {
-            return Err(Refusal::malformed(
+            return Err(ApiError::malformed(
                 "specify either \"lead\": true or \"drained\"; the request had no effect",
             ));
         }
     };
-    let (_, catalog) = api.decided_catalog().await?;
-    let nodes = named(&catalog, &[member])?;
+    let (_, catalog) = api.fresh_catalog().await?;
+    let nodes = resolve_names(&catalog, &[member])?;
     let Some(node) = nodes.first().copied() else {
-        return Err(Refusal::malformed("specify a member; the request had no effect"));
+        return Err(ApiError::malformed("specify a member; the request had no effect"));
     };
     let note = Body::NoteMember(NoteMember { node, what });
-    api.done(request, note, true, |index| MemberNoted { index: index.0 })
+    api.propose_and_respond(request, note, true, |index| MemberNoted { index: index.0 })
         .await
 }
 
-async fn read(api: &Api, request: Request) -> Result<(Forward, PlanMembers), Refusal> {
+async fn read(api: &Api, request: Request) -> Result<(Forward, PlanMembers), ApiError> {
     body::check_media(request.headers(), Media::Json)?;
     let request = api
-        .take(request, DOCUMENT_BODY_BYTES_MAX, "a membership change")
+        .buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a membership change")
         .await?;
-    let asked: MembersRequest = parse(&request.body, "{\"voters\": [names]}")?;
-    let way = match (asked.one_step, asked.join_first) {
+    let requested: MembersRequest = parse(&request.body, "{\"voters\": [names]}")?;
+    let way = match (requested.one_step, requested.join_first) {
         (false, false) => Way::Joint,
         (true, false) => Way::OneStep,
         (false, true) => Way::BeforeData,
         (true, true) => {
-            return Err(Refusal::malformed(
+            return Err(ApiError::malformed(
                 "one_step and join_first are mutually exclusive; the request had no effect",
             ));
         }
     };
-    let (_, catalog) = api.decided_catalog().await?;
-    let before = match &asked.before {
-        Some(before) => named(&catalog, before)?,
+    let (_, catalog) = api.fresh_catalog().await?;
+    let before = match &requested.before {
+        Some(before) => resolve_names(&catalog, before)?,
         None => catalog.voters.clone(),
     };
-    let (new, known): (Vec<String>, Vec<String>) =
-        asked.voters.into_iter().partition(|name| is_expected(&catalog, name));
+    let (new, known): (Vec<String>, Vec<String>) = requested
+        .voters
+        .into_iter()
+        .partition(|name| is_expected(&catalog, name));
     let plan = PlanMembers {
         before,
-        voters: named(&catalog, &known)?,
-        degrade: asked.allow_degraded,
-        reason: asked.reason.unwrap_or_default(),
-        beside: Beside {
-            demoted: named(&catalog, &asked.demote)?,
-            dropped: named(&catalog, &asked.remove)?,
+        voters: resolve_names(&catalog, &known)?,
+        degrade: requested.allow_degraded,
+        reason: requested.reason.unwrap_or_default(),
+        beside: MembershipOptions {
+            demoted: resolve_names(&catalog, &requested.demote)?,
+            dropped: resolve_names(&catalog, &requested.remove)?,
             way,
             expected: expected(&new)?,
         },
@@ -184,7 +191,7 @@ fn is_expected(catalog: &Catalog, name: &str) -> bool {
     name.contains('=') && !catalog.cluster.nodes.values().any(|node| node.name == name)
 }
 
-fn expected(names: &[String]) -> Result<Vec<Newcomer>, Refusal> {
+fn expected(names: &[String]) -> Result<Vec<Newcomer>, ApiError> {
     let read = |named: &String| {
         let (name, address) = named.rsplit_once('=')?;
         let (host, port) = address.rsplit_once(':')?;
@@ -195,8 +202,8 @@ fn expected(names: &[String]) -> Result<Vec<Newcomer>, Refusal> {
         })
     };
     let refused = |named: &String| {
-        let why = format!("{named:?} is not a valid NAME=HOST:PORT for a new node; the request had no effect");
-        Refusal::new(Code::ChangeRefused, why)
+        let detail = format!("{named:?} is not a valid NAME=HOST:PORT for a new node; the request had no effect");
+        ApiError::new(Code::ChangeRefused, detail)
     };
     names
         .iter()
@@ -205,9 +212,9 @@ fn expected(names: &[String]) -> Result<Vec<Newcomer>, Refusal> {
 }
 
 /// Resolves member names or ids to node ids. Unknown, ambiguous and duplicate names are rejected.
-pub(super) fn named(catalog: &Catalog, names: &[String]) -> Result<BTreeSet<NodeId>, Refusal> {
+pub(super) fn resolve_names(catalog: &Catalog, names: &[String]) -> Result<BTreeSet<NodeId>, ApiError> {
     let members = || catalog.cluster.nodes.keys().copied();
-    let refused = |why: &str| Refusal::new(Code::ChangeRefused, format!("{why}; the request had no effect"));
+    let refused = |detail: &str| ApiError::new(Code::ChangeRefused, format!("{detail}; the request had no effect"));
     let find = |name: &String| {
         if let Some(id) = members().find(|id| id.to_string() == *name) {
             return Ok(id);

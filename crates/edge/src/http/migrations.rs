@@ -14,15 +14,15 @@ use client::wire::{
 use client::{Admin, Error, Options};
 use machine::limits::MANIFEST_ITEMS_MAX;
 use machine::{
-    Arrived, ArrivedRow, Body, Catalog, Change, ChangeId, ClusterId, Index, Migration, MigrationTable, PlanMigration,
-    Shape, SteerMigration, Subject, TakeRows, TimeMs,
+    Body, Catalog, Change, ChangeId, ClusterId, ControlMigration, ImportRows, ImportedRow, Index, Migration,
+    MigrationTable, PlanMigration, Shape, Subject, TableProgress, TimeMs,
 };
 
 use super::body::{self, Media};
 use super::extract::UrlPath;
 use super::problems::{ANY, WRITE, problems};
 use super::{Api, changes, check_numbers, collections, coming, parse, programs, sent};
-use crate::codes::Refusal;
+use crate::codes::ApiError;
 use crate::forward::Forward;
 use crate::limits::{DOCUMENT_BODY_BYTES_MAX, OTHER_CLUSTER_TIME_MAX, ROWS_BODY_BYTES_MAX};
 
@@ -38,8 +38,8 @@ problems!(SteerProblems: WRITE, &[Code::UnknownChange, Code::ChangeRefused]);
     get, path = "/v1/migrations", tag = "migrations", operation_id = "list_migrations",
     responses((status = 200, description = "The migrations, ordered by id.", body = MigrationList), ListProblems),
 )]
-pub(super) async fn list(State(api): State<Arc<Api>>) -> Result<Json<MigrationList>, Refusal> {
-    let (index, catalog) = api.decided_catalog().await?;
+pub(super) async fn list(State(api): State<Arc<Api>>) -> Result<Json<MigrationList>, ApiError> {
+    let (index, catalog) = api.fresh_catalog().await?;
     let all = catalog.changes.iter().filter_map(|(id, change)| match &change.subject {
         Subject::Migration(migration) => Some(record(*id, change, migration)),
         Subject::Application(_)
@@ -66,50 +66,54 @@ pub(super) async fn list(State(api): State<Arc<Api>>) -> Result<Json<MigrationLi
     })),
     responses((status = 200, description = "The migration's id.", body = client::wire::Planned), PlanProblems),
 )]
-pub(super) async fn plan(State(api): State<Arc<Api>>, request: Request) -> Result<Response, Refusal> {
+pub(super) async fn plan(State(api): State<Arc<Api>>, request: Request) -> Result<Response, ApiError> {
     body::check_media(request.headers(), Media::Json)?;
     let headers = request.headers().clone();
-    let request = api.take(request, DOCUMENT_BODY_BYTES_MAX, "a migration").await?;
+    let request = api
+        .buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a migration")
+        .await?;
     let form = "{\"from\": [addresses], \"application\", \"tables\", \"follow\", \"rows_per_second\", \"within_ms\"}";
-    let asked: MigrationRequest = parse(&request.body, form)?;
-    check_numbers([asked.rows_per_second, asked.within_ms])?;
-    if asked.from.is_empty() {
-        return plan_sent(&api, request, &asked).await;
+    let requested: MigrationRequest = parse(&request.body, form)?;
+    check_numbers([requested.rows_per_second, requested.within_ms])?;
+    if requested.from.is_empty() {
+        return plan_import(&api, request, &requested).await;
     }
-    let there = other_cluster(&api, &asked.from)?;
-    let (cluster, tables) = look_there(&there, &asked.application).await?;
-    let events = asked.events.unwrap_or(asked.follow && asked.tables.is_empty());
+    let source = other_cluster(&api, &requested.from)?;
+    let (cluster, tables) = inspect_source(&source, &requested.application).await?;
+    let events = requested
+        .events
+        .unwrap_or(requested.follow && requested.tables.is_empty());
     let mut streams = match events {
-        true => streams_of(&there, &asked.application).await?,
+        true => streams_of(&source, &requested.application).await?,
         false => Vec::new(),
     };
-    let tables = match asked.tables.is_empty() {
-        true => of_both(&api, &headers, (&there, &asked.application), &tables).await?,
-        false => read_tables(&api, &headers, &there, &asked, &tables).await?,
+    let tables = match requested.tables.is_empty() {
+        true => common_tables(&api, &headers, (&source, &requested.application), &tables).await?,
+        false => read_tables(&api, &headers, &source, &requested, &tables).await?,
     };
-    if let Some(change) = under_way(&api.decided_catalog().await?.1, cluster, &asked, &tables) {
+    if let Some(change) = find_existing(&api.fresh_catalog().await?.1, cluster, &requested, &tables) {
         return Ok(Json(Planned { change: change.0 }).into_response());
     }
-    let whole = events && asked.tables.iter().all(|table| table.command.is_none());
-    if asked.follow && whole {
-        add_implicit_streams(&api, &asked.application, &mut streams);
+    let whole = events && requested.tables.iter().all(|table| table.command.is_none());
+    if requested.follow && whole {
+        add_implicit_streams(&api, &requested.application, &mut streams);
     }
-    if asked.follow {
-        coming::announce(&api, &there, cluster).await?;
+    if requested.follow {
+        coming::announce(&api, &source, cluster).await?;
     }
     let plan = PlanMigration {
-        application: asked.application,
-        from: asked.from,
+        application: requested.application,
+        from: requested.from,
         cluster,
         tables,
         streams,
         since: None,
-        follow: asked.follow,
+        follow: requested.follow,
         whole,
-        rate: asked.rows_per_second.unwrap_or(RATE_DEFAULT),
-        deadline: deadline(&api, asked.within_ms),
+        rate: requested.rows_per_second.unwrap_or(RATE_DEFAULT),
+        deadline: deadline(&api, requested.within_ms),
     };
-    api.planned(request, Body::PlanMigration(plan)).await
+    api.propose_plan(request, Body::PlanMigration(plan)).await
 }
 
 /// Returns the deadline in log time, which stays consistent across leader changes.
@@ -118,16 +122,16 @@ fn deadline(api: &Api, within_ms: Option<u64>) -> Option<TimeMs> {
 }
 
 /// Returns a running migration with the same source and tables, so that a repeated request is idempotent.
-fn under_way(
+fn find_existing(
     catalog: &Catalog,
     cluster: ClusterId,
-    asked: &MigrationRequest,
+    requested: &MigrationRequest,
     tables: &[MigrationTable],
 ) -> Option<ChangeId> {
     let mut all = catalog.migrations_from(cluster);
     let same = |(_, _, migration): &(ChangeId, &Change, &Migration)| {
         let plan = &migration.plan;
-        plan.application == asked.application && plan.follow == asked.follow && plan.tables == tables
+        plan.application == requested.application && plan.follow == requested.follow && plan.tables == tables
     };
     all.find(same).map(|(id, ..)| id)
 }
@@ -148,40 +152,47 @@ pub(super) async fn take(
     State(api): State<Arc<Api>>,
     UrlPath(id): UrlPath<u64>,
     request: Request,
-) -> Result<Response, Refusal> {
+) -> Result<Response, ApiError> {
     body::check_media(request.headers(), Media::Json)?;
-    let request = api.take(request, ROWS_BODY_BYTES_MAX, "rows").await?;
+    let request = api.buffer_request(request, ROWS_BODY_BYTES_MAX, "rows").await?;
     let json = request.body.clone();
     let parsing = move || parse(&json, "{\"table\", \"rows\": [{\"key\", \"document\"}], \"all\"}");
-    let asked: MigrationRows = api.workers.run_if_large(request.body.len(), parsing).await?;
-    let catalog = api.decided_catalog().await?.1;
+    let requested: MigrationRows = api.workers.run_if_large(request.body.len(), parsing).await?;
+    let catalog = api.fresh_catalog().await?.1;
     let unknown = || {
-        Refusal::new(
+        ApiError::new(
             Code::UnknownChange,
             format!(
                 "there is no migration {id} that accepts rows for table {:?}",
-                asked.table
+                requested.table
             ),
         )
     };
     let mut migrations = catalog.migrations();
     let (.., migration) = migrations.find(|(one, ..)| one.0 == id).ok_or_else(unknown)?;
-    let place = migration.plan.tables.iter().position(|table| table.to == asked.table);
-    let place = place.filter(|_| migration.plan.from.is_empty()).ok_or_else(unknown)?;
-    let before = migration.tables[place].clone();
-    let application = catalog.in_force(&migration.plan.application);
-    let spec = application.and_then(|version| version.manifest.table(&asked.table));
+    let position = migration
+        .plan
+        .tables
+        .iter()
+        .position(|table| table.to == requested.table);
+    let position = position
+        .filter(|_| migration.plan.from.is_empty())
+        .ok_or_else(unknown)?;
+    let before = migration.tables[position].clone();
+    let application = catalog.active_version(&migration.plan.application);
+    let spec = application.and_then(|version| version.manifest.table(&requested.table));
     let shape = spec.map_or(Shape(1), |spec| spec.shape);
-    let is_documents = migration.plan.application == collections::APPLICATION && !collections::is_own(&asked.table);
-    let mut rows = Vec::with_capacity(asked.rows.len());
-    for (number, row) in (before.read + 1..).zip(asked.rows) {
+    let is_documents =
+        migration.plan.application == collections::APPLICATION && !collections::is_internal_table(&requested.table);
+    let mut rows = Vec::with_capacity(requested.rows.len());
+    for (number, row) in (before.read + 1..).zip(requested.rows) {
         let document = match row.document {
-            Some(document) if is_documents => Some(sent::as_row(&api, &asked.table, &row.key, document).await?),
+            Some(document) if is_documents => Some(sent::as_row(&api, &requested.table, &row.key, document).await?),
             document => document,
         };
         let stored = document.as_deref().filter(|_| is_documents);
         let until = stored.and_then(sent::explicit_expiry);
-        rows.push(ArrivedRow {
+        rows.push(ImportedRow {
             cursor: number.to_string(),
             key: row.key.into(),
             shape,
@@ -192,21 +203,21 @@ pub(super) async fn take(
     let next = rows
         .last()
         .map_or_else(|| before.cursor.clone(), |row| row.cursor.clone());
-    let body = Body::TakeRows(TakeRows {
+    let body = Body::TakeRows(ImportRows {
         change: ChangeId(id),
-        table: place as u64,
+        table: position as u64,
         after: before.cursor.clone(),
         rows,
         next,
-        reached: asked.all.then_some(Index(0)),
+        reached: requested.all.then_some(Index(0)),
     });
     let api_here = api.clone();
-    api.done(request, body, false, move |index| {
+    api.propose_and_respond(request, body, false, move |index| {
         let catalog = api_here.cluster.catalog();
         let change = catalog.changes.get(&ChangeId(id)).map(|change| &change.subject);
         let now = match change {
-            Some(Subject::Migration(migration)) => migration.tables.get(place).cloned().unwrap_or_default(),
-            _ => Arrived::default(),
+            Some(Subject::Migration(migration)) => migration.tables.get(position).cloned().unwrap_or_default(),
+            _ => TableProgress::default(),
         };
         MigrationRowsTaken {
             index: index.0,
@@ -230,39 +241,39 @@ pub(super) async fn steer(
     State(api): State<Arc<Api>>,
     UrlPath(id): UrlPath<u64>,
     request: Request,
-) -> Result<Response, Refusal> {
+) -> Result<Response, ApiError> {
     body::check_media(request.headers(), Media::Json)?;
-    let request = api.take(request, DOCUMENT_BODY_BYTES_MAX, "a step").await?;
-    let asked: MigrationStep = parse(&request.body, "{\"paused\", \"rows_per_second\", \"skip\"}")?;
-    check_numbers([asked.rows_per_second])?;
-    let body = Body::SteerMigration(SteerMigration {
+    let request = api.buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a step").await?;
+    let requested: MigrationStep = parse(&request.body, "{\"paused\", \"rows_per_second\", \"skip\"}")?;
+    check_numbers([requested.rows_per_second])?;
+    let body = Body::SteerMigration(ControlMigration {
         change: ChangeId(id),
-        paused: asked.paused,
-        rate: asked.rows_per_second,
-        skip: asked.skip,
-        trouble: None,
+        paused: requested.paused,
+        rate: requested.rows_per_second,
+        skip: requested.skip,
+        source_error: None,
     });
-    api.done(request, body, true, |index| MigrationSteered { index: index.0 })
+    api.propose_and_respond(request, body, true, |index| MigrationSteered { index: index.0 })
         .await
 }
 
 /// Plans a migration whose rows are sent by a client.
-async fn plan_sent(api: &Arc<Api>, request: Forward, asked: &MigrationRequest) -> Result<Response, Refusal> {
+async fn plan_import(api: &Arc<Api>, request: Forward, requested: &MigrationRequest) -> Result<Response, ApiError> {
     let mut tables = Vec::new();
-    for table in &asked.tables {
+    for table in &requested.tables {
         for program in table.program.iter() {
             programs::require_program(api, program).await?;
         }
         tables.push(MigrationTable {
             from: table.from.clone(),
             to: table.to.clone().unwrap_or_else(|| table.from.clone()),
-            program: of_document(&asked.application, table.program.as_ref()),
+            program: adapt_program(&requested.application, table.program.as_ref()),
             undo: String::new(),
             command: table.command.clone().unwrap_or_default(),
         });
     }
     let plan = PlanMigration {
-        application: asked.application.clone(),
+        application: requested.application.clone(),
         from: Vec::new(),
         cluster: ClusterId(0),
         tables,
@@ -270,46 +281,46 @@ async fn plan_sent(api: &Arc<Api>, request: Forward, asked: &MigrationRequest) -
         since: None,
         follow: false,
         whole: false,
-        rate: asked.rows_per_second.unwrap_or(RATE_DEFAULT),
-        deadline: deadline(api, asked.within_ms),
+        rate: requested.rows_per_second.unwrap_or(RATE_DEFAULT),
+        deadline: deadline(api, requested.within_ms),
     };
-    api.planned(request, Body::PlanMigration(plan)).await
+    api.propose_plan(request, Body::PlanMigration(plan)).await
 }
 
 /// Returns a client for another cluster. Its requests are served by that cluster itself, even after a handover.
-pub(super) fn other_cluster(api: &Api, addresses: &[String]) -> Result<Admin, Refusal> {
+pub(super) fn other_cluster(api: &Api, addresses: &[String]) -> Result<Admin, ApiError> {
     let options = Options::new(addresses).named("another cluster");
-    let there = Admin::new(api.environment.clone(), options.deadline(OTHER_CLUSTER_TIME_MAX));
-    let there = there.map_err(|error| Refusal::malformed(format!("{error}; the request had no effect")))?;
-    Ok(there.here())
+    let source = Admin::new(api.environment.clone(), options.deadline(OTHER_CLUSTER_TIME_MAX));
+    let source = source.map_err(|error| ApiError::malformed(format!("{error}; the request had no effect")))?;
+    Ok(source.here())
 }
 
 /// Returns the source cluster's id and the application's tables in that cluster.
-async fn look_there(there: &Admin, application: &str) -> Result<(ClusterId, TableList), Refusal> {
-    let cluster = cluster_of(&there.status().await.map_err(no_answer)?)?;
-    let tables = there.tables(application).await.map_err(no_answer)?;
+async fn inspect_source(source: &Admin, application: &str) -> Result<(ClusterId, TableList), ApiError> {
+    let cluster = cluster_of(&source.status().await.map_err(remote_error)?)?;
+    let tables = source.tables(application).await.map_err(remote_error)?;
     Ok((cluster, tables))
 }
 
 /// Parses the cluster id in a status response.
-pub(super) fn cluster_of(status: &Status) -> Result<ClusterId, Refusal> {
+pub(super) fn cluster_of(status: &Status) -> Result<ClusterId, ApiError> {
     let cluster = u64::from_str_radix(&status.cluster, 16).map(ClusterId);
     cluster.map_err(|error| {
-        let why = format!(
+        let detail = format!(
             "the other cluster reported the invalid id {:?}: {error}",
             status.cluster
         );
-        Refusal::new(Code::Unavailable, why)
+        ApiError::new(Code::Unavailable, detail)
     })
 }
 
-pub(super) fn no_answer(error: Error) -> Refusal {
+pub(super) fn remote_error(error: Error) -> ApiError {
     match &error {
-        Error::Problem(problem) if problem.code == Code::UnknownApplication => Refusal::new(
+        Error::Problem(problem) if problem.code == Code::UnknownApplication => ApiError::new(
             Code::UnknownApplication,
             format!("in the other cluster, {}; the request had no effect", problem.detail),
         ),
-        _ => Refusal::new(
+        _ => ApiError::new(
             // The code is not retryable, because another node of this cluster would get the same result.
             Code::ChangeRefused,
             format!("the request to the other cluster failed: {error}; this request had no effect"),
@@ -318,11 +329,12 @@ pub(super) fn no_answer(error: Error) -> Refusal {
 }
 
 /// Returns the application's streams in the source cluster, excluding table feeds.
-async fn streams_of(there: &Admin, application: &str) -> Result<Vec<String>, Refusal> {
-    let streams = there.streams().await.map_err(no_answer)?.streams.into_iter();
+async fn streams_of(source: &Admin, application: &str) -> Result<Vec<String>, ApiError> {
+    let streams = source.streams().await.map_err(remote_error)?.streams.into_iter();
     let names = streams.map(|stream| stream.name);
-    let is_its = |name: &String| name.split('.').next() == Some(application) && !name.ends_with(".changes");
-    Ok(names.filter(is_its).collect())
+    let belongs_to_application =
+        |name: &String| name.split('.').next() == Some(application) && !name.ends_with(".changes");
+    Ok(names.filter(belongs_to_application).collect())
 }
 
 /// Adds the streams that the source may begin to write later. A takeover is refused if it would leave them behind.
@@ -338,19 +350,19 @@ fn add_implicit_streams(api: &Api, application: &str, streams: &mut Vec<String>)
 }
 
 /// Returns all tables that exist in both clusters. For `documents`, it first creates the missing collections.
-async fn of_both(
+async fn common_tables(
     api: &Arc<Api>,
     headers: &HeaderMap,
-    (there, application): (&Admin, &str),
+    (source, application): (&Admin, &str),
     tables: &TableList,
-) -> Result<Vec<MigrationTable>, Refusal> {
+) -> Result<Vec<MigrationTable>, ApiError> {
     // Creating the first collection may install the application and its internal tables, so read the catalog
     // afterwards.
     for table in &tables.tables {
-        require(api, headers, there, (application, &table.name, &table.name)).await?;
+        require(api, headers, source, (application, &table.name, &table.name)).await?;
     }
-    let catalog = api.decided_catalog().await?.1;
-    let here = catalog.in_force(application).map(|version| &version.manifest);
+    let catalog = api.fresh_catalog().await?.1;
+    let here = catalog.active_version(application).map(|version| &version.manifest);
     let both = tables
         .tables
         .iter()
@@ -368,10 +380,10 @@ async fn of_both(
 async fn read_tables(
     api: &Arc<Api>,
     headers: &HeaderMap,
-    there: &Admin,
-    asked: &MigrationRequest,
+    source: &Admin,
+    requested: &MigrationRequest,
     tables: &TableList,
-) -> Result<Vec<MigrationTable>, Refusal> {
+) -> Result<Vec<MigrationTable>, ApiError> {
     let mut read = Vec::new();
     for MigrationTableSpec {
         from,
@@ -379,27 +391,27 @@ async fn read_tables(
         program,
         undo,
         command,
-    } in &asked.tables
+    } in &requested.tables
     {
         if tables.tables.iter().all(|table| table.name != *from) {
             let names: Vec<&str> = tables.tables.iter().map(|table| table.name.as_str()).collect();
-            let why = format!(
+            let detail = format!(
                 "{} has no table {from:?} in the other cluster; its tables are {}; the request had no effect",
-                asked.application,
+                requested.application,
                 names.join(", ")
             );
-            return Err(Refusal::new(Code::UnknownTable, why));
+            return Err(ApiError::new(Code::UnknownTable, detail));
         }
         let to = to.as_ref().unwrap_or(from);
-        require(api, headers, there, (&asked.application, from, to)).await?;
+        require(api, headers, source, (&requested.application, from, to)).await?;
         for program in program.iter().chain(undo) {
             programs::require_program(api, program).await?;
         }
         read.push(MigrationTable {
             from: from.clone(),
             to: to.clone(),
-            program: of_document(&asked.application, program.as_ref()),
-            undo: of_document(&asked.application, undo.as_ref()),
+            program: adapt_program(&requested.application, program.as_ref()),
+            undo: adapt_program(&requested.application, undo.as_ref()),
             command: command.clone().unwrap_or_default(),
         });
     }
@@ -407,7 +419,7 @@ async fn read_tables(
 }
 
 /// Adapts a user's program to the application's row format.
-fn of_document(application: &str, program: Option<&String>) -> String {
+fn adapt_program(application: &str, program: Option<&String>) -> String {
     match program {
         Some(program) if application == collections::APPLICATION => within_document(program),
         program => program.cloned().unwrap_or_default(),
@@ -427,14 +439,14 @@ fn within_document(program: &str) -> String {
 async fn require(
     api: &Arc<Api>,
     headers: &HeaderMap,
-    there: &Admin,
+    source: &Admin,
     (application, from, to): (&str, &str, &str),
-) -> Result<(), Refusal> {
-    if application != collections::APPLICATION || collections::is_own(from) {
+) -> Result<(), ApiError> {
+    if application != collections::APPLICATION || collections::is_internal_table(from) {
         return Ok(());
     }
     let path = format!("/v1/collections/{}", client::escape(from));
-    let collection: Collection = there.http().get_json(&path).await.map_err(no_answer)?;
+    let collection: Collection = source.http().get_json(&path).await.map_err(remote_error)?;
     collections::require_with(api, headers, to, &collection.rules).await
 }
 
@@ -442,7 +454,7 @@ fn record(id: ChangeId, change: &Change, migration: &Migration) -> MigrationReco
     let Migration {
         plan,
         paused,
-        trouble,
+        source_error: trouble,
         tables,
         streams,
     } = migration;
@@ -471,7 +483,7 @@ fn record(id: ChangeId, change: &Change, migration: &Migration) -> MigrationReco
     }
 }
 
-fn table_record(spec: &MigrationTable, one: &Arrived) -> MigrationTableRecord {
+fn table_record(spec: &MigrationTable, one: &TableProgress) -> MigrationTableRecord {
     MigrationTableRecord {
         from: spec.from.clone(),
         to: spec.to.clone(),

@@ -86,18 +86,18 @@ use client::wire::{self, Code, Planned};
 use environment::channel::Semaphore;
 use environment::{Environment, timeout};
 use machine::{
-    Body, Catalog, Cluster, Decision, Index, MeterNumber, Pending, ReadAnswer, ReadError, RegisterNode, TimeMs,
+    Body, Catalog, Cluster, Decision, Index, MeterNumber, Pending, ReadError, ReadResponse, RegisterNode, TimeMs,
 };
 use serde::Serialize;
 
-use self::json::{parse, parse_or_nothing};
+use self::json::{parse, parse_optional};
 use crate::access_cutover;
-use crate::codes::{self, Refusal};
+use crate::codes::{self, ApiError};
 use crate::edge::{EdgeOptions, ModuleCheck, ProgramCheck};
-use crate::entrance::Doorkeeper;
+use crate::entrance::Authenticator;
 use crate::forward::Forward;
 use crate::limits::{self, Limits};
-use crate::router::{Routed, Router, Work};
+use crate::router::{PendingWrite, Routed, Router};
 use crate::stop::Stop;
 use crate::workers::Workers;
 
@@ -107,7 +107,7 @@ pub(crate) use collections::upgrade::start as start_documents_upgrade;
 pub(crate) use guard::Peer;
 pub(crate) use openapi::text as openapi_text;
 pub(crate) use programs::show as show_programs;
-pub(crate) use routes::{is_operators, routes};
+pub(crate) use routes::{is_operator_path, routes};
 
 /// The response header with the index of the entry that applied a write. A node that relays the response uses it to
 /// wait until its own state includes the write.
@@ -132,7 +132,7 @@ pub(crate) struct Api {
     meter: MeterNumber,
     is_gateway: bool,
     allowed_hosts: Vec<String>,
-    doorkeeper: Arc<Doorkeeper>,
+    authenticator: Arc<Authenticator>,
     workers: Arc<Workers>,
 }
 
@@ -143,7 +143,7 @@ impl Api {
         router: Arc<Router>,
         options: &EdgeOptions,
         (leaving, stopping): (Stop, Stop),
-        doorkeeper: Arc<Doorkeeper>,
+        doorkeeper: Arc<Authenticator>,
         workers: Arc<Workers>,
     ) -> Self {
         Api {
@@ -155,37 +155,41 @@ impl Api {
             program_check: options.program_check.clone(),
             linked: options.linked.iter().map(status::show_linked).collect(),
             documents: options.documents.clone(),
-            uploads: Semaphore::new(limits::MODULES_AT_ONCE),
-            blobs: Semaphore::new(limits::BLOBS_AT_ONCE),
+            uploads: Semaphore::new(limits::MODULE_UPLOADS_MAX),
+            blobs: Semaphore::new(limits::BLOB_UPLOADS_MAX),
             leaving,
             stopping,
             binary: options.binary.clone(),
             meter: options.meter,
             is_gateway: options.is_gateway,
             allowed_hosts: options.allowed_hosts.clone(),
-            doorkeeper,
+            authenticator: doorkeeper,
             workers,
         }
     }
 
     /// Buffers a write request, so that it can be handled locally or forwarded.
-    async fn take(&self, request: Request, bytes_max: usize, what: &str) -> Result<Forward, Refusal> {
+    async fn buffer_request(&self, request: Request, bytes_max: usize, what: &str) -> Result<Forward, ApiError> {
         let as_is = false;
-        self.take_expected(request, body::Expected { bytes_max, what, as_is })
+        self.buffer_request_with(request, body::BodyOptions { bytes_max, what, as_is })
             .await
     }
 
-    async fn take_expected(&self, request: Request, expected: body::Expected<'_>) -> Result<Forward, Refusal> {
+    async fn buffer_request_with(
+        &self,
+        request: Request,
+        expected: body::BodyOptions<'_>,
+    ) -> Result<Forward, ApiError> {
         let (parts, body) = request.into_parts();
         let body = body::read(self, &parts.headers, body, expected).await?;
         Ok(Forward::new(&parts, body))
     }
 
     /// Proposes a control entry, either locally or through the leader.
-    async fn propose(&self, request: Forward, body: Body, repeatable: bool) -> Result<Routed<Decision>, Refusal> {
-        self.doorkeeper
-            .foresee(&request.asker(), &body.wish(&self.cluster.catalog()))?;
-        let work = Work {
+    async fn propose(&self, request: Forward, body: Body, repeatable: bool) -> Result<Routed<Decision>, ApiError> {
+        self.authenticator
+            .precheck_entry(&request.principal(), &body.required_action(&self.cluster.catalog()))?;
+        let work = PendingWrite {
             bytes: request.body.len(),
             repeatable,
             time_max: self.limits.request_time_max,
@@ -193,90 +197,90 @@ impl Api {
         };
         // Read the catalog on every attempt, because a newly started node may not know the cluster's level yet.
         let propose = || async {
-            let body = work.request.asked(body.clone(), &self.cluster.catalog());
+            let body = work.request.attribute(body.clone(), &self.cluster.catalog());
             let proposal = self.router.propose(&work, &body);
-            match access_cutover::applies_to(&body) && !work.request.is_meant_here {
+            match access_cutover::applies_to(&body) && !work.request.targets_this_cluster {
                 true => access_cutover::guard(&self.environment, &*self.cluster, proposal).await,
                 false => proposal.await,
             }
         };
         let routed = self.router.route(&work, propose).await?;
         match routed {
-            Routed::Here(Decision::Refused { code, reason }) => Err(codes::of_refused(code, &reason)),
-            Routed::Here(decision) => Ok(Routed::Here(decision)),
-            Routed::Elsewhere(response) => {
-                self.show_here(index_of(response.headers())).await;
-                Ok(Routed::Elsewhere(response))
+            Routed::Local(Decision::Refused { code, reason }) => Err(codes::from_rejection(code, &reason)),
+            Routed::Local(decision) => Ok(Routed::Local(decision)),
+            Routed::Remote(response) => {
+                self.wait_for_forwarded(index_of(response.headers())).await;
+                Ok(Routed::Remote(response))
             }
         }
     }
 
     /// Proposes a control entry that is either applied or rejected. Waits for this node to apply it, and builds the
-    /// response from its index with `answer`.
-    async fn done<T: Serialize>(
+    /// response from its index with `respond`.
+    async fn propose_and_respond<T: Serialize>(
         &self,
         request: Forward,
         body: Body,
         repeatable: bool,
-        answer: impl FnOnce(Index) -> T,
-    ) -> Result<Response, Refusal> {
+        respond: impl FnOnce(Index) -> T,
+    ) -> Result<Response, ApiError> {
         match self.propose(request, body, repeatable).await? {
-            Routed::Here(Decision::Done { index }) => {
-                self.caught_up(index).await;
-                Ok(decided(index, answer(index)))
+            Routed::Local(Decision::Done { index }) => {
+                self.wait_for_applied(index).await;
+                Ok(write_response(index, respond(index)))
             }
-            Routed::Here(decision) => Err(codes::unexpected(&decision)),
-            Routed::Elsewhere(response) => Ok(response),
+            Routed::Local(decision) => Err(codes::unexpected(&decision)),
+            Routed::Remote(response) => Ok(response),
         }
     }
 
     /// Proposes the plan of a change, and responds with the change's id. The proposal is not retried, because a second
     /// plan would conflict with the first.
-    async fn planned(&self, request: Forward, body: Body) -> Result<Response, Refusal> {
+    async fn propose_plan(&self, request: Forward, body: Body) -> Result<Response, ApiError> {
         match self.propose(request, body, false).await? {
-            Routed::Here(Decision::Planned(change)) => {
+            Routed::Local(Decision::Planned(change)) => {
                 let index = Index(change.0);
-                self.caught_up(index).await;
-                Ok(decided(index, Planned { change: change.0 }))
+                self.wait_for_applied(index).await;
+                Ok(write_response(index, Planned { change: change.0 }))
             }
-            Routed::Here(decision) => Err(codes::unexpected(&decision)),
-            Routed::Elsewhere(response) => Ok(response),
+            Routed::Local(decision) => Err(codes::unexpected(&decision)),
+            Routed::Remote(response) => Ok(response),
         }
     }
 
-    /// Proposes node registrations until `next` returns none, and then responds like [`Api::done`]. `next` is
+    /// Proposes node registrations until `next` returns none, and then responds like [`Api::propose_and_respond`]. `next` is
     /// reevaluated after each entry, because other nodes may register concurrently.
-    async fn registered<T: Serialize>(
+    async fn propose_registrations<T: Serialize>(
         &self,
         request: Forward,
         next: impl Fn(&Catalog) -> Vec<RegisterNode>,
-        answer: impl FnOnce(Index) -> T,
-    ) -> Result<Response, Refusal> {
-        let mut asked = BTreeSet::new();
+        respond: impl FnOnce(Index) -> T,
+    ) -> Result<Response, ApiError> {
+        let mut proposed = BTreeSet::new();
         loop {
             // A registration does not report its index, so use the catalog's index, which is at least as high.
-            let (index, catalog) = self.decided_catalog().await?;
+            let (index, catalog) = self.fresh_catalog().await?;
             let Some(node) = next(&catalog).pop() else {
-                return Ok(decided(index, answer(index)));
+                return Ok(write_response(index, respond(index)));
             };
-            if !asked.insert(node.nonce) {
-                let why = format!(
+            if !proposed.insert(node.nonce) {
+                let detail = format!(
                     "this node has not applied the registration of {} yet: retry on another node",
                     node.name
                 );
-                return Err(Refusal::new(Code::Unavailable, why));
+                return Err(ApiError::new(Code::Unavailable, detail));
             }
             let registered = self.propose(request.clone(), Body::RegisterNode(node), true);
-            if let Routed::Elsewhere(response) = registered.await? {
+            if let Routed::Remote(response) = registered.await? {
                 return Ok(response);
             }
         }
     }
 
     /// Waits briefly until this node has applied the entry that the leader's response refers to.
-    async fn show_here(&self, decided: Option<Index>) {
+    async fn wait_for_forwarded(&self, decided: Option<Index>) {
         if let Some(index) = decided {
-            self.caught_up(index).await;
+            self.wait_for_applied(index).await;
         }
     }
 
@@ -291,7 +295,7 @@ impl Api {
 
     /// Waits briefly until this node has applied `index`, so that the client's next request sees the write. The wait is
     /// bounded, so a lagging or parked node does not delay the response indefinitely.
-    async fn caught_up(&self, index: Index) {
+    async fn wait_for_applied(&self, index: Index) {
         let _ = timeout(
             &self.environment,
             limits::CATCH_UP_TIME_MAX,
@@ -301,14 +305,15 @@ impl Api {
     }
 
     /// Performs a read, retrying until the deadline while no leader can confirm it.
-    async fn read(&self, read: machine::Read, consistency: machine::Consistency) -> Result<ReadAnswer, Refusal> {
-        self.confirmed(|| self.cluster.read(read.clone(), consistency)).await
+    async fn read(&self, read: machine::Read, consistency: machine::Consistency) -> Result<ReadResponse, ApiError> {
+        self.retry_until_confirmed(|| self.cluster.read(read.clone(), consistency))
+            .await
     }
 
     /// Waits until this node's state satisfies `consistency`, and returns a lower bound on its applied index.
-    async fn shown(&self, consistency: machine::Consistency) -> Result<Index, Refusal> {
+    async fn read_barrier(&self, consistency: machine::Consistency) -> Result<Index, ApiError> {
         match consistency {
-            machine::Consistency::Linearizable => self.confirmed(|| self.cluster.fresh()).await,
+            machine::Consistency::Linearizable => self.retry_until_confirmed(|| self.cluster.fresh()).await,
             machine::Consistency::Stale => Ok(self.cluster.status().applied),
         }
     }
@@ -320,7 +325,7 @@ impl Api {
     ///
     /// # Errors
     /// Returns `unavailable` if this node is still catching up.
-    async fn decided_catalog(&self) -> Result<(Index, Arc<Catalog>), Refusal> {
+    async fn fresh_catalog(&self) -> Result<(Index, Arc<Catalog>), ApiError> {
         let fresh = async {
             while let Err(ReadError::Unconfirmed(_)) = self.cluster.fresh().await {
                 self.environment.sleep(limits::REROUTE_PAUSE).await;
@@ -334,7 +339,7 @@ impl Api {
         // Read the status first, so that the catalog is never older than the returned index.
         let status = self.cluster.status();
         if is_late && status.applied < status.committed && status.parked.is_none() {
-            return Err(Refusal::new(
+            return Err(ApiError::new(
                 Code::Unavailable,
                 format!(
                     "this node has applied the log only up to entry {} and is still catching up: retry here or \
@@ -348,22 +353,25 @@ impl Api {
 
     /// Runs an operation that needs the leader's confirmation, retrying with backoff until the deadline while no leader
     /// can confirm it.
-    async fn confirmed<'a, T>(&self, attempt: impl Fn() -> Pending<'a, Result<T, ReadError>>) -> Result<T, Refusal> {
+    async fn retry_until_confirmed<'a, T>(
+        &self,
+        attempt: impl Fn() -> Pending<'a, Result<T, ReadError>>,
+    ) -> Result<T, ApiError> {
         let deadline = self.environment.clock.now() + self.limits.hold_max;
         let mut pause = limits::REROUTE_PAUSE;
         loop {
             match timeout(&self.environment, self.limits.request_time_max, attempt()).await {
-                Ok(Ok(answer)) => return Ok(answer),
+                Ok(Ok(respond)) => return Ok(respond),
                 Ok(Err(ReadError::Unconfirmed(_))) if self.environment.clock.now() + pause < deadline => {
                     self.environment.sleep(pause).await;
                     pause = (pause * 2).min(limits::REROUTE_PAUSE_MAX);
                     let left = deadline - self.environment.clock.now();
                     let _ = timeout(&self.environment, left, self.cluster.leader_known(None)).await;
                 }
-                Ok(Err(error)) => return Err(codes::of_read(&error)),
+                Ok(Err(error)) => return Err(codes::from_read_error(&error)),
                 Err(_) => {
                     let waited = self.limits.request_time_max.as_secs();
-                    return Err(Refusal::new(
+                    return Err(ApiError::new(
                         Code::Timeout,
                         format!("the read timed out after {waited} s: retry here or on another node"),
                     ));
@@ -382,7 +390,7 @@ struct Now {
 
 impl Now {
     /// Converts a log time to wall-clock time, in milliseconds.
-    fn by_clock(self, time: TimeMs) -> u64 {
+    fn to_wall_clock(self, time: TimeMs) -> u64 {
         time.0.saturating_sub(self.ahead_ms)
     }
 }
@@ -392,8 +400,8 @@ fn index_of(headers: &HeaderMap) -> Option<Index> {
 }
 
 /// Builds the response to a write that was applied at `index`.
-fn decided(index: Index, answer: impl Serialize) -> Response {
-    ([(INDEX_HEADER, HeaderValue::from(index.0))], Json(answer)).into_response()
+fn write_response(index: Index, respond: impl Serialize) -> Response {
+    ([(INDEX_HEADER, HeaderValue::from(index.0))], Json(respond)).into_response()
 }
 
 fn consistency(wanted: client::wire::Consistency) -> machine::Consistency {
@@ -407,10 +415,10 @@ fn consistency(wanted: client::wire::Consistency) -> machine::Consistency {
 /// represent them.
 const NUMBER_MAX: u64 = i64::MAX as u64;
 
-fn check_numbers(numbers: impl IntoIterator<Item = Option<u64>>) -> Result<(), Refusal> {
+fn check_numbers(numbers: impl IntoIterator<Item = Option<u64>>) -> Result<(), ApiError> {
     match numbers.into_iter().flatten().find(|number| *number > NUMBER_MAX) {
         None => Ok(()),
-        Some(number) => Err(Refusal::malformed(format!(
+        Some(number) => Err(ApiError::malformed(format!(
             "{number} is too large: the maximum is {NUMBER_MAX}; the request had no effect"
         ))),
     }

@@ -8,8 +8,8 @@ use machine::limits::{CONVERSION_RATE_DEFAULT, SCAN_ROWS_MAX};
 use machine::{Catalog, Contract, Direction, MoveProgram, PlanApplication, Read, ReadValue, TableMove, Version};
 
 use super::Api;
-use crate::codes::{self, Refusal};
-use crate::limits::MOVED_COUNTED;
+use crate::codes::{self, ApiError};
+use crate::limits::MOVE_COUNT_TIME_MAX;
 
 /// Converts a manifest's moves. If fields move out of a table that the version still declares, this adds an implicit
 /// move of the remaining fields to the new table of the same name.
@@ -20,15 +20,15 @@ pub(super) fn read(manifest: &wire::Manifest) -> Result<Vec<TableMove>, String> 
     let since = |spec: &MoveSpec| Version(spec.since.unwrap_or(manifest.version));
     let mut moves = Vec::new();
     for spec in &manifest.moves {
-        let is_kept = manifest.tables.iter().any(|table| table.name == spec.from);
-        let is_said = manifest
+        let is_still_declared = manifest.tables.iter().any(|table| table.name == spec.from);
+        let has_explicit_move = manifest
             .moves
             .iter()
             .any(|other| other.from == spec.from && other.to == spec.from);
         let is_first = !moves
             .iter()
             .any(|known: &TableMove| known.from == spec.from && known.to == spec.from);
-        if !spec.fields.is_empty() && is_kept && !is_said && is_first {
+        if !spec.fields.is_empty() && is_still_declared && !has_explicit_move && is_first {
             let leaving = manifest.moves.iter().filter(|other| other.from == spec.from);
             let fields = pointers(leaving.flat_map(|other| &other.fields));
             let rest = by(MoveProgram::Keep { fields });
@@ -38,7 +38,7 @@ pub(super) fn read(manifest: &wire::Manifest) -> Result<Vec<TableMove>, String> 
                 to: spec.from.clone(),
                 // The remaining fields must move whenever any move out of this table applies.
                 since: leaving.map(since).max().unwrap_or(since(spec)),
-                there: rest.clone(),
+                forward: rest.clone(),
                 back: rest,
             });
         }
@@ -49,15 +49,15 @@ pub(super) fn read(manifest: &wire::Manifest) -> Result<Vec<TableMove>, String> 
 
 fn read_one(spec: &MoveSpec, since: Version) -> Result<TableMove, String> {
     let MoveSpec { from, to, .. } = spec;
-    let refuse = |why: &str| Err(format!("the move from table {from} to table {to}: {why}"));
-    let said = [&spec.document, &spec.query, &spec.back, &spec.back_query];
-    if !spec.fields.is_empty() && said.iter().any(|said| said.is_some()) {
+    let refuse = |reason: &str| Err(format!("the move from table {from} to table {to}: {reason}"));
+    let programs = [&spec.document, &spec.query, &spec.back, &spec.back_query];
+    if !spec.fields.is_empty() && programs.iter().any(|programs| programs.is_some()) {
         return refuse("specify either fields or programs, not both");
     }
     if (spec.document.is_some() && spec.query.is_some()) || (spec.back.is_some() && spec.back_query.is_some()) {
         return refuse("specify either a program or a query, not both");
     }
-    let (there, back) = match spec.fields.is_empty() {
+    let (forward, back) = match spec.fields.is_empty() {
         true => (
             program(spec.document.as_ref(), spec.query.as_ref()),
             program(spec.back.as_ref(), spec.back_query.as_ref()),
@@ -74,9 +74,9 @@ fn read_one(spec: &MoveSpec, since: Version) -> Result<TableMove, String> {
         from: from.clone(),
         to: to.clone(),
         since,
-        there: Direction {
+        forward: Direction {
             key: key(&spec.key),
-            document: there,
+            document: forward,
         },
         back: Direction {
             key: key(&spec.back_key),
@@ -107,7 +107,7 @@ fn pointers<'f>(fields: impl IntoIterator<Item = &'f String>) -> Vec<String> {
 /// Returns a version's moves as they were declared in its manifest.
 pub(super) fn show(contract: Option<&Contract>) -> Vec<MoveSpec> {
     let moves = contract.into_iter().flat_map(|contract| &contract.moves);
-    let is_rest = |one: &&TableMove| matches!(one.there.document, Some(MoveProgram::Keep { .. }));
+    let is_rest = |one: &&TableMove| matches!(one.forward.document, Some(MoveProgram::Keep { .. }));
     let jq = |program: &Option<MoveProgram>| match program {
         Some(MoveProgram::Jq { text }) => Some(text.clone()),
         _ => None,
@@ -125,10 +125,10 @@ pub(super) fn show(contract: Option<&Contract>) -> Vec<MoveSpec> {
         from: one.from.clone(),
         to: one.to.clone(),
         since: Some(one.since.0),
-        fields: fields(&one.there.document),
-        key: jq(&one.there.key),
-        document: jq(&one.there.document),
-        query: query(&one.there.document),
+        fields: fields(&one.forward.document),
+        key: jq(&one.forward.key),
+        document: jq(&one.forward.document),
+        query: query(&one.forward.document),
         back_key: jq(&one.back.key),
         back: jq(&one.back.document),
         back_query: query(&one.back.document),
@@ -145,7 +145,7 @@ pub(super) fn records(catalog: &Catalog, application: &str) -> Vec<MoveRecord> {
         from: one.spec.from.clone(),
         to: one.spec.to.clone(),
         switched: moving.switched,
-        looked: one.looked,
+        looked: one.scanned,
         since_ms: one.since.0,
         done_ms: one.done.map(|done| done.0),
         clashes: one.clashes,
@@ -163,9 +163,9 @@ pub(super) async fn size(
     api: &Api,
     plan: &PlanApplication,
     moves: &[(String, String)],
-) -> Result<Option<Check>, Refusal> {
-    let deadline = api.environment.clock.now() + MOVED_COUNTED;
-    let (mut written, mut room, mut is_all) = (0, 0, true);
+) -> Result<Option<Check>, ApiError> {
+    let deadline = api.environment.clock.now() + MOVE_COUNT_TIME_MAX;
+    let (mut written, mut bytes_total, mut is_all) = (0, 0, true);
     let tables: BTreeSet<&String> = moves.iter().map(|(from, _)| from).collect();
     for table in tables {
         let times = moves.iter().filter(|(from, _)| from == table).count() as u64;
@@ -183,7 +183,7 @@ pub(super) async fn size(
                 return Err(codes::wrong_value());
             };
             written += times * pairs.len() as u64;
-            room += pairs
+            bytes_total += pairs
                 .iter()
                 .map(|(key, document)| key.len() + document.len())
                 .sum::<usize>();
@@ -207,7 +207,7 @@ pub(super) async fn size(
              needs about {} of additional disk space until {until}",
         if is_all { "" } else { "more than " },
         written.div_ceil(rate),
-        in_units(room),
+        in_units(bytes_total),
     );
     Ok((!moves.is_empty()).then(|| Check {
         name: "moves".to_owned(),
@@ -241,7 +241,7 @@ mod tests {
         let pairs: Vec<(&str, &str)> = moves.iter().map(|one| (one.from.as_str(), one.to.as_str())).collect();
         assert_eq!(pairs, [("resources", "resources"), ("resources", "properties")]);
         let fields = ["/a~1b/0", "/properties"].map(str::to_owned).to_vec();
-        assert_eq!(moves[1].there, by(MoveProgram::Pick { fields }));
+        assert_eq!(moves[1].forward, by(MoveProgram::Pick { fields }));
         let contract = Contract {
             moves,
             ..Contract::default()
@@ -258,8 +258,11 @@ mod tests {
             "document = \".\"\nquery = \"a\"",
             "back = \".\"\nback_query = \"a\"",
         ] {
-            let said = manifest(&format!("[[moves]]\nfrom = \"resources\"\nto = \"properties\"\n{both}"));
-            assert!(read(&said).is_err_and(|why| why.contains("not both")), "{both}");
+            let programs = manifest(&format!("[[moves]]\nfrom = \"resources\"\nto = \"properties\"\n{both}"));
+            assert!(
+                read(&programs).is_err_and(|reason| reason.contains("not both")),
+                "{both}"
+            );
         }
     }
 }

@@ -12,8 +12,8 @@ use client::wire::{TRACE_HEADER, Trace, TraceList};
 use super::date::http_date;
 use super::problems::{ANY, problems};
 use super::{Api, index_of, status};
-use crate::forward::ASKED_BY_NODE;
-use crate::observe::{Answered, Notes, Parent};
+use crate::forward::TRACE_REQUESTED_BY_NODE;
+use crate::observe::{CompletedCommand, Parent, RequestTimings};
 
 /// The media type of the Prometheus text format.
 const PAGE_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
@@ -59,9 +59,13 @@ pub(super) async fn observe(State(api): State<Arc<Api>>, mut request: Request, n
     let route = matched.as_ref().map_or("none", MatchedPath::as_str);
     let is_command = request.method() == Method::POST && route.contains(COMMANDS);
     let names = is_command.then(|| names_of(request.uri().path()));
-    let asked = Asked::of(request.headers());
+    let requester = TraceRequester::of(request.headers());
     let parent = Parent::of(request.headers());
-    let notes = Arc::new(Notes::new(observer.now(), parent, asked == Asked::ByClient));
+    let notes = Arc::new(RequestTimings::new(
+        observer.now(),
+        parent,
+        requester == TraceRequester::Client,
+    ));
     request.extensions_mut().insert(notes.clone());
 
     let mut response = next.run(request).await;
@@ -75,25 +79,25 @@ pub(super) async fn observe(State(api): State<Arc<Api>>, mut request: Request, n
     }
     let status = response.status().as_u16();
     let took = observer.now() - notes.received;
-    observer.measures.route(route).answered(status, took);
+    observer.metrics.route(route).record(status, took);
     if let Some((application, command)) = names {
-        let told = response.headers_mut().remove(TRACE).and_then(|value| trace_of(&value));
-        let leader = told.or_else(|| notes.of_leader());
-        let trace = observer.command_answered(
+        let from_header = response.headers_mut().remove(TRACE).and_then(|value| trace_of(&value));
+        let leader = from_header.or_else(|| notes.leader_trace());
+        let trace = observer.command_completed(
             notes.received,
             Some(&notes),
-            Answered {
+            CompletedCommand {
                 route,
                 application: &application,
                 command: &command,
                 status,
                 index: index_of(response.headers()),
-                asked_by_peer: asked == Asked::ByNode,
+                requested_by_peer: requester == TraceRequester::Node,
                 leader,
             },
         );
-        if let Some(trace) = trace.filter(|_| asked == Asked::ByNode || notes.is_recorded()) {
-            answer_with(&trace, &mut response);
+        if let Some(trace) = trace.filter(|_| requester == TraceRequester::Node || notes.is_recorded()) {
+            add_trace_header(&trace, &mut response);
         }
     }
     response
@@ -101,18 +105,18 @@ pub(super) async fn observe(State(api): State<Arc<Api>>, mut request: Request, n
 
 /// The party that requested a command's stage timings.
 #[derive(PartialEq, Eq)]
-enum Asked {
-    Not,
-    ByClient,
-    ByNode,
+enum TraceRequester {
+    None,
+    Client,
+    Node,
 }
 
-impl Asked {
-    fn of(headers: &HeaderMap) -> Asked {
+impl TraceRequester {
+    fn of(headers: &HeaderMap) -> TraceRequester {
         match headers.get(TRACE).map(HeaderValue::as_bytes) {
-            None | Some(b"0" | b"") => Asked::Not,
-            Some(value) if value == ASKED_BY_NODE.as_bytes() => Asked::ByNode,
-            Some(_) => Asked::ByClient,
+            None | Some(b"0" | b"") => TraceRequester::None,
+            Some(value) if value == TRACE_REQUESTED_BY_NODE.as_bytes() => TraceRequester::Node,
+            Some(_) => TraceRequester::Client,
         }
     }
 }
@@ -132,7 +136,7 @@ fn trace_of(value: &HeaderValue) -> Option<Trace> {
     serde_json::from_slice(value.as_bytes()).ok()
 }
 
-fn answer_with(trace: &Trace, response: &mut Response) {
+fn add_trace_header(trace: &Trace, response: &mut Response) {
     // A trace contains only names and numbers, so its JSON is a valid header value.
     let text = serde_json::to_string(trace).unwrap_or_default();
     if let Ok(value) = HeaderValue::from_str(&text) {

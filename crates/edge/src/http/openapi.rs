@@ -13,7 +13,7 @@ use utoipa::openapi::{InfoBuilder, LicenseBuilder};
 use super::precise;
 use super::problems::{ANY, problems};
 use super::routes::{Described, TABLE};
-use super::takes::Takes;
+use super::takes::RoutePermission;
 
 problems!(Problems: ANY);
 
@@ -85,16 +85,16 @@ pub(crate) fn text() -> Bytes {
     static TEXT: LazyLock<Bytes> = LazyLock::new(|| {
         // Serialization cannot fail for strings, numbers and maps, and a test verifies the output.
         let mut value = serde_json::to_value(document()).unwrap_or_default();
-        precise::settle_document(&mut value);
-        plain(&mut value);
-        name_credentials(&mut value);
+        precise::fix_document(&mut value);
+        strip_doc_links(&mut value);
+        add_security_schemes(&mut value);
         serde_json::to_vec(&value).unwrap_or_default().into()
     });
     TEXT.clone()
 }
 
 /// Adds the security scheme, and marks the routes that need no credentials.
-fn name_credentials(document: &mut Value) {
+fn add_security_schemes(document: &mut Value) {
     document["components"]["securitySchemes"] = json!({"token": {
         "type": "http",
         "scheme": "bearer",
@@ -102,17 +102,17 @@ fn name_credentials(document: &mut Value) {
              instead. On loopback, credentials are optional until the cluster requires them.",
     }});
     document["security"] = json!([{}, {"token": []}]);
-    for (method, path, _) in TABLE.iter().filter(|(_, _, takes)| *takes == Takes::Nothing) {
+    for (method, path, _) in TABLE.iter().filter(|(_, _, takes)| *takes == RoutePermission::Public) {
         document["paths"][path][method]["security"] = json!([]);
     }
 }
 
 /// Converts rustdoc links in descriptions to plain code spans: [`Row`] becomes `Row`.
-fn plain(value: &mut Value) {
+fn strip_doc_links(value: &mut Value) {
     match value {
         Value::String(text) if text.contains("[`") => *text = text.replace("[`", "`").replace("`]", "`"),
-        Value::Array(values) => values.iter_mut().for_each(plain),
-        Value::Object(fields) => fields.values_mut().for_each(plain),
+        Value::Array(values) => values.iter_mut().for_each(strip_doc_links),
+        Value::Object(fields) => fields.values_mut().for_each(strip_doc_links),
         Value::String(_) | Value::Null | Value::Bool(_) | Value::Number(_) => {}
     }
 }

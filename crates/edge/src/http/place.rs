@@ -11,7 +11,7 @@ use super::cursor;
 /// A position in a feed, in the form that clients receive.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct FeedCursor {
-    pub place: Place,
+    pub position: FeedPosition,
     /// The history in which the position is valid. Cursors that were issued below level 3 have none.
     pub history: Option<HistoryId>,
 }
@@ -26,8 +26,8 @@ impl FeedCursor {
 impl fmt::Display for FeedCursor {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.history {
-            Some(HistoryId(history)) => write!(formatter, "{}.{history:016x}", self.place),
-            None => self.place.fmt(formatter),
+            Some(HistoryId(history)) => write!(formatter, "{}.{history:016x}", self.position),
+            None => self.position.fmt(formatter),
         }
     }
 }
@@ -43,24 +43,27 @@ impl FromStr for FeedCursor {
         });
         let (place, history) = tagged.unwrap_or((text, None));
         let place = place.parse()?;
-        Ok(FeedCursor { place, history })
+        Ok(FeedCursor {
+            position: place,
+            history,
+        })
     }
 }
 
 /// A reader's position in a table's feed.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Place {
+pub(super) enum FeedPosition {
     /// Before the first row.
     Begin,
     /// Before the changes of the entry at this index.
     Entry(Index),
     /// Within the feed that was enabled at the log index `since`.
-    Feed { since: Index, at: InFeed },
+    Feed { since: Index, at: FeedPhase },
 }
 
 /// A position within an enabled feed.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum InFeed {
+pub(super) enum FeedPhase {
     /// In the initial rows, after the key `after`. The most recent page was read at the log index `last`. The changes
     /// since the first page follow the rows, starting at offset `next`.
     Rows { next: Offset, last: Index, after: Bytes },
@@ -69,17 +72,17 @@ pub(super) enum InFeed {
     Changes { next: Offset, complete: Option<Index> },
 }
 
-impl fmt::Display for Place {
+impl fmt::Display for FeedPosition {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Place::Begin => Ok(()),
-            Place::Entry(index) => write!(formatter, "e{index}"),
-            Place::Feed { since, at } => match at {
-                InFeed::Rows { next, last, after } => {
-                    write!(formatter, "r{since}-{next}-{last}-{}", cursor::digits(after))
+            FeedPosition::Begin => Ok(()),
+            FeedPosition::Entry(index) => write!(formatter, "e{index}"),
+            FeedPosition::Feed { since, at } => match at {
+                FeedPhase::Rows { next, last, after } => {
+                    write!(formatter, "r{since}-{next}-{last}-{}", cursor::to_hex(after))
                 }
-                InFeed::Changes { next, complete: None } => write!(formatter, "c{since}-{next}"),
-                InFeed::Changes {
+                FeedPhase::Changes { next, complete: None } => write!(formatter, "c{since}-{next}"),
+                FeedPhase::Changes {
                     next,
                     complete: Some(index),
                 } => write!(formatter, "c{since}-{next}-{index}"),
@@ -88,36 +91,36 @@ impl fmt::Display for Place {
     }
 }
 
-impl FromStr for Place {
+impl FromStr for FeedPosition {
     type Err = String;
 
-    fn from_str(text: &str) -> Result<Place, String> {
-        let foreign = || format!("{text:?} is not a valid feed cursor: use the cursor of the last record received");
-        let number = |text: &str| text.parse::<u64>().map_err(|_| foreign());
+    fn from_str(text: &str) -> Result<FeedPosition, String> {
+        let invalid = || format!("{text:?} is not a valid feed cursor: use the cursor of the last record received");
+        let number = |text: &str| text.parse::<u64>().map_err(|_| invalid());
         let parts = text.get(1..).unwrap_or_default();
         let parts: Vec<&str> = parts.split('-').collect();
         let (since, at) = match (text.get(..1), parts.as_slice()) {
-            (Some("e"), [index]) => return Ok(Place::Entry(Index(number(index)?))),
+            (Some("e"), [index]) => return Ok(FeedPosition::Entry(Index(number(index)?))),
             (Some("r"), [since, next, last, after]) => {
-                let at = InFeed::Rows {
+                let at = FeedPhase::Rows {
                     next: Offset(number(next)?),
                     last: Index(number(last)?),
-                    after: cursor::bytes(after).ok_or_else(foreign)?,
+                    after: cursor::from_hex(after).ok_or_else(invalid)?,
                 };
                 (since, at)
             }
             (Some("c"), [since, next, complete @ ..]) if complete.len() < 2 => {
                 let complete = complete.first().map(|index| number(index).map(Index));
-                let at = InFeed::Changes {
+                let at = FeedPhase::Changes {
                     next: Offset(number(next)?),
                     complete: complete.transpose()?,
                 };
                 (since, at)
             }
-            _ => return Err(foreign()),
+            _ => return Err(invalid()),
         };
         let since = Index(number(since)?);
-        Ok(Place::Feed { since, at })
+        Ok(FeedPosition::Feed { since, at })
     }
 }
 
@@ -146,27 +149,27 @@ mod tests {
 
     #[test]
     fn position_round_trips_and_rejects_invalid_input() {
-        let feed = |at| Place::Feed { since: Index(5), at };
+        let feed = |at| FeedPosition::Feed { since: Index(5), at };
         let next = Offset(3);
-        for place in [
-            Place::Entry(Index(12)),
-            feed(InFeed::Rows {
+        for position in [
+            FeedPosition::Entry(Index(12)),
+            feed(FeedPhase::Rows {
                 next,
                 last: Index(9),
                 after: Bytes::from_static(b"a-\xff"),
             }),
-            feed(InFeed::Changes { next, complete: None }),
-            feed(InFeed::Changes {
+            feed(FeedPhase::Changes { next, complete: None }),
+            feed(FeedPhase::Changes {
                 next,
                 complete: Some(Index(9)),
             }),
         ] {
-            assert_eq!(place.to_string().parse(), Ok(place));
+            assert_eq!(position.to_string().parse(), Ok(position));
         }
         for text in [
             "", "c", "c1", "c1-2-3-4", "cx", "r1-2-3", "r1-2-3-x", "r1-2-3-6", "e", "7", "ü1",
         ] {
-            assert!(text.parse::<Place>().is_err(), "{text}");
+            assert!(text.parse::<FeedPosition>().is_err(), "{text}");
         }
     }
 }

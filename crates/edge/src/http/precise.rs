@@ -10,8 +10,8 @@ use super::feed::{EVENTS, LINES};
 const BYTES: &str = "application/octet-stream";
 
 /// Applies all adjustments to the document.
-pub(super) fn settle_document(document: &mut Value) {
-    settle(document);
+pub(super) fn fix_document(document: &mut Value) {
+    fix_value(document);
     // A JSON Schema is an object or a boolean. Use `not`, because generators would create a separate type for the
     // union.
     if let Some(schema) = document.pointer_mut("/components/schemas/SchemaSpec/properties/schema") {
@@ -26,9 +26,9 @@ pub(super) fn settle_document(document: &mut Value) {
     }
 }
 
-fn settle(value: &mut Value) {
+fn fix_value(value: &mut Value) {
     match value {
-        Value::Array(values) => values.iter_mut().for_each(settle),
+        Value::Array(values) => values.iter_mut().for_each(fix_value),
         Value::Object(fields) => {
             number(fields);
             if let Some(Value::Array(parameters)) = fields.get_mut("parameters") {
@@ -47,7 +47,7 @@ fn settle(value: &mut Value) {
                     .iter_mut()
                     .for_each(|(media_type, body)| stream(media_type, body));
             }
-            fields.values_mut().for_each(settle);
+            fields.values_mut().for_each(fix_value);
         }
         Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => {}
     }
@@ -55,7 +55,7 @@ fn settle(value: &mut Value) {
 
 /// Replaces an unsigned integer format with a standard format that is wide enough, and adds the maximum value.
 fn number(schema: &mut Map<String, Value>) {
-    let (format, most) = match schema.get("format").and_then(Value::as_str) {
+    let (format, maximum) = match schema.get("format").and_then(Value::as_str) {
         Some("u-int8") => ("int32", u64::from(u8::MAX)),
         Some("u-int16") => ("int32", u64::from(u16::MAX)),
         Some("u-int32") => ("int64", u64::from(u32::MAX)),
@@ -63,7 +63,7 @@ fn number(schema: &mut Map<String, Value>) {
         Some(_) | None => return,
     };
     schema.insert("format".to_owned(), json!(format));
-    schema.entry("maximum").or_insert(json!(most));
+    schema.entry("maximum").or_insert(json!(maximum));
 }
 
 /// Removes `null` from a parameter's types, because a parameter can only be present or absent.
@@ -102,7 +102,7 @@ mod tests {
             "requestBody": {"content": {"application/x-ndjson": {"schema": {"$ref": "#/a"}, "example": "{}\n"}}},
             "properties": {"version": {"type": ["integer", "null"], "format": "u-int16"}},
         });
-        settle(&mut document);
+        fix_value(&mut document);
         assert_eq!(
             document["parameters"][0]["schema"],
             json!({"type": "integer", "format": "int64", "maximum": NUMBER_MAX})

@@ -5,12 +5,12 @@ use axum::response::{IntoResponse, Response};
 use client::wire::{Code, PROBLEM_MEDIA_TYPE, Problem, Retry};
 
 use super::INDEX_HEADER;
-use crate::codes::Refusal;
+use crate::codes::ApiError;
 
 /// The `Retry-After` value for errors that can be retried later, in seconds.
 const RETRY_AFTER: HeaderValue = HeaderValue::from_static("1");
 
-impl IntoResponse for Refusal {
+impl IntoResponse for ApiError {
     fn into_response(self) -> Response {
         let status = StatusCode::from_u16(self.0.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
         let mut response = (status, [(header::CONTENT_TYPE, PROBLEM_MEDIA_TYPE)], json(&self.0)).into_response();
@@ -30,7 +30,7 @@ fn json(problem: &Problem) -> Vec<u8> {
 }
 
 /// Returns a complete HTTP 400 response as raw bytes, for a connection that has not sent an HTTP request.
-pub(crate) fn bare(detail: &str) -> Vec<u8> {
+pub(crate) fn raw_response(detail: &str) -> Vec<u8> {
     let body = json(&Problem::new(Code::Malformed, detail));
     let head = format!(
         "HTTP/1.1 400 Bad Request\r\ncontent-type: {PROBLEM_MEDIA_TYPE}\r\ncontent-length: {}\r\nconnection: close\r\n\r\n",

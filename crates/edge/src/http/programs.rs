@@ -3,27 +3,30 @@
 use client::wire::{Check, Code, Verdict};
 use environment::channel::oneshot;
 use environment::timeout;
-use machine::{Contract, Manifest, Miscast, SubmitError, Upcast};
+use machine::{Contract, Manifest, SubmitError, TransformError, Upcast};
 
 use super::Api;
-use crate::codes::{self, Refusal};
+use crate::codes::{self, ApiError};
 use crate::edge::CompiledPrograms;
 
 /// Rejects a plan with a program that does not compile. No node could prepare such a plan, and it would block all other
 /// plans.
-pub(super) async fn require(api: &Api, manifest: &Manifest, contract: Option<&Contract>) -> Result<(), Refusal> {
+pub(super) async fn require(api: &Api, manifest: &Manifest, contract: Option<&Contract>) -> Result<(), ApiError> {
     let compiled = compile(api, manifest, contract).await?;
-    match compiled.iter().find_map(|(what, compiled)| why_not(what, compiled)) {
-        Some(why) => Err(Refusal::new(
+    match compiled
+        .iter()
+        .find_map(|(what, compiled)| compile_error(what, compiled))
+    {
+        Some(reason) => Err(ApiError::new(
             Code::ManifestInvalid,
-            format!("{why}; the request had no effect"),
+            format!("{reason}; the request had no effect"),
         )),
         None => Ok(()),
     }
 }
 
 /// Rejects a standalone program, such as a migration's, if it does not compile.
-pub(super) async fn require_program(api: &Api, program: &str) -> Result<(), Refusal> {
+pub(super) async fn require_program(api: &Api, program: &str) -> Result<(), ApiError> {
     let contract = Contract {
         upcasts: vec![Upcast {
             command: String::new(),
@@ -36,31 +39,35 @@ pub(super) async fn require_program(api: &Api, program: &str) -> Result<(), Refu
     let compiled = compile_all(api, contract).await?;
     match compiled
         .iter()
-        .find_map(|(_, compiled)| why_not("the program", compiled))
+        .find_map(|(_, compiled)| compile_error("the program", compiled))
     {
-        Some(why) => Err(Refusal::new(
+        Some(reason) => Err(ApiError::new(
             Code::ChangeRefused,
-            format!("{why}; the request had no effect"),
+            format!("{reason}; the request had no effect"),
         )),
         None => Ok(()),
     }
 }
 
 /// Compiles a plan's programs, and returns the results as dry-run checks.
-pub(super) async fn checks(api: &Api, manifest: &Manifest, contract: Option<&Contract>) -> Result<Vec<Check>, Refusal> {
+pub(super) async fn checks(
+    api: &Api,
+    manifest: &Manifest,
+    contract: Option<&Contract>,
+) -> Result<Vec<Check>, ApiError> {
     compile(api, manifest, contract).await.map(show)
 }
 
 /// Converts compilation results to dry-run checks.
 pub(crate) fn show(compiled: CompiledPrograms) -> Vec<Check> {
     let checks = compiled.into_iter().map(|(what, compiled)| {
-        let (verdict, what) = match (&compiled, why_not(&what, &compiled)) {
-            (_, Some(why)) => (Verdict::Refused, why),
-            (Err(Miscast::Stop(stop)), None) => (
+        let (verdict, what) = match (&compiled, compile_error(&what, &compiled)) {
+            (_, Some(reason)) => (Verdict::Refused, reason),
+            (Err(TransformError::Stop(stop)), None) => (
                 Verdict::Warning,
                 format!("{what} could not be checked: {}", stop.reason()),
             ),
-            (Ok(()) | Err(Miscast::Failed(_)), None) => (Verdict::Met, format!("{what} compiles")),
+            (Ok(()) | Err(TransformError::Failed(_)), None) => (Verdict::Met, format!("{what} compiles")),
         };
         Check {
             name: "program".to_owned(),
@@ -73,15 +80,15 @@ pub(crate) fn show(compiled: CompiledPrograms) -> Vec<Check> {
 
 /// Returns the compilation error, if any. A failure that is specific to this node gives `None`, because other nodes may
 /// succeed.
-fn why_not(what: &str, compiled: &Result<(), Miscast>) -> Option<String> {
+fn compile_error(what: &str, compiled: &Result<(), TransformError>) -> Option<String> {
     match compiled {
-        Err(Miscast::Failed(why)) => Some(format!("{what} cannot be compiled: {why}")),
-        Err(Miscast::Stop(_)) | Ok(()) => None,
+        Err(TransformError::Failed(reason)) => Some(format!("{what} cannot be compiled: {reason}")),
+        Err(TransformError::Stop(_)) | Ok(()) => None,
     }
 }
 
 /// Compiles the contract's programs. An invalid contract is skipped, because it is rejected anyway.
-async fn compile(api: &Api, manifest: &Manifest, contract: Option<&Contract>) -> Result<CompiledPrograms, Refusal> {
+async fn compile(api: &Api, manifest: &Manifest, contract: Option<&Contract>) -> Result<CompiledPrograms, ApiError> {
     let has_programs = |contract: &&Contract| contract.programs().next().is_some() && contract.check(manifest).is_ok();
     match contract.filter(has_programs) {
         Some(contract) => compile_all(api, contract.clone()).await,
@@ -90,13 +97,13 @@ async fn compile(api: &Api, manifest: &Manifest, contract: Option<&Contract>) ->
 }
 
 /// Compiles the programs on a worker thread. Compilations share the concurrency limit of module uploads.
-async fn compile_all(api: &Api, contract: Contract) -> Result<CompiledPrograms, Refusal> {
+async fn compile_all(api: &Api, contract: Contract) -> Result<CompiledPrograms, ApiError> {
     let Some(check) = api.program_check.clone() else {
         return Ok(Vec::new());
     };
-    let Ok(Ok(_place)) = timeout(&api.environment, api.limits.hold_max, api.uploads.acquire()).await else {
-        let why = "too many versions are being validated".to_owned();
-        return Err(codes::of_submit(&SubmitError::Overloaded(why)));
+    let Ok(Ok(_permit)) = timeout(&api.environment, api.limits.hold_max, api.uploads.acquire()).await else {
+        let reason = "too many versions are being validated".to_owned();
+        return Err(codes::from_submit_error(&SubmitError::Overloaded(reason)));
     };
     let (answer, answered) = oneshot::channel();
     let catalog = api.cluster.catalog();
@@ -106,6 +113,6 @@ async fn compile_all(api: &Api, contract: Contract) -> Result<CompiledPrograms, 
     });
     answered.await.map_err(|_| {
         let what = "program validation ended without a result, so the request had no effect: please report this bug";
-        Refusal::new(Code::Internal, what)
+        ApiError::new(Code::Internal, what)
     })
 }

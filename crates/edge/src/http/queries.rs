@@ -13,7 +13,7 @@ use super::body::{self, Media};
 use super::extract::{UrlPath, UrlQuery};
 use super::problems::{CALL, READ, problems};
 use super::{Api, consistency, served};
-use crate::codes::{self, Refusal};
+use crate::codes::{self, ApiError};
 use crate::forward::Forward;
 use crate::successor;
 
@@ -38,45 +38,46 @@ pub(super) async fn ask(
     UrlPath((application, query)): UrlPath<(String, String)>,
     UrlQuery(parameters): UrlQuery<ConsistencyParameter>,
     request: Request,
-) -> Result<Response, Refusal> {
-    let request = take(&api, request).await?;
-    let takes_any = request.from_peer || request.is_meant_here || parameters.consistency == Consistency::Stale;
+) -> Result<Response, ApiError> {
+    let request = read_payload(&api, request).await?;
+    let accepts_local_state =
+        request.from_peer || request.targets_this_cluster || parameters.consistency == Consistency::Stale;
     loop {
-        if !takes_any {
+        if !accepts_local_state {
             served::up_to_date(&api).await?;
         }
         let fences = api.cluster.catalog().cluster.service.fences;
         let query = (application.clone(), query.clone());
-        let answer = answer(&api, query, &parameters, &request).await?;
+        let answer = run_locally(&api, query, &parameters, &request).await?;
         if api.router.successor(&request).is_some() {
             // The query started after another cluster took over, but before this node learned of the takeover.
-            return successor::pass(&api.environment, (&api.cluster, false), request.again()?).await;
+            return successor::proxy(&api.environment, (&api.cluster, false), request.to_original_request()?).await;
         }
-        if takes_any || api.cluster.catalog().cluster.service.is_latest(fences) {
+        if accepts_local_state || api.cluster.catalog().cluster.service.is_latest(fences) {
             return Ok(Json(answer).into_response());
         }
     }
 }
 
 /// Buffers a query's payload.
-pub(super) async fn take(api: &Api, request: Request) -> Result<Forward, Refusal> {
+pub(super) async fn read_payload(api: &Api, request: Request) -> Result<Forward, ApiError> {
     body::check_media(request.headers(), Media::Json)?;
-    api.take(request, machine::limits::COMMAND_BYTES_MAX, "a query's payload")
+    api.buffer_request(request, machine::limits::COMMAND_BYTES_MAX, "a query's payload")
         .await
 }
 
 /// Runs a query against this cluster's application.
-pub(super) async fn answer(
+pub(super) async fn run_locally(
     api: &Api,
     (application, query): (String, String),
     parameters: &ConsistencyParameter,
     request: &Forward,
-) -> Result<QueryReply, Refusal> {
+) -> Result<QueryReply, ApiError> {
     // Allow an empty payload, because many queries have no parameters.
     if !request.body.is_empty()
         && let Err(error) = serde_json::from_slice::<&RawValue>(&request.body)
     {
-        return Err(Refusal::malformed(format!("the payload is not valid JSON: {error}")));
+        return Err(ApiError::malformed(format!("the payload is not valid JSON: {error}")));
     }
     let read = Read::Query {
         application,

@@ -3,36 +3,36 @@
 //! may see that data.
 
 use client::wire::ChangeRecord;
-use machine::{Awaited, Blocker, Caller, Catalog, Change, ChangeEvent, Happened, Right, Subject, Wish};
+use machine::{Action, Blocker, BlockerKind, Caller, Catalog, Change, ChangeEvent, ChangeEventKind, Right, Subject};
 
 /// Returns whether the caller may see quoted data. That requires the right to change the application or to read all of
 /// its tables.
-pub(super) fn are_shown(catalog: &Catalog, change: &Change, to: Option<&Caller>) -> bool {
+pub(super) fn may_see_data(catalog: &Catalog, change: &Change, to: Option<&Caller>) -> bool {
     let Subject::Application(upgrade) = &change.subject else {
         return true;
     };
     // Only a grant for all tables matches the name `*`.
-    catalog.allows(to, &Wish::within(Right::Read, &upgrade.application, "*"))
-        || catalog.allows(to, &Wish::with(Right::Change, &upgrade.application))
+    catalog.allows(to, &Action::within(Right::Read, &upgrade.application, "*"))
+        || catalog.allows(to, &Action::with(Right::Change, &upgrade.application))
 }
 
 /// Returns a history event with its quoted data removed.
-pub(super) fn event_without(event: &ChangeEvent) -> ChangeEvent {
+pub(super) fn redacted_event(event: &ChangeEvent) -> ChangeEvent {
     let mut event = event.clone();
-    if let Happened::CameOutOtherwise { sample } = &mut event.what {
+    if let ChangeEventKind::CameOutOtherwise { sample } = &mut event.what {
         *sample = None;
-    } else if let Happened::TakenBack { cause, .. } = &mut event.what {
+    } else if let ChangeEventKind::TakenBack { cause, .. } = &mut event.what {
         *cause = None;
-    } else if let Happened::RowsVerified { tally, .. } = &mut event.what {
+    } else if let ChangeEventKind::RowsVerified { tally, .. } = &mut event.what {
         tally.first = None;
     }
     event
 }
 
-/// Returns the blockers, and removes their quoted data unless `are_shown` is true.
-pub(super) fn blockers(mut blockers: Vec<Blocker>, are_shown: bool) -> Vec<Blocker> {
-    for blocker in blockers.iter_mut().filter(|_| !are_shown) {
-        if let Awaited::ApprovalOfRows { tally, .. } = &mut blocker.what {
+/// Returns the blockers, and removes their quoted data unless `shows_data` is true.
+pub(super) fn blockers(mut blockers: Vec<Blocker>, shows_data: bool) -> Vec<Blocker> {
+    for blocker in blockers.iter_mut().filter(|_| !shows_data) {
+        if let BlockerKind::ApprovalOfRows { tally, .. } = &mut blocker.what {
             tally.first = None;
         }
     }
@@ -40,7 +40,7 @@ pub(super) fn blockers(mut blockers: Vec<Blocker>, are_shown: bool) -> Vec<Block
 }
 
 /// Removes the quoted data from the record's other fields.
-pub(super) fn withhold(record: &mut ChangeRecord) {
+pub(super) fn redact_record(record: &mut ChangeRecord) {
     record
         .rehearsal
         .iter_mut()
@@ -51,7 +51,7 @@ pub(super) fn withhold(record: &mut ChangeRecord) {
 
 #[cfg(test)]
 mod tests {
-    use machine::{ChangeId, Index, Named, NodeId, RowTally, TimeMs, Unconverted};
+    use machine::{ChangeId, Index, NamedNode, NodeId, RowTally, TimeMs, Unconverted};
 
     use super::*;
 
@@ -62,7 +62,7 @@ mod tests {
             why: "a secret".into(),
         });
         let (node, tally) = (
-            Named {
+            NamedNode {
                 node: NodeId(1),
                 name: "a".into(),
             },
@@ -72,7 +72,7 @@ mod tests {
                 first,
             },
         );
-        let what = Awaited::ApprovalOfRows {
+        let what = BlockerKind::ApprovalOfRows {
             change: ChangeId(1),
             node: node.clone(),
             tally: tally.clone(),
@@ -82,21 +82,21 @@ mod tests {
             since: TimeMs(0),
             what,
         };
-        for are_shown in [true, false] {
+        for shows_data in [true, false] {
             assert_eq!(
-                blockers(vec![blocker.clone()], are_shown)[0]
+                blockers(vec![blocker.clone()], shows_data)[0]
                     .what
                     .to_string()
                     .contains("a secret"),
-                are_shown
+                shows_data
             );
         }
         let event = ChangeEvent {
             index: Index(1),
             time: TimeMs(0),
-            what: Happened::RowsVerified { node, tally },
+            what: ChangeEventKind::RowsVerified { node, tally },
             reason: String::new(),
         };
-        assert!(event.to_string().contains("a secret") && !event_without(&event).to_string().contains("a secret"));
+        assert!(event.to_string().contains("a secret") && !redacted_event(&event).to_string().contains("a secret"));
     }
 }

@@ -3,23 +3,23 @@
 use client::wire::{Code, DifferenceRecord, RehearsalRecord, RehearsalRequest};
 use machine::{Catalog, ChangeId, Expected, RehearsalPlan};
 
-use crate::codes::Refusal;
+use crate::codes::ApiError;
 
-pub(super) fn read(asked: RehearsalRequest) -> Result<RehearsalPlan, Refusal> {
-    let refuse = |why: String| Refusal::new(Code::ChangeRefused, format!("{why}; the request had no effect"));
-    let expected: Result<Vec<Expected>, String> = asked.expected.iter().map(|text| text.parse()).collect();
+pub(super) fn read(requested: RehearsalRequest) -> Result<RehearsalPlan, ApiError> {
+    let refuse = |reason: String| ApiError::new(Code::ChangeRefused, format!("{reason}; the request had no effect"));
+    let expected: Result<Vec<Expected>, String> = requested.expected.iter().map(|text| text.parse()).collect();
     Ok(RehearsalPlan {
-        commands: asked.commands.unwrap_or(0),
-        for_ms: asked.for_ms.unwrap_or(0),
-        one_in: asked.one_in.unwrap_or(1),
-        differences_max: asked.differences_max.unwrap_or(0),
+        commands: requested.commands.unwrap_or(0),
+        for_ms: requested.for_ms.unwrap_or(0),
+        one_in: requested.one_in.unwrap_or(1),
+        differences_max: requested.differences_max.unwrap_or(0),
         expected: expected.map_err(refuse)?,
     })
 }
 
 /// Returns the progress of a change's rehearsal, if the plan requested one.
 pub(super) fn record(catalog: &Catalog, id: ChangeId) -> Option<RehearsalRecord> {
-    let (asked, plan) = catalog.safeguards(id).zip(catalog.rehearsal_plan(id))?;
+    let (requested, plan) = catalog.safeguards(id).zip(catalog.rehearsal_plan(id))?;
     let rehearsal = catalog.rehearsals.get(&id).cloned().unwrap_or_default();
     let open = rehearsal.open.and_then(|open| rehearsal.windows.get(&open));
     let nodes = open.into_iter().flat_map(|window| &window.nodes);
@@ -44,9 +44,9 @@ pub(super) fn record(catalog: &Catalog, id: ChangeId) -> Option<RehearsalRecord>
         expected: found.expected,
         trapped: found.trapped,
         nodes: nodes.map(|node| catalog.node_name(*node)).collect(),
-        unlike: rehearsal.unlike.is_some(),
+        unlike: rehearsal.divergent_window.is_some(),
         approved: rehearsal.approved,
-        passed: rehearsal.has_passed(asked),
+        passed: rehearsal.has_passed(requested),
         samples: samples.collect(),
     })
 }

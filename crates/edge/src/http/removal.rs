@@ -10,8 +10,8 @@ use machine::{Body, PurgeApplication, PurgeTable, RemoveApplication};
 use super::body::{self, Media};
 use super::extract::UrlPath;
 use super::problems::{WRITE, problems};
-use super::{Api, parse_or_nothing};
-use crate::codes::Refusal;
+use super::{Api, parse_optional};
+use crate::codes::ApiError;
 use crate::limits::DOCUMENT_BODY_BYTES_MAX;
 
 problems!(Problems: WRITE, &[Code::UnknownApplication, Code::ChangeRefused]);
@@ -30,15 +30,17 @@ pub(super) async fn remove(
     State(api): State<Arc<Api>>,
     UrlPath(application): UrlPath<String>,
     request: Request,
-) -> Result<Response, Refusal> {
+) -> Result<Response, ApiError> {
     body::check_media(request.headers(), Media::Json)?;
-    let request = api.take(request, DOCUMENT_BODY_BYTES_MAX, "a removal request").await?;
-    let asked: RemovalRequest = parse_or_nothing(&request.body, "a removal request, {\"reason\"} or an empty body")?;
+    let request = api
+        .buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a removal request")
+        .await?;
+    let requested: RemovalRequest = parse_optional(&request.body, "a removal request, {\"reason\"} or an empty body")?;
     let body = Body::RemoveApplication(RemoveApplication {
         application: application.clone(),
-        reason: asked.reason.unwrap_or_default(),
+        reason: requested.reason.unwrap_or_default(),
     });
-    api.done(request, body, false, |index| ApplicationRemoved {
+    api.propose_and_respond(request, body, false, |index| ApplicationRemoved {
         application,
         index: index.0,
     })
@@ -58,12 +60,14 @@ pub(super) async fn purge(
     State(api): State<Arc<Api>>,
     UrlPath(application): UrlPath<String>,
     request: Request,
-) -> Result<Response, Refusal> {
-    let request = api.take(request, DOCUMENT_BODY_BYTES_MAX, "a purge request").await?;
+) -> Result<Response, ApiError> {
+    let request = api
+        .buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a purge request")
+        .await?;
     let body = Body::PurgeApplication(PurgeApplication {
         application: application.clone(),
     });
-    api.done(request, body, false, |index| {
+    api.propose_and_respond(request, body, false, |index| {
         let gone = !api.cluster.catalog().removed.contains_key(&application);
         ApplicationPurged {
             application,
@@ -90,13 +94,15 @@ pub(super) async fn purge_table(
     State(api): State<Arc<Api>>,
     UrlPath((application, table)): UrlPath<(String, String)>,
     request: Request,
-) -> Result<Response, Refusal> {
-    let request = api.take(request, DOCUMENT_BODY_BYTES_MAX, "a purge request").await?;
+) -> Result<Response, ApiError> {
+    let request = api
+        .buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a purge request")
+        .await?;
     let body = Body::PurgeTable(PurgeTable {
         application: application.clone(),
         table: table.clone(),
     });
-    api.done(request, body, false, |index| {
+    api.propose_and_respond(request, body, false, |index| {
         let gone = api.cluster.catalog().kept_table(&application, &table).is_none();
         TablePurged {
             application,

@@ -14,7 +14,7 @@ use super::body::{self, Media};
 use super::extract::UrlPath;
 use super::problems::{ANY, problems};
 use super::{Api, parse};
-use crate::codes::Refusal;
+use crate::codes::ApiError;
 use crate::limits::DOCUMENT_BODY_BYTES_MAX;
 
 problems!(ListProblems: ANY, &[Code::Unavailable]);
@@ -24,8 +24,8 @@ problems!(ListProblems: ANY, &[Code::Unavailable]);
     get, path = "/v1/roles", tag = "access", operation_id = "list_roles",
     responses((status = 200, description = "The roles, with their grants and holders.", body = RoleList), ListProblems),
 )]
-pub(super) async fn list(State(api): State<Arc<Api>>) -> Result<Json<RoleList>, Refusal> {
-    let (index, catalog) = api.decided_catalog().await?;
+pub(super) async fn list(State(api): State<Arc<Api>>) -> Result<Json<RoleList>, ApiError> {
+    let (index, catalog) = api.fresh_catalog().await?;
     let access = &catalog.cluster.access;
     let own = access.roles.keys().map(String::as_str);
     let roles = BUILT_IN.into_iter().chain(own).map(|name| show(access, name));
@@ -60,21 +60,21 @@ pub(super) async fn set(
     State(api): State<Arc<Api>>,
     UrlPath(role): UrlPath<String>,
     request: Request,
-) -> Result<Response, Refusal> {
+) -> Result<Response, ApiError> {
     body::check_media(request.headers(), Media::Json)?;
-    let request = api.take(request, DOCUMENT_BODY_BYTES_MAX, "a role").await?;
-    let asked: RoleRequest = parse(&request.body, "{\"grants\"}")?;
-    let grants: Result<BTreeSet<Grant>, _> = asked.grants.iter().map(|grant| grant.parse()).collect();
-    let grants = grants.map_err(|error| Refusal::malformed(format!("{error}; the request had no effect")))?;
+    let request = api.buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a role").await?;
+    let requested: RoleRequest = parse(&request.body, "{\"grants\"}")?;
+    let grants: Result<BTreeSet<Grant>, _> = requested.grants.iter().map(|grant| grant.parse()).collect();
+    let grants = grants.map_err(|error| ApiError::malformed(format!("{error}; the request had no effect")))?;
     if let Some(grant) = grants.iter().find(|grant| grant.is_per_collection())
-        && !api.decided_catalog().await?.1.has(Feature::CollectionGrants)
+        && !api.fresh_catalog().await?.1.has(Feature::CollectionGrants)
     {
         let level = Feature::CollectionGrants.level();
-        let why = format!(
+        let detail = format!(
             "the grant `{grant}` requires level {level}, so the request had no effect. Run `seachange level \
                  raise` first"
         );
-        return Err(Refusal::new(Code::ChangeRefused, why));
+        return Err(ApiError::new(Code::ChangeRefused, detail));
     }
     change(&api, request, ChangeAccess::SetRole { role, grants }).await
 }
@@ -91,8 +91,10 @@ pub(super) async fn remove(
     State(api): State<Arc<Api>>,
     UrlPath(role): UrlPath<String>,
     request: Request,
-) -> Result<Response, Refusal> {
-    let request = api.take(request, DOCUMENT_BODY_BYTES_MAX, "this body").await?;
+) -> Result<Response, ApiError> {
+    let request = api
+        .buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "this body")
+        .await?;
     change(&api, request, ChangeAccess::RemoveRole { role }).await
 }
 
@@ -109,8 +111,10 @@ pub(super) async fn give(
     State(api): State<Arc<Api>>,
     UrlPath((role, holder)): UrlPath<(String, String)>,
     request: Request,
-) -> Result<Response, Refusal> {
-    let request = api.take(request, DOCUMENT_BODY_BYTES_MAX, "this body").await?;
+) -> Result<Response, ApiError> {
+    let request = api
+        .buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "this body")
+        .await?;
     let to = Holder::from(holder.as_str());
     change(&api, request, ChangeAccess::Give { to, role }).await
 }
@@ -128,8 +132,10 @@ pub(super) async fn take(
     State(api): State<Arc<Api>>,
     UrlPath((role, holder)): UrlPath<(String, String)>,
     request: Request,
-) -> Result<Response, Refusal> {
-    let request = api.take(request, DOCUMENT_BODY_BYTES_MAX, "this body").await?;
+) -> Result<Response, ApiError> {
+    let request = api
+        .buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "this body")
+        .await?;
     let from = Holder::from(holder.as_str());
     change(&api, request, ChangeAccess::Take { from, role }).await
 }

@@ -12,8 +12,8 @@ use utoipa::OpenApi;
 
 use super::audit::Operation;
 use super::collections::APPLICATION as DOCUMENTS;
-use super::takes::Takes::{
-    self, Audited, Command, DropCollection, Events, Nothing, Ownership, SetCollection, Step, To, With, Within,
+use super::takes::RoutePermission::{
+    self, Audited, Command, DropCollection, Events, Ownership, Public, SetCollection, Step, To, With, Within,
     WriteDocuments,
 };
 use super::{
@@ -22,7 +22,7 @@ use super::{
     modules, observe, openapi, queries, removal, roles, served, sessions, settings, sign_in, snapshots, status,
     streams, table_feed, tables, takeovers, timers, tls, tokens, topics, usage, watch,
 };
-use crate::codes::Refusal;
+use crate::codes::ApiError;
 
 macro_rules! routes {
     ($($method:ident $path:literal => $module:ident::$handler:ident, $takes:expr;)*) => {
@@ -36,15 +36,15 @@ macro_rules! routes {
         }
 
         /// The method, path and required permission of each route.
-        pub(super) const TABLE: &[(&str, &str, Takes)] = &[$((stringify!($method), $path, $takes)),*];
+        pub(super) const TABLE: &[(&str, &str, RoutePermission)] = &[$((stringify!($method), $path, $takes)),*];
     };
 }
 
 routes! {
-    get "/" => docs::start, Nothing;
-    get "/healthz" => status::alive, Nothing;
+    get "/" => docs::start, Public;
+    get "/healthz" => status::alive, Public;
     get "/metrics" => observe::metrics, To(See);
-    get "/readyz" => status::ready, Nothing;
+    get "/readyz" => status::ready, Public;
     get "/v1/access" => access::show, To(See);
     put "/v1/access" => access::set, Audited(&To(Administer), Operation::SetAccess);
     get "/v1/access/check" => access::check, To(Administer);
@@ -55,7 +55,7 @@ routes! {
     post "/v1/apps/{app}/blobs" => blobs::store, Within(Send, "{app}", "piece");
     post "/v1/apps/{app}/commands" => batch::submit, With(Send, "{app}");
     post "/v1/apps/{app}/commands/{command}" => commands::submit, Command;
-    post "/v1/apps/{app}/conversion" => conversion::steer, Audited(&With(Change, "{app}"), Operation::SteerConversion);
+    post "/v1/apps/{app}/conversion" => conversion::steer, Audited(&With(Change, "{app}"), Operation::ControlConversion);
     get "/v1/apps/{app}/internal-commands" => internal_commands::list, To(See);
     post "/v1/apps/{app}/purge" => removal::purge, Audited(&With(Change, "{app}"), Operation::PurgeApplication);
     post "/v1/apps/{app}/queries/{query}" => queries::ask, Within(Query, "{app}", "{query}");
@@ -81,7 +81,7 @@ routes! {
     post "/v1/changes/dry-run" => dry_run::look, To(Change);
     get "/v1/changes/{change}" => changes::show, To(See);
     get "/v1/changes/{change}/watch" => changes::watch, To(See);
-    post "/v1/changes/{change}/without" => changes::without, Audited(&Step, Operation::GoOnWithout);
+    post "/v1/changes/{change}/without" => changes::without, Audited(&Step, Operation::ProceedWithoutNodes);
     post "/v1/changes/{change}/{step}" => changes::step, Audited(&Step, Operation::TakeStep);
     get "/v1/collections" => collections::list, To(See);
     get "/v1/collections/{collection}" => collections::show, To(See);
@@ -100,12 +100,12 @@ routes! {
     delete "/v1/copies/{copy}" => copies::end, To(Operate);
     get "/v1/copies/{copy}/log" => copies::entries, To(Operate);
     get "/v1/copies/{copy}/snapshots/{index}" => copies::snapshot, To(Operate);
-    get "/v1/docs" => docs::page, Nothing;
-    get "/v1/docs/{file}" => docs::file, Nothing;
+    get "/v1/docs" => docs::page, Public;
+    get "/v1/docs/{file}" => docs::file, Public;
     post "/v1/entries/{entry}/skip" => entries::skip, To(Operate);
     get "/v1/entries/skipped" => entries::skipped, To(See);
-    get "/v1/errors" => errors::list, Nothing;
-    get "/v1/errors/{code}" => errors::show, Nothing;
+    get "/v1/errors" => errors::list, Public;
+    get "/v1/errors/{code}" => errors::show, Public;
     get "/v1/handover" => handover::show, To(See);
     post "/v1/handover" => handover::step, To(Operate);
     get "/v1/handover/carried" => handover::carried, To(Operate);
@@ -117,13 +117,13 @@ routes! {
     get "/v1/members" => members::list, To(See);
     post "/v1/members" => members::change, Audited(&To(Operate), Operation::ChangeMembers);
     post "/v1/members/dry-run" => members::look_ahead, To(Operate);
-    post "/v1/members/{member}" => members::note, Audited(&To(Operate), Operation::NoteMember);
+    post "/v1/members/{member}" => members::note, Audited(&To(Operate), Operation::UpdateMember);
     get "/v1/migrations" => migrations::list, To(See);
     post "/v1/migrations" => migrations::plan, To(Operate);
     post "/v1/migrations/{migration}" => migrations::steer, To(Operate);
     post "/v1/migrations/{migration}/rows" => migrations::take, To(Operate);
     put "/v1/modules/{module}" => modules::store, To(Change);
-    get "/v1/openapi.json" => openapi::show, Nothing;
+    get "/v1/openapi.json" => openapi::show, Public;
     get "/v1/roles" => roles::list, To(Administer);
     put "/v1/roles/{role}" => roles::set, To(Administer);
     delete "/v1/roles/{role}" => roles::remove, To(Administer);
@@ -162,7 +162,7 @@ routes! {
 
 /// Returns whether `path` is a short-running route that supervisors and operators use to monitor the cluster and
 /// control its changes.
-pub(crate) fn is_operators(path: &str) -> bool {
+pub(crate) fn is_operator_path(path: &str) -> bool {
     let parts: Vec<&str> = path.split('/').skip(1).collect();
     match parts.as_slice() {
         ["healthz" | "readyz" | "metrics"]
@@ -181,7 +181,7 @@ pub(crate) fn routes(api: Arc<Api>) -> axum::Router {
     stateless()
         .route_layer(from_fn(super::headers::check))
         .route_layer(from_fn_with_state(api.clone(), authorize::authorize_locally))
-        .layer(from_fn_with_state(api.clone(), served::by_whom_it_may))
+        .layer(from_fn_with_state(api.clone(), served::route_to_serving_cluster))
         .layer(from_fn(super::headers::check_transfer_coding))
         .layer(from_fn_with_state(api.clone(), sign_in::sign_in))
         .layer(from_fn_with_state(api.clone(), guard::guard))
@@ -195,8 +195,8 @@ fn stateless() -> axum::Router<Arc<Api>> {
         .method_not_allowed_fallback(no_such_method)
 }
 
-async fn no_such_path(uri: Uri) -> Refusal {
-    Refusal::new(
+async fn no_such_path(uri: Uri) -> ApiError {
+    ApiError::new(
         Code::NotFound,
         format!(
             "there is no route {:?}: API paths begin with /v1, and `GET /v1/openapi.json` lists them",
@@ -205,8 +205,8 @@ async fn no_such_path(uri: Uri) -> Refusal {
     )
 }
 
-async fn no_such_method(method: Method, uri: Uri) -> Refusal {
-    Refusal::new(
+async fn no_such_method(method: Method, uri: Uri) -> ApiError {
+    ApiError::new(
         Code::MethodNotAllowed,
         format!(
             "{:?} does not support {method}: the Allow header lists the supported methods",
@@ -254,7 +254,7 @@ mod tests {
             "/v1/changes/5",
             "/v1/changes/5/abort",
         ] {
-            assert!(is_operators(path), "{path}");
+            assert!(is_operator_path(path), "{path}");
         }
         for path in [
             "/",
@@ -263,7 +263,7 @@ mod tests {
             "/v1/streams/ledger.transfers",
             "/v1/apps/ledger/commands/open",
         ] {
-            assert!(!is_operators(path), "{path}");
+            assert!(!is_operator_path(path), "{path}");
         }
     }
 

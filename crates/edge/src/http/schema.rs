@@ -31,16 +31,16 @@ const DOCUMENTS: [&str; 2] = ["const", "enum"];
 
 /// Returns the schema without annotations, as a canonical string that does not depend on field order.
 pub(super) fn constraints(schema: &Value) -> String {
-    text(&constrained(schema))
+    canonical_string(&strip_annotations(schema))
 }
 
-fn text(value: &Value) -> String {
+fn canonical_string(value: &Value) -> String {
     let mut text = String::new();
     write(value, &mut text);
     text
 }
 
-fn constrained(schema: &Value) -> Value {
+fn strip_annotations(schema: &Value) -> Value {
     match schema {
         Value::Object(keywords) => {
             let kept = keywords
@@ -50,14 +50,16 @@ fn constrained(schema: &Value) -> Value {
                 let value = match (keyword.as_str(), value) {
                     (name, value) if DOCUMENTS.contains(&name) => value.clone(),
                     (name, Value::Object(named)) if NAMED.contains(&name) => {
-                        let named = named.iter().map(|(name, schema)| (name.clone(), constrained(schema)));
+                        let named = named
+                            .iter()
+                            .map(|(name, schema)| (name.clone(), strip_annotations(schema)));
                         Value::Object(named.collect())
                     }
-                    (_, value) => constrained(value),
+                    (_, value) => strip_annotations(value),
                 };
                 let value = match value {
                     Value::Array(mut values) if SETS.contains(&keyword.as_str()) => {
-                        values.sort_by_cached_key(text);
+                        values.sort_by_cached_key(canonical_string);
                         Value::Array(values)
                     }
                     value => value,
@@ -66,7 +68,7 @@ fn constrained(schema: &Value) -> Value {
             });
             Value::Object(kept.collect())
         }
-        Value::Array(schemas) => schemas.iter().map(constrained).collect(),
+        Value::Array(schemas) => schemas.iter().map(strip_annotations).collect(),
         other => other.clone(),
     }
 }

@@ -7,11 +7,11 @@ use serde_json::value::RawValue;
 
 use super::documents::Stored;
 use super::{Api, collections};
-use crate::codes::Refusal;
+use crate::codes::ApiError;
 
 /// The row for a document that is new or differs from the stored one.
 #[derive(Serialize)]
-struct New<'d> {
+struct NewRow<'d> {
     version: u64,
     etag: String,
     changed_ms: u64,
@@ -20,13 +20,13 @@ struct New<'d> {
 
 /// Converts a document into a collection row. Input that is already a row, as written by `seachange migrate export`, is
 /// returned unchanged. If the same document is already stored, its existing row is returned.
-pub(super) async fn as_row(api: &Api, collection: &str, key: &str, document: String) -> Result<String, Refusal> {
+pub(super) async fn as_row(api: &Api, collection: &str, key: &str, document: String) -> Result<String, ApiError> {
     if serde_json::from_str::<Stored>(&document).is_ok() {
         return Ok(document);
     }
     let document = RawValue::from_string(document).map_err(|error| {
-        let why = format!("document {key:?} is not valid JSON: {error}; nothing was done");
-        Refusal::new(Code::Malformed, why)
+        let message = format!("document {key:?} is not valid JSON: {error}; nothing was done");
+        ApiError::new(Code::Malformed, message)
     })?;
     let read = Read::Get {
         application: collections::APPLICATION.to_owned(),
@@ -41,17 +41,17 @@ pub(super) async fn as_row(api: &Api, collection: &str, key: &str, document: Str
     if let Some((row, _)) = before
         .as_ref()
         .zip(known.as_ref())
-        .filter(|(_, known)| known.is(&document))
+        .filter(|(_, known)| known.has_document(&document))
     {
         return Ok(String::from_utf8_lossy(row).into_owned());
     }
-    let new = New {
+    let new = NewRow {
         version: known.map_or(1, |known| known.version + 1),
         etag: format!("{:016x}", api.environment.chance.next_u64()),
         changed_ms: api.now().log.0,
         document: &document,
     };
-    serde_json::to_string(&new).map_err(|error| Refusal::new(Code::Internal, error.to_string()))
+    serde_json::to_string(&new).map_err(|error| ApiError::new(Code::Internal, error.to_string()))
 }
 
 /// Returns the expiry time that a client set for the document in a row. The host enforces only the time that is stored beside the row.

@@ -11,7 +11,7 @@ use client::wire::{Code, HERE_HEADER};
 use environment::timeout;
 
 use super::Api;
-use crate::codes::Refusal;
+use crate::codes::ApiError;
 use crate::forward::FORWARDED_HEADER;
 use crate::successor;
 
@@ -22,9 +22,13 @@ pub(super) fn is_local(headers: &HeaderMap) -> bool {
 
 /// Forwards the request to the successor cluster, if there is one. While this cluster is taking over, reads wait until
 /// it has all the writes of the source cluster.
-pub(super) async fn by_whom_it_may(State(api): State<Arc<Api>>, mut request: Request, next: Next) -> Response {
+pub(super) async fn route_to_serving_cluster(
+    State(api): State<Arc<Api>>,
+    mut request: Request,
+    next: Next,
+) -> Response {
     let is_own = !api.is_gateway && is_local(request.headers());
-    if is_own || !successor::answers(request.uri().path(), api.is_gateway) {
+    if is_own || !successor::handles(request.uri().path(), api.is_gateway) {
         return next.run(request).await;
     }
     if *request.method() != Method::GET {
@@ -34,27 +38,27 @@ pub(super) async fn by_whom_it_may(State(api): State<Arc<Api>>, mut request: Req
             false => next.run(request).await,
         };
     }
-    let takes_any = !reads_data(request.uri().path()) || asks_for_stale(request.uri().query());
+    let allows_stale = !reads_data(request.uri().path()) || asks_for_stale(request.uri().query());
     loop {
-        if !takes_any && let Err(refusal) = up_to_date(&api).await {
+        if !allows_stale && let Err(refusal) = up_to_date(&api).await {
             return refusal.into_response();
         }
         if has_successor(&api) {
             return pass(&api, request).await;
         }
         let service = &api.cluster.catalog().cluster.service;
-        if !successor::may_come(service) {
+        if !successor::is_possible(service) {
             let response = next.run(request).await;
             if !has_successor(&api) {
                 return response;
             }
             // This node lagged so much that it did not know about the successor when the read began.
-            let why = "another cluster has taken over, so this cluster's data may be out of date: retry the read";
-            return Refusal::new(Code::Unavailable, why).into_response();
+            let message = "another cluster has taken over, so this cluster's data may be out of date: retry the read";
+            return ApiError::new(Code::Unavailable, message).into_response();
         }
-        let (fences, again) = (service.fences, copy(&request));
+        let (fences, again) = (service.fences, clone_read_request(&request));
         let response = next.clone().run(request).await;
-        if !has_successor(&api) && (takes_any || api.cluster.catalog().cluster.service.is_latest(fences)) {
+        if !has_successor(&api) && (allows_stale || api.cluster.catalog().cluster.service.is_latest(fences)) {
             return response;
         }
         // A takeover in either direction happened before this node learned of it. Retry now that the node knows.
@@ -67,12 +71,12 @@ fn has_successor(api: &Api) -> bool {
 }
 
 async fn pass(api: &Api, request: Request) -> Response {
-    let passed = successor::pass(&api.environment, (&api.cluster, api.is_gateway), request).await;
+    let passed = successor::proxy(&api.environment, (&api.cluster, api.is_gateway), request).await;
     passed.unwrap_or_else(IntoResponse::into_response)
 }
 
 /// Clones a read request so that it can be retried.
-fn copy(request: &Request) -> Request {
+fn clone_read_request(request: &Request) -> Request {
     let mut copy = Request::new(axum::body::Body::empty());
     copy.uri_mut().clone_from(request.uri());
     copy.headers_mut().clone_from(request.headers());
@@ -100,15 +104,15 @@ fn asks_for_stale(query: Option<&str>) -> bool {
 ///
 /// # Errors
 /// Returns `Unavailable` if it is not decided in time which cluster serves.
-pub(super) async fn up_to_date(api: &Api) -> Result<(), Refusal> {
-    let is_behind = || api.cluster.catalog().cluster.service.is_behind();
+pub(super) async fn up_to_date(api: &Api) -> Result<(), ApiError> {
+    let is_behind = || api.cluster.catalog().cluster.service.may_lack_writes();
     if !is_behind() {
         return Ok(());
     }
     let _ = timeout(&api.environment, api.limits.hold_max, api.cluster.decided()).await;
     match is_behind() {
         false => Ok(()),
-        true => Err(Refusal::new(
+        true => Err(ApiError::new(
             Code::Unavailable,
             "it is not yet decided which of two clusters serves, and this cluster's data may be older than what \
                  clients have written to the other: retry the read; GET /v1/handover shows which cluster serves, and \

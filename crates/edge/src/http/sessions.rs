@@ -8,8 +8,8 @@ use client::wire::SessionOpened;
 use machine::{Body, Decision};
 
 use super::problems::{WRITE, problems};
-use super::{Api, decided};
-use crate::codes::{self, Refusal};
+use super::{Api, write_response};
+use crate::codes::{self, ApiError};
 use crate::limits::DOCUMENT_BODY_BYTES_MAX;
 use crate::router::Routed;
 
@@ -23,14 +23,16 @@ problems!(Problems: WRITE);
     post, path = "/v1/sessions", tag = "commands", operation_id = "open_session",
     responses((status = 200, description = "The session's id.", body = SessionOpened), Problems),
 )]
-pub(super) async fn open(State(api): State<Arc<Api>>, request: Request) -> Result<Response, Refusal> {
-    let request = api.take(request, DOCUMENT_BODY_BYTES_MAX, "this body").await?;
+pub(super) async fn open(State(api): State<Arc<Api>>, request: Request) -> Result<Response, ApiError> {
+    let request = api
+        .buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "this body")
+        .await?;
     // An unused session expires automatically, so a retry that opens a second one is harmless.
     match api.propose(request, Body::OpenSession, true).await? {
-        Routed::Here(Decision::SessionOpened { session, index }) => {
-            Ok(decided(index, SessionOpened { session: session.0 }))
+        Routed::Local(Decision::SessionOpened { session, index }) => {
+            Ok(write_response(index, SessionOpened { session: session.0 }))
         }
-        Routed::Here(decision) => Err(codes::unexpected(&decision)),
-        Routed::Elsewhere(response) => Ok(response),
+        Routed::Local(decision) => Err(codes::unexpected(&decision)),
+        Routed::Remote(response) => Ok(response),
     }
 }

@@ -12,7 +12,7 @@ use super::body::{self, Media};
 use super::extract::UrlPath;
 use super::problems::{ANY, WRITE, problems};
 use super::{Api, parse};
-use crate::codes::Refusal;
+use crate::codes::ApiError;
 use crate::forward::Forward;
 use crate::limits::DOCUMENT_BODY_BYTES_MAX;
 
@@ -26,8 +26,8 @@ problems!(Problems: WRITE, &[Code::ChangeRefused, Code::NotFound]);
     get, path = "/v1/settings", tag = "cluster", operation_id = "list_settings",
     responses((status = 200, description = "All settings.", body = SettingList), ListProblems),
 )]
-pub(super) async fn list(State(api): State<Arc<Api>>) -> Result<Json<SettingList>, Refusal> {
-    let (index, catalog) = api.decided_catalog().await?;
+pub(super) async fn list(State(api): State<Arc<Api>>) -> Result<Json<SettingList>, ApiError> {
+    let (index, catalog) = api.fresh_catalog().await?;
     let record = |setting: Setting| SettingRecord {
         name: setting.name().to_owned(),
         value: catalog.setting(setting),
@@ -53,12 +53,14 @@ pub(super) async fn set(
     State(api): State<Arc<Api>>,
     UrlPath(name): UrlPath<String>,
     request: Request,
-) -> Result<Response, Refusal> {
+) -> Result<Response, ApiError> {
     let setting = named(&name)?;
     body::check_media(request.headers(), Media::Json)?;
-    let request = api.take(request, DOCUMENT_BODY_BYTES_MAX, "a setting").await?;
-    let asked: SettingRequest = parse(&request.body, "{\"value\"}")?;
-    change(&api, request, setting, Some(asked.value)).await
+    let request = api
+        .buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a setting")
+        .await?;
+    let input: SettingRequest = parse(&request.body, "{\"value\"}")?;
+    change(&api, request, setting, Some(input.value)).await
 }
 
 /// Unset a cluster setting
@@ -73,15 +75,17 @@ pub(super) async fn unset(
     State(api): State<Arc<Api>>,
     UrlPath(name): UrlPath<String>,
     request: Request,
-) -> Result<Response, Refusal> {
+) -> Result<Response, ApiError> {
     let setting = named(&name)?;
-    let request = api.take(request, DOCUMENT_BODY_BYTES_MAX, "a setting").await?;
+    let request = api
+        .buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a setting")
+        .await?;
     change(&api, request, setting, None).await
 }
 
-async fn change(api: &Api, request: Forward, setting: Setting, value: Option<u64>) -> Result<Response, Refusal> {
+async fn change(api: &Api, request: Forward, setting: Setting, value: Option<u64>) -> Result<Response, ApiError> {
     let body = Body::ChangeSetting(ChangeSetting { setting, value });
-    api.done(request, body, true, |index| SettingChanged {
+    api.propose_and_respond(request, body, true, |index| SettingChanged {
         index: index.0,
         name: setting.name().to_owned(),
         value,
@@ -89,7 +93,7 @@ async fn change(api: &Api, request: Forward, setting: Setting, value: Option<u64
     .await
 }
 
-fn named(name: &str) -> Result<Setting, Refusal> {
+fn named(name: &str) -> Result<Setting, ApiError> {
     let unknown = || format!("there is no setting {name:?}: `GET /v1/settings` lists them; nothing was done");
-    Setting::named(name).ok_or_else(|| Refusal::new(Code::NotFound, unknown()))
+    Setting::named(name).ok_or_else(|| ApiError::new(Code::NotFound, unknown()))
 }

@@ -8,47 +8,52 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use client::wire::Code;
-use machine::{Asker, Right};
+use machine::{Requester, Right};
 
-use super::takes::{Asked, Takes};
+use super::takes::{RequestTarget, RoutePermission};
 use super::while_allowed::while_allowed;
 use super::{Api, authorize};
-use crate::codes::Refusal;
-use crate::connection::last;
-use crate::entrance::{self, Guest, Shown};
+use crate::codes::ApiError;
+use crate::connection::with_connection_close;
+use crate::entrance::{self, AuthenticatedClient, TransportInfo};
 use crate::forward::FORWARDED_HEADER;
-use crate::successor::PASSED_HEADER;
+use crate::successor::HOPS_HEADER;
 
 /// The header that names the principal. This middleware sets it for the handlers on this node. An incoming value is
 /// trusted only from cluster members.
-pub(crate) const ASKER_HEADER: HeaderName = HeaderName::from_static("seachange-asker");
+pub(crate) const PRINCIPAL_HEADER: HeaderName = HeaderName::from_static("seachange-asker");
 
 /// Authenticates the caller, and rejects the request if the caller lacks permission.
 pub(super) async fn sign_in(State(api): State<Arc<Api>>, mut request: Request, next: Next) -> Response {
-    let asked = Asked::of(&request);
-    let guest = match enter(&api, &asked, &mut request).await {
-        Ok(Some(guest)) => guest,
+    let target = RequestTarget::of(&request);
+    let caller = match authenticate(&api, &target, &mut request).await {
+        Ok(Some(caller)) => caller,
         Ok(None) => return next.run(request).await,
         // Close a connection that exceeds the limit, instead of keeping it alive for another request.
-        Err(refusal) if refusal.code() == Code::Overloaded => return last(refusal.into_response()),
+        Err(refusal) if refusal.code() == Code::Overloaded => return with_connection_close(refusal.into_response()),
         Err(refusal) => return refusal.into_response(),
     };
     let bytes = request.headers().get(header::CONTENT_LENGTH);
     let bytes = bytes.and_then(|bytes| bytes.to_str().ok()?.parse().ok()).unwrap_or(0);
     // The quota permit is held until the response is ready.
     let catalog = api.cluster.catalog();
-    match api.doorkeeper.shares.ask(&guest, (1, bytes), &catalog).await {
+    match api.authenticator.quotas.acquire(&caller, (1, bytes), &catalog).await {
         Ok(_share) => {
             let is_safe = request.method().is_safe();
             let response = next.run(request).await;
-            let (doorkeeper, is_gateway) = (api.doorkeeper.clone(), api.is_gateway);
-            if let Some(read) = asked.wish().filter(|wish| is_safe || wish.right == Right::Query)
-                && let Err(refusal) = doorkeeper.require_still(&guest, &read)
+            let (authenticator, is_gateway) = (api.authenticator.clone(), api.is_gateway);
+            if let Some(read) = target
+                .permission()
+                .filter(|permission| is_safe || permission.right == Right::Query)
+                && let Err(refusal) = authenticator.recheck(&caller, &read)
             {
                 return refusal.into_response();
             }
             while_allowed(response, api.environment.clock.clone(), move || {
-                is_gateway || asked.wish().is_none_or(|wish| doorkeeper.may_still(&guest, &wish))
+                is_gateway
+                    || target
+                        .permission()
+                        .is_none_or(|permission| authenticator.is_still_allowed(&caller, &permission))
             })
         }
         Err(refusal) => refusal.into_response(),
@@ -57,56 +62,67 @@ pub(super) async fn sign_in(State(api): State<Arc<Api>>, mut request: Request, n
 
 /// Authenticates and authorizes the request, and returns the caller whose quota it counts against. Returns `None` if
 /// another node has already charged the quota, or if no quota applies.
-async fn enter(api: &Api, asked: &Asked, request: &mut Request) -> Result<Option<Guest>, Refusal> {
-    let shown = request.extensions().get::<Shown>().cloned();
-    let said = request.headers_mut().remove(ASKER_HEADER);
-    let Some(shown) = shown else {
+async fn authenticate(
+    api: &Api,
+    target: &RequestTarget,
+    request: &mut Request,
+) -> Result<Option<AuthenticatedClient>, ApiError> {
+    let connection = request.extensions().get::<TransportInfo>().cloned();
+    let claimed = request.headers_mut().remove(PRINCIPAL_HEADER);
+    let Some(connection) = connection else {
         return Ok(None);
     };
-    let said = said.as_ref().map(|said| said.to_str().unwrap_or_default());
-    let doorkeeper = &api.doorkeeper;
+    let claimed = claimed.as_ref().map(|claimed| claimed.to_str().unwrap_or_default());
+    let authenticator = &api.authenticator;
     // A gateway relays its client's headers, and may run on a member's host.
     let is_from_follower =
-        request.headers().contains_key(FORWARDED_HEADER) && !request.headers().contains_key(PASSED_HEADER);
-    let member = said.and_then(|said| doorkeeper.passed_on(&shown, said, is_from_follower));
-    let is_members = member.is_some();
-    let guest = match member {
-        Some(asker) => Guest {
-            host: shown.peer.ip().to_canonical(),
-            is_secure: shown.is_secure,
-            asker,
+        request.headers().contains_key(FORWARDED_HEADER) && !request.headers().contains_key(HOPS_HEADER);
+    let member =
+        claimed.and_then(|claimed| authenticator.principal_from_member(&connection, claimed, is_from_follower));
+    let is_from_member = member.is_some();
+    let caller = match member {
+        Some(asker) => AuthenticatedClient {
+            host: connection.peer.ip().to_canonical(),
+            is_secure: connection.is_secure,
+            principal: asker,
             expires: None,
-            proof: shown.proof.clone(),
+            proof: connection.proof.clone(),
         },
         // Once plaintext is rejected, health checks are rejected too.
-        None if asked.takes == Takes::Nothing => {
-            return doorkeeper
-                .require_secured(shown.is_secure, shown.peer.ip())
+        None if target.requires == RoutePermission::Public => {
+            return authenticator
+                .require_secured(connection.is_secure, connection.peer.ip())
                 .map(|()| None);
         }
         // A gateway leaves token validation and authorization to the upstream cluster.
-        None if api.is_gateway => doorkeeper.at_gateway(&shown, said, authorization(request.headers()))?,
+        None if api.is_gateway => {
+            authenticator.authenticate_at_gateway(&connection, claimed, authorization(request.headers()))?
+        }
         None => {
-            let shows = authorization(request.headers());
-            doorkeeper.catch_up_for_token(shows.and_then(entrance::bearer)).await?;
-            match said {
-                Some(said) if is_from_follower => doorkeeper.know_forwarded(&shown, said, shows)?,
-                Some(said) => doorkeeper.know_relayed(&shown, said, shows)?,
-                None => doorkeeper.know(&shown, shows)?,
+            let credential = authorization(request.headers());
+            authenticator
+                .catch_up_for_token(credential.and_then(entrance::bearer))
+                .await?;
+            match claimed {
+                Some(claimed) if is_from_follower => {
+                    authenticator.authenticate_forwarded(&connection, claimed, credential)?
+                }
+                Some(claimed) => authenticator.authenticate_relayed(&connection, claimed, credential)?,
+                None => authenticator.authenticate(&connection, credential)?,
             }
         }
     };
     if !api.is_gateway {
-        authorize::authorize(api, asked, &guest).await?;
+        authorize::authorize(api, target, &caller).await?;
     }
-    match is_members {
-        true => shown.has_signed_in(),
-        false => doorkeeper.seat(&shown, &guest)?,
+    match is_from_member {
+        true => connection.mark_authenticated(),
+        false => authenticator.count_connection(&connection, &caller)?,
     }
-    if let Ok(asker) = HeaderValue::from_str(&entrance::write_asker(&guest.asker)) {
-        request.headers_mut().insert(ASKER_HEADER, asker);
+    if let Ok(asker) = HeaderValue::from_str(&entrance::encode_principal(&caller.principal)) {
+        request.headers_mut().insert(PRINCIPAL_HEADER, asker);
     }
-    Ok((!is_members).then_some(guest))
+    Ok((!is_from_member).then_some(caller))
 }
 
 fn authorization(headers: &HeaderMap) -> Option<&str> {
@@ -114,8 +130,8 @@ fn authorization(headers: &HeaderMap) -> Option<&str> {
 }
 
 /// Returns the principal of a request that has passed this middleware.
-pub(crate) fn asker_of(headers: &HeaderMap) -> Asker {
-    let said = headers.get(ASKER_HEADER).and_then(|said| said.to_str().ok());
-    let asker = said.and_then(entrance::read_asker);
-    asker.unwrap_or_else(|| entrance::nobody(String::new()))
+pub(crate) fn principal_of(headers: &HeaderMap) -> Requester {
+    let claimed = headers.get(PRINCIPAL_HEADER).and_then(|claimed| claimed.to_str().ok());
+    let principal = claimed.and_then(entrance::decode_principal);
+    principal.unwrap_or_else(|| entrance::anonymous(String::new()))
 }

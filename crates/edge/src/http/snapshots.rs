@@ -13,7 +13,7 @@ use machine::Index;
 use super::Api;
 use super::extract::{Parameters, UrlPath, UrlQuery};
 use super::problems::{ANY, problems};
-use crate::codes::{self, Refusal};
+use crate::codes::{self, ApiError};
 
 impl Parameters for PieceParameters {
     const NAMES: &'static [&'static str] = &["from"];
@@ -33,8 +33,12 @@ problems!(VerifyProblems: ANY, &[Code::DiskDamaged, Code::Unavailable]);
     post, path = "/v1/snapshots", tag = "cluster", operation_id = "make_snapshot",
     responses((status = 200, description = "The snapshot's files.", body = SnapshotRecord), MakeProblems),
 )]
-pub(super) async fn make(State(api): State<Arc<Api>>) -> Result<Json<SnapshotRecord>, Refusal> {
-    let listing = api.cluster.snapshot().await.map_err(|error| codes::of_read(&error))?;
+pub(super) async fn make(State(api): State<Arc<Api>>) -> Result<Json<SnapshotRecord>, ApiError> {
+    let listing = api
+        .cluster
+        .snapshot()
+        .await
+        .map_err(|error| codes::from_read_error(&error))?;
     let files = listing.files.into_iter().map(|file| SnapshotFile {
         name: file.name,
         bytes: file.bytes,
@@ -66,9 +70,9 @@ pub(super) async fn piece(
     State(api): State<Arc<Api>>,
     UrlPath((index, file)): UrlPath<(u64, String)>,
     UrlQuery(parameters): UrlQuery<PieceParameters>,
-) -> Result<Response, Refusal> {
-    let piece = api.cluster.snapshot_piece(Index(index), file, parameters.from).await;
-    let bytes = piece.map_err(|error| codes::of_read(&error))?;
+) -> Result<Response, ApiError> {
+    let chunk = api.cluster.snapshot_chunk(Index(index), file, parameters.from).await;
+    let bytes = chunk.map_err(|error| codes::from_read_error(&error))?;
     Ok(([(header::CONTENT_TYPE, "application/octet-stream")], bytes).into_response())
 }
 
@@ -80,12 +84,16 @@ pub(super) async fn piece(
     post, path = "/v1/verify", tag = "cluster", operation_id = "verify",
     responses((status = 200, description = "The data is intact.", body = VerifyRecord), VerifyProblems),
 )]
-pub(super) async fn verify(State(api): State<Arc<Api>>) -> Result<Json<VerifyRecord>, Refusal> {
-    let scanned = api.cluster.scan_disk().await.map_err(|error| codes::of_read(&error))?;
+pub(super) async fn verify(State(api): State<Arc<Api>>) -> Result<Json<VerifyRecord>, ApiError> {
+    let scanned = api
+        .cluster
+        .scan_disk()
+        .await
+        .map_err(|error| codes::from_read_error(&error))?;
     Ok(Json(VerifyRecord {
         name: api.cluster.catalog().node_name(api.cluster.status().node),
         index: scanned.index.0,
         rows: scanned.rows,
-        troubles: api.cluster.status().troubles,
+        troubles: api.cluster.status().problems,
     }))
 }

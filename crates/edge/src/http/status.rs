@@ -58,7 +58,7 @@ async fn failed_timers(api: &Api) -> Result<Vec<wire::FailedTimers>, ReadError> 
     for application in catalog
         .applications
         .keys()
-        .filter(|name| catalog.in_force(name).is_some())
+        .filter(|name| catalog.active_version(name).is_some())
     {
         let read = Read::Scan {
             application: application.clone(),
@@ -83,7 +83,7 @@ pub(super) fn of_node(api: &Api) -> wire::Status {
     let catalog = api.cluster.catalog();
     let members = status.members.iter().map(|member| {
         let known = catalog.cluster.nodes.get(&member.node);
-        let notes = catalog.member_notes(member.node);
+        let notes = catalog.member_attributes(member.node);
         Member {
             node: member.node.0,
             name: catalog.node_name(member.node),
@@ -100,7 +100,7 @@ pub(super) fn of_node(api: &Api) -> wire::Status {
             caught_up_in_seconds: member.caught_up_in_ms.map(|ms| ms.div_ceil(1000)),
         }
     });
-    let clients = api.router.observer.measures.clients.count();
+    let clients = api.router.observer.metrics.clients.count();
     wire::Status {
         node: status.node.0,
         name: catalog.node_name(status.node),
@@ -122,7 +122,7 @@ pub(super) fn of_node(api: &Api) -> wire::Status {
         epoch: catalog.epoch(),
         lost_behind: catalog.cluster.members.recoveries.last().map(|last| last.how.held.0),
         parked: status.parked,
-        troubles: status.troubles,
+        troubles: status.problems,
         served_at: catalog
             .cluster
             .service
@@ -152,7 +152,7 @@ pub(super) fn show_linked((application, version): &(String, Version)) -> wire::L
 /// Returns the reason why the node is not ready, if any. `confirmed` is the result of [`confirmed`].
 pub(super) async fn not_ready(api: &Api, confirmed: Result<Index, String>) -> Option<String> {
     let status = api.cluster.status();
-    if api.leaving.is_said() || api.stopping.is_said() {
+    if api.leaving.is_triggered() || api.stopping.is_triggered() {
         return Some("the node is stopping".to_owned());
     }
     if let Some(parked) = status.parked {
@@ -204,7 +204,7 @@ pub(super) async fn confirmed(api: &Api) -> Result<Index, String> {
 
 /// Headers that prevent a health response from being cached.
 type HealthHeaders = [(HeaderName, &'static str); 1];
-const NOT_KEPT: HealthHeaders = [(header::CACHE_CONTROL, "no-store")];
+const NO_STORE: HealthHeaders = [(header::CACHE_CONTROL, "no-store")];
 const HEALTHY: Health = Health {
     ok: true,
     reason: None,
@@ -229,7 +229,7 @@ fn show_role(role: machine::Role) -> wire::Role {
     responses((status = 200, description = "The process is responding.", body = Health), AliveProblems),
 )]
 pub(super) async fn alive() -> (HealthHeaders, Json<Health>) {
-    (NOT_KEPT, Json(HEALTHY))
+    (NO_STORE, Json(HEALTHY))
 }
 
 /// Check readiness
@@ -250,14 +250,14 @@ pub(super) async fn ready(State(api): State<Arc<Api>>) -> (StatusCode, HealthHea
     let confirmed = confirmed(&api).await;
     let leader = confirmed.is_ok();
     match not_ready(&api, confirmed).await {
-        None => (StatusCode::OK, NOT_KEPT, Json(HEALTHY)),
+        None => (StatusCode::OK, NO_STORE, Json(HEALTHY)),
         Some(reason) => {
             let health = Health {
                 ok: false,
                 reason: Some(reason),
                 leader: Some(leader),
             };
-            (StatusCode::SERVICE_UNAVAILABLE, NOT_KEPT, Json(health))
+            (StatusCode::SERVICE_UNAVAILABLE, NO_STORE, Json(health))
         }
     }
 }

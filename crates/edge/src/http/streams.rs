@@ -15,10 +15,10 @@ use machine::{Body, Consistency, EventPage, Offset, ReadError, TrimStreams};
 use super::body::{self, Media};
 use super::events::{self, Span};
 use super::extract::{Parameters, UrlPath, UrlQuery};
-use super::feed::{self, Form, last_event_id};
+use super::feed::{self, FeedFormat, last_event_id};
 use super::problems::{ANY, WRITE, problems};
 use super::{Api, consumers, parse};
-use crate::codes::{self, Refusal};
+use crate::codes::{self, ApiError};
 use crate::limits::{DOCUMENT_BODY_BYTES_MAX, EVENT_PAGE_BYTES};
 
 impl Parameters for EventsParameters {
@@ -39,8 +39,8 @@ problems!(ListProblems: ANY, &[Code::ReadUnconfirmed, Code::Unavailable]);
 pub(super) async fn list(
     State(api): State<Arc<Api>>,
     UrlQuery(parameters): UrlQuery<ConsistencyParameter>,
-) -> Result<Json<StreamList>, Refusal> {
-    let index = api.shown(super::consistency(parameters.consistency)).await?.0;
+) -> Result<Json<StreamList>, ApiError> {
+    let index = api.read_barrier(super::consistency(parameters.consistency)).await?.0;
     let streams = api.cluster.streams().into_iter().map(|(name, status)| StreamRecord {
         name,
         start: status.start.0,
@@ -90,7 +90,7 @@ pub(super) async fn read(
     UrlPath(stream): UrlPath<String>,
     UrlQuery(parameters): UrlQuery<EventsParameters>,
     headers: HeaderMap,
-) -> Result<Response, Refusal> {
+) -> Result<Response, ApiError> {
     // Read the first page before starting the response, so that an unknown stream produces an error instead of an empty
     // body.
     let version = version(&api, &stream, &parameters).await?;
@@ -98,9 +98,9 @@ pub(super) async fn read(
     if media_type == RECORD_BATCH_MEDIA_TYPE && version.is_some() {
         media_type = feed::preferred(&headers, &[feed::LINES, feed::EVENTS]);
         if !feed::accepts(&headers, media_type) {
-            let why =
+            let message =
                 "record batches contain events as they were emitted: request JSON to receive them in another version";
-            return Err(Refusal::malformed(why));
+            return Err(ApiError::malformed(message));
         }
     }
     let batches = media_type == RECORD_BATCH_MEDIA_TYPE;
@@ -112,13 +112,13 @@ pub(super) async fn read(
         (STREAM_START_HEADER, HeaderValue::from(page.start.0)),
         (STREAM_END_HEADER, HeaderValue::from(page.end.0)),
     ];
-    let form = Form::named(media_type);
-    let is_again = form.is_again(&headers);
+    let form = FeedFormat::named(media_type);
+    let is_resumed = form.is_reconnect(&headers);
     let mut left = parameters.limit.unwrap_or(u64::MAX);
-    if is_again && parameters.limit.is_some() {
+    if is_resumed && parameters.limit.is_some() {
         // A browser sends the same limit on every reconnect.
-        let begun = begun(&api, &stream, &parameters).unwrap_or(page.start);
-        left = left.saturating_sub(from.0.saturating_sub(begun.0));
+        let first = original_offset(&api, &stream, &parameters).unwrap_or(page.start);
+        left = left.saturating_sub(from.0.saturating_sub(first.0));
     }
     let span = Span {
         stream,
@@ -130,15 +130,15 @@ pub(super) async fn read(
         version,
         api,
     };
-    let answer = match batches {
-        true => feed::answer(RECORD_BATCH_MEDIA_TYPE, events::Batches { span }),
-        false if is_again && span.is_sent() => StatusCode::NO_CONTENT.into_response(),
+    let response = match batches {
+        true => feed::response(RECORD_BATCH_MEDIA_TYPE, events::Batches { span }),
+        false if is_resumed && span.is_sent() => StatusCode::NO_CONTENT.into_response(),
         false => {
             let page = Some(page);
-            form.answer(events::Records { span, form, page })
+            form.response(events::Records { span, form, page })
         }
     };
-    Ok((extent, answer).into_response())
+    Ok((extent, response).into_response())
 }
 
 /// Trim a stream
@@ -154,29 +154,31 @@ pub(super) async fn trim(
     State(api): State<Arc<Api>>,
     UrlPath(stream): UrlPath<String>,
     request: Request,
-) -> Result<Response, Refusal> {
+) -> Result<Response, ApiError> {
     body::check_media(request.headers(), Media::Json)?;
-    let request = api.take(request, DOCUMENT_BODY_BYTES_MAX, "a trim request").await?;
-    let asked: TrimRequest = parse(&request.body, "a trim request, {\"before\"}")?;
+    let request = api
+        .buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a trim request")
+        .await?;
+    let input: TrimRequest = parse(&request.body, "a trim request, {\"before\"}")?;
     let body = Body::TrimStreams(TrimStreams {
-        starts: [(stream.clone(), Offset(asked.before))].into(),
+        starts: [(stream.clone(), Offset(input.before))].into(),
     });
-    api.done(request, body, true, |index| StreamTrimmed {
+    api.propose_and_respond(request, body, true, |index| StreamTrimmed {
         stream,
-        before: asked.before,
+        before: input.before,
         index: index.0,
     })
     .await
 }
 
 /// Returns the event version that the reader requested, or that its consumer is pinned to.
-async fn version(api: &Api, stream: &str, parameters: &EventsParameters) -> Result<Option<u16>, Refusal> {
+async fn version(api: &Api, stream: &str, parameters: &EventsParameters) -> Result<Option<u16>, ApiError> {
     match (parameters.event_version, &parameters.consumer) {
-        (Some(0), _) => Err(Refusal::malformed("`event_version` must be at least 1")),
+        (Some(0), _) => Err(ApiError::malformed("`event_version` must be at least 1")),
         (Some(version), _) => Ok(Some(version)),
         (None, Some(name)) => {
             // Catch up first, because the consumer may have just been pinned.
-            api.shown(Consistency::Linearizable).await?;
+            api.read_barrier(Consistency::Linearizable).await?;
             Ok(api.cluster.catalog().pin(stream, name))
         }
         (None, None) => Ok(None),
@@ -185,7 +187,7 @@ async fn version(api: &Api, stream: &str, parameters: &EventsParameters) -> Resu
 
 /// Returns the offset at which the reader originally started. `None` means that it started at the first available
 /// event.
-fn begun(api: &Api, stream: &str, parameters: &EventsParameters) -> Option<Offset> {
+fn original_offset(api: &Api, stream: &str, parameters: &EventsParameters) -> Option<Offset> {
     let consumer = || consumers::find(api, stream, parameters.consumer.as_ref()?).ok();
     let from = parameters.from.map(Offset);
     from.or_else(|| Some(consumer()?.offset))
@@ -199,10 +201,10 @@ async fn first_page(
     parameters: &EventsParameters,
     (headers, version): (&HeaderMap, Option<u16>),
     bytes_max: usize,
-) -> Result<(Offset, EventPage), Refusal> {
+) -> Result<(Offset, EventPage), ApiError> {
     let page = |from| api.cluster.events(stream.to_owned(), from, bytes_max, version);
     if let Some(from) = resumed(headers)?.or(parameters.from).map(Offset) {
-        let page = page(from).await.map_err(|error| codes::of_read(&error))?;
+        let page = page(from).await.map_err(|error| codes::from_read_error(&error))?;
         return match events::ends_before(api, stream, from).await {
             Some(end) => Err(past_end(stream, from, end)),
             None => Ok((from, page)),
@@ -210,11 +212,11 @@ async fn first_page(
     }
     if let Some(name) = &parameters.consumer {
         // A stale offset would redeliver events that the consumer has already committed.
-        api.shown(Consistency::Linearizable).await?;
+        api.read_barrier(Consistency::Linearizable).await?;
         let from = consumers::find(api, stream, name)?.offset;
         let page = page(from)
             .await
-            .map_err(|error| consumers::of_read(&error, name, from))?;
+            .map_err(|error| consumers::from_read_error(&error, name, from))?;
         return Ok((from, page));
     }
     let mut from = Offset(0);
@@ -223,25 +225,25 @@ async fn first_page(
             Ok(page) => return Ok((from, page)),
             // The stream may be trimmed repeatedly in the meantime, but its start only moves forward.
             Err(ReadError::EventsTrimmed { start, .. }) if start > from => from = start,
-            Err(error) => return Err(codes::of_read(&error)),
+            Err(error) => return Err(codes::from_read_error(&error)),
         }
     }
 }
 
-fn past_end(stream: &str, from: Offset, end: Offset) -> Refusal {
+fn past_end(stream: &str, from: Offset, end: Offset) -> ApiError {
     let detail = format!(
         "offset {from} is past the end of stream {stream}, which is {end}: read from {end}; if the offset \
              existed before, the cluster was restored from an older backup, and new events will reuse it"
     );
-    Refusal::new(Code::OffsetPastEnd, detail)
+    ApiError::new(Code::OffsetPastEnd, detail)
 }
 
 /// Returns the offset after the last event that the client received, if it sent `Last-Event-ID`.
-fn resumed(headers: &HeaderMap) -> Result<Option<u64>, Refusal> {
+fn resumed(headers: &HeaderMap) -> Result<Option<u64>, ApiError> {
     match last_event_id(headers)? {
         None => Ok(None),
         Some(last) => last.checked_add(1).map(Some).ok_or_else(|| {
-            Refusal::malformed("last-event-id is out of range: send the id of the last event that you received")
+            ApiError::malformed("last-event-id is out of range: send the id of the last event that you received")
         }),
     }
 }

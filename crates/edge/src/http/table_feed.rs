@@ -10,17 +10,17 @@ use bytes::Bytes;
 use client::wire::{ChangedBy, Code, FeedSwitched, FollowedRow, RowChange, RowChangesParameters};
 use machine::limits::SCAN_ROWS_MAX;
 use machine::{
-    Body, ChangePage, ChangesFrom, Consistency, EXPIRY, Index, Offset, Read, ReadError, ReadValue, SwitchFeed,
-    WantedChanges, feed_of,
+    Body, ChangePage, ChangesFrom, ChangesRequest, Consistency, EXPIRY, Index, Offset, Read, ReadError, ReadValue,
+    SwitchFeed, feed_of,
 };
 
 use super::events::{self, Span, Woken};
 use super::extract::{Parameters, UrlPath, UrlQuery};
-use super::feed::{Feed, Form};
-use super::place::{FeedCursor, InFeed, Place};
+use super::feed::{Feed, FeedFormat};
+use super::place::{FeedCursor, FeedPhase, FeedPosition};
 use super::problems::{READ, WRITE, problems};
 use super::{Api, tables};
-use crate::codes::{self, Refusal};
+use crate::codes::{self, ApiError};
 use crate::limits::{DOCUMENT_BODY_BYTES_MAX, EVENT_PAGE_BYTES};
 
 problems!(FollowProblems: READ, &[
@@ -64,30 +64,30 @@ pub(super) async fn follow(
     UrlPath((application, table)): UrlPath<(String, String)>,
     UrlQuery(parameters): UrlQuery<RowChangesParameters>,
     headers: HeaderMap,
-) -> Result<Response, Refusal> {
-    let form = Form::of(&headers);
+) -> Result<Response, ApiError> {
+    let form = FeedFormat::of(&headers);
     let last = headers.get("last-event-id").and_then(|value| value.to_str().ok());
     let cursor = last.or(parameters.cursor.as_deref());
     let cursor = cursor.filter(|cursor| !cursor.is_empty());
     // After catching up, this node has everything that the node which issued the cursor had.
-    let shown = api.shown(Consistency::Linearizable).await?;
+    let applied = api.read_barrier(Consistency::Linearizable).await?;
     let place = match (cursor, parameters.from) {
         (Some(cursor), _) => {
-            let cursor: FeedCursor = cursor.parse().map_err(Refusal::malformed)?;
+            let cursor: FeedCursor = cursor.parse().map_err(ApiError::malformed)?;
             if cursor.is_foreign(api.cluster.catalog().history()) {
-                return Err(codes::of_read(&ReadError::ChangesGone { table }));
+                return Err(codes::from_read_error(&ReadError::ChangesGone { table }));
             }
-            cursor.place
+            cursor.position
         }
-        (None, Some(from)) if from > shown.0 + 1 => {
-            let why = format!(
-                "entry {from} does not exist yet: the last entry is {shown}; omit `from` to start with the \
+        (None, Some(from)) if from > applied.0 + 1 => {
+            let message = format!(
+                "entry {from} does not exist yet: the last entry is {applied}; omit `from` to start with the \
                      current rows"
             );
-            return Err(Refusal::malformed(why));
+            return Err(ApiError::malformed(message));
         }
-        (None, Some(from)) => Place::Entry(Index(from)),
-        (None, None) => Place::Begin,
+        (None, Some(from)) => FeedPosition::Entry(Index(from)),
+        (None, None) => FeedPosition::Begin,
     };
     let span = Span {
         stream: feed_of(&application, &table),
@@ -97,7 +97,7 @@ pub(super) async fn follow(
         version: None,
         api,
     };
-    let mut followed = Followed {
+    let mut followed = TableFeed {
         span,
         application,
         table: tables::plain(table)?,
@@ -105,17 +105,17 @@ pub(super) async fn follow(
         follow: parameters.follow,
         form,
         place,
-        seen: shown,
-        is_told: true,
+        seen: applied,
+        is_cursor_sent: true,
         ready: Vec::new(),
     };
     // Read the first page before starting the response, so that a failure produces an error instead of an empty body.
-    followed.read_on().await?;
-    followed.require_there().await?;
-    if form.is_again(&headers) && followed.ready.is_empty() && followed.is_through() {
+    followed.read_next().await?;
+    followed.check_position().await?;
+    if form.is_reconnect(&headers) && followed.ready.is_empty() && followed.is_finished() {
         return Ok(StatusCode::NO_CONTENT.into_response());
     }
-    Ok(form.answer(followed))
+    Ok(form.response(followed))
 }
 
 /// Enable a table's feed
@@ -134,7 +134,7 @@ pub(super) async fn switch_on(
     state: State<Arc<Api>>,
     path: UrlPath<(String, String)>,
     request: Request,
-) -> Result<Response, Refusal> {
+) -> Result<Response, ApiError> {
     switch(state, path, request, true).await
 }
 
@@ -153,7 +153,7 @@ pub(super) async fn switch_off(
     state: State<Arc<Api>>,
     path: UrlPath<(String, String)>,
     request: Request,
-) -> Result<Response, Refusal> {
+) -> Result<Response, ApiError> {
     switch(state, path, request, false).await
 }
 
@@ -162,54 +162,56 @@ async fn switch(
     UrlPath((application, table)): UrlPath<(String, String)>,
     request: Request,
     on: bool,
-) -> Result<Response, Refusal> {
-    let request = api.take(request, DOCUMENT_BODY_BYTES_MAX, "this body").await?;
+) -> Result<Response, ApiError> {
+    let request = api
+        .buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "this body")
+        .await?;
     let body = Body::SwitchFeed(SwitchFeed { application, table, on });
-    api.done(request, body, true, |index| FeedSwitched { on, index: index.0 })
+    api.propose_and_respond(request, body, true, |index| FeedSwitched { on, index: index.0 })
         .await
 }
 
 /// The state of one reader of a table's feed.
-struct Followed {
+struct TableFeed {
     span: Span,
     application: String,
     table: String,
     prefix: Bytes,
     follow: bool,
-    form: Form,
-    place: Place,
+    form: FeedFormat,
+    place: FeedPosition,
     /// The index up to which all changes have been examined, once the rows have been sent.
     seen: Index,
     /// Whether the last record that was sent carries the cursor of the current position.
-    is_told: bool,
+    is_cursor_sent: bool,
     /// Encoded records that have not been sent yet.
     ready: Vec<u8>,
 }
 
-impl Feed for Followed {
+impl Feed for TableFeed {
     async fn next(&mut self) -> Result<Option<Bytes>, String> {
         let api = self.span.api.clone();
-        let (begun, heartbeat) = (api.environment.clock.now(), api.limits.heartbeat);
-        let said = |refusal: Refusal| refusal.0.detail.clone();
+        let (started, heartbeat) = (api.environment.clock.now(), api.limits.heartbeat);
+        let into_detail = |refusal: ApiError| refusal.0.detail.clone();
         loop {
             if !self.ready.is_empty() {
                 return Ok(Some(std::mem::take(&mut self.ready).into()));
             }
-            if self.is_through() {
+            if self.is_finished() {
                 return Ok(None);
             }
             let before = self.place.clone();
-            self.read_on().await.map_err(said)?;
+            self.read_next().await.map_err(into_detail)?;
             let is_quiet = self.ready.is_empty() && self.place == before;
             let woken = if is_quiet { self.span.wait().await } else { Woken::Grown };
             // Changes to rows outside the prefix can wake the reader continuously, and must not suppress the heartbeat.
-            let waited = api.environment.clock.now() - begun;
+            let waited = api.environment.clock.now() - started;
             match woken {
                 Woken::Stopped => return Ok(None),
                 Woken::Grown if !self.ready.is_empty() || waited < heartbeat => {}
                 Woken::Grown | Woken::Heartbeat if is_quiet => {
-                    self.require_there().await.map_err(said)?;
-                    return self.sign_of_life().map(Some).map_err(said);
+                    self.check_position().await.map_err(into_detail)?;
+                    return self.heartbeat().map(Some).map_err(into_detail);
                 }
                 Woken::Grown | Woken::Heartbeat => return Ok(Some(self.form.heartbeat())),
             }
@@ -217,50 +219,50 @@ impl Feed for Followed {
     }
 }
 
-impl Followed {
+impl TableFeed {
     /// Reads the next records, if there are any, into `ready`.
-    async fn read_on(&mut self) -> Result<(), Refusal> {
+    async fn read_next(&mut self) -> Result<(), ApiError> {
         match self.place.clone() {
-            Place::Begin => {
+            FeedPosition::Begin => {
                 // Rows that change during the scan are sent again later, with the changes since this point.
                 let now = self.changes(ChangesFrom::End, None).await?;
                 self.rows(now.since, now.end, Bytes::new()).await
             }
-            Place::Entry(index) => {
+            FeedPosition::Entry(index) => {
                 let page = self.changes(ChangesFrom::Entry(index), None).await?;
-                self.show(page, None).await
+                self.put_changes(page, None).await
             }
-            Place::Feed { since, at } => match at {
-                InFeed::Rows { next, after, .. } => self.rows(since, next, after).await,
-                InFeed::Changes { next, complete } => {
+            FeedPosition::Feed { since, at } => match at {
+                FeedPhase::Rows { next, after, .. } => self.rows(since, next, after).await,
+                FeedPhase::Changes { next, complete } => {
                     self.span.next = next;
                     let page = self.changes(ChangesFrom::Offset(next), Some(since)).await?;
-                    self.show(page, complete).await
+                    self.put_changes(page, complete).await
                 }
             },
         }
     }
 
     /// Returns whether a reader without `follow` has received everything up to the end of the feed.
-    fn is_through(&self) -> bool {
-        let (Place::Feed { at, .. }, Some(end)) = (&self.place, self.span.end) else {
+    fn is_finished(&self) -> bool {
+        let (FeedPosition::Feed { at, .. }, Some(end)) = (&self.place, self.span.end) else {
             return false;
         };
-        matches!(at, InFeed::Changes { next, complete: None } if *next >= end)
+        matches!(at, FeedPhase::Changes { next, complete: None } if *next >= end)
     }
 
     /// Rejects a position past the end of the feed. Such a position comes from a different history, and the reader
     /// would miss changes.
-    async fn require_there(&self) -> Result<(), Refusal> {
+    async fn check_position(&self) -> Result<(), ApiError> {
         let next = match &self.place {
-            Place::Feed {
-                at: InFeed::Rows { next, .. } | InFeed::Changes { next, .. },
+            FeedPosition::Feed {
+                at: FeedPhase::Rows { next, .. } | FeedPhase::Changes { next, .. },
                 ..
             } => *next,
-            Place::Begin | Place::Entry(_) => return Ok(()),
+            FeedPosition::Begin | FeedPosition::Entry(_) => return Ok(()),
         };
         match events::ends_before(&self.span.api, &self.span.stream, next).await {
-            Some(_) => Err(codes::of_read(&ReadError::ChangesGone {
+            Some(_) => Err(codes::from_read_error(&ReadError::ChangesGone {
                 table: self.table.clone(),
             })),
             None => Ok(()),
@@ -269,16 +271,16 @@ impl Followed {
 
     /// Returns a heartbeat. If changes were filtered out since the last record, it carries a new cursor, because the
     /// old position may be trimmed before the reader resumes from it.
-    fn sign_of_life(&mut self) -> Result<Bytes, Refusal> {
-        if self.is_told {
+    fn heartbeat(&mut self) -> Result<Bytes, ApiError> {
+        if self.is_cursor_sent {
             return Ok(self.form.heartbeat());
         }
         self.put(self.seen, None, None)?;
         Ok(std::mem::take(&mut self.ready).into())
     }
 
-    async fn changes(&self, from: ChangesFrom, since: Option<Index>) -> Result<ChangePage, Refusal> {
-        let wanted = WantedChanges {
+    async fn changes(&self, from: ChangesFrom, since: Option<Index>) -> Result<ChangePage, ApiError> {
+        let wanted = ChangesRequest {
             application: self.application.clone(),
             table: self.table.clone(),
             from,
@@ -286,11 +288,11 @@ impl Followed {
             bytes_max: EVENT_PAGE_BYTES,
         };
         let page = self.span.api.cluster.changes(wanted).await;
-        page.map_err(|error| codes::of_read(&error))
+        page.map_err(|error| codes::from_read_error(&error))
     }
 
     /// Reads a page of rows into `ready`.
-    async fn rows(&mut self, since: Index, next: Offset, after: Bytes) -> Result<(), Refusal> {
+    async fn rows(&mut self, since: Index, next: Offset, after: Bytes) -> Result<(), ApiError> {
         let start = match after.is_empty() {
             true => self.prefix.clone(),
             false => [&after, &[0][..]].concat().into(),
@@ -304,22 +306,22 @@ impl Followed {
             reverse: false,
         };
         // The active version, and therefore the shape, can change during the read.
-        let (shape, answer) = loop {
+        let (shape, result) = loop {
             let before = self.shape();
-            let answer = self.span.api.read(read.clone(), Consistency::Linearizable).await?;
-            self.span.api.caught_up(answer.index).await;
+            let result = self.span.api.read(read.clone(), Consistency::Linearizable).await?;
+            self.span.api.wait_for_applied(result.index).await;
             if self.shape() == before {
-                break (before, answer);
+                break (before, result);
             }
         };
-        let ReadValue::Pairs { pairs, more } = answer.value else {
+        let ReadValue::Pairs { pairs, more } = result.value else {
             return Err(codes::wrong_value());
         };
-        let last = answer.index;
+        let last = result.index;
         for (key, document) in pairs {
             let after = key.clone();
-            let at = InFeed::Rows { next, last, after };
-            self.place = Place::Feed { since, at };
+            let at = FeedPhase::Rows { next, last, after };
+            self.place = FeedPosition::Feed { since, at };
             let row = FollowedRow {
                 expires_at_ms: self.expires_at(&key).await?,
                 key,
@@ -329,14 +331,14 @@ impl Followed {
         }
         if !more {
             let complete = Some(last);
-            let at = InFeed::Changes { next, complete };
-            self.place = Place::Feed { since, at };
+            let at = FeedPhase::Changes { next, complete };
+            self.place = FeedPosition::Feed { since, at };
         }
         Ok(())
     }
 
     /// Returns the time at which a row expires, if it has one.
-    async fn expires_at(&self, key: &Bytes) -> Result<Option<u64>, Refusal> {
+    async fn expires_at(&self, key: &Bytes) -> Result<Option<u64>, ApiError> {
         let catalog = self.span.api.cluster.catalog();
         let tables = catalog.applications.get(&self.application).map(|known| &known.tables);
         let table = tables.and_then(|tables| tables.get(&self.table));
@@ -357,36 +359,36 @@ impl Followed {
     /// Returns the shape in which the active version reads documents.
     fn shape(&self) -> u16 {
         let catalog = self.span.api.cluster.catalog();
-        let version = catalog.in_force(&self.application);
+        let version = catalog.active_version(&self.application);
         let spec = version.and_then(|version| version.manifest.table(&self.table));
         spec.map_or(1, |spec| spec.shape.0)
     }
 
     /// Encodes a page of changes. If `complete` is set, inserts the completion record after the changes up to that
     /// index.
-    async fn show(&mut self, page: ChangePage, mut complete: Option<Index>) -> Result<(), Refusal> {
+    async fn put_changes(&mut self, page: ChangePage, mut complete: Option<Index>) -> Result<(), ApiError> {
         let ChangePage { changes, since, end } = page;
         if !self.follow && self.span.end.is_none() {
             // Fix the end of the response now, even if the table keeps changing.
             self.span.end = Some(end);
         }
-        let stand = |followed: &mut Followed, next: Offset, complete: Option<Index>| {
-            let at = InFeed::Changes { next, complete };
-            followed.place = Place::Feed { since, at };
+        let seek = |followed: &mut TableFeed, next: Offset, complete: Option<Index>| {
+            let at = FeedPhase::Changes { next, complete };
+            followed.place = FeedPosition::Feed { since, at };
             followed.span.next = next;
         };
         let is_last = changes.is_empty();
-        if is_last && !matches!(self.place, Place::Feed { .. }) {
-            stand(self, end, complete);
+        if is_last && !matches!(self.place, FeedPosition::Feed { .. }) {
+            seek(self, end, complete);
         }
         for change in changes {
             if let Some(index) = complete.take_if(|index| change.index > *index) {
-                stand(self, change.offset, None);
+                seek(self, change.offset, None);
                 self.put(index, None, None)?;
             }
-            stand(self, Offset(change.offset.0 + 1), complete);
+            seek(self, Offset(change.offset.0 + 1), complete);
             self.seen = change.index;
-            self.is_told = false;
+            self.is_cursor_sent = false;
             if change.key.starts_with(&self.prefix) {
                 let by = ChangedBy {
                     place: change.place,
@@ -407,15 +409,15 @@ impl Followed {
         }
         if let Some(index) = complete.filter(|_| is_last) {
             let next = self.span.next;
-            stand(self, next, None);
+            seek(self, next, None);
             self.put(index, None, None)?;
         }
         Ok(())
     }
 
-    fn put(&mut self, index: Index, by: Option<ChangedBy>, row: Option<FollowedRow>) -> Result<(), Refusal> {
+    fn put(&mut self, index: Index, by: Option<ChangedBy>, row: Option<FollowedRow>) -> Result<(), ApiError> {
         let cursor = FeedCursor {
-            place: self.place.clone(),
+            position: self.place.clone(),
             // Read for each record, because the level can rise during a response.
             history: self.span.api.cluster.catalog().history(),
         }
@@ -426,8 +428,8 @@ impl Followed {
             by,
             row,
         };
-        self.is_told = true;
+        self.is_cursor_sent = true;
         let put = self.form.put(cursor, &record, &mut self.ready);
-        put.map_err(|why| Refusal::new(Code::Internal, why))
+        put.map_err(|message| ApiError::new(Code::Internal, message))
     }
 }

@@ -16,7 +16,7 @@ use super::cursor::{self, Range};
 use super::extract::{Parameters, UrlPath, UrlQuery, parameter_bytes, path_bytes};
 use super::problems::{ANY, READ, problems};
 use super::{Api, apps, consistency};
-use crate::codes::{self, Refusal};
+use crate::codes::{self, ApiError};
 use crate::limits::SCAN_ROWS_DEFAULT;
 
 problems!(ListProblems: ANY, &[Code::UnknownApplication, Code::Unavailable]);
@@ -46,9 +46,9 @@ impl Parameters for ConsistencyParameter {
 pub(super) async fn list(
     State(api): State<Arc<Api>>,
     UrlPath(application): UrlPath<String>,
-) -> Result<Json<TableList>, Refusal> {
-    let (index, catalog) = api.decided_catalog().await?;
-    match catalog.in_force(&application) {
+) -> Result<Json<TableList>, ApiError> {
+    let (index, catalog) = api.fresh_catalog().await?;
+    match catalog.active_version(&application) {
         Some(version) => {
             let contract = catalog.contract(&application, version.manifest.version);
             let tables = version.manifest.tables.iter();
@@ -60,7 +60,7 @@ pub(super) async fn list(
                 application,
             }))
         }
-        None => Err(codes::of_read(&catalog.no_answer(&application))),
+        None => Err(codes::from_read_error(&catalog.inactive_read_error(&application))),
     }
 }
 
@@ -81,9 +81,9 @@ pub(super) async fn row(
     State(api): State<Arc<Api>>,
     uri: Uri,
     UrlQuery(parameters): UrlQuery<ConsistencyParameter>,
-) -> Result<Json<RowAnswer>, Refusal> {
+) -> Result<Json<RowAnswer>, ApiError> {
     // A key can contain any bytes, but axum's path extractor only produces strings.
-    let [application, table] = [2, 4].map(|place| path_bytes(&uri, place));
+    let [application, table] = [2, 4].map(|segment| path_bytes(&uri, segment));
     let [application, table] = [application, table].map(|name| String::from_utf8_lossy(&name).into_owned());
     let key = path_bytes(&uri, 6);
     let read = Read::Get {
@@ -91,19 +91,19 @@ pub(super) async fn row(
         table: table.clone(),
         key: key.clone(),
     };
-    let answer = api.read(read, consistency(parameters.consistency)).await?;
-    match answer.value {
+    let result = api.read(read, consistency(parameters.consistency)).await?;
+    match result.value {
         ReadValue::Document(Some(document)) => Ok(Json(RowAnswer {
-            index: answer.index.0,
+            index: result.index.0,
             row: Row { key, document },
         })),
         ReadValue::Document(None) => {
             let key = String::from_utf8_lossy(&key);
-            let missing = Refusal::new(
+            let missing = ApiError::new(
                 Code::RowNotFound,
-                format!("table {table:?} had no row {key:?} as of index {}", answer.index),
+                format!("table {table:?} had no row {key:?} as of index {}", result.index),
             );
-            Err(missing.at(answer.index))
+            Err(missing.at(result.index))
         }
         ReadValue::Pairs { .. } | ReadValue::Usage(_) | ReadValue::Answer(_) | ReadValue::Refused(_) => {
             Err(codes::wrong_value())
@@ -130,14 +130,14 @@ pub(super) async fn rows(
     UrlPath((application, table)): UrlPath<(String, String)>,
     uri: Uri,
     UrlQuery(parameters): UrlQuery<RowsParameters>,
-) -> Result<Json<Rows>, Refusal> {
+) -> Result<Json<Rows>, ApiError> {
     let mut range = range(&uri);
     if let Some(cursor) = parameters.cursor.as_ref().filter(|cursor| !cursor.is_empty()) {
-        range = cursor::behind(cursor, range, parameters.reverse)?;
+        range = cursor::remaining_range(cursor, range, parameters.reverse)?;
     }
     let limit = parameters.limit.unwrap_or(SCAN_ROWS_DEFAULT);
     if limit == 0 {
-        return Err(Refusal::malformed("limit=0 selects no rows: use 1 or more"));
+        return Err(ApiError::malformed("limit=0 selects no rows: use 1 or more"));
     }
     let read = Read::Scan {
         application,
@@ -147,10 +147,10 @@ pub(super) async fn rows(
         limit: limit.min(SCAN_ROWS_MAX),
         reverse: parameters.reverse,
     };
-    let answer = api.read(read, consistency(parameters.consistency)).await?;
-    match answer.value {
+    let result = api.read(read, consistency(parameters.consistency)).await?;
+    match result.value {
         ReadValue::Pairs { pairs, more } => Ok(Json(Rows {
-            index: answer.index.0,
+            index: result.index.0,
             next: match pairs.last() {
                 Some((last, _)) if more => Some(cursor::at(last, parameters.reverse)),
                 Some(_) | None => None,
@@ -181,25 +181,25 @@ pub(super) async fn digest(
     State(api): State<Arc<Api>>,
     UrlPath((application, table)): UrlPath<(String, String)>,
     UrlQuery(parameters): UrlQuery<RangeParameters>,
-) -> Result<Json<RangeDigest>, Refusal> {
+) -> Result<Json<RangeDigest>, ApiError> {
     let all = || Range {
         start: Bytes::new(),
         end: None,
     };
-    let behind = |cursor: &Option<String>| match cursor.as_ref().filter(|cursor| !cursor.is_empty()) {
-        Some(cursor) => cursor::behind(cursor, all(), false).map(|range| Some(range.start)),
+    let key_after = |cursor: &Option<String>| match cursor.as_ref().filter(|cursor| !cursor.is_empty()) {
+        Some(cursor) => cursor::remaining_range(cursor, all(), false).map(|range| Some(range.start)),
         None => Ok(None),
     };
     let read = Read::Scan {
         application,
         table: plain(table)?,
-        start: behind(&parameters.cursor)?.unwrap_or_default(),
-        end: behind(&parameters.until)?,
+        start: key_after(&parameters.cursor)?.unwrap_or_default(),
+        end: key_after(&parameters.until)?,
         limit: SCAN_ROWS_MAX,
         reverse: false,
     };
-    let answer = api.read(read, Consistency::Linearizable).await?;
-    let ReadValue::Pairs { pairs, more } = answer.value else {
+    let result = api.read(read, Consistency::Linearizable).await?;
+    let ReadValue::Pairs { pairs, more } = result.value else {
         return Err(codes::wrong_value());
     };
     let next = pairs.last().filter(|_| more).map(|(last, _)| cursor::at(last, false));
@@ -209,7 +209,7 @@ pub(super) async fn digest(
         sum.wrapping_add(RowHash::of(TableId(0), &key, &machine::Row { shape, document }).number())
     });
     Ok(Json(RangeDigest {
-        index: answer.index.0,
+        index: result.index.0,
         rows,
         digest: format!("{sum:032x}"),
         next,
@@ -217,9 +217,12 @@ pub(super) async fn digest(
 }
 
 /// Rejects a table name that contains `/`. Such names denote indexes internally, and indexes have their own route.
-pub(super) fn plain(table: String) -> Result<String, Refusal> {
+pub(super) fn plain(table: String) -> Result<String, ApiError> {
     match table.contains('/') {
-        true => Err(Refusal::new(Code::UnknownTable, format!("there is no table {table:?}"))),
+        true => Err(ApiError::new(
+            Code::UnknownTable,
+            format!("there is no table {table:?}"),
+        )),
         false => Ok(table),
     }
 }

@@ -10,10 +10,10 @@ use machine::{Body, Change, ChangeId, PlanTakeover, StepTakeover, Subject, Takeo
 
 use super::body::{self, Media};
 use super::extract::UrlPath;
-use super::migrations::{cluster_of, no_answer, other_cluster};
+use super::migrations::{cluster_of, other_cluster, remote_error};
 use super::problems::{ANY, WRITE, problems};
 use super::{Api, changes, check_numbers, coming, handover, parse};
-use crate::codes::Refusal;
+use crate::codes::ApiError;
 use crate::limits::DOCUMENT_BODY_BYTES_MAX;
 
 /// The default time for which the source cluster may hold requests, in milliseconds.
@@ -28,8 +28,8 @@ problems!(ForceProblems: WRITE, &[Code::UnknownChange, Code::ChangeRefused]);
     get, path = "/v1/takeovers", tag = "migrations", operation_id = "list_takeovers",
     responses((status = 200, description = "The takeovers, sorted by id.", body = TakeoverList), ListProblems),
 )]
-pub(super) async fn list(State(api): State<Arc<Api>>) -> Result<Json<TakeoverList>, Refusal> {
-    let (index, catalog) = api.decided_catalog().await?;
+pub(super) async fn list(State(api): State<Arc<Api>>) -> Result<Json<TakeoverList>, ApiError> {
+    let (index, catalog) = api.fresh_catalog().await?;
     let record = |(id, change): (&ChangeId, &Change)| {
         let Subject::Takeover(takeover) = &change.subject else {
             return None;
@@ -60,28 +60,30 @@ pub(super) async fn list(State(api): State<Arc<Api>>) -> Result<Json<TakeoverLis
     request_body(content = TakeoverRequest, description = "The source cluster and the takeover's options.", example = json!({"from": ["127.0.0.1:8070"]})),
     responses((status = 200, description = "The change's id.", body = client::wire::Planned), PlanProblems),
 )]
-pub(super) async fn plan(State(api): State<Arc<Api>>, request: Request) -> Result<Response, Refusal> {
+pub(super) async fn plan(State(api): State<Arc<Api>>, request: Request) -> Result<Response, ApiError> {
     body::check_media(request.headers(), Media::Json)?;
     let headers = request.headers().clone();
-    let request = api.take(request, DOCUMENT_BODY_BYTES_MAX, "a takeover").await?;
-    let asked: TakeoverRequest = parse(&request.body, "{\"from\": [addresses], \"hold_ms\", \"leave_behind\"}")?;
-    check_numbers([asked.hold_ms])?;
-    let there = other_cluster(&api, &asked.from)?;
-    let cluster = cluster_of(&there.status().await.map_err(no_answer)?)?;
+    let request = api
+        .buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a takeover")
+        .await?;
+    let input: TakeoverRequest = parse(&request.body, "{\"from\": [addresses], \"hold_ms\", \"leave_behind\"}")?;
+    check_numbers([input.hold_ms])?;
+    let source = other_cluster(&api, &input.from)?;
+    let cluster = cluster_of(&source.status().await.map_err(remote_error)?)?;
     if cluster == api.cluster.catalog().cluster.id {
-        let why =
+        let message =
             "a cluster cannot take over from itself: specify the addresses of the other cluster; nothing was done";
-        return Err(Refusal::new(Code::ChangeRefused, why));
+        return Err(ApiError::new(Code::ChangeRefused, message));
     }
-    coming::announce(&api, &there, cluster).await?;
-    coming::bring(&api, &headers, (&there, cluster), &asked.leave_behind).await?;
+    coming::announce(&api, &source, cluster).await?;
+    coming::sync(&api, &headers, (&source, cluster), &input.leave_behind).await?;
     let plan = PlanTakeover {
-        from: asked.from,
+        from: input.from,
         cluster,
-        hold_ms: asked.hold_ms.unwrap_or(HOLD_MS),
-        left_behind: asked.leave_behind,
+        hold_ms: input.hold_ms.unwrap_or(HOLD_MS),
+        left_behind: input.leave_behind,
     };
-    api.planned(request, Body::PlanTakeover(plan)).await
+    api.propose_plan(request, Body::PlanTakeover(plan)).await
 }
 
 /// Force a takeover from a lost cluster
@@ -97,26 +99,28 @@ pub(super) async fn force(
     State(api): State<Arc<Api>>,
     UrlPath(id): UrlPath<u64>,
     request: Request,
-) -> Result<Response, Refusal> {
-    let request = api.take(request, DOCUMENT_BODY_BYTES_MAX, "this body").await?;
-    let catalog = api.decided_catalog().await?.1;
+) -> Result<Response, ApiError> {
+    let request = api
+        .buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "this body")
+        .await?;
+    let catalog = api.fresh_catalog().await?.1;
     let takeover = catalog.takeover().filter(|(one, _)| one.0 == id);
     let from = takeover.map(|(_, takeover)| (takeover.plan.cluster, takeover.plan.from.clone()));
-    if let Some(address) = handover::answering(&api, &from.into_iter().collect()).await {
-        let why = format!(
+    if let Some(address) = handover::find_reachable_node(&api, &from.into_iter().collect()).await {
+        let message = format!(
             "the other cluster responds at {address}, and may still be serving: wait for it, or permanently stop \
                  its remaining nodes; nothing was done"
         );
-        return Err(Refusal::new(Code::ChangeRefused, why));
+        return Err(ApiError::new(Code::ChangeRefused, message));
     }
     let Some(fence) = takeover.and_then(|(_, takeover)| takeover.fence) else {
-        let why = format!("change {id} is not a pending takeover from a fenced cluster; nothing was done");
-        return Err(Refusal::new(Code::ChangeRefused, why));
+        let message = format!("change {id} is not a pending takeover from a fenced cluster; nothing was done");
+        return Err(ApiError::new(Code::ChangeRefused, message));
     };
     let step = TakeoverStep::Open { fence, forced: true };
     let change = ChangeId(id);
     let body = Body::StepTakeover(StepTakeover { change, step });
-    api.done(request, body, false, |index| StepTaken {
+    api.propose_and_respond(request, body, false, |index| StepTaken {
         change: id,
         index: index.0,
     })

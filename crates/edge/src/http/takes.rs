@@ -2,7 +2,7 @@
 
 use axum::extract::{MatchedPath, Request};
 use axum::http::Method;
-use machine::{AUDIT_STREAM, DOCUMENTS, Right, Wish};
+use machine::{AUDIT_STREAM, Action, DOCUMENTS, Right};
 
 use super::audit::Operation;
 use super::body::{self, Media};
@@ -11,14 +11,14 @@ use super::routes::TABLE;
 
 /// A route's required permission, as declared in the route table. A name in braces refers to that path parameter.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Takes {
+pub(super) enum RoutePermission {
     /// No permission, for health checks and documentation.
-    Nothing,
+    Public,
     /// Requires the secret that is stored in the node's data directory.
     Ownership,
     /// The inner permission. If a principal has only other rights, its request is recorded in the audit stream as that operation.
-    Audited(&'static Takes, Operation),
-    /// The permission for the kind of change that `{change}` is. It is valid only inside [`Takes::Audited`].
+    Audited(&'static RoutePermission, Operation),
+    /// The permission for the kind of change that `{change}` is. It is valid only inside [`RoutePermission::Audited`].
     Step,
     /// The permission to send `{command}` to `{app}`. For `documents`, it depends on the payload.
     Command,
@@ -30,43 +30,48 @@ pub(super) enum Takes {
     DropCollection,
     /// The permission to read the events of `{stream}`.
     Events,
-    /// See [`Wish::to`].
+    /// See [`Action::to`].
     To(Right),
-    /// See [`Wish::with`].
+    /// See [`Action::with`].
     With(Right, &'static str),
-    /// See [`Wish::within`].
+    /// See [`Action::within`].
     Within(Right, &'static str, &'static str),
 }
 
-impl Takes {
-    pub fn of(request: &Request) -> Takes {
+impl RoutePermission {
+    pub fn of(request: &Request) -> RoutePermission {
         route_of(request).1
     }
 
-    /// Returns whether the route requires permissions beyond [`Asked::wish`], which the cluster that handles it checks.
+    /// Returns whether the route requires permissions beyond [`RequestTarget::permission`], which the cluster that handles it checks.
     pub fn is_checked_locally(self) -> bool {
         matches!(
             self,
-            Takes::Audited(..) | Takes::WriteDocuments | Takes::SetCollection | Takes::DropCollection
+            RoutePermission::Audited(..)
+                | RoutePermission::WriteDocuments
+                | RoutePermission::SetCollection
+                | RoutePermission::DropCollection
         )
     }
 }
 
 /// Returns the path template of the request's route, and what the route requires.
-fn route_of(request: &Request) -> (&'static str, Takes) {
+fn route_of(request: &Request) -> (&'static str, RoutePermission) {
     let matched = request.extensions().get::<MatchedPath>().map(MatchedPath::as_str);
-    let asked = match *request.method() {
+    let request_method = match *request.method() {
         Method::HEAD => "get",
         _ => request.method().as_str(),
     };
     let mut routes = TABLE.iter();
-    let route = routes.find(|(method, path, _)| Some(*path) == matched && method.eq_ignore_ascii_case(asked));
-    route.map_or(("", Takes::To(Right::See)), |(_, path, takes)| (*path, *takes))
+    let route = routes.find(|(method, path, _)| Some(*path) == matched && method.eq_ignore_ascii_case(request_method));
+    route.map_or(("", RoutePermission::To(Right::See)), |(_, path, takes)| {
+        (*path, *takes)
+    })
 }
 
 /// The properties of a request that determine which permissions it requires.
-pub(super) struct Asked {
-    pub takes: Takes,
+pub(super) struct RequestTarget {
+    pub requires: RoutePermission,
     pub method: Method,
     /// Whether the body is a file to be stored as a document.
     pub is_file: bool,
@@ -76,20 +81,20 @@ pub(super) struct Asked {
     parameters: Vec<(&'static str, String)>,
 }
 
-impl Asked {
-    pub fn of(request: &Request) -> Asked {
+impl RequestTarget {
+    pub fn of(request: &Request) -> RequestTarget {
         let (path, takes) = route_of(request);
         let parts = path.split('/').zip(request.uri().path().split('/'));
         let parameters = parts
             .filter(|(name, _)| name.starts_with('{'))
             .map(|(name, part)| (name, String::from_utf8_lossy(&unescape(part.as_bytes())).into_owned()));
-        Asked {
-            takes,
+        RequestTarget {
+            requires: takes,
             method: request.method().clone(),
-            is_file: takes == Takes::WriteDocuments
+            is_file: takes == RoutePermission::WriteDocuments
                 && matches!(*request.method(), Method::PUT | Method::POST)
                 && body::check_media(request.headers(), Media::Json).is_err(),
-            is_permanent: takes == Takes::DropCollection
+            is_permanent: takes == RoutePermission::DropCollection
                 && parameter_bytes(request.uri(), "for_good").is_some_and(|value| value != "false"),
             parameters: parameters.collect(),
         }
@@ -110,27 +115,30 @@ impl Asked {
     }
 
     /// Returns the permission that follows from the path alone. [`super::authorize`] adds those that depend on the cluster's state.
-    pub fn wish(&self) -> Option<Wish<'_>> {
+    pub fn permission(&self) -> Option<Action<'_>> {
         // This covers the stream's consumers and its retention too.
         if self.parameter("{stream}") == Some(AUDIT_STREAM) {
-            return Some(Wish::to_follow(AUDIT_STREAM));
+            return Some(Action::to_follow(AUDIT_STREAM));
         }
-        self.wish_of(self.takes)
+        self.permission_for(self.requires)
     }
 
-    pub fn wish_of(&self, takes: Takes) -> Option<Wish<'_>> {
+    pub fn permission_for(&self, takes: RoutePermission) -> Option<Action<'_>> {
         let value = |name: &'static str| self.value(name);
         Some(match takes {
-            Takes::Nothing | Takes::Ownership => return None,
-            Takes::Audited(..) | Takes::Step | Takes::SetCollection | Takes::DropCollection => Wish::to(Right::See),
-            Takes::Command if value("{app}") != DOCUMENTS => {
-                Wish::within(Right::Send, value("{app}"), value("{command}"))
+            RoutePermission::Public | RoutePermission::Ownership => return None,
+            RoutePermission::Audited(..)
+            | RoutePermission::Step
+            | RoutePermission::SetCollection
+            | RoutePermission::DropCollection => Action::to(Right::See),
+            RoutePermission::Command if value("{app}") != DOCUMENTS => {
+                Action::within(Right::Send, value("{app}"), value("{command}"))
             }
-            Takes::Command | Takes::WriteDocuments => Wish::with(Right::Send, DOCUMENTS),
-            Takes::Events => Wish::to_follow(value("{stream}")),
-            Takes::To(right) => Wish::to(right),
-            Takes::With(right, of) => Wish::with(right, value(of)),
-            Takes::Within(right, of, what) => Wish::within(right, value(of), value(what)),
+            RoutePermission::Command | RoutePermission::WriteDocuments => Action::with(Right::Send, DOCUMENTS),
+            RoutePermission::Events => Action::to_follow(value("{stream}")),
+            RoutePermission::To(right) => Action::to(right),
+            RoutePermission::With(right, of) => Action::with(right, value(of)),
+            RoutePermission::Within(right, of, what) => Action::within(right, value(of), value(what)),
         })
     }
 }
@@ -147,10 +155,10 @@ mod tests {
     use super::*;
 
     async fn tell(request: Request) -> String {
-        let asked = Asked::of(&request);
-        match asked.wish() {
+        let request_method = RequestTarget::of(&request);
+        match request_method.permission() {
             Some(wish) => wish.to_string(),
-            None if asked.takes == Takes::Ownership => "the data directory".to_owned(),
+            None if request_method.requires == RoutePermission::Ownership => "the data directory".to_owned(),
             None => "nothing".to_owned(),
         }
     }
@@ -171,7 +179,7 @@ mod tests {
     #[test]
     fn permissions_name_only_own_path_parameters() {
         for (_, path, takes) in TABLE {
-            assert_ne!(*takes, Takes::Step, "{path}");
+            assert_ne!(*takes, RoutePermission::Step, "{path}");
             let shown = format!("{takes:?}");
             for name in shown.split('"').filter(|name| name.starts_with('{')) {
                 assert!(path.contains(name), "{path}: {name}");

@@ -18,7 +18,7 @@ use super::body::{self, Media};
 use super::extract::{Parameters, UrlPath, UrlQuery};
 use super::problems::{READ, WRITE, problems};
 use super::{Api, consistency, cursor, parse};
-use crate::codes::{self, Refusal};
+use crate::codes::{self, ApiError};
 use crate::limits::{DOCUMENT_BODY_BYTES_MAX, SCAN_ROWS_DEFAULT};
 
 problems!(Problems: READ, &[Code::UnknownTable]);
@@ -46,7 +46,7 @@ pub(super) async fn list(
     State(api): State<Arc<Api>>,
     UrlPath(application): UrlPath<String>,
     UrlQuery(parameters): UrlQuery<TimersParameters>,
-) -> Result<Json<Rows>, Refusal> {
+) -> Result<Json<Rows>, ApiError> {
     page(&api, application, TIMERS, &parameters).await
 }
 
@@ -64,7 +64,7 @@ pub(super) async fn list_failed(
     State(api): State<Arc<Api>>,
     UrlPath(application): UrlPath<String>,
     UrlQuery(parameters): UrlQuery<TimersParameters>,
-) -> Result<Json<Rows>, Refusal> {
+) -> Result<Json<Rows>, ApiError> {
     page(&api, application, FAILED_TIMERS, &parameters).await
 }
 
@@ -82,7 +82,7 @@ pub(super) async fn retry(
     State(api): State<Arc<Api>>,
     UrlPath(application): UrlPath<String>,
     request: Request,
-) -> Result<Response, Refusal> {
+) -> Result<Response, ApiError> {
     resolve(&api, application, TimerAction::Retry, request).await
 }
 
@@ -100,22 +100,22 @@ pub(super) async fn cancel(
     State(api): State<Arc<Api>>,
     UrlPath(application): UrlPath<String>,
     request: Request,
-) -> Result<Response, Refusal> {
+) -> Result<Response, ApiError> {
     resolve(&api, application, TimerAction::Cancel, request).await
 }
 
-async fn resolve(api: &Api, application: String, action: TimerAction, request: Request) -> Result<Response, Refusal> {
+async fn resolve(api: &Api, application: String, action: TimerAction, request: Request) -> Result<Response, ApiError> {
     body::check_media(request.headers(), Media::Json)?;
     let request = api
-        .take(request, DOCUMENT_BODY_BYTES_MAX, "a list of timer keys")
+        .buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a list of timer keys")
         .await?;
     let keys: TimerKeys = parse(&request.body, "a list of timer keys, {\"keys\", \"keys_base64\"}")?;
     let body = Body::ResolveTimers(ResolveTimers {
         application: application.clone(),
         action,
-        keys: keys.decode().map_err(Refusal::malformed)?,
+        keys: keys.decode().map_err(ApiError::malformed)?,
     });
-    api.done(request, body, false, |index| TimersResolved::new(application, index.0))
+    api.propose_and_respond(request, body, false, |index| TimersResolved::new(application, index.0))
         .await
 }
 
@@ -124,19 +124,19 @@ async fn page(
     application: String,
     table: &str,
     parameters: &TimersParameters,
-) -> Result<Json<Rows>, Refusal> {
+) -> Result<Json<Rows>, ApiError> {
     let cursor = parameters.cursor.as_ref().filter(|cursor| !cursor.is_empty());
     let start = match cursor {
         Some(cursor) => {
-            let last = cursor::last(cursor, false).ok_or_else(|| cursor::foreign(cursor))?;
+            let last = cursor::last_key(cursor, false).ok_or_else(|| cursor::invalid_cursor(cursor))?;
             [&last, &[0][..]].concat().into()
         }
         None => Bytes::new(),
     };
     let level = Feature::Timers.level();
     if api.cluster.catalog().cluster.level < level {
-        let why = format!("timers require cluster level {level} or higher: see seachange level show");
-        return Err(Refusal::new(Code::UnknownTable, why));
+        let message = format!("timers require cluster level {level} or higher: see seachange level show");
+        return Err(ApiError::new(Code::UnknownTable, message));
     }
     let read = Read::Scan {
         application,
@@ -146,13 +146,13 @@ async fn page(
         limit: parameters.limit.unwrap_or(SCAN_ROWS_DEFAULT).clamp(1, SCAN_ROWS_MAX),
         reverse: false,
     };
-    let answer = api.read(read, consistency(parameters.consistency)).await?;
-    let ReadValue::Pairs { pairs, more } = answer.value else {
+    let result = api.read(read, consistency(parameters.consistency)).await?;
+    let ReadValue::Pairs { pairs, more } = result.value else {
         return Err(codes::wrong_value());
     };
     let last = pairs.last().filter(|_| more);
     Ok(Json(Rows {
-        index: answer.index.0,
+        index: result.index.0,
         next: last.map(|(key, _)| cursor::at(key, false)),
         rows: pairs.into_iter().map(|(key, document)| Row { key, document }).collect(),
         more,
@@ -168,7 +168,7 @@ pub(super) struct PendingTimers {
 }
 
 /// Counts pending timers in this node's state. The caller must have made a read of the required consistency first.
-pub(super) async fn count(api: &Api, application: &str) -> Result<PendingTimers, Refusal> {
+pub(super) async fn count(api: &Api, application: &str) -> Result<PendingTimers, ApiError> {
     if !api.cluster.catalog().has(Feature::Timers) {
         return Ok(PendingTimers::default());
     }
@@ -205,11 +205,11 @@ pub(super) async fn count(api: &Api, application: &str) -> Result<PendingTimers,
 }
 
 /// Returns a warning for each command and payload version that a plan drops although timers are waiting to run it.
-pub(super) async fn of_dropped(
+pub(super) async fn check_dropped_commands(
     api: &Api,
     plan: &PlanApplication,
     safeguards: &Safeguards,
-) -> Result<Vec<Check>, Refusal> {
+) -> Result<Vec<Check>, ApiError> {
     let catalog = api.cluster.catalog();
     let nothing = Contract::default();
     let contract = safeguards.contract.as_deref().unwrap_or(&nothing);

@@ -13,7 +13,7 @@ use super::access::ChangeProblems;
 use super::body::{self, Media};
 use super::problems::{ANY, problems};
 use super::{Api, parse};
-use crate::codes::Refusal;
+use crate::codes::ApiError;
 use crate::limits::DOCUMENT_BODY_BYTES_MAX;
 
 problems!(ShowProblems: ANY, &[Code::Unavailable]);
@@ -25,15 +25,15 @@ problems!(ShowProblems: ANY, &[Code::Unavailable]);
     get, path = "/v1/tls", tag = "access", operation_id = "show_tls",
     responses((status = 200, description = "The settings and the node's certificate.", body = TlsInfo), ShowProblems),
 )]
-pub(super) async fn show(State(api): State<Arc<Api>>) -> Result<Json<TlsInfo>, Refusal> {
-    let (index, catalog) = api.decided_catalog().await?;
-    let keeper = api.doorkeeper.keeper();
+pub(super) async fn show(State(api): State<Arc<Api>>) -> Result<Json<TlsInfo>, ApiError> {
+    let (index, catalog) = api.fresh_catalog().await?;
+    let reloader = api.authenticator.tls();
     let only = environment::Security {
         only_secured: true,
         ..environment::Security::default()
     };
-    let authorities = keeper.map(|keeper| keeper.authorities()).unwrap_or_default();
-    let plaintext = keeper.map(|keeper| keeper.without_tls()).unwrap_or_default();
+    let authorities = reloader.map(|reloader| reloader.authorities()).unwrap_or_default();
+    let plaintext = reloader.map(|reloader| reloader.without_tls()).unwrap_or_default();
     let plaintext = plaintext.into_iter().map(|(host, ago)| PlaintextClient {
         host: host.to_string(),
         ago_ms: ago.as_millis() as u64,
@@ -41,7 +41,7 @@ pub(super) async fn show(State(api): State<Arc<Api>>) -> Result<Json<TlsInfo>, R
     Ok(Json(TlsInfo {
         index: index.0,
         only: catalog.cluster.security.tls_only,
-        certificate: keeper.and_then(|keeper| keeper.own()).as_ref().map(record),
+        certificate: reloader.and_then(|reloader| reloader.own()).as_ref().map(record),
         authorities: authorities.iter().map(record).collect(),
         against_only: api.environment.network.stands_against(&only),
         plaintext: plaintext.collect(),
@@ -68,20 +68,22 @@ fn record(certificate: &Certificate) -> CertificateRecord {
     request_body(content = TlsRequest, description = "The setting to change.", example = json!({"only": true})),
     responses((status = 200, description = "The change's id.", body = Planned), ChangeProblems),
 )]
-pub(super) async fn plan(State(api): State<Arc<Api>>, request: Request) -> Result<Response, Refusal> {
+pub(super) async fn plan(State(api): State<Arc<Api>>, request: Request) -> Result<Response, ApiError> {
     body::check_media(request.headers(), Media::Json)?;
-    let request = api.take(request, DOCUMENT_BODY_BYTES_MAX, "this body").await?;
-    let asked: TlsRequest = parse(&request.body, "{\"only\"}, {\"trust\"} or {\"distrust\"}")?;
-    let (_, catalog) = api.decided_catalog().await?;
-    let finalize = asked.finalize;
-    let security = changed(catalog.cluster.security.clone(), asked)?;
-    api.planned(request, Body::PlanSecurity(PlanSecurity { security, finalize }))
+    let request = api
+        .buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "this body")
+        .await?;
+    let input: TlsRequest = parse(&request.body, "{\"only\"}, {\"trust\"} or {\"distrust\"}")?;
+    let (_, catalog) = api.fresh_catalog().await?;
+    let finalize = input.finalize;
+    let security = updated_security(catalog.cluster.security.clone(), input)?;
+    api.propose_plan(request, Body::PlanSecurity(PlanSecurity { security, finalize }))
         .await
 }
 
 /// Returns the settings that result from applying the request to the current ones.
-pub(super) fn changed(mut security: Security, asked: TlsRequest) -> Result<Security, Refusal> {
-    match asked {
+pub(super) fn updated_security(mut security: Security, input: TlsRequest) -> Result<Security, ApiError> {
+    match input {
         TlsRequest {
             only: Some(only),
             trust: None,
@@ -95,7 +97,7 @@ pub(super) fn changed(mut security: Security, asked: TlsRequest) -> Result<Secur
             ..
         } => {
             let authorities = credentials::authorities_in(pem.as_bytes());
-            for der in authorities.map_err(|error| Refusal::malformed(format!("{error}; nothing was done")))? {
+            for der in authorities.map_err(|error| ApiError::malformed(format!("{error}; nothing was done")))? {
                 let digest = Digest(credentials::hash(&der));
                 security.distrusted.remove(&digest);
                 security.trusted.insert(digest, der.into());
@@ -108,19 +110,19 @@ pub(super) fn changed(mut security: Security, asked: TlsRequest) -> Result<Secur
             ..
         } => {
             let digest = Digest::parse(&fingerprint.replace(':', "").to_ascii_lowercase()).ok_or_else(|| {
-                let why = format!(
+                let message = format!(
                     "{fingerprint:?} is not a SHA-256 certificate fingerprint: seachange cert show prints it; \
                          nothing was done"
                 );
-                Refusal::malformed(why)
+                ApiError::malformed(message)
             })?;
             security.trusted.remove(&digest);
             security.distrusted.insert(digest);
         }
         _ => {
-            let why = "specify exactly one of {\"only\": true or false}, {\"trust\": a certificate in PEM} or \
+            let message = "specify exactly one of {\"only\": true or false}, {\"trust\": a certificate in PEM} or \
                  {\"distrust\": its SHA-256}; nothing was done";
-            return Err(Refusal::malformed(why));
+            return Err(ApiError::malformed(message));
         }
     }
     Ok(security)

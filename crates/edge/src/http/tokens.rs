@@ -14,7 +14,7 @@ use super::body::{self, Media};
 use super::extract::UrlPath;
 use super::problems::{ANY, problems};
 use super::{Api, parse};
-use crate::codes::Refusal;
+use crate::codes::ApiError;
 use crate::limits::DOCUMENT_BODY_BYTES_MAX;
 
 problems!(ListProblems: ANY, &[Code::Unavailable]);
@@ -26,8 +26,8 @@ problems!(ListProblems: ANY, &[Code::Unavailable]);
     get, path = "/v1/tokens", tag = "access", operation_id = "list_tokens",
     responses((status = 200, description = "The tokens, sorted by principal.", body = TokenList), ListProblems),
 )]
-pub(super) async fn list(State(api): State<Arc<Api>>) -> Result<Json<TokenList>, Refusal> {
-    let (index, catalog) = api.decided_catalog().await?;
+pub(super) async fn list(State(api): State<Arc<Api>>) -> Result<Json<TokenList>, ApiError> {
+    let (index, catalog) = api.fresh_catalog().await?;
     let tokens = catalog.cluster.access.tokens.iter().map(|(id, token)| TokenRecord {
         id: id.to_string(),
         principal: token.principal.clone(),
@@ -47,29 +47,32 @@ pub(super) async fn list(State(api): State<Arc<Api>>) -> Result<Json<TokenList>,
     request_body(content = TokenRequest, description = "The token's principal, roles and expiry time.", example = json!({"principal": "ada", "roles": ["client"]})),
     responses((status = 200, description = "The token.", body = TokenMade), ChangeProblems),
 )]
-pub(super) async fn make(State(api): State<Arc<Api>>, request: Request) -> Result<Response, Refusal> {
+pub(super) async fn make(State(api): State<Arc<Api>>, request: Request) -> Result<Response, ApiError> {
     body::check_media(request.headers(), Media::Json)?;
-    let request = api.take(request, DOCUMENT_BODY_BYTES_MAX, "this body").await?;
-    let asked: TokenRequest = parse(&request.body, "{\"principal\", \"roles\", \"expires_at_ms\"}")?;
+    let request = api
+        .buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "this body")
+        .await?;
+    let input: TokenRequest = parse(&request.body, "{\"principal\", \"roles\", \"expires_at_ms\"}")?;
     let token = TokenText::make(api.cluster.status().cluster.0, &*api.environment.chance);
     let hash = Digest(token.hash());
-    let keys = scram::Keys::of(&asked.principal, &token.reveal());
+    let keys = scram::Keys::of(&input.principal, &token.reveal());
     let add = ChangeAccess::AddToken {
         scram: ScramKeys {
             stored: Digest(keys.stored),
             server: Digest(keys.server),
         },
-        principal: asked.principal,
+        principal: input.principal,
         hash,
-        expires: asked.expires_at_ms.map(TimeMs),
-        roles: asked.roles.into_iter().collect(),
+        expires: input.expires_at_ms.map(TimeMs),
+        roles: input.roles.into_iter().collect(),
     };
-    let answer = |index: machine::Index| TokenMade {
+    let response = |index: machine::Index| TokenMade {
         index: index.0,
         token: token.reveal(),
         id: TokenId::of(&hash).to_string(),
     };
-    api.done(request, Body::ChangeAccess(add), true, answer).await
+    api.propose_and_respond(request, Body::ChangeAccess(add), true, response)
+        .await
 }
 
 /// Revoke a token
@@ -84,11 +87,13 @@ pub(super) async fn revoke(
     State(api): State<Arc<Api>>,
     UrlPath(token): UrlPath<String>,
     request: Request,
-) -> Result<Response, Refusal> {
-    let request = api.take(request, DOCUMENT_BODY_BYTES_MAX, "this body").await?;
+) -> Result<Response, ApiError> {
+    let request = api
+        .buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "this body")
+        .await?;
     let unknown = || {
-        let why = format!("{token:?} is not a token id: `GET /v1/tokens` lists them; nothing was done");
-        Refusal::new(Code::ChangeRefused, why)
+        let message = format!("{token:?} is not a token id: `GET /v1/tokens` lists them; nothing was done");
+        ApiError::new(Code::ChangeRefused, message)
     };
     let token = TokenId::read(&token).ok_or_else(unknown)?;
     change(&api, request, ChangeAccess::RevokeToken { token }).await

@@ -14,7 +14,7 @@ use super::body::{self, Media};
 use super::extract::UrlPath;
 use super::problems::{ANY, WRITE, problems};
 use super::{Api, parse};
-use crate::codes::Refusal;
+use crate::codes::ApiError;
 use crate::forward::Forward;
 use crate::limits::DOCUMENT_BODY_BYTES_MAX;
 
@@ -28,8 +28,8 @@ problems!(Problems: WRITE, &[Code::ChangeRefused]);
     get, path = "/v1/topics", tag = "streams", operation_id = "list_topics",
     responses((status = 200, description = "The topics, sorted by name.", body = TopicList), ListProblems),
 )]
-pub(super) async fn list(State(api): State<Arc<Api>>) -> Result<Json<TopicList>, Refusal> {
-    let ((index, catalog), streams) = (api.decided_catalog().await?, api.cluster.streams());
+pub(super) async fn list(State(api): State<Arc<Api>>) -> Result<Json<TopicList>, ApiError> {
+    let ((index, catalog), streams) = (api.fresh_catalog().await?, api.cluster.streams());
     let topics = catalog.topics.values().map(|topic| TopicRecord {
         name: topic.name.clone(),
         partitions: topic.streams().collect(),
@@ -57,11 +57,11 @@ pub(super) async fn create(
     State(api): State<Arc<Api>>,
     UrlPath(topic): UrlPath<String>,
     request: Request,
-) -> Result<Response, Refusal> {
-    let (request, asked) = read(&api, request).await?;
+) -> Result<Response, ApiError> {
+    let (request, input) = read(&api, request).await?;
     let step = TopicStep::Create {
-        partitions: asked.partitions.unwrap_or(1),
-        configs: configs(asked),
+        partitions: input.partitions.unwrap_or(1),
+        configs: configs(input),
     };
     change(&api, request, ChangeTopic { topic, step }).await
 }
@@ -77,11 +77,11 @@ pub(super) async fn alter(
     State(api): State<Arc<Api>>,
     UrlPath(topic): UrlPath<String>,
     request: Request,
-) -> Result<Response, Refusal> {
-    let (request, asked) = read(&api, request).await?;
+) -> Result<Response, ApiError> {
+    let (request, input) = read(&api, request).await?;
     let step = TopicStep::Alter {
-        partitions: asked.partitions,
-        configs: configs(asked),
+        partitions: input.partitions,
+        configs: configs(input),
     };
     change(&api, request, ChangeTopic { topic, step }).await
 }
@@ -96,31 +96,31 @@ pub(super) async fn delete(
     State(api): State<Arc<Api>>,
     UrlPath(topic): UrlPath<String>,
     request: Request,
-) -> Result<Response, Refusal> {
+) -> Result<Response, ApiError> {
     let (request, step) = (
-        api.take(request, DOCUMENT_BODY_BYTES_MAX, "a topic").await?,
+        api.buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a topic").await?,
         TopicStep::Delete,
     );
     change(&api, request, ChangeTopic { topic, step }).await
 }
 
-async fn read(api: &Api, request: Request) -> Result<(Forward, TopicRequest), Refusal> {
+async fn read(api: &Api, request: Request) -> Result<(Forward, TopicRequest), ApiError> {
     body::check_media(request.headers(), Media::Json)?;
-    let request = api.take(request, DOCUMENT_BODY_BYTES_MAX, "a topic").await?;
-    let asked = parse(&request.body, "{\"partitions\", \"configs\"}")?;
-    Ok((request, asked))
+    let request = api.buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a topic").await?;
+    let input = parse(&request.body, "{\"partitions\", \"configs\"}")?;
+    Ok((request, input))
 }
 
-fn configs(asked: TopicRequest) -> BTreeMap<String, Option<String>> {
-    asked
+fn configs(input: TopicRequest) -> BTreeMap<String, Option<String>> {
+    input
         .configs
         .into_iter()
         .map(|(name, value)| (name, Some(value).filter(|value| !value.is_empty())))
         .collect()
 }
 
-async fn change(api: &Api, request: Forward, change: ChangeTopic) -> Result<Response, Refusal> {
-    api.done(request, Body::ChangeTopic(change), false, |index| TopicChanged {
+async fn change(api: &Api, request: Forward, change: ChangeTopic) -> Result<Response, ApiError> {
+    api.propose_and_respond(request, Body::ChangeTopic(change), false, |index| TopicChanged {
         index: index.0,
     })
     .await

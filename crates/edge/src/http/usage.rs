@@ -10,7 +10,7 @@ use machine::{Consistency, Index, PlanApplication, Read, ReadValue, Safeguards, 
 use super::extract::{UrlPath, UrlQuery};
 use super::problems::{READ, problems};
 use super::{Api, consistency, timers};
-use crate::codes::{self, Refusal};
+use crate::codes::{self, ApiError};
 
 problems!(Problems: READ);
 
@@ -29,7 +29,7 @@ pub(super) async fn show(
     State(api): State<Arc<Api>>,
     UrlPath(application): UrlPath<String>,
     UrlQuery(parameters): UrlQuery<ConsistencyParameter>,
-) -> Result<Json<ApplicationUsage>, Refusal> {
+) -> Result<Json<ApplicationUsage>, ApiError> {
     let (index, used) = read(&api, &application, consistency(parameters.consistency)).await?;
     let pending = timers::count(&api, &application).await?;
     let (consumers, catalog) = (api.cluster.consumers(), api.cluster.catalog());
@@ -54,11 +54,11 @@ pub(super) async fn show(
     Ok(Json(ApplicationUsage::new(usage, pending.counts, pending.is_truncated)))
 }
 
-async fn read(api: &Api, application: &str, fresh: Consistency) -> Result<(Index, Vec<Usage>), Refusal> {
+async fn read(api: &Api, application: &str, consistency: Consistency) -> Result<(Index, Vec<Usage>), ApiError> {
     let application = application.to_owned();
-    let answer = api.read(Read::Usage { application }, fresh).await?;
-    match answer.value {
-        ReadValue::Usage(used) => Ok((answer.index, used)),
+    let result = api.read(Read::Usage { application }, consistency).await?;
+    match result.value {
+        ReadValue::Usage(used) => Ok((result.index, used)),
         ReadValue::Document(_) | ReadValue::Pairs { .. } | ReadValue::Answer(_) | ReadValue::Refused(_) => {
             Err(codes::wrong_value())
         }
@@ -66,7 +66,7 @@ async fn read(api: &Api, application: &str, fresh: Consistency) -> Result<(Index
 }
 
 /// Reports when each table that a plan drops was last written.
-pub(super) fn of_tables_dropped(
+pub(super) fn check_dropped_tables(
     api: &Api,
     (plan, safeguards): (&PlanApplication, &Safeguards),
     now_ms: u64,
@@ -89,11 +89,11 @@ pub(super) fn of_tables_dropped(
 }
 
 /// Returns a warning for each command that a plan drops although clients have sent it.
-pub(super) async fn of_dropped(
+pub(super) async fn check_dropped_commands(
     api: &Api,
     (plan, safeguards): (&PlanApplication, &Safeguards),
     now_ms: u64,
-) -> Result<Vec<Check>, Refusal> {
+) -> Result<Vec<Check>, ApiError> {
     let catalog = api.cluster.catalog();
     let dropped = change::dropped(&catalog, plan, safeguards);
     if dropped.is_empty() {

@@ -14,10 +14,10 @@ use machine::{Caller, Catalog, Index};
 use serde::Deserialize;
 
 use super::extract::{Parameters, UrlQuery};
-use super::feed::{Feed, Form, last_event_id};
+use super::feed::{Feed, FeedFormat, last_event_id};
 use super::problems::{ANY, problems};
 use super::{Api, Now, apps, changes, status};
-use crate::codes::Refusal;
+use crate::codes::ApiError;
 use crate::limits::{FOLLOW_PAUSE, WATCH_PAUSE};
 
 problems!(Problems: ANY);
@@ -61,29 +61,29 @@ pub(super) async fn watch(
     State(api): State<Arc<Api>>,
     UrlQuery(parameters): UrlQuery<WatchParameters>,
     headers: HeaderMap,
-) -> Result<Response, Refusal> {
-    let form = Form::of(&headers);
+) -> Result<Response, ApiError> {
+    let form = FeedFormat::of(&headers);
     let since = last_event_id(&headers)?.map(Index);
     let kinds = kinds(parameters.kinds.as_deref())?;
-    Ok(form.answer(Watch {
-        heard: api.environment.clock.now(),
+    Ok(form.response(Watch {
+        last_sent: api.environment.clock.now(),
         api,
         form,
-        caller: super::sign_in::asker_of(&headers).caller,
+        caller: super::sign_in::principal_of(&headers).caller,
         kinds,
         since,
-        shown: Shown::default(),
+        sent: SentState::default(),
     }))
 }
 
-fn kinds(asked: Option<&str>) -> Result<BTreeSet<&'static str>, Refusal> {
-    let Some(asked) = asked else {
+fn kinds(requested: Option<&str>) -> Result<BTreeSet<&'static str>, ApiError> {
+    let Some(requested) = requested else {
         return Ok(KINDS.into());
     };
-    let named = asked.split(',').map(|name| {
+    let named = requested.split(',').map(|name| {
         let known = KINDS.into_iter().find(|kind| *kind == name);
         known.ok_or_else(|| {
-            Refusal::malformed(format!(
+            ApiError::malformed(format!(
                 "unknown kind {name:?}: use one or more of {}",
                 KINDS.join(", ")
             ))
@@ -94,18 +94,18 @@ fn kinds(asked: Option<&str>) -> Result<BTreeSet<&'static str>, Refusal> {
 
 struct Watch {
     api: Arc<Api>,
-    form: Form,
+    form: FeedFormat,
     caller: Option<Caller>,
     kinds: BTreeSet<&'static str>,
     since: Option<Index>,
-    shown: Shown,
+    sent: SentState,
     /// The time at which a record or heartbeat was last sent.
-    heard: Moment,
+    last_sent: Moment,
 }
 
 /// The state that the client has received. Its size is bounded by the size of the catalog.
 #[derive(Default)]
-struct Shown {
+struct SentState {
     status: Option<Status>,
     catalog: Option<Arc<Catalog>>,
     changes: BTreeMap<u64, ChangeRecord>,
@@ -115,17 +115,17 @@ struct Shown {
 impl Feed for Watch {
     async fn next(&mut self) -> Result<Option<Bytes>, String> {
         loop {
-            if self.api.stopping.is_said() {
+            if self.api.stopping.is_triggered() {
                 return Ok(None);
             }
-            let (applied, news) = self.news()?;
-            if !news.is_empty() {
-                self.heard = self.api.environment.clock.now();
-                return Ok(Some(news));
+            let (applied, updates) = self.poll_updates()?;
+            if !updates.is_empty() {
+                self.last_sent = self.api.environment.clock.now();
+                return Ok(Some(updates));
             }
             let now = self.api.environment.clock.now();
-            if now - self.heard >= self.api.limits.heartbeat {
-                self.heard = now;
+            if now - self.last_sent >= self.api.limits.heartbeat {
+                self.last_sent = now;
                 return Ok(Some(self.form.heartbeat()));
             }
             self.wait(applied).await;
@@ -135,31 +135,31 @@ impl Feed for Watch {
 
 impl Watch {
     /// Returns the applied index, and the encoded records of everything that changed since the previous call.
-    fn news(&mut self) -> Result<(Index, Bytes), String> {
+    fn poll_updates(&mut self) -> Result<(Index, Bytes), String> {
         // Read the status first, so that the catalog is never older than the reported index.
         let status = status::of_node(&self.api);
         let catalog = self.api.cluster.catalog();
         let index = Index(status.applied);
-        let mut news = Vec::new();
+        let mut updates = Vec::new();
         let timeless = without_progress(&status);
-        if self.shown.status.as_ref() != Some(&timeless) {
-            self.shown.status = Some(timeless);
-            news.push(Watched::Status {
+        if self.sent.status.as_ref() != Some(&timeless) {
+            self.sent.status = Some(timeless);
+            updates.push(Watched::Status {
                 status: Box::new(status),
             });
         }
         let same = self
-            .shown
+            .sent
             .catalog
             .as_ref()
             .is_some_and(|shown| Arc::ptr_eq(shown, &catalog));
         if !same {
-            self.applications(&catalog, &mut news);
-            self.changes(&catalog, &mut news);
-            self.shown.catalog = Some(catalog);
+            self.applications(&catalog, &mut updates);
+            self.changes(&catalog, &mut updates);
+            self.sent.catalog = Some(catalog);
         }
         let mut out = Vec::new();
-        for watched in news {
+        for watched in updates {
             if self.kinds.contains(watched.kind()) {
                 let record = WatchRecord {
                     index: index.0,
@@ -171,39 +171,39 @@ impl Watch {
         Ok((index, out.into()))
     }
 
-    fn applications(&mut self, catalog: &Catalog, news: &mut Vec<Watched>) {
-        let shown = std::mem::take(&mut self.shown.applications);
+    fn applications(&mut self, catalog: &Catalog, updates: &mut Vec<Watched>) {
+        let shown = std::mem::take(&mut self.sent.applications);
         for (name, application) in &catalog.applications {
             let info = apps::info(catalog, name, application);
             if shown.get(name) != Some(&info) {
-                news.push(Watched::Application {
+                updates.push(Watched::Application {
                     application: Box::new(info.clone()),
                 });
             }
-            self.shown.applications.insert(name.clone(), info);
+            self.sent.applications.insert(name.clone(), info);
         }
     }
 
-    fn changes(&mut self, catalog: &Catalog, news: &mut Vec<Watched>) {
-        let begins = self.shown.catalog.is_none();
-        let shown = std::mem::take(&mut self.shown.changes);
+    fn changes(&mut self, catalog: &Catalog, updates: &mut Vec<Watched>) {
+        let is_first = self.sent.catalog.is_none();
+        let shown = std::mem::take(&mut self.sent.changes);
         for upgrade in catalog.upgrades() {
             let (id, change, _) = upgrade;
             // A blocker includes its duration. Compare records at a fixed time, so that elapsed time alone does not
             // count as an update.
             let timeless = changes::record(catalog, upgrade, Now::default(), self.caller.as_ref());
             let last = change.history.last().map(|event| event.index);
-            let is_news = match begins {
+            let is_updated = match is_first {
                 true => !change.stage.is_final() || self.since.is_some_and(|since| last > Some(since)),
                 false => shown.get(&id.0) != Some(&timeless),
             };
-            if is_news {
+            if is_updated {
                 let record = changes::record(catalog, upgrade, self.api.now(), self.caller.as_ref());
-                news.push(Watched::Change {
+                updates.push(Watched::Change {
                     change: Box::new(record),
                 });
             }
-            self.shown.changes.insert(id.0, timeless);
+            self.sent.changes.insert(id.0, timeless);
         }
     }
 
@@ -224,7 +224,7 @@ impl Watch {
             environment.sleep(FOLLOW_PAUSE).await;
         }
         .fuse();
-        let stopped = api.stopping.said().fuse();
+        let stopped = api.stopping.triggered().fuse();
         let paused = environment.sleep(WATCH_PAUSE.min(api.limits.heartbeat)).fuse();
         futures::pin_mut!(applied, elected, stopped, paused);
         futures::select_biased! {

@@ -12,7 +12,7 @@ use environment::{Clock, Moment};
 use hyper::body::{Body as _, Frame, SizeHint};
 
 /// The minimum interval between permission checks.
-const LOOK_AGAIN: Duration = Duration::from_secs(1);
+const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Wraps a response of unknown length so that its body ends once `may` returns false.
 pub(super) fn while_allowed(
@@ -26,9 +26,9 @@ pub(super) fn while_allowed(
     response.map(|body| {
         Body::new(WhileAllowed {
             body,
-            looked: clock.now(),
+            last_checked: clock.now(),
             clock,
-            may: Box::new(may),
+            is_allowed: Box::new(may),
         })
     })
 }
@@ -36,8 +36,8 @@ pub(super) fn while_allowed(
 struct WhileAllowed {
     body: Body,
     clock: Arc<dyn Clock>,
-    looked: Moment,
-    may: Box<dyn Fn() -> bool + Send>,
+    last_checked: Moment,
+    is_allowed: Box<dyn Fn() -> bool + Send>,
 }
 
 impl hyper::body::Body for WhileAllowed {
@@ -49,9 +49,9 @@ impl hyper::body::Body for WhileAllowed {
         context: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
         let now = self.clock.now();
-        if now - self.looked >= LOOK_AGAIN {
-            self.looked = now;
-            if !(self.may)() {
+        if now - self.last_checked >= RECHECK_INTERVAL {
+            self.last_checked = now;
+            if !(self.is_allowed)() {
                 return Poll::Ready(None);
             }
         }

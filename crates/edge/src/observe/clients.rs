@@ -3,7 +3,7 @@ use std::sync::{Mutex, PoisonError};
 
 /// The maximum number of distinct client releases that are tracked. Clients can report any string, so the rest share
 /// one entry.
-const RELEASES_TOLD: usize = 16;
+const RELEASES_MAX: usize = 16;
 
 /// The number of open binary protocol connections, by the release that each client reports.
 #[derive(Debug, Default)]
@@ -14,8 +14,8 @@ impl Clients {
     #[must_use = "the connection is counted only until the guard is dropped"]
     pub fn hold(&self, binary: &str) -> Connected<'_> {
         let binary = self.with(|clients| {
-            let is_told = clients.contains_key(binary) || clients.len() < RELEASES_TOLD;
-            let binary = if is_told { binary } else { "another" };
+            let is_tracked = clients.contains_key(binary) || clients.len() < RELEASES_MAX;
+            let binary = if is_tracked { binary } else { "another" };
             *clients.entry(binary.to_owned()).or_default() += 1;
             binary.to_owned()
         });
@@ -27,8 +27,8 @@ impl Clients {
         self.with(|clients| clients.clone())
     }
 
-    fn with<T>(&self, look: impl FnOnce(&mut BTreeMap<String, u64>) -> T) -> T {
-        look(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
+    fn with<T>(&self, action: impl FnOnce(&mut BTreeMap<String, u64>) -> T) -> T {
+        action(&mut self.0.lock().unwrap_or_else(PoisonError::into_inner))
     }
 }
 
@@ -66,7 +66,7 @@ mod tests {
         );
         drop((second, third));
         assert_eq!(clients.count(), BTreeMap::new());
-        let many: Vec<_> = (0..RELEASES_TOLD + 5)
+        let many: Vec<_> = (0..RELEASES_MAX + 5)
             .map(|number| clients.hold(&number.to_string()))
             .collect();
         assert_eq!(clients.count().get("another"), Some(&5));

@@ -49,7 +49,7 @@ impl Counted {
         };
         self.stalled = None;
         let bytes = written?;
-        self.observer.measures.sent_bytes.add(bytes as u64);
+        self.observer.metrics.sent_bytes.add(bytes as u64);
         Poll::Ready(Ok(bytes))
     }
 }
@@ -63,7 +63,7 @@ impl AsyncRead for Counted {
         let before = buffer.filled().len();
         ready!(Pin::new(&mut self.stream).poll_read(context, buffer))?;
         let read = buffer.filled().len() - before;
-        self.observer.measures.received_bytes.add(read as u64);
+        self.observer.metrics.received_bytes.add(read as u64);
         Poll::Ready(Ok(()))
     }
 }

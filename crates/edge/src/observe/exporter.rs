@@ -9,8 +9,8 @@ use environment::measure::Rarely;
 use environment::{Environment, timeout};
 
 use super::otlp::{self, Resource};
-use super::{Observer, measures::EdgeMeasures};
-use crate::limits::{EXPORT_BATCH_MAX, EXPORT_FAILURE_AGAIN, EXPORT_PAUSE, EXPORT_TIME_MAX};
+use super::{Observer, measures::EdgeMetrics};
+use crate::limits::{EXPORT_BATCH_MAX, EXPORT_PAUSE, EXPORT_TIME_MAX, EXPORT_WARNING_INTERVAL};
 
 /// The OTLP/HTTP endpoint of an OpenTelemetry collector: `http://HOST:PORT`, optionally with a path that precedes
 /// `/v1/traces`.
@@ -48,10 +48,10 @@ impl FromStr for Endpoint {
             .strip_prefix("http://")
             .ok_or_else(|| invalid("use the form http://HOST:PORT; the usual port is 4318"))?;
         let (address, path) = rest.find('/').map_or((rest, ""), |at| rest.split_at(at));
-        let sound = path
+        let is_valid_path = path
             .bytes()
             .all(|byte| byte.is_ascii_graphic() && byte != b'?' && byte != b'#');
-        if Options::new([address]).check().is_err() || !sound {
+        if Options::new([address]).check().is_err() || !is_valid_path {
             return Err(invalid(
                 "use the form http://HOST:PORT, followed by a plain path if the collector needs one",
             ));
@@ -88,7 +88,7 @@ impl Exporter {
             endpoint,
             observer: Arc::downgrade(observer),
             binary: binary.to_owned(),
-            failures: Rarely::every(EXPORT_FAILURE_AGAIN),
+            failures: Rarely::every(EXPORT_WARNING_INTERVAL),
         }
     }
 
@@ -117,7 +117,7 @@ impl Exporter {
             let sent = self.send(&http, otlp::request(&resource, &batch)).await;
             // The observer is not held during the request, because a slow collector must not keep the node alive.
             if let Some(observer) = self.observer.upgrade() {
-                self.note(&observer.measures, &batch, sent);
+                self.record_result(&observer.metrics, &batch, sent);
             }
         }
     }
@@ -137,23 +137,23 @@ impl Exporter {
     async fn send(&self, http: &Http, body: serde_json::Value) -> Result<Option<(u64, String)>, String> {
         let request =
             HttpRequest::post(&self.endpoint.path, body.to_string()).header("content-type", "application/json");
-        let answer = http.send_to(&self.endpoint.address, &request).await;
-        let answer = answer.map_err(|error| error.to_string())?;
-        match answer.status {
-            200..=299 => Ok(otlp::refused(&answer.body)),
+        let response = http.send_to(&self.endpoint.address, &request).await;
+        let response = response.map_err(|error| error.to_string())?;
+        match response.status {
+            200..=299 => Ok(otlp::parse_partial_success(&response.body)),
             status => Err(format!("the collector responded with status {status}")),
         }
     }
 
-    fn note(&self, measures: &EdgeMeasures, batch: &[Arc<Trace>], sent: Result<Option<(u64, String)>, String>) {
-        let spans = batch.iter().map(|trace| otlp::spans_of(trace)).sum::<u64>();
+    fn record_result(&self, metrics: &EdgeMetrics, batch: &[Arc<Trace>], sent: Result<Option<(u64, String)>, String>) {
+        let spans = batch.iter().map(|trace| otlp::span_count(trace)).sum::<u64>();
         let (dropped, reason) = match sent {
             Ok(None) => (0, String::new()),
             Ok(Some((refused, reason))) => (refused.min(spans), reason),
             Err(reason) => (spans, reason),
         };
-        measures.spans_exported.add(spans - dropped);
-        measures.spans_dropped.add(dropped);
+        metrics.spans_exported.add(spans - dropped);
+        metrics.spans_dropped.add(dropped);
         // A collector may also return a warning for spans that it accepted.
         if (dropped > 0 || !reason.is_empty())
             && let Some(also) = self.failures.happened(self.environment.clock.now())

@@ -9,11 +9,11 @@ use crate::limits::{TRACE_SLOWEST_TIME, TRACES_RECENT_MAX, TRACES_SLOWEST_MAX};
 
 /// The most recent and the slowest traces, retained for display.
 #[derive(Debug, Default)]
-pub(super) struct Kept {
+pub(super) struct TraceStore {
     traces: Mutex<Traces>,
     /// The duration of the fastest retained slow trace, in microseconds, or 0 until the list is full. A faster command
     /// does not need a trace.
-    bar_us: AtomicU64,
+    threshold_us: AtomicU64,
 }
 
 #[derive(Debug, Default)]
@@ -24,32 +24,32 @@ struct Traces {
     recent: VecDeque<Arc<Trace>>,
 }
 
-impl Kept {
+impl TraceStore {
     /// Returns whether a command of this duration may be one of the slowest.
     pub fn is_slow(&self, total_us: u64) -> bool {
-        total_us > self.bar_us.load(Ordering::Relaxed)
+        total_us > self.threshold_us.load(Ordering::Relaxed)
     }
 
     /// Adds a trace to the slowest if it qualifies, and to the recent ones if `recent` is set.
-    pub fn keep(&self, trace: Arc<Trace>, recent: bool, now: Moment) {
+    pub fn insert(&self, trace: Arc<Trace>, recent: bool, now: Moment) {
         let mut traces = self.traces.lock().unwrap_or_else(PoisonError::into_inner);
         if recent {
             traces.recent.push_front(trace.clone());
             traces.recent.truncate(TRACES_RECENT_MAX);
         }
         traces.slowest.retain(|(at, _)| now - *at < TRACE_SLOWEST_TIME);
-        let place = traces
+        let position = traces
             .slowest
             .partition_point(|(_, other)| other.total_us >= trace.total_us);
-        traces.slowest.insert(place, (now, trace));
+        traces.slowest.insert(position, (now, trace));
         traces.slowest.truncate(TRACES_SLOWEST_MAX);
         let full = traces.slowest.len() == TRACES_SLOWEST_MAX;
-        let bar_us = traces
+        let threshold_us = traces
             .slowest
             .last()
             .filter(|_| full)
             .map_or(0, |(_, last)| last.total_us);
-        self.bar_us.store(bar_us, Ordering::Relaxed);
+        self.threshold_us.store(threshold_us, Ordering::Relaxed);
     }
 
     /// Returns the recent traces, and the slowest traces that have not expired.
@@ -93,14 +93,14 @@ mod tests {
 
     #[test]
     fn slowest_traces_raise_the_threshold() {
-        let kept = Kept::default();
+        let kept = TraceStore::default();
         let now = Moment(Duration::from_secs(1));
         for total in 1..=TRACES_SLOWEST_MAX as u64 {
             assert!(kept.is_slow(total));
-            kept.keep(trace(total), false, now);
+            kept.insert(trace(total), false, now);
         }
         assert!(!kept.is_slow(1));
-        kept.keep(trace(1000), true, now);
+        kept.insert(trace(1000), true, now);
         assert!(!kept.is_slow(2), "1000 should have evicted 1");
         let list = kept.list(now);
         assert_eq!(list.slowest.len(), TRACES_SLOWEST_MAX);
@@ -113,15 +113,15 @@ mod tests {
 
     #[test]
     fn slow_traces_expire() {
-        let kept = Kept::default();
+        let kept = TraceStore::default();
         let then = Moment(Duration::from_secs(1));
-        kept.keep(trace(1000), true, then);
+        kept.insert(trace(1000), true, then);
         let later = then + TRACE_SLOWEST_TIME;
         assert!(kept.list(later).slowest.is_empty());
-        kept.keep(trace(5), true, later);
+        kept.insert(trace(5), true, later);
         assert_eq!(totals(&kept.list(later).slowest), [5]);
         assert_eq!(totals(&kept.list(later).recent), [5, 1000]);
-        (0..TRACES_RECENT_MAX).for_each(|_| kept.keep(trace(1), true, later));
+        (0..TRACES_RECENT_MAX).for_each(|_| kept.insert(trace(1), true, later));
         assert_eq!(totals(&kept.list(later).recent), [1; TRACES_RECENT_MAX]);
     }
 }

@@ -8,8 +8,8 @@ use super::clients::Clients;
 
 /// The edge's metrics.
 #[derive(Debug, Default)]
-pub(crate) struct EdgeMeasures {
-    routes: RwLock<BTreeMap<String, Arc<RouteMeasures>>>,
+pub(crate) struct EdgeMetrics {
+    routes: RwLock<BTreeMap<String, Arc<RouteMetrics>>>,
     /// The number of open HTTP connections.
     pub http_open: Gauge,
     pub frames_open: Gauge,
@@ -30,7 +30,7 @@ pub(crate) struct EdgeMeasures {
     /// The number of forwarded requests to which the leader responded.
     pub forwarded: Counter,
     /// The number of forwarded requests that the leader did not execute.
-    pub forwarded_in_vain: Counter,
+    pub forwarded_not_executed: Counter,
     /// The number of forwarded requests whose outcome is unknown.
     pub forwarded_unknown: Counter,
     pub slow_commands: Counter,
@@ -41,37 +41,37 @@ pub(crate) struct EdgeMeasures {
 
 /// The metrics of one HTTP route or one frame type.
 #[derive(Debug)]
-pub(crate) struct RouteMeasures {
-    took: Histogram,
+pub(crate) struct RouteMetrics {
+    latency: Histogram,
     /// Request counts, indexed by status code minus 100.
     statuses: Box<[Counter]>,
 }
 
-impl RouteMeasures {
+impl RouteMetrics {
     /// Records a response. For a streaming response, the duration ends when the response starts.
-    pub fn answered(&self, status: u16, took: Duration) {
-        self.answered_together(1, status, took);
+    pub fn record(&self, status: u16, took: Duration) {
+        self.record_batch(1, status, took);
     }
 
     /// Records `count` requests that arrived and completed as one batch.
-    pub fn answered_together(&self, count: u64, status: u16, took: Duration) {
-        self.took.time_each(took, count);
-        if let Some(answered) = self.statuses.get(usize::from(status).saturating_sub(100)) {
-            answered.add(count);
+    pub fn record_batch(&self, count: u64, status: u16, took: Duration) {
+        self.latency.time_each(took, count);
+        if let Some(counter) = self.statuses.get(usize::from(status).saturating_sub(100)) {
+            counter.add(count);
         }
     }
 }
 
-impl EdgeMeasures {
+impl EdgeMetrics {
     /// Returns the metrics for a route pattern, and creates them on first use.
-    pub fn route(&self, pattern: &str) -> Arc<RouteMeasures> {
+    pub fn route(&self, pattern: &str) -> Arc<RouteMetrics> {
         if let Some(known) = self.routes.read().unwrap_or_else(PoisonError::into_inner).get(pattern) {
             return known.clone();
         }
         let mut routes = self.routes.write().unwrap_or_else(PoisonError::into_inner);
         let fresh = || {
-            Arc::new(RouteMeasures {
-                took: Histogram::seconds(),
+            Arc::new(RouteMetrics {
+                latency: Histogram::seconds(),
                 statuses: (0..500).map(|_| Counter::default()).collect(),
             })
         };
@@ -117,7 +117,7 @@ impl EdgeMeasures {
             "Requests forwarded to the leader, by result.",
         );
         forwarded.of(&[("result", "answered")], self.forwarded.get());
-        forwarded.of(&[("result", "nothing_done")], self.forwarded_in_vain.get());
+        forwarded.of(&[("result", "nothing_done")], self.forwarded_not_executed.get());
         forwarded.of(&[("result", "unknown")], self.forwarded_unknown.get());
         page.counter(
             "seachange_slow_commands_total",
@@ -137,9 +137,9 @@ impl EdgeMeasures {
     fn routes_part(&self, page: &mut Page) {
         let routes = self.routes.read().unwrap_or_else(PoisonError::into_inner).clone();
         let mut requests = page.counter("seachange_requests_total", "Client requests, by route and status.");
-        for (route, measures) in &routes {
+        for (route, metrics) in &routes {
             for (status, count) in (100..)
-                .zip(measures.statuses.iter())
+                .zip(metrics.statuses.iter())
                 .filter(|(_, count)| count.get() > 0)
             {
                 requests.of(&[("route", route), ("status", &i32::to_string(&status))], count.get());
@@ -149,8 +149,8 @@ impl EdgeMeasures {
             "seachange_request_seconds",
             "Time from receiving a request's head to its response, or to the start of a streaming response.",
         );
-        for (route, measures) in &routes {
-            took.shows(&[("route", route)], &measures.took);
+        for (route, metrics) in &routes {
+            took.shows(&[("route", route)], &metrics.latency);
         }
     }
 }

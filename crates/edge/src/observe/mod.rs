@@ -19,20 +19,20 @@ use environment::measure::{Page, Rarely};
 use environment::{Environment, Moment, Network};
 use machine::{Cluster, Index};
 
-use crate::limits::{EXPORT_WAITING_MAX, SLOW_LOG_AGAIN};
-use kept::Kept;
-use measures::EdgeMeasures;
-use notes::{Way, microseconds};
+use crate::limits::{EXPORT_WAITING_MAX, SLOW_LOG_INTERVAL};
+use kept::TraceStore;
+use measures::EdgeMetrics;
+use notes::{Timeline, microseconds};
 
 pub(crate) use counted::Counted;
 pub use exporter::{Endpoint, InvalidEndpoint};
-pub(crate) use measures::RouteMeasures;
+pub(crate) use measures::RouteMetrics;
 pub use notes::EntryTimes;
-pub(crate) use notes::Notes;
+pub(crate) use notes::RequestTimings;
 pub(crate) use parent::Parent;
 
 /// A callback that adds the metrics of other components to the metrics page.
-pub type MorePage = Arc<dyn Fn(&mut Page) + Send + Sync>;
+pub type ExtraMetrics = Arc<dyn Fn(&mut Page) + Send + Sync>;
 /// A callback that returns the times at which an entry proposed by this node reached each stage.
 pub type EntryTimesOf = Arc<dyn Fn(Index) -> EntryTimes + Send + Sync>;
 
@@ -40,7 +40,7 @@ pub type EntryTimesOf = Arc<dyn Fn(Index) -> EntryTimes + Send + Sync>;
 #[derive(Clone)]
 pub struct ObserveOptions {
     /// The source of other components' metrics.
-    pub page: Option<MorePage>,
+    pub page: Option<ExtraMetrics>,
     /// The source of each entry's stage times.
     pub entry_times: Option<EntryTimesOf>,
     /// The duration from which a command is logged as slow, with its stages.
@@ -71,15 +71,15 @@ pub(crate) struct Observer {
     environment: Environment,
     cluster: Arc<dyn Cluster>,
     options: ObserveOptions,
-    pub measures: EdgeMeasures,
-    kept: Kept,
+    pub metrics: EdgeMetrics,
+    trace_store: TraceStore,
     commands: AtomicU64,
     slow_log: Rarely,
     export: Option<mpsc::Sender<Arc<Trace>>>,
 }
 
 /// A command whose response is ready.
-pub(crate) struct Answered<'a> {
+pub(crate) struct CompletedCommand<'a> {
     /// The route's pattern, or the frame type.
     pub route: &'a str,
     pub application: &'a str,
@@ -88,7 +88,7 @@ pub(crate) struct Answered<'a> {
     /// The index of the entry that contains the command.
     pub index: Option<Index>,
     /// Whether the node that forwarded the command requested its trace.
-    pub asked_by_peer: bool,
+    pub requested_by_peer: bool,
     /// The leader's part of the trace, if the command was forwarded.
     pub leader: Option<Trace>,
 }
@@ -111,10 +111,10 @@ impl Observer {
         let observer = Arc::new(Observer {
             environment: environment.clone(),
             cluster,
-            measures: EdgeMeasures::default(),
-            kept: Kept::default(),
+            metrics: EdgeMetrics::default(),
+            trace_store: TraceStore::default(),
             commands: AtomicU64::new(0),
-            slow_log: Rarely::every(SLOW_LOG_AGAIN),
+            slow_log: Rarely::every(SLOW_LOG_INTERVAL),
             export,
             options,
         });
@@ -143,7 +143,7 @@ impl Observer {
         .is(follows);
         page.gauge("seachange_ready", "1 if the node passes its readiness check.")
             .is(ready);
-        self.measures.page(&mut page);
+        self.metrics.page(&mut page);
         if let Some(more) = &self.options.page {
             more(&mut page);
         }
@@ -152,77 +152,77 @@ impl Observer {
 
     /// Returns the retained traces.
     pub fn traces(&self) -> TraceList {
-        self.kept.list(self.now())
+        self.trace_store.list(self.now())
     }
 
     /// Records the completion of a command that arrived at `received`. Returns its trace if the command is sampled,
     /// slow or requested by a peer; for most commands the only cost is reading the clock. Without `notes`, the command
     /// is assumed to have been submitted when it was received.
-    pub fn command_answered(
+    pub fn command_completed(
         &self,
         received: Moment,
-        notes: Option<&Notes>,
-        answered: Answered<'_>,
+        notes: Option<&RequestTimings>,
+        completed: CompletedCommand<'_>,
     ) -> Option<Arc<Trace>> {
         let now = self.now();
         let took = now - received;
         let total_us = microseconds(took);
         let slow = took >= self.options.slow_command;
-        let recent = slow || notes.is_some_and(Notes::is_recorded) || self.is_picked();
-        if !recent && !answered.asked_by_peer && !self.kept.is_slow(total_us) {
+        let recent = slow || notes.is_some_and(RequestTimings::is_recorded) || self.is_sampled();
+        if !recent && !completed.requested_by_peer && !self.trace_store.is_slow(total_us) {
             return None;
         }
         let trace = Arc::new(match notes {
-            Some(notes) => self.trace(notes, &answered, now),
+            Some(notes) => self.trace(notes, &completed, now),
             None => {
-                let notes = Notes::new(received, None, false);
+                let notes = RequestTimings::new(received, None, false);
                 notes.submitted(received);
-                self.trace(&notes, &answered, now)
+                self.trace(&notes, &completed, now)
             }
         });
         if slow {
-            self.measures.slow_commands.increment();
+            self.metrics.slow_commands.increment();
             self.log(&trace, now);
         }
-        self.measures.traces.increment();
-        self.kept.keep(trace.clone(), recent, now);
+        self.metrics.traces.increment();
+        self.trace_store.insert(trace.clone(), recent, now);
         if recent {
             self.export(&trace);
         }
         Some(trace)
     }
 
-    fn is_picked(&self) -> bool {
+    fn is_sampled(&self) -> bool {
         let count = self.commands.fetch_add(1, Ordering::Relaxed);
         count
             .checked_rem(self.options.trace_one_in)
             .is_some_and(|rest| rest == 0)
     }
 
-    fn trace(&self, notes: &Notes, answered: &Answered<'_>, now: Moment) -> Trace {
-        let noted = notes.noted();
-        let here = answered.index.filter(|_| answered.leader.is_none());
+    fn trace(&self, notes: &RequestTimings, completed: &CompletedCommand<'_>, now: Moment) -> Trace {
+        let noted = notes.recorded();
+        let here = completed.index.filter(|_| completed.leader.is_none());
         let times = here.zip(self.options.entry_times.as_ref());
-        let way = Way {
+        let way = Timeline {
             received: notes.received,
             noted: &noted,
             entry: times.map(|(index, of)| of(index)).unwrap_or_default(),
-            leader: answered.leader.as_ref(),
-            answered: now,
+            leader: completed.leader.as_ref(),
+            completed: now,
         };
-        let place = notes.place(&*self.environment.chance);
+        let place = notes.span_context(&*self.environment.chance);
         let total = now - notes.received;
         Trace {
             trace_id: format!("{:032x}", place.trace),
             span_id: format!("{:016x}", place.span),
             parent_span_id: place.parent.map(|span| format!("{span:016x}")),
             node: self.cluster.status().node.0,
-            route: answered.route.to_owned(),
-            application: answered.application.to_owned(),
-            command: answered.command.to_owned(),
-            status: answered.status,
-            index: answered.index.map(|index| index.0),
-            repeated: way.is_repeat() || answered.leader.as_ref().is_some_and(|leader| leader.repeated),
+            route: completed.route.to_owned(),
+            application: completed.application.to_owned(),
+            command: completed.command.to_owned(),
+            status: completed.status,
+            index: completed.index.map(|index| index.0),
+            repeated: way.is_repeat() || completed.leader.as_ref().is_some_and(|leader| leader.repeated),
             received_ms: self
                 .environment
                 .clock
@@ -262,7 +262,7 @@ impl Observer {
         if let Some(export) = &self.export
             && export.try_send(trace.clone()).is_err()
         {
-            self.measures.spans_dropped.add(otlp::spans_of(trace));
+            self.metrics.spans_dropped.add(otlp::span_count(trace));
         }
     }
 }

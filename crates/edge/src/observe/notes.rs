@@ -5,7 +5,7 @@ use client::wire::{StageName, Trace, TraceStage};
 use environment::{Chance, Moment};
 use machine::{NodeId, StageTimes};
 
-use super::parent::{Parent, Place};
+use super::parent::{Parent, SpanContext};
 
 /// The times at which an entry reached each stage on the leader, where known.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -24,17 +24,17 @@ pub struct EntryTimes {
 
 /// The timings that are recorded for a request as it passes through the edge.
 #[derive(Debug)]
-pub(crate) struct Notes {
+pub(crate) struct RequestTimings {
     pub received: Moment,
-    given: Option<Parent>,
+    parent: Option<Parent>,
     /// Whether the client requested a trace.
-    asked: bool,
-    place: OnceLock<Place>,
-    noted: Mutex<Noted>,
+    trace_requested: bool,
+    span_context: OnceLock<SpanContext>,
+    recorded: Mutex<RecordedTimings>,
 }
 
 #[derive(Debug, Default, Clone)]
-pub(super) struct Noted {
+pub(super) struct RecordedTimings {
     /// The time at which the request was last submitted to the cluster.
     pub submitted: Option<Moment>,
     pub waits: Vec<Wait>,
@@ -50,43 +50,43 @@ pub(super) struct Wait {
     pub to: Moment,
 }
 
-impl Notes {
-    pub fn new(received: Moment, given: Option<Parent>, asked: bool) -> Notes {
-        Notes {
+impl RequestTimings {
+    pub fn new(received: Moment, given: Option<Parent>, asked: bool) -> RequestTimings {
+        RequestTimings {
             received,
-            given,
-            asked,
-            place: OnceLock::new(),
-            noted: Mutex::default(),
+            parent: given,
+            trace_requested: asked,
+            span_context: OnceLock::new(),
+            recorded: Mutex::default(),
         }
     }
 
     /// Returns the request's span context, and generates it on first use.
-    pub fn place(&self, chance: &dyn Chance) -> Place {
-        let fresh = || Place {
+    pub fn span_context(&self, rng: &dyn Chance) -> SpanContext {
+        let fresh = || SpanContext {
             sampled: self.is_recorded(),
-            ..Place::of(self.given, chance)
+            ..SpanContext::of(self.parent, rng)
         };
-        *self.place.get_or_init(fresh)
+        *self.span_context.get_or_init(fresh)
     }
 
     /// Returns whether the client requested a trace, or the parent span is sampled.
     pub fn is_recorded(&self) -> bool {
-        self.asked || self.given.is_some_and(|parent| parent.sampled)
+        self.trace_requested || self.parent.is_some_and(|parent| parent.sampled)
     }
 
     /// Records that the request was submitted to the cluster.
     pub fn submitted(&self, at: Moment) {
-        self.note(|noted| noted.submitted = Some(at));
+        self.update(|noted| noted.submitted = Some(at));
     }
 
     /// Records that the request spent an interval in `stage`.
     pub fn waited(&self, stage: StageName, from: Moment, to: Moment) {
-        self.note(|noted| noted.waits.push(Wait { stage, from, to }));
+        self.update(|noted| noted.waits.push(Wait { stage, from, to }));
     }
 
     /// Records the stage times that the leader reported for a forwarded request.
-    pub fn leader_told(&self, leader: NodeId, times: StageTimes) {
+    pub fn record_leader_times(&self, leader: NodeId, times: StageTimes) {
         let mut stages = Vec::new();
         let mut stage = |stage: StageName, from: Option<u64>, to: Option<u64>| {
             if let (Some(from), Some(to)) = (from, to) {
@@ -123,35 +123,35 @@ impl Notes {
             total_us: times.answered,
             stages,
         };
-        self.note(|noted| noted.leader = Some(trace));
+        self.update(|noted| noted.leader = Some(trace));
     }
 
     /// Returns the leader's part of the trace.
-    pub fn of_leader(&self) -> Option<Trace> {
-        self.noted().leader
+    pub fn leader_trace(&self) -> Option<Trace> {
+        self.recorded().leader
     }
 
-    fn note(&self, note: impl FnOnce(&mut Noted)) {
-        note(&mut self.noted.lock().unwrap_or_else(PoisonError::into_inner));
+    fn update(&self, note: impl FnOnce(&mut RecordedTimings)) {
+        note(&mut self.recorded.lock().unwrap_or_else(PoisonError::into_inner));
     }
 
-    pub(super) fn noted(&self) -> Noted {
-        self.noted.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    pub(super) fn recorded(&self) -> RecordedTimings {
+        self.recorded.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 }
 
 /// The timings from which a request's stages are computed.
-pub(super) struct Way<'a> {
+pub(super) struct Timeline<'a> {
     pub received: Moment,
-    pub noted: &'a Noted,
+    pub noted: &'a RecordedTimings,
     /// The times of the entry that contains the command, if this node proposed it.
     pub entry: EntryTimes,
     /// The leader's part of the trace.
     pub leader: Option<&'a Trace>,
-    pub answered: Moment,
+    pub completed: Moment,
 }
 
-impl Way<'_> {
+impl Timeline<'_> {
     /// Returns whether the entry was applied before the request arrived, which means that the request was a retry and
     /// received the original reply.
     pub fn is_repeat(&self) -> bool {
@@ -171,7 +171,7 @@ impl Way<'_> {
         };
         let first_wait = self.noted.waits.first().map(|wait| wait.from);
         let routed = [self.noted.submitted, first_wait].into_iter().flatten().min();
-        stage(StageName::Routed, self.received, routed.unwrap_or(self.answered));
+        stage(StageName::Routed, self.received, routed.unwrap_or(self.completed));
         for wait in &self.noted.waits {
             stage(wait.stage, wait.from, wait.to);
         }
@@ -193,7 +193,7 @@ impl Way<'_> {
             if let (Some(begun), Some(applied)) = (entry.apply_begun, entry.applied) {
                 stage(StageName::Waited, ready, begun);
                 stage(StageName::Applied, begun, applied);
-                stage(StageName::Answered, applied, self.answered);
+                stage(StageName::Answered, applied, self.completed);
             }
         }
         stages.extend(self.leaders_stages());
@@ -204,8 +204,8 @@ impl Way<'_> {
     /// Returns the leader's stages. The leader has a different clock, so they are centered within the forwarding
     /// interval.
     fn leaders_stages(&self) -> Vec<TraceStage> {
-        let passed_on = self.noted.waits.iter().rfind(|wait| wait.stage == StageName::Forwarded);
-        let (Some(wait), Some(leader)) = (passed_on, self.leader) else {
+        let forwarded = self.noted.waits.iter().rfind(|wait| wait.stage == StageName::Forwarded);
+        let (Some(wait), Some(leader)) = (forwarded, self.leader) else {
             return Vec::new();
         };
         let spare = microseconds(wait.to - wait.from).saturating_sub(leader.total_us);
@@ -251,15 +251,15 @@ mod tests {
 
     #[test]
     fn leader_command_has_no_routing_waits() {
-        let notes = Notes::new(at(1000), None, false);
+        let notes = RequestTimings::new(at(1000), None, false);
         notes.submitted(at(1100));
-        let noted = notes.noted();
-        let way = Way {
+        let noted = notes.recorded();
+        let way = Timeline {
             received: notes.received,
             noted: &noted,
             entry: entry(),
             leader: None,
-            answered: at(2700),
+            completed: at(2700),
         };
         assert!(!way.is_repeat());
         let expected = [
@@ -276,15 +276,15 @@ mod tests {
 
     #[test]
     fn retry_omits_entry_stages() {
-        let notes = Notes::new(at(5000), None, false);
+        let notes = RequestTimings::new(at(5000), None, false);
         notes.submitted(at(5100));
-        let noted = notes.noted();
-        let way = Way {
+        let noted = notes.recorded();
+        let way = Timeline {
             received: notes.received,
             noted: &noted,
             entry: entry(),
             leader: None,
-            answered: at(5900),
+            completed: at(5900),
         };
         assert!(way.is_repeat());
         assert_eq!(shown(&way.stages()), ["routed 0+100"]);
@@ -292,7 +292,7 @@ mod tests {
 
     #[test]
     fn leader_stages_fit_in_forwarding_interval() {
-        let notes = Notes::new(at(0), None, false);
+        let notes = RequestTimings::new(at(0), None, false);
         notes.submitted(at(10));
         notes.waited(StageName::Held, at(20), at(120));
         notes.submitted(at(120));
@@ -317,13 +317,13 @@ mod tests {
                 us: 60,
             }],
         };
-        let noted = notes.noted();
-        let way = Way {
+        let noted = notes.recorded();
+        let way = Timeline {
             received: notes.received,
             noted: &noted,
             entry: EntryTimes::default(),
             leader: Some(&leader),
-            answered: at(1200),
+            completed: at(1200),
         };
         let expected = ["routed 0+20", "held 20+100", "forwarded 130+1000", "queued at 2 280+60"];
         assert_eq!(shown(&way.stages()), expected);

@@ -21,7 +21,7 @@ pub(super) struct Resource {
 }
 
 /// Returns the number of spans that are exported for a trace.
-pub(super) fn spans_of(trace: &Trace) -> u64 {
+pub(super) fn span_count(trace: &Trace) -> u64 {
     own_stages(trace).count() as u64 + 1
 }
 
@@ -55,9 +55,9 @@ pub(super) fn request(resource: &Resource, traces: &[Arc<Trace>]) -> Value {
 
 /// Parses a 200 response for a partial success. Returns the number of rejected spans and the collector's message, or
 /// `None` if it reports neither.
-pub(super) fn refused(answer: &[u8]) -> Option<(u64, String)> {
-    let answer = json::parse(answer).ok()?;
-    let partial = answer.get("partialSuccess")?;
+pub(super) fn parse_partial_success(response: &[u8]) -> Option<(u64, String)> {
+    let response = json::parse(response).ok()?;
+    let partial = response.get("partialSuccess")?;
     let rejected = partial.get("rejectedSpans");
     let rejected = rejected.and_then(|count| count.as_u64().or_else(|| count.as_str()?.parse().ok()));
     let message = partial.get("errorMessage").and_then(Value::as_str).unwrap_or_default();
@@ -94,10 +94,10 @@ fn spans(trace: &Trace) -> Vec<Value> {
     if let Some(parent) = &trace.parent_span_id {
         root["parentSpanId"] = json!(parent);
     }
-    let stages = own_stages(trace).map(|(place, stage)| {
+    let stages = own_stages(trace).map(|(position, stage)| {
         json!({
             "traceId": trace.trace_id,
-            "spanId": stage_span(&trace.span_id, place),
+            "spanId": stage_span(&trace.span_id, position),
             "parentSpanId": trace.span_id,
             "name": stage.stage.name(),
             "kind": KIND_INTERNAL,
@@ -112,9 +112,9 @@ fn spans(trace: &Trace) -> Vec<Value> {
 
 /// Derives a stage's span id from the request's span id and the stage's position. It only has to be unique within the
 /// trace.
-fn stage_span(span: &str, place: usize) -> String {
+fn stage_span(span: &str, position: usize) -> String {
     let number = u64::from_str_radix(span, 16).unwrap_or_default();
-    let moved = number ^ (place as u64 + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15);
+    let moved = number ^ (position as u64 + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15);
     format!("{:016x}", moved.max(1))
 }
 
@@ -132,9 +132,9 @@ mod tests {
 
     #[test]
     fn partial_success_is_parsed() {
-        let check = |answer: &str, expected: Option<(u64, &str)>| {
+        let check = |response: &str, expected: Option<(u64, &str)>| {
             let expected = expected.map(|(count, why)| (count, why.to_owned()));
-            assert_eq!(refused(answer.as_bytes()), expected, "{answer}");
+            assert_eq!(parse_partial_success(response.as_bytes()), expected, "{response}");
         };
         check("", None);
         check("{}", None);

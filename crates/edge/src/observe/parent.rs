@@ -5,7 +5,7 @@ use axum::http::HeaderMap;
 
 /// The span context of a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Place {
+pub(crate) struct SpanContext {
     pub trace: u128,
     /// The caller's span.
     pub parent: Option<u64>,
@@ -15,19 +15,19 @@ pub(crate) struct Place {
     pub sampled: bool,
 }
 
-impl Place {
+impl SpanContext {
     /// Continues the caller's trace, or starts a new one if the caller sent no valid parent.
-    pub fn of(given: Option<Parent>, chance: &dyn Chance) -> Place {
+    pub fn of(given: Option<Parent>, rng: &dyn Chance) -> SpanContext {
         // An all-zero id is invalid in this format.
-        let number = || chance.next_u64().max(1);
+        let number = || rng.next_u64().max(1);
         match given {
-            Some(parent) => Place {
+            Some(parent) => SpanContext {
                 trace: parent.trace,
                 parent: Some(parent.span),
                 span: number(),
                 sampled: parent.sampled,
             },
-            None => Place {
+            None => SpanContext {
                 trace: (u128::from(number()) << 64) | u128::from(number()),
                 parent: None,
                 span: number(),
@@ -70,17 +70,17 @@ impl Parent {
         let mut parts = text.split('-');
         let mut hex = |digits: usize| {
             let part = parts.next()?;
-            let sound = part.len() == digits
+            let is_valid = part.len() == digits
                 && part
                     .bytes()
                     .all(|byte| byte.is_ascii_hexdigit() && !byte.is_ascii_uppercase());
-            sound.then(|| u128::from_str_radix(part, 16).ok()).flatten()
+            is_valid.then(|| u128::from_str_radix(part, 16).ok()).flatten()
         };
         let (version, trace, span, flags) = (hex(2)?, hex(32)?, hex(16)?, hex(2)?);
         // Later versions may add fields, but version 0 has no more.
         let ends = parts.next().is_none() || version > 0;
-        let sound = version != 0xff && trace != 0 && span != 0 && ends;
-        sound.then_some(Parent {
+        let is_valid = version != 0xff && trace != 0 && span != 0 && ends;
+        is_valid.then_some(Parent {
             trace,
             span: span as u64,
             sampled: flags & 1 == 1,
@@ -105,7 +105,7 @@ mod tests {
         let text = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01";
         let parent = Parent::parse(text).unwrap();
         assert_eq!(parent.span, 0x00f0_67aa_0ba9_02b7);
-        let place = Place::of(Some(parent), &Fixed);
+        let place = SpanContext::of(Some(parent), &Fixed);
         assert_eq!(place.parent, Some(parent.span));
         assert_eq!(
             place.to_header(),
@@ -133,7 +133,7 @@ mod tests {
         }
         let later = "cc-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-00-what-comes";
         assert_eq!(Parent::parse(later).map(|parent| parent.sampled), Some(false));
-        let fresh = Place::of(None, &Fixed);
+        let fresh = SpanContext::of(None, &Fixed);
         assert_eq!((fresh.parent, fresh.sampled), (None, false));
     }
 }

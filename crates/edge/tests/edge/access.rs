@@ -3,17 +3,17 @@
 use client::wire::Code;
 use client::wire::frames::{FromClient, FromServer, Get, Hello, Secret};
 use credentials::TokenText;
-use edge::limits::{REFUSALS_LOGGED_MAX, UNSIGNED_SHARE};
+use edge::limits::{REFUSALS_LOGGED_MAX, UNAUTHENTICATED_SLOTS_DIVISOR};
 use edge::{EdgeOptions, Limits};
 use machine::{ANONYMOUS, Catalog, Digest, Holder, Level, ReadError, ScramKeys, TimeMs, Token, TokenId};
 use tokio::io::AsyncReadExt;
 
 use crate::fake::Fake;
-use crate::framer::{Framer, hello};
-use crate::{Served, limits, serve_with};
+use crate::framer::{FrameClient, hello};
+use crate::{TestEdge, limits, serve_with};
 
 /// Serves a cluster in which anonymous clients have the `reader` role.
-async fn readable(connections_max: u32) -> Served {
+async fn readable(connections_max: u32) -> TestEdge {
     let fake = Fake::leading();
     fake.put_row("accounts", "ada", "1");
     fake.change_with(|state| {
@@ -39,7 +39,7 @@ async fn readable(connections_max: u32) -> Served {
 }
 
 /// Makes the node lag, so that the next read catches up and finds all roles revoked.
-fn lag(served: &Served) {
+fn lag(served: &TestEdge) {
     served.fake.change_with(|state| {
         let mut later = state.catalog.clone();
         later.cluster.access.given.clear();
@@ -50,12 +50,12 @@ fn lag(served: &Served) {
 #[tokio::test]
 async fn read_uses_permissions_after_catching_up() {
     let (served, row) = (readable(8).await, "/v1/apps/ledger/tables/accounts/rows/ada");
-    assert_eq!(served.browser.get(row).await.status, 200);
+    assert_eq!(served.http.get(row).await.status, 200);
     lag(&served);
-    assert_eq!(served.browser.get(row).await.problem(), (401, "unauthenticated".into()));
+    assert_eq!(served.http.get(row).await.problem(), (401, "unauthenticated".into()));
 
     let served = readable(8).await;
-    let (mut framer, _) = Framer::connect(&served.browser).await;
+    let (mut framer, _) = FrameClient::connect(&served.http).await;
     lag(&served);
     let get = Get {
         application: "ledger".into(),
@@ -64,7 +64,7 @@ async fn read_uses_permissions_after_catching_up() {
         stale: false,
     };
     for request in [FromClient::Get(get), FromClient::OpenSession] {
-        let answer = framer.ask(1, request).await;
+        let answer = framer.request(1, request).await;
         assert!(
             matches!(&answer, FromServer::Error(error) if error.code == Code::Unauthenticated),
             "{answer:?}"
@@ -93,10 +93,10 @@ fn with_bob(mut catalog: Catalog, token: &TokenText, roles: &[&str]) -> Catalog 
 }
 
 /// Returns the error code, if any, when the token is used for an HTTP row read or a binary protocol handshake.
-async fn refusal(served: &Served, token: &TokenText, is_framed: bool) -> Option<Code> {
+async fn refusal(served: &TestEdge, token: &TokenText, is_framed: bool) -> Option<Code> {
     if is_framed {
         let token = Some(Secret(token.reveal()));
-        return match Framer::greet(&served.browser, Hello { token, ..hello() }).await.1 {
+        return match FrameClient::greet(&served.http, Hello { token, ..hello() }).await.1 {
             FromServer::Error(error) => Some(error.code),
             _ => None,
         };
@@ -105,10 +105,7 @@ async fn refusal(served: &Served, token: &TokenText, is_framed: bool) -> Option<
         "/v1/apps/ledger/tables/accounts/rows/ada",
         format!("Bearer {}", token.reveal()),
     );
-    let answer = served
-        .browser
-        .call("GET", row, &[("authorization", &bearer)], b"")
-        .await;
+    let answer = served.http.call("GET", row, &[("authorization", &bearer)], b"").await;
     (answer.status != 200).then(|| serde_json::from_value(answer.json()["code"].clone()).unwrap())
 }
 
@@ -154,7 +151,7 @@ async fn logged_denials_are_limited_per_principal() {
     let served = readable(64).await;
     let mut last = 0;
     for _ in 0..=REFUSALS_LOGGED_MAX {
-        last = served.browser.post("/v1/apps/ledger/remove", "{}").await.status;
+        last = served.http.post("/v1/apps/ledger/remove", "{}").await.status;
     }
     assert_eq!(
         (served.fake.state.lock().bodies.len(), last),
@@ -164,13 +161,13 @@ async fn logged_denials_are_limited_per_principal() {
 
 #[tokio::test]
 async fn unauthenticated_connections_use_quarter_of_slots() {
-    let served = readable(2 * UNSIGNED_SHARE).await;
+    let served = readable(2 * UNAUTHENTICATED_SLOTS_DIVISOR).await;
     let mut signed_in = Vec::new();
     for _ in 0..4 {
-        signed_in.push(Framer::connect(&served.browser).await);
+        signed_in.push(FrameClient::connect(&served.http).await);
     }
-    let _silent = [served.browser.connect().await, served.browser.connect().await];
+    let _silent = [served.http.connect().await, served.http.connect().await];
     // This connection is over the limit and is closed at once. The silent ones would eventually receive a timeout error
     // instead.
-    assert_eq!(served.browser.connect().await.read(&mut [0]).await.unwrap(), 0);
+    assert_eq!(served.http.connect().await.read(&mut [0]).await.unwrap(), 0);
 }

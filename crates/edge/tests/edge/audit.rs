@@ -10,10 +10,10 @@ use machine::{
 use serde_json::json;
 
 use crate::fake::{Fake, ME, change};
-use crate::{Served, serve};
+use crate::{TestEdge, serve};
 
 /// Serves a cluster in which `anonymous` may see the status and nothing else that these tests request.
-async fn restricted() -> Served {
+async fn restricted() -> TestEdge {
     let fake = Fake::leading();
     fake.change_with(|state| {
         state.catalog.changes.insert(ChangeId(9), change(Stage::Preparing));
@@ -27,10 +27,10 @@ async fn restricted() -> Served {
 }
 
 /// Sends a request that must be rejected, and returns the only entry that the node proposed.
-async fn proposed(served: &Served, method: &str, path: &str, body: &str) -> Body {
+async fn proposed(served: &TestEdge, method: &str, path: &str, body: &str) -> Body {
     let rejection = Ok(refused("permission_denied", "rejected by apply"));
     served.fake.change_with(|state| state.decisions.push_back(rejection));
-    let response = served.browser.call(method, path, &[], body.as_bytes()).await;
+    let response = served.http.call(method, path, &[], body.as_bytes()).await;
     assert_eq!(response.problem(), (401, "unauthenticated".into()), "{path}");
     let mut entries = served.fake.change_with(|state| std::mem::take(&mut state.bodies));
     assert_eq!(entries.len(), 1, "{path}");
@@ -65,7 +65,7 @@ async fn large_requests_make_small_entries() {
 #[tokio::test]
 async fn accepted_entry_is_not_reported_as_rejected() {
     // The fake accepts every entry, as apply does if the caller has just been granted the permission.
-    let response = restricted().await.browser.post("/v1/apps/ledger/purge", "").await;
+    let response = restricted().await.http.post("/v1/apps/ledger/purge", "").await;
     assert_eq!(response.problem().1, "outcome_unknown");
 }
 

@@ -5,10 +5,10 @@ use serde_json::{Value, json};
 
 use edge::limits::{BATCH_BYTES_MAX, BATCH_COMMANDS_MAX};
 
-use crate::browser::Answer;
+use crate::browser::TestResponse;
 use crate::fake::{Fake, ME, OTHER, node};
-use crate::routing::{pair, patient};
-use crate::{Served, serve, serve_with};
+use crate::routing::{long_hold_options, pair};
+use crate::{TestEdge, serve, serve_with};
 
 const BATCH: &str = "/v1/apps/ledger/commands";
 const LINES: (&str, &str) = ("Content-Type", "application/x-ndjson");
@@ -19,13 +19,13 @@ fn lines(commands: &[&str]) -> String {
     commands.iter().enumerate().map(line).collect()
 }
 
-async fn send(served: &Served, headers: &[(&str, &str)], body: &str) -> Answer {
+async fn send(served: &TestEdge, headers: &[(&str, &str)], body: &str) -> TestResponse {
     let headers: Vec<(&str, &str)> = headers.iter().copied().chain([LINES]).collect();
-    served.browser.call("POST", BATCH, &headers, body.as_bytes()).await
+    served.http.call("POST", BATCH, &headers, body.as_bytes()).await
 }
 
 /// Returns the line number, the outcome, and the error code or reply of each result in the response.
-fn outcomes(answer: &Answer) -> Vec<(u64, String, String)> {
+fn outcomes(answer: &TestResponse) -> Vec<(u64, String, String)> {
     assert_eq!(answer.status, 200, "{}", answer.text());
     let text = answer.text();
     let read = |line: &str| {
@@ -94,7 +94,7 @@ async fn commands_get_consecutive_sequence_numbers() {
 async fn batch_runs_concurrently_and_streams_results() {
     let served = serve(Fake::leading()).await;
     let body = lines(&["transfer", "wait", "transfer"]);
-    let mut open = served.browser.open("POST", BATCH, &[LINES], body.as_bytes()).await;
+    let mut open = served.http.open("POST", BATCH, &[LINES], body.as_bytes()).await;
     assert!(open.record().await.unwrap().contains("\"line\":1"));
     assert_eq!(
         served.fake.state.lock().requests.len(),
@@ -147,7 +147,7 @@ async fn malformed_line_rejects_whole_batch() {
         assert_eq!(answer.problem(), (400, "malformed".into()), "{headers:?}");
     }
     let answer = served
-        .browser
+        .http
         .call("POST", "/v1/apps/No!/commands", &[LINES], good.as_bytes())
         .await;
     assert_eq!(answer.problem(), (404, "unknown_application".into()));
@@ -177,7 +177,7 @@ async fn unsupported_content_type_is_rejected() {
     let body = lines(&["transfer"]);
     let call = async |target: &str, kind: &str| {
         served
-            .browser
+            .http
             .call("POST", target, &[("Content-Type", kind)], body.as_bytes())
             .await
     };
@@ -188,7 +188,7 @@ async fn unsupported_content_type_is_rejected() {
             "{kind}"
         );
     }
-    let answer = served.browser.post(BATCH, &body).await;
+    let answer = served.http.post(BATCH, &body).await;
     assert_eq!(answer.problem(), (415, "unsupported_media_type".into()));
     assert_eq!(call(BATCH, "Application/X-NDJSON; charset=utf-8").await.status, 200);
     let command = "/v1/apps/ledger/commands/transfer";
@@ -250,7 +250,7 @@ async fn follower_forwards_batch_to_leader() {
 async fn follower_streams_leader_results_immediately() {
     let (follower, leader) = pair().await;
     let body = lines(&["transfer", "wait"]);
-    let mut open = follower.browser.open("POST", BATCH, &[LINES], body.as_bytes()).await;
+    let mut open = follower.http.open("POST", BATCH, &[LINES], body.as_bytes()).await;
     assert!(open.record().await.unwrap().contains("\"line\":1"));
     leader.fake.gate.add_permits(1);
     assert!(open.record().await.unwrap().contains("\"line\":2"));
@@ -262,7 +262,7 @@ async fn leaderless_batch_is_held_then_rejected() {
     let answer = send(&served, &[], &lines(&["transfer", "transfer"])).await;
     assert_eq!(answer.problem(), (503, "no_leader".into()));
 
-    let served = serve_with(Fake::following(None), patient()).await;
+    let served = serve_with(Fake::following(None), long_hold_options()).await;
     let held = lines(&["transfer", "transfer"]);
     let held = send(&served, &[], &held);
     let elected = async {
@@ -275,7 +275,7 @@ async fn leaderless_batch_is_held_then_rejected() {
 
 #[tokio::test]
 async fn batch_resumes_at_first_unexecuted_command() {
-    let served = serve_with(Fake::leading(), patient()).await;
+    let served = serve_with(Fake::leading(), long_hold_options()).await;
     // Leadership is lost after the first command, and regained before the next attempt.
     served.fake.state.lock().submits.extend([
         Ok(machine::Reply {
@@ -364,7 +364,7 @@ async fn leader_failure_retries_or_reports_unknown() {
         let (follower, leader) = pair().await;
         let body = lines(&["transfer", "wait"]);
         let headers: Vec<(&str, &str)> = headers.iter().copied().chain([LINES]).collect();
-        let mut open = follower.browser.open("POST", BATCH, &headers, body.as_bytes()).await;
+        let mut open = follower.http.open("POST", BATCH, &headers, body.as_bytes()).await;
         let first: Value = serde_json::from_str(&open.record().await.unwrap()).unwrap();
         assert_eq!((&first["line"], &first["outcome"]), (&json!(1), &json!("applied")));
         follower.fake.gate.add_permits(1);

@@ -25,7 +25,7 @@ impl<F: Fn() -> State + Send + Sync> Topics for Groups<F> {
         (Index(10), self.0())
     }
 
-    fn silent(&self) -> BTreeSet<NodeId> {
+    fn unresponsive_members(&self) -> BTreeSet<NodeId> {
         BTreeSet::new()
     }
 

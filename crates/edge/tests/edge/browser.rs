@@ -6,13 +6,13 @@ use std::net::SocketAddr;
 use environment::{Environment, Stream};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 
-pub struct Answer {
+pub struct TestResponse {
     pub status: u16,
     pub headers: BTreeMap<String, String>,
     pub body: Vec<u8>,
 }
 
-impl Answer {
+impl TestResponse {
     pub fn text(&self) -> String {
         String::from_utf8_lossy(&self.body).into_owned()
     }
@@ -38,19 +38,19 @@ impl Answer {
 }
 
 /// A response of which only the head has been read.
-pub struct Open {
+pub struct StreamingResponse {
     pub status: u16,
     pub headers: BTreeMap<String, String>,
     stream: BufReader<Box<dyn Stream>>,
     chunk: Vec<u8>,
 }
 
-pub struct Browser {
+pub struct HttpClient {
     pub environment: Environment,
     pub address: SocketAddr,
 }
 
-impl Browser {
+impl HttpClient {
     pub async fn connect(&self) -> Box<dyn Stream> {
         self.environment
             .network
@@ -59,30 +59,37 @@ impl Browser {
             .unwrap()
     }
 
-    pub async fn get(&self, target: &str) -> Answer {
+    pub async fn get(&self, target: &str) -> TestResponse {
         self.call("GET", target, &[], b"").await
     }
 
-    pub async fn post(&self, target: &str, body: &str) -> Answer {
+    pub async fn post(&self, target: &str, body: &str) -> TestResponse {
         self.call("POST", target, &[], body.as_bytes()).await
     }
 
-    pub async fn call(&self, method: &str, target: &str, headers: &[(&str, &str)], body: &[u8]) -> Answer {
-        let answer = self.open(method, target, headers, body).await.whole().await;
+    pub async fn call(&self, method: &str, target: &str, headers: &[(&str, &str)], body: &[u8]) -> TestResponse {
+        let answer = self.open(method, target, headers, body).await.read_to_end().await;
         crate::description::check_documented(method, target, &answer);
         answer
     }
 
     /// Sends a `GET` with the given `Host` header.
-    pub async fn under(&self, host: &str, target: &str) -> Answer {
-        self.ask(host, "GET", target, &[], b"").await.whole().await
+    pub async fn get_with_host(&self, host: &str, target: &str) -> TestResponse {
+        self.send(host, "GET", target, &[], b"").await.read_to_end().await
     }
 
-    pub async fn open(&self, method: &str, target: &str, headers: &[(&str, &str)], body: &[u8]) -> Open {
-        self.ask("localhost", method, target, headers, body).await
+    pub async fn open(&self, method: &str, target: &str, headers: &[(&str, &str)], body: &[u8]) -> StreamingResponse {
+        self.send("localhost", method, target, headers, body).await
     }
 
-    async fn ask(&self, host: &str, method: &str, target: &str, headers: &[(&str, &str)], body: &[u8]) -> Open {
+    async fn send(
+        &self,
+        host: &str,
+        method: &str,
+        target: &str,
+        headers: &[(&str, &str)],
+        body: &[u8],
+    ) -> StreamingResponse {
         let mut stream = self.connect().await;
         let mut head = format!(
             "{method} {target} HTTP/1.1\r\nhost: {host}\r\nconnection: close\r\ncontent-length: {}\r\n",
@@ -95,12 +102,12 @@ impl Browser {
         stream.write_all(head.as_bytes()).await.unwrap();
         // A server that rejects the request early may close the connection before the whole body is written.
         let _ = stream.write_all(body).await;
-        Open::read(stream).await
+        StreamingResponse::read(stream).await
     }
 }
 
-impl Open {
-    pub async fn read(stream: Box<dyn Stream>) -> Open {
+impl StreamingResponse {
+    pub async fn read(stream: Box<dyn Stream>) -> StreamingResponse {
         let mut stream = BufReader::new(stream);
         let mut line = String::new();
         stream.read_line(&mut line).await.unwrap();
@@ -119,7 +126,7 @@ impl Open {
                 None => break,
             };
         }
-        Open {
+        StreamingResponse {
             status,
             headers,
             stream,
@@ -128,7 +135,7 @@ impl Open {
     }
 
     /// Reads the body to its end.
-    pub async fn whole(mut self) -> Answer {
+    pub async fn read_to_end(mut self) -> TestResponse {
         let mut body = Vec::new();
         match self.headers.get("content-length").cloned() {
             Some(length) => {
@@ -141,7 +148,7 @@ impl Open {
                 }
             }
         }
-        Answer {
+        TestResponse {
             status: self.status,
             headers: self.headers,
             body,

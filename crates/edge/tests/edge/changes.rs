@@ -2,9 +2,9 @@ use std::sync::Arc;
 
 use edge::EdgeOptions;
 use machine::{
-    AutomaticRevert, Body, Catalog, Change, ChangeId, Code, Contract, Decision, Digest, Failure, FailureCode, Guarded,
-    Index, Level, MeterNumber, Miscast, NodeId, PlanGuarded, Raise, ReadError, Readiness, RevertCause, Safeguards,
-    Stage, Step, Stop, Subject, TimeMs,
+    AutomaticRevert, Body, Catalog, Change, ChangeId, Code, Contract, Decision, Digest, Failure, FailureCode, Index,
+    Level, MeterNumber, NodeId, PlanGuarded, Raise, ReadError, Readiness, RevertCause, SafeguardState, Safeguards,
+    Stage, Step, Stop, Subject, TimeMs, TransformError,
 };
 use serde_json::{Value, json};
 
@@ -20,7 +20,7 @@ async fn plan_is_logged_and_listed() {
     let served = serve(Fake::leading()).await;
     let digest = Digest::of(b"module");
     let answer = served
-        .browser
+        .http
         .post("/v1/changes", &plan(json!({"module": digest.to_string()})).to_string())
         .await;
     assert_eq!(answer.json(), json!({"change": 11}));
@@ -48,7 +48,7 @@ async fn plan_is_logged_and_listed() {
             meter: MeterNumber(1)
         }
     );
-    let shown = served.browser.get("/v1/changes/11").await.json();
+    let shown = served.http.get("/v1/changes/11").await.json();
     assert_eq!(
         (&shown["id"], &shown["stage"], &shown["kind"]),
         (&json!(11), &json!("preparing"), &json!("application"))
@@ -59,11 +59,11 @@ async fn plan_is_logged_and_listed() {
         "no voter has reported: {shown}"
     );
     assert_eq!(shown["blockers"][0]["name"], "one");
-    let list = served.browser.get("/v1/changes").await.json();
+    let list = served.http.get("/v1/changes").await.json();
     assert_eq!((&list["index"], &list["changes"][0]["id"]), (&json!(11), &json!(11)));
-    let answer = served.browser.get("/v1/changes/12").await;
+    let answer = served.http.get("/v1/changes/12").await;
     assert_eq!(answer.problem(), (404, "unknown_change".into()));
-    let answer = served.browser.get("/v1/changes/x").await;
+    let answer = served.http.get("/v1/changes/x").await;
     assert_eq!(answer.problem(), (400, "malformed".into()));
 }
 
@@ -82,7 +82,7 @@ async fn all_endpoint_lists_every_change_kind() {
         let changes = [(ChangeId(9), change(Stage::Switched)), (ChangeId(10), raise)];
         state.catalog.changes = changes.into();
     });
-    let all = served.browser.get("/v1/changes/all").await.json();
+    let all = served.http.get("/v1/changes/all").await.json();
     let shown: Vec<_> = (0..2)
         .map(|place| {
             let change = &all["changes"][place];
@@ -96,7 +96,7 @@ async fn all_endpoint_lists_every_change_kind() {
     assert_eq!(shown, expected, "{all}");
     assert_eq!(all["changes"][2], Value::Null);
     // Clients of the first release know only application changes.
-    let list = served.browser.get("/v1/changes").await.json();
+    let list = served.http.get("/v1/changes").await.json();
     assert_eq!(
         (&list["changes"][0]["id"], &list["changes"][1]),
         (&json!(9), &Value::Null)
@@ -108,11 +108,7 @@ async fn dry_run_reports_checks_without_writing() {
     let served = serve(Fake::leading()).await;
     let digest = Digest::of(b"module");
     let plan = plan(json!({"module": digest.to_string()}));
-    let found = served
-        .browser
-        .post("/v1/changes/dry-run", &plan.to_string())
-        .await
-        .json();
+    let found = served.http.post("/v1/changes/dry-run", &plan.to_string()).await.json();
     let names = |of: &str, part: &str| -> Vec<String> {
         let list = found[of].as_array().unwrap();
         list.iter().map(|one| one[part].as_str().unwrap().to_owned()).collect()
@@ -130,7 +126,7 @@ async fn dry_run_reports_checks_without_writing() {
     let mut dropping = plan.clone();
     dropping["manifest"]["commands"] = json!([{"name": "open"}]);
     let found = served
-        .browser
+        .http
         .post("/v1/changes/dry-run", &dropping.to_string())
         .await
         .json();
@@ -141,25 +137,25 @@ async fn dry_run_reports_checks_without_writing() {
     let mut unnamed = plan.clone();
     unnamed["manifest"]["application"] = json!("No Name");
     let found = served
-        .browser
+        .http
         .post("/v1/changes/dry-run", &unnamed.to_string())
         .await
         .json();
     assert_eq!(found["forecast"], "blocked");
-    let answer = served.browser.post("/v1/changes/dry-run", "{}").await;
+    let answer = served.http.post("/v1/changes/dry-run", "{}").await;
     assert_eq!(answer.problem(), (400, "malformed".into()));
     // Arrays are rejected, because serde would fill the fields by position.
     let mut positional = plan.clone();
     positional["rehearse"] = json!([]);
     for body in [positional.to_string(), "[]".to_owned()] {
-        let answer = served.browser.post("/v1/changes/dry-run", &body).await;
+        let answer = served.http.post("/v1/changes/dry-run", &body).await;
         assert_eq!(answer.problem(), (400, "malformed".into()), "{body}");
     }
 }
 
 #[tokio::test]
 async fn plan_with_uncompilable_program_is_rejected() {
-    let compiled = |error: Option<Miscast>| {
+    let compiled = |error: Option<TransformError>| {
         move |_: &Catalog, contract: &Contract| {
             let tried = || error.clone().map_or(Ok(()), Err);
             contract.programs().map(|(what, _)| (what, tried())).collect()
@@ -168,7 +164,10 @@ async fn plan_with_uncompilable_program_is_rejected() {
     let mut plan = plan(json!({"native": true}));
     plan["manifest"]["commands"] =
         json!([{"name": "transfer", "versions": [2], "upcasts": [{"from": 1, "to": 2, "program": "= ="}]}]);
-    let (failed, untried) = (Miscast::said("no"), Miscast::Stop(Stop::Park("later".into())));
+    let (failed, untried) = (
+        TransformError::message("no"),
+        TransformError::Stop(Stop::Park("later".into())),
+    );
     for (error, verdict, written) in [
         (Some(failed), "refused", 0),
         (Some(untried), "warning", 1),
@@ -179,16 +178,12 @@ async fn plan_with_uncompilable_program_is_rejected() {
             ..EdgeOptions::default()
         };
         let served = serve_with(Fake::leading(), options).await;
-        let found = served
-            .browser
-            .post("/v1/changes/dry-run", &plan.to_string())
-            .await
-            .json();
+        let found = served.http.post("/v1/changes/dry-run", &plan.to_string()).await.json();
         let checks = found["checks"].as_array().unwrap();
         let program = checks.iter().find(|check| check["name"] == "program").unwrap();
         assert_eq!(program["verdict"], verdict, "{found}");
         assert_eq!(found["forecast"] == "blocked", written == 0, "{found}");
-        let answer = served.browser.post("/v1/changes", &plan.to_string()).await;
+        let answer = served.http.post("/v1/changes", &plan.to_string()).await;
         if written == 0 {
             assert_eq!(answer.problem(), (422, "manifest_invalid".into()));
             let why = program["what"].as_str().unwrap();
@@ -238,7 +233,7 @@ async fn plan_options_map_to_safeguards() {
     for (asked, expected) in cases {
         let mut plan = plan(json!({"native": true}));
         plan.as_object_mut().unwrap().extend(asked.as_object().unwrap().clone());
-        assert_eq!(served.browser.post("/v1/changes", &plan.to_string()).await.status, 200);
+        assert_eq!(served.http.post("/v1/changes", &plan.to_string()).await.status, 200);
         let body = served.fake.state.lock().bodies.pop();
         let found = match &body {
             Some(Body::PlanGuarded(guarded)) => Some(guarded.safeguards.clone()),
@@ -252,7 +247,7 @@ async fn plan_options_map_to_safeguards() {
 #[tokio::test]
 async fn change_record_shows_safeguards_and_revert() {
     let served = serve(Fake::leading()).await;
-    let guarded = Guarded {
+    let guarded = SafeguardState {
         safeguards: Safeguards {
             confirm_within_ms: Some(5),
             revert_on_trap: true,
@@ -279,19 +274,19 @@ async fn change_record_shows_safeguards_and_revert() {
         state.catalog.changes.insert(ChangeId(10), change(Stage::Switched));
         state.catalog.guarded.insert(ChangeId(9), guarded.clone())
     });
-    let shown = served.browser.get("/v1/changes/9").await.json();
+    let shown = served.http.get("/v1/changes/9").await.json();
     assert_eq!(shown["reverts_on_trap"], true);
     assert_eq!(shown["confirm_by_ms"], 1005);
     assert_eq!((&shown["refusals"], &shown["refusals_max"]), (&json!(2), &json!(3)));
     let cause = json!({"code": "fuel_exhausted", "command": "transfer", "detail": "the application used up its fuel"});
     assert_eq!(shown["reverted"], json!({"index": 8, "command": 3, "cause": cause}));
     served.fake.change_with(|state| state.log_ahead_ms = 1_000);
-    let shown = served.browser.get("/v1/changes/9").await.json();
+    let shown = served.http.get("/v1/changes/9").await.json();
     assert_eq!(
         shown["confirm_by_ms"], 5,
         "the deadline should be in wall-clock time, not in log time, which is ahead"
     );
-    let shown = served.browser.get("/v1/changes/10").await.json();
+    let shown = served.http.get("/v1/changes/10").await.json();
     assert_eq!(shown["reverts_on_trap"], false);
     assert!(shown.get("confirm_by_ms").is_none() && shown.get("reverted").is_none());
 }
@@ -314,7 +309,7 @@ async fn invalid_plan_is_rejected_before_logging() {
             "malformed",
         ),
     ] {
-        let answer = served.browser.post("/v1/changes", &body).await;
+        let answer = served.http.post("/v1/changes", &body).await;
         assert_eq!(answer.problem(), (status, code.into()), "{body}");
     }
     assert!(served.fake.state.lock().bodies.is_empty());
@@ -323,7 +318,7 @@ async fn invalid_plan_is_rejected_before_logging() {
         reason: "ledger is at version 2".into(),
     }));
     let answer = served
-        .browser
+        .http
         .post("/v1/changes", &plan(json!({"native": true})).to_string())
         .await;
     assert_eq!(answer.problem(), (409, "change_refused".into()));
@@ -334,14 +329,14 @@ async fn invalid_plan_is_rejected_before_logging() {
 async fn steps_are_proposed_with_their_reason() {
     let served = serve(Fake::leading()).await;
     let answer = served
-        .browser
+        .http
         .post("/v1/changes/9/revert", r#"{"reason":"too slow"}"#)
         .await;
     assert_eq!(answer.json(), json!({"change": 9, "index": 11}));
-    assert_eq!(served.browser.post("/v1/changes/9/finalize", "").await.status, 200);
-    assert_eq!(served.browser.post("/v1/changes/9/abort", "{}").await.status, 200);
-    assert_eq!(served.browser.post("/v1/changes/9/confirm", "").await.status, 200);
-    assert_eq!(served.browser.post("/v1/changes/9/approve", "").await.status, 200);
+    assert_eq!(served.http.post("/v1/changes/9/finalize", "").await.status, 200);
+    assert_eq!(served.http.post("/v1/changes/9/abort", "{}").await.status, 200);
+    assert_eq!(served.http.post("/v1/changes/9/confirm", "").await.status, 200);
+    assert_eq!(served.http.post("/v1/changes/9/approve", "").await.status, 200);
     let steps: Vec<(Step, String)> = served
         .fake
         .state
@@ -364,7 +359,7 @@ async fn steps_are_proposed_with_their_reason() {
             (Step::Approve, none())
         ]
     );
-    let answer = served.browser.post("/v1/changes/9/revert", r#"{"raeson":"x"}"#).await;
+    let answer = served.http.post("/v1/changes/9/revert", r#"{"raeson":"x"}"#).await;
     assert_eq!(answer.problem(), (400, "malformed".into()));
 }
 
@@ -385,7 +380,7 @@ async fn new_node_catches_up_before_showing_catalog() {
                 state.confirmations.push_back(Err(unconfirmed));
             }
         });
-        assert_eq!(served.browser.get(path).await.status, 200, "{path}");
+        assert_eq!(served.http.get(path).await.status, 200, "{path}");
         assert!(served.fake.state.lock().confirmations.is_empty(), "{path} did not wait");
     }
 }
@@ -396,7 +391,7 @@ async fn watch_streams_updates_until_change_ends() {
     served
         .fake
         .change_with(|state| state.catalog.changes.insert(ChangeId(9), change(Stage::Preparing)));
-    let mut open = served.browser.open("GET", "/v1/changes/9/watch", &[], b"").await;
+    let mut open = served.http.open("GET", "/v1/changes/9/watch", &[], b"").await;
     let mut next = async || {
         open.record()
             .await
@@ -427,11 +422,11 @@ async fn watch_streams_updates_until_change_ends() {
     assert_eq!(next().await, None);
 
     let headers = [("Accept", "text/event-stream")];
-    let answer = served.browser.call("GET", "/v1/changes/9/watch", &headers, b"").await;
+    let answer = served.http.call("GET", "/v1/changes/9/watch", &headers, b"").await;
     assert!(answer.text().starts_with("id: 9\ndata: {\"id\":9"), "{}", answer.text());
     let headers = [headers[0], ("Last-Event-ID", "9")];
-    let answer = served.browser.call("GET", "/v1/changes/9/watch", &headers, b"").await;
+    let answer = served.http.call("GET", "/v1/changes/9/watch", &headers, b"").await;
     assert_eq!(answer.status, 204, "a reconnecting browser should get 204");
-    let answer = served.browser.get("/v1/changes/8/watch").await;
+    let answer = served.http.get("/v1/changes/8/watch").await;
     assert_eq!(answer.problem(), (404, "unknown_change".into()));
 }

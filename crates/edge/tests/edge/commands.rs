@@ -1,11 +1,11 @@
 use std::io::Read;
 
 use machine::limits::COMMAND_BYTES_MAX;
-use machine::{Body, Claim, Decision, Sequence, SessionId, SubmitError};
+use machine::{Body, Decision, IdempotencyKey, Sequence, SessionId, SubmitError};
 use serde_json::json;
 use tokio::io::AsyncWriteExt;
 
-use crate::browser::Open;
+use crate::browser::StreamingResponse;
 use crate::fake::Fake;
 use crate::serve;
 
@@ -15,7 +15,7 @@ const TRANSFER: &str = "/v1/apps/ledger/commands/transfer";
 async fn response_has_index_outcome_and_reply() {
     let served = serve(Fake::leading()).await;
     let answer = served
-        .browser
+        .http
         .post(TRANSFER, "{\"amount\": 12345678901234567890123}")
         .await;
     assert_eq!(answer.status, 200, "{}", answer.text());
@@ -26,19 +26,19 @@ async fn response_has_index_outcome_and_reply() {
     );
 
     let answer = served
-        .browser
+        .http
         .post("/v1/apps/ledger/commands/refuse?version=3", "{}")
         .await;
     assert_eq!(
         answer.json(),
         json!({"index": 12, "outcome": "refused", "reply": {"why": "poor"}})
     );
-    let answer = served.browser.post("/v1/apps/ledger/commands/opaque", "{}").await;
+    let answer = served.http.post("/v1/apps/ledger/commands/opaque", "{}").await;
     assert_eq!(
         answer.json(),
         json!({"index": 13, "outcome": "applied", "reply_base64": "/wA="})
     );
-    let answer = served.browser.post("/v1/apps/ledger/commands/silent", "{}").await;
+    let answer = served.http.post("/v1/apps/ledger/commands/silent", "{}").await;
     assert_eq!(answer.json(), json!({"index": 14, "outcome": "applied"}));
 
     let requests = served.fake.state.lock().requests.clone();
@@ -49,9 +49,9 @@ async fn response_has_index_outcome_and_reply() {
 #[tokio::test]
 async fn gzip_body_is_accepted() {
     let served = serve(Fake::leading()).await;
-    let packed = flate(b"{\"amount\":5}");
+    let packed = gzip(b"{\"amount\":5}");
     for headers in [&[("Content-Encoding", "gzip")][..], &[]] {
-        let answer = served.browser.call("POST", TRANSFER, headers, &packed).await;
+        let answer = served.http.call("POST", TRANSFER, headers, &packed).await;
         assert_eq!(answer.json()["reply"], json!({"amount": 5}));
     }
     for (encoding, body, problem) in [
@@ -60,16 +60,16 @@ async fn gzip_body_is_accepted() {
         ("br", b"{}", (415, "unsupported_media_type")),
     ] {
         let headers = [("Content-Encoding", encoding)];
-        let (status, code) = served.browser.call("POST", TRANSFER, &headers, body).await.problem();
+        let (status, code) = served.http.call("POST", TRANSFER, &headers, body).await.problem();
         assert_eq!((status, code.as_str()), problem);
     }
     // A small compressed body can expand beyond the limit.
-    let bomb = flate(&vec![b' '; COMMAND_BYTES_MAX + 1]);
-    let answer = served.browser.call("POST", TRANSFER, &[], &bomb).await;
+    let bomb = gzip(&vec![b' '; COMMAND_BYTES_MAX + 1]);
+    let answer = served.http.call("POST", TRANSFER, &[], &bomb).await;
     assert_eq!(answer.problem(), (413, "too_large".into()));
 }
 
-fn flate(plain: &[u8]) -> Vec<u8> {
+fn gzip(plain: &[u8]) -> Vec<u8> {
     let mut packing = flate2::read::GzEncoder::new(plain, flate2::Compression::fast());
     let mut packed = Vec::new();
     packing.read_to_end(&mut packed).unwrap();
@@ -79,17 +79,17 @@ fn flate(plain: &[u8]) -> Vec<u8> {
 #[tokio::test]
 async fn session_is_read_from_headers() {
     let served = serve(Fake::leading()).await;
-    let answer = served.browser.post("/v1/sessions", "").await;
+    let answer = served.http.post("/v1/sessions", "").await;
     assert_eq!(answer.json(), json!({"session": 11}));
     assert_eq!(served.fake.state.lock().bodies, [Body::OpenSession]);
 
     let headers = [("Seachange-Session", "11"), ("Seachange-Sequence", "7")];
-    let answer = served.browser.call("POST", TRANSFER, &headers, b"{}").await;
+    let answer = served.http.call("POST", TRANSFER, &headers, b"{}").await;
     assert_eq!(answer.status, 200);
     let claim = served.fake.state.lock().requests[0].claim;
     assert_eq!(
         claim,
-        Some(Claim {
+        Some(IdempotencyKey {
             session: SessionId(11),
             sequence: Sequence(7),
             settled: Sequence(0)
@@ -103,7 +103,7 @@ async fn session_is_read_from_headers() {
         &[("Seachange-Session", "x"), ("Seachange-Sequence", "1")],
         &[("Idempotency-Key", "x")],
     ] {
-        let answer = served.browser.call("POST", TRANSFER, headers, b"{}").await;
+        let answer = served.http.call("POST", TRANSFER, headers, b"{}").await;
         assert_eq!(answer.problem(), (400, "malformed".into()), "{headers:?}");
     }
     assert_eq!(
@@ -124,10 +124,10 @@ async fn command_failures_are_problems_with_index() {
         ("/v1/apps/ledger/commands/trap", 422, "application_trapped"),
         ("/v1/apps/ledger/commands/expired", 410, "session_expired"),
     ] {
-        let answer = served.browser.post(target, "{}").await;
+        let answer = served.http.post(target, "{}").await;
         assert_eq!(answer.problem(), (status, code.into()), "{target}");
     }
-    let answer = served.browser.post("/v1/apps/ledger/commands/trap", "{}").await;
+    let answer = served.http.post("/v1/apps/ledger/commands/trap", "{}").await;
     assert_eq!(answer.json()["index"], 15, "invalid names should not use a log entry");
     assert_eq!(answer.json()["type"], "/v1/errors/application_trapped");
 }
@@ -136,12 +136,12 @@ async fn command_failures_are_problems_with_index() {
 async fn malformed_command_is_not_submitted() {
     let served = serve(Fake::leading()).await;
     for body in [&b""[..], b"{", b"{} {}", b"\xff", b"{\"a\":nan}"] {
-        let answer = served.browser.call("POST", TRANSFER, &[], body).await;
+        let answer = served.http.call("POST", TRANSFER, &[], body).await;
         assert_eq!(answer.problem(), (400, "malformed".into()), "{body:?}");
     }
-    let answer = served.browser.post(&format!("{TRANSFER}?version=x"), "{}").await;
+    let answer = served.http.post(&format!("{TRANSFER}?version=x"), "{}").await;
     assert_eq!(answer.problem(), (400, "malformed".into()));
-    let answer = served.browser.post(&format!("{TRANSFER}?versoin=1"), "{}").await;
+    let answer = served.http.post(&format!("{TRANSFER}?versoin=1"), "{}").await;
     assert_eq!(answer.problem(), (400, "malformed".into()));
     assert!(answer.text().contains("versoin"), "{}", answer.text());
     assert!(served.fake.state.lock().requests.is_empty());
@@ -152,15 +152,15 @@ async fn oversized_body_receives_413() {
     let served = serve(Fake::leading()).await;
     let most = COMMAND_BYTES_MAX;
     let fits = format!("\"{}\"", "x".repeat(most - 2));
-    let answer = served.browser.post(TRANSFER, &fits).await;
+    let answer = served.http.post(TRANSFER, &fits).await;
     assert_eq!(answer.status, 200);
     // Far more than the socket buffers hold. Many clients read the response only after they have sent the whole body.
     let large = vec![b' '; 16 * most];
-    let mut stream = served.browser.connect().await;
+    let mut stream = served.http.connect().await;
     let head = format!("POST {TRANSFER} HTTP/1.1\r\ncontent-length: {}\r\n\r\n", large.len());
     stream.write_all(head.as_bytes()).await.unwrap();
     stream.write_all(&large).await.unwrap();
-    let answer = Open::read(stream).await.whole().await;
+    let answer = StreamingResponse::read(stream).await.read_to_end().await;
     assert_eq!(answer.problem(), (413, "too_large".into()));
     assert_eq!(served.fake.state.lock().requests.len(), 1);
 }
@@ -176,7 +176,7 @@ async fn submit_errors_map_to_codes() {
         (SubmitError::Unavailable("stopping".into()), 503, "unavailable"),
     ] {
         served.fake.state.lock().submits.push_back(Err(error));
-        let answer = served.browser.post(TRANSFER, "{}").await;
+        let answer = served.http.post(TRANSFER, "{}").await;
         assert_eq!(answer.problem(), (status, code.into()));
         assert_eq!(answer.headers.contains_key("retry-after"), code == "overloaded");
     }
@@ -185,7 +185,7 @@ async fn submit_errors_map_to_codes() {
         reason: "the cluster has not begun".into(),
     };
     served.fake.state.lock().decisions.push_back(Ok(refused));
-    let answer = served.browser.post("/v1/sessions", "").await;
+    let answer = served.http.post("/v1/sessions", "").await;
     assert_eq!(answer.problem(), (503, "unavailable".into()));
 }
 
@@ -194,7 +194,7 @@ async fn unknown_paths_and_wrong_methods_are_problems() {
     let served = serve(Fake::leading()).await;
     for target in ["/v2/apps", "/v1", "/favicon.ico", "/v1/changes/1/jump"] {
         let method = if target.ends_with("jump") { "POST" } else { "GET" };
-        let answer = served.browser.call(method, target, &[], b"").await;
+        let answer = served.http.call(method, target, &[], b"").await;
         assert_eq!(answer.problem(), (404, "not_found".into()), "{target}");
     }
     for (method, target) in [
@@ -205,7 +205,7 @@ async fn unknown_paths_and_wrong_methods_are_problems() {
         ("POST", "/v1/changes/1/watch"),
         ("NONSENSE", "/v1/status"),
     ] {
-        let answer = served.browser.call(method, target, &[], b"").await;
+        let answer = served.http.call(method, target, &[], b"").await;
         assert_eq!(
             answer.problem(),
             (405, "method_not_allowed".into()),

@@ -2,11 +2,11 @@ use machine::{Body, CommitConsumer, Decision, Index, Offset, ReadError, RemoveCo
 use serde_json::{Value, json};
 
 use crate::fake::{Fake, ME, OTHER, node};
-use crate::{Served, serve};
+use crate::{TestEdge, serve};
 
 const AUDIT: &str = "/v1/streams/ledger.transfers/consumers/audit";
 
-async fn with_events(count: usize) -> Served {
+async fn with_events(count: usize) -> TestEdge {
     let served = serve(Fake::leading()).await;
     for _ in 0..count {
         served.fake.emit("ledger.transfers", b"1");
@@ -14,18 +14,15 @@ async fn with_events(count: usize) -> Served {
     served
 }
 
-async fn put(served: &Served, body: Value) -> (u16, Value) {
-    let answer = served
-        .browser
-        .call("PUT", AUDIT, &[], body.to_string().as_bytes())
-        .await;
+async fn put(served: &TestEdge, body: Value) -> (u16, Value) {
+    let answer = served.http.call("PUT", AUDIT, &[], body.to_string().as_bytes()).await;
     (answer.status, answer.json())
 }
 
 #[tokio::test]
 async fn consumer_is_committed_listed_and_removed() {
     let served = with_events(10).await;
-    let answer = served.browser.get(AUDIT).await;
+    let answer = served.http.get(AUDIT).await;
     assert_eq!(answer.problem(), (404, "unknown_consumer".into()));
     let committed = put(&served, json!({"offset": 4})).await;
     assert_eq!(
@@ -39,15 +36,15 @@ async fn consumer_is_committed_listed_and_removed() {
         "stream": "ledger.transfers", "name": "audit",
         "offset": 4, "start": 0, "end": 10, "lag": 6, "missed": 0, "committed_ms": 5,
     });
-    assert_eq!(served.browser.get(AUDIT).await.json(), record);
-    let list = served.browser.get("/v1/consumers").await.json();
+    assert_eq!(served.http.get(AUDIT).await.json(), record);
+    let list = served.http.get("/v1/consumers").await.json();
     assert_eq!(list, json!({"index": 11, "consumers": [record]}));
-    let removed = served.browser.call("DELETE", AUDIT, &[], b"").await.json();
+    let removed = served.http.call("DELETE", AUDIT, &[], b"").await.json();
     assert_eq!(
         removed,
         json!({"stream": "ledger.transfers", "name": "audit", "index": 12})
     );
-    assert_eq!(served.browser.get("/v1/consumers").await.json()["consumers"], json!([]));
+    assert_eq!(served.http.get("/v1/consumers").await.json()["consumers"], json!([]));
     let bodies = served.fake.state.lock().bodies.clone();
     let commit = CommitConsumer {
         stream: "ledger.transfers".into(),
@@ -77,10 +74,7 @@ async fn commit_options_reach_the_log() {
         json!({"offset": 1, "ofset": 2}),
         json!(7),
     ] {
-        let answer = served
-            .browser
-            .call("PUT", AUDIT, &[], body.to_string().as_bytes())
-            .await;
+        let answer = served.http.call("PUT", AUDIT, &[], body.to_string().as_bytes()).await;
         assert_eq!(answer.problem(), (400, "malformed".into()), "{body}");
     }
 }
@@ -102,7 +96,7 @@ async fn state_machine_error_codes_are_preserved() {
             reason: "because of that".into(),
         };
         served.fake.state.lock().decisions.push_back(Ok(refused));
-        let answer = served.browser.call("PUT", AUDIT, &[], br#"{"offset":1}"#).await;
+        let answer = served.http.call("PUT", AUDIT, &[], br#"{"offset":1}"#).await;
         assert_eq!(answer.problem(), (status, code.to_owned()));
     }
 }
@@ -116,20 +110,20 @@ async fn stream_read_starts_at_consumer_offset() {
         text.lines().map(offset).collect()
     };
     let stream = "/v1/streams/ledger.transfers";
-    let text = served.browser.get(&format!("{stream}?consumer=audit")).await.text();
+    let text = served.http.get(&format!("{stream}?consumer=audit")).await.text();
     assert_eq!(offsets(text), [7, 8, 9]);
     // A server-sent events client that lost its connection resumes after the last event that it received.
     let resumed = [("Last-Event-ID", "8")];
     let answer = served
-        .browser
+        .http
         .call("GET", &format!("{stream}?consumer=audit"), &resumed, b"")
         .await;
     assert_eq!(offsets(answer.text()), [9]);
-    let answer = served.browser.get(&format!("{stream}?consumer=other")).await;
+    let answer = served.http.get(&format!("{stream}?consumer=other")).await;
     assert_eq!(answer.problem(), (404, "unknown_consumer".into()));
-    let answer = served.browser.get("/v1/streams/no.such?consumer=audit").await;
+    let answer = served.http.get("/v1/streams/no.such?consumer=audit").await;
     assert_eq!(answer.problem(), (404, "unknown_stream".into()));
-    let from = served.browser.get(&format!("{stream}?consumer=audit&from=8")).await;
+    let from = served.http.get(&format!("{stream}?consumer=audit&from=8")).await;
     assert_eq!(offsets(from.text()), [8, 9], "`from` should take precedence");
 }
 
@@ -140,13 +134,13 @@ async fn consumer_offset_requires_confirmed_read() {
     let unconfirmed = || Err(ReadError::Unconfirmed("no leader is known".into()));
     // A single failed confirmation is retried, but not indefinitely.
     served.fake.state.lock().confirmations.push_back(unconfirmed());
-    assert_eq!(served.browser.get(AUDIT).await.json()["offset"], 7);
+    assert_eq!(served.http.get(AUDIT).await.json()["offset"], 7);
     for _ in 0..1000 {
         served.fake.state.lock().confirmations.push_back(unconfirmed());
     }
-    let answer = served.browser.get(AUDIT).await;
+    let answer = served.http.get(AUDIT).await;
     assert_eq!(answer.problem(), (503, "read_unconfirmed".into()));
-    let stale = served.browser.get(&format!("{AUDIT}?consistency=stale")).await;
+    let stale = served.http.get(&format!("{AUDIT}?consistency=stale")).await;
     assert_eq!(stale.json()["offset"], 7);
 }
 
@@ -161,7 +155,7 @@ async fn follower_forwards_commit_to_leader() {
     });
     let committed = put(&follower, json!({"offset": 3})).await;
     assert_eq!((committed.0, &committed.1["index"]), (200, &json!(11)));
-    let removed = follower.browser.call("DELETE", AUDIT, &[], b"").await.json();
+    let removed = follower.http.call("DELETE", AUDIT, &[], b"").await.json();
     assert_eq!(removed["index"], 12);
     assert_eq!(leader.fake.state.lock().bodies.len(), 2);
     assert_eq!(leader.fake.state.lock().leader, Some(ME));

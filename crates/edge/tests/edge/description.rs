@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 use client::wire::Code;
 use serde_json::{Value, json};
 
-use crate::browser::Answer;
+use crate::browser::TestResponse;
 use crate::fake::Fake;
 use crate::serve;
 
@@ -42,7 +42,7 @@ fn matches(template: &str, path: &str) -> bool {
 }
 
 /// Asserts that a problem response is documented for its operation. It is called for the responses of all tests.
-pub fn check_documented(method: &str, target: &str, answer: &Answer) {
+pub fn check_documented(method: &str, target: &str, answer: &TestResponse) {
     // A 405 is returned before any operation is selected.
     if answer.status == 405 {
         return;
@@ -190,7 +190,7 @@ async fn only_documented_methods_are_routed() {
             .join("/");
         for method in ["get", "put", "post", "delete", "patch"] {
             // Read only the head, because a feed never ends.
-            let answer = served.browser.open(&method.to_uppercase(), &target, &[], b"").await;
+            let answer = served.http.open(&method.to_uppercase(), &target, &[], b"").await;
             assert_ne!((method, answer.status), ("get", 500), "{path}");
             assert_eq!(
                 answer.status != 405,
@@ -210,24 +210,20 @@ async fn documented_examples_are_accepted() {
     };
     let one = body("/v1/apps/{app}/commands/{command}").to_string();
     assert_eq!(
-        served
-            .browser
-            .post("/v1/apps/ledger/commands/transfer", &one)
-            .await
-            .status,
+        served.http.post("/v1/apps/ledger/commands/transfer", &one).await.status,
         200
     );
     let batch = body("/v1/apps/{app}/commands");
     let lines = [("Content-Type", "application/x-ndjson")];
     let batch = batch.as_str().unwrap().as_bytes();
     let answer = served
-        .browser
+        .http
         .call("POST", "/v1/apps/ledger/commands", &lines, batch)
         .await;
     assert_eq!((answer.status, answer.text().lines().count()), (200, 3));
     let plan = body("/v1/changes").to_string();
     assert_eq!(
-        served.browser.post("/v1/changes", &plan).await.json(),
+        served.http.post("/v1/changes", &plan).await.json(),
         json!({"change": 15})
     );
 }
@@ -235,14 +231,14 @@ async fn documented_examples_are_accepted() {
 #[tokio::test]
 async fn docs_are_served_without_external_resources() {
     let served = serve(Fake::leading()).await;
-    let answer = served.browser.get("/v1/openapi.json").await;
+    let answer = served.http.get("/v1/openapi.json").await;
     assert_eq!(answer.headers["content-type"], "application/json");
     assert_eq!(answer.json(), *DOCUMENT);
     assert!(answer.json()["openapi"].as_str().unwrap().starts_with("3.1"));
 
-    let start = served.browser.get("/").await;
+    let start = served.http.get("/").await;
     assert_eq!((start.status, start.headers["location"].as_str()), (307, "/v1/docs"));
-    let page = served.browser.get("/v1/docs").await;
+    let page = served.http.get("/v1/docs").await;
     assert_eq!(page.headers["content-type"], "text/html; charset=utf-8");
     let policy = &page.headers["content-security-policy"];
     assert!(
@@ -252,7 +248,7 @@ async fn docs_are_served_without_external_resources() {
     let mut files = vec![page.text()];
     for file in ["page.js", "page.css"] {
         assert!(page.text().contains(&format!("/v1/docs/{file}")));
-        let answer = served.browser.get(&format!("/v1/docs/{file}")).await;
+        let answer = served.http.get(&format!("/v1/docs/{file}")).await;
         assert_eq!(answer.status, 200);
         files.push(answer.text());
     }
@@ -262,23 +258,23 @@ async fn docs_are_served_without_external_resources() {
             "the page refers to an external resource"
         );
     }
-    let answer = served.browser.get("/v1/docs/other.js").await;
+    let answer = served.http.get("/v1/docs/other.js").await;
     assert_eq!(answer.problem(), (404, "not_found".into()));
 }
 
 #[tokio::test]
 async fn error_type_urls_explain_each_error() {
     let served = serve(Fake::leading()).await;
-    let list = served.browser.get("/v1/errors").await.json();
+    let list = served.http.get("/v1/errors").await.json();
     let errors = list["errors"].as_array().unwrap();
     assert_eq!(errors.len(), Code::ALL.len());
     for error in errors {
         let target = error["type"].as_str().unwrap();
-        assert_eq!(&served.browser.get(target).await.json(), error);
+        assert_eq!(&served.http.get(target).await.json(), error);
         for text in ["title", "meaning", "advice"] {
             assert!(error[text].as_str().unwrap().len() > 10, "{error}");
         }
     }
-    let answer = served.browser.get("/v1/errors/nothing").await;
+    let answer = served.http.get("/v1/errors/nothing").await;
     assert_eq!(answer.problem(), (404, "not_found".into()));
 }

@@ -5,7 +5,7 @@ use client::wire::frames::{FromClient, FromServer};
 use edge::Drained;
 
 use crate::fake::Fake;
-use crate::framer::{Framer, submit};
+use crate::framer::{FrameClient, submit};
 use crate::serve;
 
 const LONG: Duration = Duration::from_secs(60);
@@ -13,14 +13,14 @@ const LONG: Duration = Duration::from_secs(60);
 #[tokio::test]
 async fn drain_finishes_requests_and_rejects_new_ones() {
     let served = serve(Fake::leading()).await;
-    let (mut framer, _) = Framer::connect(&served.browser).await;
+    let (mut framer, _) = FrameClient::connect(&served.http).await;
     framer.send(&[(1, FromClient::Submit(submit("wait", "1")))]).await;
     served.fake.seen(1).await;
     let mut stream = served
-        .browser
+        .http
         .open("GET", "/v1/streams/ledger.transfers?follow=true", &[], b"")
         .await;
-    let slow = served.browser.post("/v1/apps/ledger/commands/wait", "2");
+    let slow = served.http.post("/v1/apps/ledger/commands/wait", "2");
     let rest = async {
         served.fake.seen(2).await;
         let drain = served.edge.drain(LONG);
@@ -54,7 +54,7 @@ async fn drain_finishes_requests_and_rejects_new_ones() {
 #[tokio::test]
 async fn drain_ends_at_deadline() {
     let served = serve(Fake::leading()).await;
-    let (mut framer, _) = Framer::connect(&served.browser).await;
+    let (mut framer, _) = FrameClient::connect(&served.http).await;
     framer.send(&[(1, FromClient::Submit(submit("wait", "1")))]).await;
     served.fake.seen(1).await;
     assert_eq!(served.edge.drain(Duration::from_millis(30)).await, Drained::Cut);
@@ -64,7 +64,7 @@ async fn drain_ends_at_deadline() {
 #[tokio::test]
 async fn idle_connections_do_not_delay_drain() {
     let served = serve(Fake::leading()).await;
-    let _silent = served.browser.connect().await;
-    assert_eq!(served.browser.get("/healthz").await.status, 200);
+    let _silent = served.http.connect().await;
+    assert_eq!(served.http.get("/healthz").await.status, 200);
     assert_eq!(served.edge.drain(LONG).await, Drained::Clean);
 }

@@ -8,13 +8,13 @@ use bytes::Bytes;
 use environment::channel::{Notify, Semaphore};
 use machine::manifest::{CommandSpec, TableSpec};
 use machine::{
-    Application, ApplicationVersion, BatchPage, Body, Catalog, Change, ChangeEvent, ChangeId, ChangePage, ClusterId,
-    Code, Commands, Consistency, Consumer, Consumers, Copies, CopyId, CopyListing, CopySnapshot, Decision, Disks,
-    Event, EventPage, Failure, FailureCode, Happened, Index, Level, Manifest, MemberStatus, Module, Node, NodeId,
-    Offset, Outcome, Outlook, Overview, Passing, Pending, PlanMembers, Read, ReadAnswer, ReadError, ReadValue, Reads,
-    Reply, Request, Role, Scanned, SessionId, Shape, SnapshotFile, SnapshotListing, Stage, StageTimes, StateDigest,
-    Status, StreamStatus, Streams, Subject, SubmitError, TableId, Term, TimeMs, TimedReply, Upgrade, Usage, Version,
-    WantedChanges,
+    Application, ApplicationVersion, BatchPage, Body, Catalog, Change, ChangeEvent, ChangeEventKind, ChangeId,
+    ChangePage, ChangesRequest, ClusterId, Code, Commands, Consistency, Consumer, Consumers, Copies, CopyId,
+    CopyListing, CopySnapshot, Decision, Disks, Event, EventPage, Failure, FailureCode, FaultTolerance, Forwarding,
+    Index, Level, Manifest, MemberStatus, Module, Node, NodeId, Offset, Outcome, Overview, Pending, PlanMembers, Read,
+    ReadError, ReadResponse, ReadValue, Reads, Reply, Request, Role, Scanned, SessionId, Shape, SnapshotFile,
+    SnapshotListing, Stage, StageTimes, StateDigest, Status, StreamStatus, Streams, Subject, SubmitError, TableId,
+    Term, TimeMs, TimedReply, Upgrade, Usage, Version,
 };
 use parking_lot::Mutex;
 
@@ -52,7 +52,7 @@ pub struct State {
     /// Scripted results for the next proposals, used before the default behavior.
     pub decisions: VecDeque<Result<Decision, SubmitError>>,
     /// Scripted results for the next reads, used before the default behavior.
-    pub reads: VecDeque<Result<ReadAnswer, ReadError>>,
+    pub reads: VecDeque<Result<ReadResponse, ReadError>>,
     pub requests: Vec<Request>,
     pub bodies: Vec<Body>,
     pub consistencies: Vec<Consistency>,
@@ -101,7 +101,7 @@ fn catalog() -> Catalog {
     catalog.applications.insert(
         "ledger".into(),
         Application {
-            in_force: Some(Version(1)),
+            active: Some(Version(1)),
             versions: [(
                 Version(1),
                 ApplicationVersion {
@@ -144,7 +144,7 @@ pub fn change(stage: Stage) -> Change {
         history: vec![ChangeEvent {
             index: Index(9),
             time: TimeMs(1_700_000_000_000),
-            what: Happened::Told { text: "planned".into() },
+            what: ChangeEventKind::Told { text: "planned".into() },
             reason: String::new(),
         }],
     }
@@ -249,7 +249,7 @@ impl Fake {
         self.until(|state| state.awaited >= index).await;
     }
 
-    fn answer(&self, request: Request) -> Result<Reply, SubmitError> {
+    fn execute(&self, request: Request) -> Result<Reply, SubmitError> {
         self.change_with(|state| {
             state.requests.push(request.clone());
             if let Some(scripted) = state.submits.pop_front() {
@@ -279,7 +279,7 @@ impl Fake {
     }
 
     fn decide(&self, body: Body) -> Result<Decision, SubmitError> {
-        let (_, body) = body.apart();
+        let (_, body) = body.split_requester();
         self.change_with(|state| {
             state.bodies.push(body.clone());
             if let Some(scripted) = state.decisions.pop_front() {
@@ -343,7 +343,7 @@ impl Fake {
         })
     }
 
-    fn look(&self, read: Read, consistency: Consistency) -> Result<ReadAnswer, ReadError> {
+    fn execute_read(&self, read: Read, consistency: Consistency) -> Result<ReadResponse, ReadError> {
         let mut state = self.state.lock();
         state.consistencies.push(consistency);
         if let Some(catalog) = state.caught_up.take() {
@@ -404,7 +404,7 @@ impl Fake {
                 return Err(ReadError::UnknownQuery { application, query });
             }
         };
-        Ok(ReadAnswer {
+        Ok(ReadResponse {
             index: state.applied,
             value,
         })
@@ -419,11 +419,11 @@ impl Commands for Fake {
                 self.change_with(|state| state.requests.push(request.clone()));
                 self.gate.acquire().await.unwrap().forget();
             }
-            self.answer(request)
+            self.execute(request)
         })
     }
 
-    fn submit_together<'a>(&'a self, requests: &'a [Request]) -> Pending<'a, Result<Vec<Reply>, SubmitError>> {
+    fn submit_batch<'a>(&'a self, requests: &'a [Request]) -> Pending<'a, Result<Vec<Reply>, SubmitError>> {
         let answers = requests.iter().map(|request| self.submit(request.clone()));
         let answers = futures::future::join_all(answers);
         Box::pin(async move { answers.await.into_iter().collect() })
@@ -435,7 +435,7 @@ impl Commands for Fake {
             let waits = request.command == "wait";
             let answer = match &refused {
                 Some(error) => Err(SubmitError::clone(error)),
-                None => self.answer(request),
+                None => self.execute(request),
             };
             match &answer {
                 Ok(_) | Err(SubmitError::OutcomeUnknown(_)) => {}
@@ -457,11 +457,11 @@ impl Commands for Fake {
     }
 }
 
-impl Passing for Fake {
+impl Forwarding for Fake {
     fn submit_to<'a>(&'a self, leader: NodeId, request: &'a Request) -> Pending<'a, Result<Reply, SubmitError>> {
         Box::pin(async move {
             match self.connected.lock().clone() {
-                Some(other) => other.answer(request.clone()),
+                Some(other) => other.execute(request.clone()),
                 None => Err(SubmitError::NotLeader { leader: Some(leader) }),
             }
         })
@@ -519,12 +519,12 @@ impl Passing for Fake {
 }
 
 impl Reads for Fake {
-    fn read(&self, read: Read, consistency: Consistency) -> Pending<'_, Result<ReadAnswer, ReadError>> {
-        Box::pin(async move { self.look(read, consistency) })
+    fn read(&self, read: Read, consistency: Consistency) -> Pending<'_, Result<ReadResponse, ReadError>> {
+        Box::pin(async move { self.execute_read(read, consistency) })
     }
 
-    fn carried(&self, _: Bytes) -> Pending<'_, Result<machine::Carried, ReadError>> {
-        Box::pin(async { Ok(machine::Carried::default()) })
+    fn client_state(&self, _: Bytes) -> Pending<'_, Result<machine::ClientStatePage, ReadError>> {
+        Box::pin(async { Ok(machine::ClientStatePage::default()) })
     }
 
     fn read_index(&self) -> Pending<'_, Result<Index, ReadError>> {
@@ -613,7 +613,7 @@ impl Streams for Fake {
         })
     }
 
-    fn changes(&self, wanted: WantedChanges) -> Pending<'_, Result<ChangePage, ReadError>> {
+    fn changes(&self, wanted: ChangesRequest) -> Pending<'_, Result<ChangePage, ReadError>> {
         Box::pin(async move { Err(ReadError::FeedOff { table: wanted.table }) })
     }
 
@@ -649,8 +649,8 @@ impl Overview for Fake {
         Box::pin(self.until(|state| state.catalog.cluster.service.successor().is_some()))
     }
 
-    fn outlook(&self, plan: Option<PlanMembers>) -> Pending<'_, Result<Outlook, SubmitError>> {
-        Box::pin(async move { Ok(Outlook::of(&self.state.lock().catalog, plan.as_ref(), |_| true)) })
+    fn fault_tolerance(&self, plan: Option<PlanMembers>) -> Pending<'_, Result<FaultTolerance, SubmitError>> {
+        Box::pin(async move { Ok(FaultTolerance::of(&self.state.lock().catalog, plan.as_ref(), |_| true)) })
     }
 
     fn status(&self) -> Status {
@@ -688,7 +688,7 @@ impl Overview for Fake {
                 },
             ],
             parked: state.parked.clone(),
-            troubles: Vec::new(),
+            problems: Vec::new(),
             log_ahead_ms: state.log_ahead_ms,
             elections: 0,
         }
@@ -733,7 +733,7 @@ impl Disks for Fake {
         })
     }
 
-    fn snapshot_piece(&self, index: Index, file: String, from: u64) -> Pending<'_, Result<Bytes, ReadError>> {
+    fn snapshot_chunk(&self, index: Index, file: String, from: u64) -> Pending<'_, Result<Bytes, ReadError>> {
         Box::pin(async move {
             if file != "snapshot" || index != self.state.lock().applied {
                 return Err(ReadError::UnknownSnapshot(format!("no {file:?} as of {index}")));
@@ -784,7 +784,7 @@ impl Copies for Fake {
     fn copy_snapshot(&self, copy: CopyId, index: Index, from: u64) -> Pending<'_, Result<Bytes, ReadError>> {
         Box::pin(async move {
             self.copying(copy)?;
-            self.snapshot_piece(index, "snapshot".into(), from).await
+            self.snapshot_chunk(index, "snapshot".into(), from).await
         })
     }
 

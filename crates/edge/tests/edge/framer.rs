@@ -7,9 +7,9 @@ use client::wire::frames::{Claim, FromClient, FromServer, Hello, HelloAnswer, MA
 use environment::Stream;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::browser::Browser;
+use crate::browser::HttpClient;
 
-pub struct Framer {
+pub struct FrameClient {
     pub stream: Box<dyn Stream>,
     input: BytesMut,
 }
@@ -46,10 +46,10 @@ pub fn claimed(command: &str, sequence: u64) -> Submit {
     }
 }
 
-impl Framer {
+impl FrameClient {
     /// Sends the magic number and a `Hello`, and returns the server's first frame.
-    pub async fn greet(browser: &Browser, hello: Hello) -> (Framer, FromServer) {
-        let mut framer = Framer {
+    pub async fn greet(browser: &HttpClient, hello: Hello) -> (FrameClient, FromServer) {
+        let mut framer = FrameClient {
             stream: browser.connect().await,
             input: BytesMut::new(),
         };
@@ -60,8 +60,8 @@ impl Framer {
         (framer, first)
     }
 
-    pub async fn connect(browser: &Browser) -> (Framer, HelloAnswer) {
-        match Framer::greet(browser, hello()).await {
+    pub async fn connect(browser: &HttpClient) -> (FrameClient, HelloAnswer) {
+        match FrameClient::greet(browser, hello()).await {
             (framer, FromServer::HelloAnswer(answer)) => (framer, answer),
             (_, other) => panic!("{other:?}"),
         }
@@ -88,7 +88,7 @@ impl Framer {
         }
     }
 
-    pub async fn ask(&mut self, correlation: u64, frame: FromClient) -> FromServer {
+    pub async fn request(&mut self, correlation: u64, frame: FromClient) -> FromServer {
         self.send(&[(correlation, frame)]).await;
         let (answered, answer) = self.next().await.unwrap();
         assert_eq!(answered, correlation);

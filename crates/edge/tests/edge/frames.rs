@@ -9,7 +9,7 @@ use machine::{Consistency, ReadError, SubmitError};
 use tokio::io::AsyncWriteExt;
 
 use crate::fake::{Fake, OTHER, node};
-use crate::framer::{Framer, claimed, hello, submit};
+use crate::framer::{FrameClient, claimed, hello, submit};
 use crate::{limits, serve, serve_with};
 
 fn code_of(answer: &FromServer) -> Code {
@@ -29,7 +29,7 @@ fn error_of(answer: FromServer) -> ErrorAnswer {
 #[tokio::test]
 async fn handshake_checks_version_and_cluster() {
     let served = serve(Fake::leading()).await;
-    let (_framer, answer) = Framer::connect(&served.browser).await;
+    let (_framer, answer) = FrameClient::connect(&served.http).await;
     assert_eq!((answer.version, answer.cluster, answer.node), (1, 0xc1, 1));
     assert_eq!(answer.binary, "0.1.0");
     assert_eq!(answer.leader_http, Some(served.edge.address().to_string()));
@@ -47,24 +47,24 @@ async fn handshake_checks_version_and_cluster() {
         ),
         (with(|hello| hello.cluster = Some(5)), Code::WrongCluster),
     ] {
-        let (mut framer, answer) = Framer::greet(&served.browser, hello).await;
+        let (mut framer, answer) = FrameClient::greet(&served.http, hello).await;
         assert_eq!(code_of(&answer), code);
         assert_eq!(framer.next().await, None, "the connection should be closed");
     }
     served.fake.state.lock().catalog.cluster.id.0 = 0;
-    let (_framer, answer) = Framer::greet(&served.browser, hello()).await;
+    let (_framer, answer) = FrameClient::greet(&served.http, hello()).await;
     assert_eq!(code_of(&answer), Code::Unavailable);
     served.fake.state.lock().catalog.cluster.id.0 = 0xc1;
-    let (_framer, answer) = Framer::greet(&served.browser, with(|hello| hello.cluster = Some(0xc1))).await;
+    let (_framer, answer) = FrameClient::greet(&served.http, with(|hello| hello.cluster = Some(0xc1))).await;
     assert!(matches!(answer, FromServer::HelloAnswer(_)));
 }
 
 #[tokio::test]
 async fn command_outcomes_are_passed_through() {
     let served = serve(Fake::leading()).await;
-    let (mut framer, _) = Framer::connect(&served.browser).await;
+    let (mut framer, _) = FrameClient::connect(&served.http).await;
     let mut ask = async |correlation, command: &str| match framer
-        .ask(correlation, FromClient::Submit(submit(command, "{}")))
+        .request(correlation, FromClient::Submit(submit(command, "{}")))
         .await
     {
         FromServer::Reply(reply) => reply,
@@ -84,9 +84,9 @@ async fn command_outcomes_are_passed_through() {
         Outcome::Failed(failure) => assert_eq!(failure.code, Code::ApplicationTrapped),
         other => panic!("{other:?}"),
     }
-    let opened = framer.ask(5, FromClient::OpenSession).await;
+    let opened = framer.request(5, FromClient::OpenSession).await;
     assert_eq!(opened, FromServer::SessionOpened(15));
-    framer.ask(6, FromClient::Submit(claimed("transfer", 3))).await;
+    framer.request(6, FromClient::Submit(claimed("transfer", 3))).await;
     let claim = served.fake.state.lock().requests.last().unwrap().claim.unwrap();
     assert_eq!((claim.session.0, claim.sequence.0, claim.settled.0), (7, 3, 3));
 }
@@ -95,7 +95,7 @@ async fn command_outcomes_are_passed_through() {
 async fn rows_are_read_by_key() {
     let served = serve(Fake::leading()).await;
     served.fake.put_row("accounts", "ada", "1");
-    let (mut framer, _) = Framer::connect(&served.browser).await;
+    let (mut framer, _) = FrameClient::connect(&served.http).await;
     let get = |table: &str, key: &'static str, stale| {
         FromClient::Get(Get {
             application: "ledger".into(),
@@ -110,22 +110,22 @@ async fn rows_are_read_by_key() {
             document: document.map(Bytes::from),
         })
     };
-    assert_eq!(framer.ask(1, get("accounts", "ada", false)).await, row(Some("1")));
-    assert_eq!(framer.ask(2, get("accounts", "eve", true)).await, row(None));
+    assert_eq!(framer.request(1, get("accounts", "ada", false)).await, row(Some("1")));
+    assert_eq!(framer.request(2, get("accounts", "eve", true)).await, row(None));
     let consistencies = served.fake.state.lock().consistencies.clone();
     assert_eq!(consistencies, [Consistency::Linearizable, Consistency::Stale]);
-    let unknown = framer.ask(3, get("nothing", "ada", false)).await;
+    let unknown = framer.request(3, get("nothing", "ada", false)).await;
     assert_eq!(code_of(&unknown), Code::UnknownTable);
     let unconfirmed = Err(ReadError::Unconfirmed("no leader".into()));
     served.fake.state.lock().reads.push_back(unconfirmed);
-    let unconfirmed = framer.ask(4, get("accounts", "ada", false)).await;
+    let unconfirmed = framer.request(4, get("accounts", "ada", false)).await;
     assert_eq!(code_of(&unconfirmed), Code::ReadUnconfirmed);
 }
 
 #[tokio::test]
 async fn pipelined_requests_complete_out_of_order() {
     let served = serve(Fake::leading()).await;
-    let (mut framer, _) = Framer::connect(&served.browser).await;
+    let (mut framer, _) = FrameClient::connect(&served.http).await;
     let count = 4000;
     let wait: Vec<_> = (1..=count)
         .map(|id| (id, FromClient::Submit(submit("wait", id.to_string()))))
@@ -133,7 +133,7 @@ async fn pipelined_requests_complete_out_of_order() {
     framer.send(&wait).await;
     served.fake.seen(count as usize).await;
     // A later request overtakes all the blocked ones.
-    let first = framer.ask(9999, FromClient::Submit(submit("transfer", "{}"))).await;
+    let first = framer.request(9999, FromClient::Submit(submit("transfer", "{}"))).await;
     assert!(matches!(first, FromServer::Reply(_)));
     served.fake.gate.add_permits(count as usize);
     let answers = framer.collect(count as usize).await;
@@ -155,15 +155,15 @@ async fn in_flight_limit_is_enforced() {
         ..EdgeOptions::default()
     };
     let served = serve_with(Fake::leading(), options).await;
-    let (mut framer, _) = Framer::connect(&served.browser).await;
+    let (mut framer, _) = FrameClient::connect(&served.http).await;
     let wait: Vec<_> = (1..=10)
         .map(|id| (id, FromClient::Submit(submit("wait", "1"))))
         .collect();
     framer.send(&wait).await;
     served.fake.seen(3).await;
     // Serving another connection gives the server time to read more from the first, if it were going to.
-    let (mut other, _) = Framer::connect(&served.browser).await;
-    other.ask(1, FromClient::Submit(submit("transfer", "{}"))).await;
+    let (mut other, _) = FrameClient::connect(&served.http).await;
+    other.request(1, FromClient::Submit(submit("transfer", "{}"))).await;
     assert_eq!(served.fake.state.lock().requests.len(), 4);
     served.fake.gate.add_permits(10);
     framer.collect(10).await;
@@ -172,7 +172,7 @@ async fn in_flight_limit_is_enforced() {
 #[tokio::test]
 async fn submit_errors_map_to_codes() {
     let served = serve(Fake::leading()).await;
-    let (mut framer, _) = Framer::connect(&served.browser).await;
+    let (mut framer, _) = FrameClient::connect(&served.http).await;
     for (error, code) in [
         (SubmitError::OutcomeUnknown("lost".into()), Code::OutcomeUnknown),
         (SubmitError::Overloaded("full".into()), Code::Overloaded),
@@ -180,13 +180,16 @@ async fn submit_errors_map_to_codes() {
         (SubmitError::Unavailable("stopping".into()), Code::Unavailable),
     ] {
         served.fake.state.lock().submits.push_back(Err(error));
-        let error = error_of(framer.ask(1, FromClient::Submit(submit("transfer", "{}"))).await);
+        let error = error_of(framer.request(1, FromClient::Submit(submit("transfer", "{}"))).await);
         assert_eq!((error.code, error.leader_http), (code, None));
     }
     let large = submit("transfer", vec![b' '; COMMAND_BYTES_MAX + 1]);
-    assert_eq!(code_of(&framer.ask(1, FromClient::Submit(large)).await), Code::TooLarge);
+    assert_eq!(
+        code_of(&framer.request(1, FromClient::Submit(large)).await),
+        Code::TooLarge
+    );
     assert!(matches!(
-        framer.ask(1, FromClient::OpenSession).await,
+        framer.request(1, FromClient::OpenSession).await,
         FromServer::SessionOpened(_)
     ));
 }
@@ -202,10 +205,10 @@ async fn follower_redirects_to_leader() {
         .cluster
         .nodes
         .insert(OTHER, node("two", "10.0.0.2:7070".into()));
-    let (mut framer, hello) = Framer::connect(&served.browser).await;
+    let (mut framer, hello) = FrameClient::connect(&served.http).await;
     assert_eq!(hello.leader_http.as_deref(), Some("10.0.0.2:7070"));
     for request in [FromClient::Submit(submit("transfer", "{}")), FromClient::OpenSession] {
-        let error = error_of(framer.ask(1, request).await);
+        let error = error_of(framer.request(1, request).await);
         assert_eq!(
             (error.code, error.leader_http.as_deref()),
             (Code::NotLeader, Some("10.0.0.2:7070"))
@@ -231,7 +234,7 @@ async fn request_is_held_until_leader_exists() {
         .cluster
         .nodes
         .insert(OTHER, node("two", "10.0.0.2:7070".into()));
-    let (mut framer, _) = Framer::connect(&served.browser).await;
+    let (mut framer, _) = FrameClient::connect(&served.http).await;
     framer.send(&[(1, FromClient::Submit(submit("transfer", "{}")))]).await;
     served.fake.seen(1).await;
     served.fake.change_with(|state| state.leader = Some(OTHER));
@@ -242,7 +245,7 @@ async fn request_is_held_until_leader_exists() {
     );
 
     served.fake.change_with(|state| state.leader = None);
-    let error = error_of(framer.ask(2, FromClient::Submit(submit("transfer", "{}"))).await);
+    let error = error_of(framer.request(2, FromClient::Submit(submit("transfer", "{}"))).await);
     assert_eq!(
         (error.code, error.leader_http),
         (Code::NoLeader, None),
@@ -260,13 +263,13 @@ async fn held_bytes_are_limited() {
         ..EdgeOptions::default()
     };
     let served = serve_with(Fake::following(None), options).await;
-    let (mut framer, _) = Framer::connect(&served.browser).await;
+    let (mut framer, _) = FrameClient::connect(&served.http).await;
     let request = |id| (id, FromClient::Submit(submit("transfer", vec![b'1'; 400])));
     framer.send(&[request(1), request(2)]).await;
     served.fake.seen(2).await;
-    let (mut other, _) = Framer::connect(&served.browser).await;
+    let (mut other, _) = FrameClient::connect(&served.http).await;
     let (_, third) = request(3);
-    assert_eq!(code_of(&other.ask(3, third).await), Code::Overloaded);
+    assert_eq!(code_of(&other.request(3, third).await), Code::Overloaded);
     let answers = framer.collect(2).await;
     let codes: Vec<Code> = answers.values().map(code_of).collect();
     assert_eq!(codes, [Code::NoLeader, Code::NoLeader]);
@@ -275,15 +278,15 @@ async fn held_bytes_are_limited() {
 #[tokio::test]
 async fn unknown_outcome_names_leader_only_if_retryable() {
     let served = serve(Fake::leading()).await;
-    let (mut framer, _) = Framer::connect(&served.browser).await;
+    let (mut framer, _) = FrameClient::connect(&served.http).await;
     let lost = || Err(SubmitError::OutcomeUnknown("leadership was lost".into()));
     served.fake.state.lock().submits.extend([lost(), lost()]);
-    let error = error_of(framer.ask(1, FromClient::Submit(claimed("transfer", 1))).await);
+    let error = error_of(framer.request(1, FromClient::Submit(claimed("transfer", 1))).await);
     assert_eq!(
         (error.code, error.leader_http),
         (Code::OutcomeUnknown, Some(served.edge.address().to_string()))
     );
-    let error = error_of(framer.ask(2, FromClient::Submit(submit("transfer", "{}"))).await);
+    let error = error_of(framer.request(2, FromClient::Submit(submit("transfer", "{}"))).await);
     assert_eq!((error.code, error.leader_http), (Code::OutcomeUnknown, None));
 }
 
@@ -294,7 +297,7 @@ async fn malformed_frame_closes_connection_after_replies() {
     let unknown_kind = [&10_u32.to_le_bytes()[..], &[99], &[0; 9]].concat();
     let bad_body = [&12_u32.to_le_bytes()[..], &[3], &[0; 8], &[7, 7, 7]].concat();
     for garbage in [oversize, unknown_kind, bad_body, vec![0; 16], vec![0xff; 4]] {
-        let (mut framer, _) = Framer::connect(&served.browser).await;
+        let (mut framer, _) = FrameClient::connect(&served.http).await;
         framer.send(&[(1, FromClient::Submit(submit("wait", "1")))]).await;
         framer.stream.write_all(&garbage).await.unwrap();
         served.fake.gate.add_permits(1);
@@ -305,12 +308,12 @@ async fn malformed_frame_closes_connection_after_replies() {
         assert_eq!(framer.next().await, None);
     }
     // A second `Hello` is rejected, but does not close the connection.
-    let (mut framer, _) = Framer::connect(&served.browser).await;
-    let again = framer.ask(1, FromClient::Hello(hello())).await;
+    let (mut framer, _) = FrameClient::connect(&served.http).await;
+    let again = framer.request(1, FromClient::Hello(hello())).await;
     assert_eq!(code_of(&again), Code::Malformed);
     assert!(
         matches!(
-            framer.ask(2, FromClient::OpenSession).await,
+            framer.request(2, FromClient::OpenSession).await,
             FromServer::SessionOpened(_)
         ),
         "still open"
@@ -327,7 +330,7 @@ async fn incomplete_frame_times_out() {
         ..EdgeOptions::default()
     };
     let served = serve_with(Fake::leading(), options).await;
-    let (mut framer, _) = Framer::connect(&served.browser).await;
+    let (mut framer, _) = FrameClient::connect(&served.http).await;
     framer.stream.write_all(&[20, 0, 0, 0, 3]).await.unwrap();
     let (correlation, answer) = framer.next().await.unwrap();
     assert_eq!((correlation, code_of(&answer)), (0, Code::Malformed));

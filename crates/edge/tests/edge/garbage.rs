@@ -5,10 +5,10 @@ use edge::{EdgeOptions, Limits};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::fake::Fake;
-use crate::{Served, limits, serve, serve_with};
+use crate::{TestEdge, limits, serve, serve_with};
 
-async fn say(served: &Served, bytes: &[u8]) -> String {
-    let mut stream = served.browser.connect().await;
+async fn send_raw(served: &TestEdge, bytes: &[u8]) -> String {
+    let mut stream = served.http.connect().await;
     stream.write_all(bytes).await.unwrap();
     let mut answer = Vec::new();
     // After the response, unread request bytes may cause a connection reset.
@@ -26,19 +26,19 @@ async fn unknown_protocol_receives_400() {
         (b"{\"a\":1}\n", "neither"),
         (b"\xff", "neither"),
     ] {
-        let answer = say(&served, garbage).await;
+        let answer = send_raw(&served, garbage).await;
         assert!(answer.starts_with("HTTP/1.1 400 "), "{answer}");
         assert!(
             answer.contains(reason) && answer.contains("application/problem+json"),
             "{answer}"
         );
     }
-    let answer = say(&served, b"GET /v1/status NONSENSE\r\n\r\n").await;
+    let answer = send_raw(&served, b"GET /v1/status NONSENSE\r\n\r\n").await;
     assert!(answer.starts_with("HTTP/1.1 400 "), "{answer}");
     let long = format!("GET /{} HTTP/1.1\r\n\r\n", "x".repeat(200_000));
-    let answer = say(&served, long.as_bytes()).await;
+    let answer = send_raw(&served, long.as_bytes()).await;
     assert!(answer.starts_with("HTTP/1.1 4"), "{answer}");
-    assert_eq!(served.browser.get("/healthz").await.status, 200);
+    assert_eq!(served.http.get("/healthz").await.status, 200);
 }
 
 #[tokio::test]
@@ -53,11 +53,11 @@ async fn incomplete_request_times_out() {
         ..EdgeOptions::default()
     };
     let served = serve_with(Fake::leading(), options).await;
-    assert!(say(&served, b"GE").await.contains("in time"));
-    say(&served, b"GET /v1/status HTTP/1.1\r\nhost:").await;
-    assert_eq!(say(&served, MAGIC).await, "");
+    assert!(send_raw(&served, b"GE").await.contains("in time"));
+    send_raw(&served, b"GET /v1/status HTTP/1.1\r\nhost:").await;
+    assert_eq!(send_raw(&served, MAGIC).await, "");
     let head = b"POST /v1/apps/ledger/commands/transfer HTTP/1.1\r\ncontent-length: 9\r\n\r\n{";
-    let answer = say(&served, head).await;
+    let answer = send_raw(&served, head).await;
     assert!(
         answer.starts_with("HTTP/1.1 400 ") && answer.contains("did not arrive"),
         "{answer}"
@@ -70,6 +70,6 @@ async fn oversized_expect_continue_is_rejected_early() {
     let served = serve(Fake::leading()).await;
     let head = b"PUT /v1/modules/0000000000000000000000000000000000000000000000000000000000000000 HTTP/1.1\r\n\
         expect: 100-continue\r\ncontent-length: 999999999\r\n\r\n";
-    let answer = say(&served, head).await;
+    let answer = send_raw(&served, head).await;
     assert!(answer.starts_with("HTTP/1.1 413 "), "{answer}");
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use client::wire::frames::FromClient;
 use client::{Client, Options};
-use edge::limits::PASSED_MAX;
+use edge::limits::CLUSTER_HOPS_MAX;
 use machine::{
     Body, Change, ChangeId, ClusterId, Fence, Index, PlanTakeover, Serving, Stage, Subject, SubmitError, Takeover,
     TimeMs,
@@ -12,10 +12,10 @@ use machine::{
 use serde_json::json;
 
 use crate::fake::Fake;
-use crate::framer::{Framer, submit};
-use crate::{Served, serve};
+use crate::framer::{FrameClient, submit};
+use crate::{TestEdge, serve};
 
-fn fence(successor: &Served) -> Fence {
+fn fence(successor: &TestEdge) -> Fence {
     Fence {
         index: Index(9),
         to: ClusterId(2),
@@ -30,7 +30,7 @@ fn set(fake: &Arc<Fake>, serving: Serving) {
 }
 
 /// Returns an old cluster, and the new one to which it has handed over.
-async fn both() -> (Served, Served) {
+async fn both() -> (TestEdge, TestEdge) {
     let (old, new) = (serve(Fake::leading()).await, serve(Fake::leading()).await);
     new.fake.put_row("accounts", "ada", "1");
     let index = Index(10);
@@ -43,14 +43,14 @@ async fn both() -> (Served, Served) {
 async fn requests_are_forwarded_to_successor() {
     let (old, new) = both().await;
     let row = "/v1/apps/ledger/tables/accounts/rows/ada";
-    assert_eq!(old.browser.get(row).await.json()["document"], 1);
-    let sent = old.browser.post("/v1/apps/ledger/commands/transfer", "{}").await;
+    assert_eq!(old.http.get(row).await.json()["document"], 1);
+    let sent = old.http.post("/v1/apps/ledger/commands/transfer", "{}").await;
     assert_eq!(sent.json()["outcome"], "applied");
     assert_eq!(new.fake.state.lock().requests.len(), 1);
     assert_eq!(old.fake.state.lock().requests.len(), 0);
-    assert_eq!(old.browser.get("/v1/handover").await.json()["served_by"], "another");
+    assert_eq!(old.http.get("/v1/handover").await.json()["served_by"], "another");
 
-    let own = old.browser.call("GET", row, &[("seachange-here", "1")], b"").await;
+    let own = old.http.call("GET", row, &[("seachange-here", "1")], b"").await;
     assert_eq!(
         own.problem().1,
         "row_not_found",
@@ -60,12 +60,9 @@ async fn requests_are_forwarded_to_successor() {
     // Each cluster now considers the other its successor.
     let (fence, index) = (fence(&old), Index(10));
     set(&new.fake, Serving::HandedOver { fence, index });
-    for passed in [0, PASSED_MAX] {
+    for passed in [0, CLUSTER_HOPS_MAX] {
         let passed = passed.to_string();
-        let answer = old
-            .browser
-            .call("GET", row, &[("seachange-passed", &passed)], b"")
-            .await;
+        let answer = old.http.call("GET", row, &[("seachange-passed", &passed)], b"").await;
         assert_eq!(answer.problem(), (503, "unavailable".into()), "{passed}");
     }
 }
@@ -90,7 +87,7 @@ async fn held_request_goes_to_serving_cluster() {
                 },
             );
         };
-        let held = old.browser.post("/v1/apps/ledger/commands/transfer", "{}");
+        let held = old.http.post("/v1/apps/ledger/commands/transfer", "{}");
         let (answer, ()) = tokio::join!(held, decided);
         assert_eq!(answer.json()["outcome"], "applied");
     }
@@ -125,7 +122,7 @@ async fn client_follows_handover_to_new_cluster() {
 async fn reverted_handover_does_not_forward_connection() {
     for is_reverted in [false, true] {
         let (old, new) = both().await;
-        let (mut framer, _) = Framer::connect(&old.browser).await;
+        let (mut framer, _) = FrameClient::connect(&old.http).await;
         if is_reverted {
             old.fake.change_with(|state| {
                 let mut reverted = state.catalog.clone();
@@ -144,7 +141,7 @@ const BLUE: ClusterId = ClusterId(0xc1);
 const GREEN: ClusterId = ClusterId(2);
 
 /// Blue has handed over to green under change 7 at fence 9.
-async fn blue_and_green() -> (Served, Served) {
+async fn blue_and_green() -> (TestEdge, TestEdge) {
     let (blue, green) = both().await;
     green.fake.change_with(|state| state.catalog.cluster.id = GREEN);
     (blue, green)
@@ -174,12 +171,18 @@ fn takeover(from: ClusterId, stage: Stage, before: Serving) -> Change {
 }
 
 /// Sends green's request to blue. Returns the change id that blue proposed, or the error code.
-async fn request(blue: &Served, green: &Served, step: &str, change: u64, fence: Option<u64>) -> Result<u64, String> {
+async fn request(
+    blue: &TestEdge,
+    green: &TestEdge,
+    step: &str,
+    change: u64,
+    fence: Option<u64>,
+) -> Result<u64, String> {
     let body = json!({
         "cluster": BLUE.name(), "to": GREEN.name(), "change": change, "step": step, "fence": fence,
         "addresses": [green.edge.address().to_string()],
     });
-    let response = blue.browser.post("/v1/handover", &body.to_string()).await;
+    let response = blue.http.post("/v1/handover", &body.to_string()).await;
     let proposed = blue.fake.state.lock().bodies.pop();
     match proposed {
         Some(Body::HandOver(proposed)) => Ok(proposed.change.0),

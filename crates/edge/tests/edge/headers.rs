@@ -1,8 +1,8 @@
 //! Headers that a route does not implement are rejected, on every route of the API's description.
 
-use crate::browser::Answer;
+use crate::browser::TestResponse;
 use crate::fake::Fake;
-use crate::{Served, serve};
+use crate::{TestEdge, serve};
 
 const JSON_PATCH: &str = "application/json-patch+json";
 const MERGE_PATCH: &str = "application/merge-patch+json";
@@ -14,20 +14,20 @@ fn routes() -> impl Iterator<Item = (&'static str, &'static str)> {
     all.filter(|(_, path)| *path != "/v1/access/recover")
 }
 
-async fn call(served: &Served, method: &str, template: &str, header: (&str, &str)) -> Answer {
+async fn call(served: &TestEdge, method: &str, template: &str, header: (&str, &str)) -> TestResponse {
     let parts = template
         .split('/')
         .map(|part| if part.starts_with('{') { "1" } else { part });
     let (method, target) = (method.to_uppercase(), parts.collect::<Vec<_>>().join("/"));
     served
-        .browser
+        .http
         .open(&method, &target, &[header], b"{}")
         .await
-        .whole()
+        .read_to_end()
         .await
 }
 
-fn assert_nothing_was_proposed(served: &Served) {
+fn assert_nothing_was_proposed(served: &TestEdge) {
     let state = served.fake.state.lock();
     assert_eq!((state.bodies.len(), state.requests.len()), (0, 0));
 }

@@ -2,7 +2,7 @@
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::browser::Open;
+use crate::browser::StreamingResponse;
 use crate::fake::Fake;
 use crate::serve;
 
@@ -46,9 +46,9 @@ async fn last_response_announces_the_close() {
             404,
         ),
     ] {
-        let mut stream = served.browser.connect().await;
+        let mut stream = served.http.connect().await;
         stream.write_all(request.as_bytes()).await.unwrap();
-        let answer = Open::read(stream).await;
+        let answer = StreamingResponse::read(stream).await;
         let connection = answer.headers.get("connection").map(String::as_str);
         assert_eq!((answer.status, connection), (status, Some("close")), "{request}");
     }
@@ -57,7 +57,7 @@ async fn last_response_announces_the_close() {
 #[tokio::test]
 async fn http_10_connection_can_be_reused() {
     let served = serve(Fake::leading()).await;
-    let mut stream = served.browser.connect().await;
+    let mut stream = served.http.connect().await;
     let requests = "GET /healthz HTTP/1.0\r\nconnection: keep-alive\r\n\r\nGET /healthz HTTP/1.0\r\n\r\n";
     stream.write_all(requests.as_bytes()).await.unwrap();
     let mut responses = String::new();
@@ -75,7 +75,7 @@ async fn complete_bodies_keep_the_connection() {
         format!("{REJECTED}\r\ncontent-length: 2\r\n\r\n{{}}"),
         "GET /healthz HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n".into(),
     ];
-    let (mut stream, mut responses) = (served.browser.connect().await, String::new());
+    let (mut stream, mut responses) = (served.http.connect().await, String::new());
     stream.write_all(requests.concat().as_bytes()).await.unwrap();
     stream.read_to_string(&mut responses).await.unwrap();
     let counts = ["HTTP/1.1 ", "connection: close"].map(|text| responses.matches(text).count());
@@ -88,8 +88,11 @@ async fn rejected_upload_is_not_reset() {
     // Larger than the sockets' buffers, so the write completes only if the node discards it.
     let body = vec![b' '; 16 << 20];
     let head = format!("{REJECTED}\r\ncontent-length: {}\r\n\r\n", body.len());
-    let mut stream = served.browser.connect().await;
+    let mut stream = served.http.connect().await;
     stream.write_all(head.as_bytes()).await.unwrap();
     stream.write_all(&body).await.unwrap();
-    assert_eq!(Open::read(stream).await.whole().await.problem().0, 400);
+    assert_eq!(
+        StreamingResponse::read(stream).await.read_to_end().await.problem().0,
+        400
+    );
 }

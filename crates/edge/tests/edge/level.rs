@@ -3,12 +3,12 @@
 use machine::{Body, Decision, Index, Level, Node};
 use serde_json::json;
 
-use crate::browser::Answer;
+use crate::browser::TestResponse;
 use crate::fake::{Fake, ME, OTHER, node};
-use crate::{Served, serve};
+use crate::{TestEdge, serve};
 
 /// Serves a node that supports level 2, in a cluster whose other voter supports levels up to `other`.
-async fn serve_knowing(other: u16) -> Served {
+async fn serve_with_peer_level(other: u16) -> TestEdge {
     let served = serve(Fake::leading()).await;
     let knows = |name: &str, level: u16| Node {
         nonce: u64::from(name.as_bytes()[0]),
@@ -22,14 +22,14 @@ async fn serve_knowing(other: u16) -> Served {
     served
 }
 
-async fn raise(served: &Served, asked: serde_json::Value) -> Answer {
-    served.browser.post("/v1/level/raise", &asked.to_string()).await
+async fn raise(served: &TestEdge, asked: serde_json::Value) -> TestResponse {
+    served.http.post("/v1/level/raise", &asked.to_string()).await
 }
 
 #[tokio::test]
 async fn dry_run_validates_raise_without_writing() {
     for dry_run in [true, false] {
-        let served = serve_knowing(1).await;
+        let served = serve_with_peer_level(1).await;
         for (without, why) in [
             (vec![], "b runs a binary that knows levels up to 1"),
             (vec!["b"], "no majority"),
@@ -40,7 +40,7 @@ async fn dry_run_validates_raise_without_writing() {
         }
         assert_eq!(served.fake.state.lock().bodies, []);
     }
-    let served = serve_knowing(2).await;
+    let served = serve_with_peer_level(2).await;
     let answer = raise(&served, json!({"dry_run": true})).await;
     assert_eq!((answer.status, answer.json()), (200, json!({"index": 10, "level": 2})));
     assert_eq!(served.fake.state.lock().bodies, []);
@@ -50,14 +50,14 @@ async fn dry_run_validates_raise_without_writing() {
 
 #[tokio::test]
 async fn hold_fails_if_any_member_fails() {
-    let served = serve_knowing(2).await;
+    let served = serve_with_peer_level(2).await;
     let refused = Decision::Refused {
         code: "node_invalid",
         reason: "its name is too long".into(),
     };
     let decisions = [Ok(Decision::Done { index: Index(11) }), Ok(refused)];
     served.fake.state.lock().decisions.extend(decisions);
-    let answer = served.browser.post("/v1/level/hold", "").await;
+    let answer = served.http.post("/v1/level/hold", "").await;
     assert_eq!(answer.status, 409);
     assert!(answer.text().contains("its name is too long"), "{}", answer.text());
 }

@@ -10,12 +10,12 @@ use edge::{Drained, EdgeOptions, Limits};
 use futures::poll;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::browser::Open;
+use crate::browser::StreamingResponse;
 use crate::fake::Fake;
-use crate::framer::{Framer, submit};
-use crate::{Served, limits, serve, serve_with};
+use crate::framer::{FrameClient, submit};
+use crate::{TestEdge, limits, serve, serve_with};
 
-async fn serve_within(limits: Limits) -> Served {
+async fn serve_within(limits: Limits) -> TestEdge {
     let options = EdgeOptions {
         limits,
         ..EdgeOptions::default()
@@ -31,9 +31,9 @@ async fn head_size_is_limited() {
         format!("{begin}{}{end}", "x".repeat(bytes - begin.len() - end.len()))
     };
     let ask = async |bytes: usize| {
-        let mut stream = served.browser.connect().await;
+        let mut stream = served.http.connect().await;
         let _ = stream.write_all(head(bytes).as_bytes()).await;
-        Open::read(stream).await.status
+        StreamingResponse::read(stream).await.status
     };
     // The parser checks the size when its buffer is full, and the buffer holds one byte less than the limit.
     assert_eq!(ask(HEAD_BYTES_MAX - 1).await, 200);
@@ -45,13 +45,10 @@ async fn body_size_is_limited() {
     let served = serve(Fake::leading()).await;
     let plan = r#"{"manifest":{"application":"ledger","version":2},"code":{"native":true}}"#;
     let padded = |bytes: usize| format!("{plan}{}", " ".repeat(bytes - plan.len()));
-    let answer = served
-        .browser
-        .post("/v1/changes", &padded(DOCUMENT_BODY_BYTES_MAX))
-        .await;
+    let answer = served.http.post("/v1/changes", &padded(DOCUMENT_BODY_BYTES_MAX)).await;
     assert_eq!(answer.status, 200, "{}", answer.text());
     let answer = served
-        .browser
+        .http
         .post("/v1/changes", &padded(DOCUMENT_BODY_BYTES_MAX + 1))
         .await;
     assert_eq!(answer.problem(), (413, "too_large".into()));
@@ -64,7 +61,7 @@ async fn scan_has_default_limit() {
         let all = (0..rows).map(|nth| (Bytes::from(format!("{nth:06}")), Bytes::from_static(b"1")));
         let all = all.collect();
         served.fake.state.lock().rows.insert("accounts".into(), all);
-        let json = served.browser.get("/v1/apps/ledger/tables/accounts/rows").await.json();
+        let json = served.http.get("/v1/apps/ledger/tables/accounts/rows").await.json();
         (json["rows"].as_array().unwrap().len(), json["more"].as_bool().unwrap())
     };
     assert_eq!(scanned(SCAN_ROWS_DEFAULT).await, (SCAN_ROWS_DEFAULT, false));
@@ -78,7 +75,7 @@ async fn readiness_tolerates_lag_up_to_limit() {
         served
             .fake
             .change_with(|state| state.committed.0 = state.applied.0 + lag);
-        served.browser.get("/readyz").await.status
+        served.http.get("/readyz").await.status
     };
     assert_eq!(ready(READY_LAG_MAX).await, 200);
     assert_eq!(ready(READY_LAG_MAX + 1).await, 503);
@@ -92,14 +89,14 @@ async fn connection_over_limit_waits_for_slot() {
         ..limits()
     })
     .await;
-    let (mut first, _) = Framer::connect(&served.browser).await;
-    let (second, _) = Framer::connect(&served.browser).await;
-    let mut third = served.browser.connect().await;
+    let (mut first, _) = FrameClient::connect(&served.http).await;
+    let (second, _) = FrameClient::connect(&served.http).await;
+    let mut third = served.http.connect().await;
     let request = b"GET /v1/apps/ledger/tables HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n";
     third.write_all(request).await.unwrap();
     for correlation in 1..20 {
         let answer = first
-            .ask(correlation, FromClient::Submit(submit("transfer", "{}")))
+            .request(correlation, FromClient::Submit(submit("transfer", "{}")))
             .await;
         assert!(
             matches!(answer, FromServer::Reply(_)),
@@ -112,7 +109,7 @@ async fn connection_over_limit_waits_for_slot() {
         "the third connection should still be waiting"
     );
     drop(second);
-    assert_eq!(Open::read(third).await.status, 200);
+    assert_eq!(StreamingResponse::read(third).await.status, 200);
 }
 
 #[tokio::test]
@@ -124,25 +121,25 @@ async fn operator_requests_bypass_connection_limit() {
     .await;
     let mut idle = Vec::new();
     for _ in 0..2 * WAITING_MAX {
-        idle.push(served.browser.connect().await);
+        idle.push(served.http.connect().await);
     }
     for path in ["/healthz", "/readyz", "/v1/status"] {
-        let answer = served.browser.get(path).await;
+        let answer = served.http.get(path).await;
         assert_eq!(
             (answer.status, answer.headers["connection"].as_str()),
             (200, "close"),
             "{path}"
         );
     }
-    let page = served.browser.get("/metrics").await.text();
+    let page = served.http.get("/metrics").await.text();
     let late = page
         .lines()
         .find_map(|line| line.strip_prefix("seachange_connections_late_total "));
     assert!(late.unwrap().parse::<u32>().unwrap() > WAITING_MAX, "{page}");
     // All other requests are rejected as overloaded.
-    let answer = served.browser.get("/v1/apps/ledger/tables").await;
+    let answer = served.http.get("/v1/apps/ledger/tables").await;
     assert_eq!(answer.problem(), (503, "overloaded".into()));
-    let mut framer = served.browser.connect().await;
+    let mut framer = served.http.connect().await;
     let mut answer = Vec::new();
     framer.write_all(MAGIC).await.unwrap();
     framer.read_to_end(&mut answer).await.unwrap();
@@ -165,10 +162,10 @@ async fn stalled_client_is_disconnected() {
     for _ in 0..200 {
         served.fake.emit("ledger.transfers", value);
     }
-    let mut stream = served.browser.connect().await;
+    let mut stream = served.http.connect().await;
     let request = b"GET /v1/streams/ledger.transfers HTTP/1.1\r\nhost: localhost\r\n\r\n";
     stream.write_all(request).await.unwrap();
-    let answer = Open::read(stream).await;
+    let answer = StreamingResponse::read(stream).await;
     assert_eq!(answer.status, 200);
     let all_gone = served.edge.drain(Duration::from_secs(60)).await;
     assert_eq!(
@@ -186,7 +183,7 @@ async fn request_timeout_returns_504() {
     })
     .await;
     // The command is never released, so its outcome is unknown.
-    let answer = served.browser.post("/v1/apps/ledger/commands/wait", "{}").await;
+    let answer = served.http.post("/v1/apps/ledger/commands/wait", "{}").await;
     assert_eq!(answer.status, 504, "{}", answer.text());
 }
 
@@ -198,7 +195,7 @@ async fn idle_connection_times_out() {
         ..limits()
     })
     .await;
-    let (mut framer, _) = Framer::connect(&served.browser).await;
+    let (mut framer, _) = FrameClient::connect(&served.http).await;
     let (correlation, answer) = framer.next().await.unwrap();
     assert!(
         correlation == 0 && matches!(&answer, FromServer::Error(error) if error.detail.contains("idle")),

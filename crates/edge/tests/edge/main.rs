@@ -38,13 +38,13 @@ use std::time::Duration;
 use edge::{Edge, EdgeHandle, EdgeOptions, Limits};
 use environment::Environment;
 
-use browser::Browser;
+use browser::HttpClient;
 use fake::{Fake, ME};
 
 /// A running edge, and an HTTP client for its address.
-struct Served {
+struct TestEdge {
     edge: EdgeHandle,
-    browser: Browser,
+    http: HttpClient,
     fake: Arc<Fake>,
     environment: Environment,
 }
@@ -58,7 +58,7 @@ fn limits() -> Limits {
     }
 }
 
-async fn serve(fake: Arc<Fake>) -> Served {
+async fn serve(fake: Arc<Fake>) -> TestEdge {
     serve_with(
         fake,
         EdgeOptions {
@@ -70,11 +70,11 @@ async fn serve(fake: Arc<Fake>) -> Served {
     .await
 }
 
-async fn serve_with(fake: Arc<Fake>, options: EdgeOptions) -> Served {
+async fn serve_with(fake: Arc<Fake>, options: EdgeOptions) -> TestEdge {
     serve_in(environment::real::environment(), fake, options).await
 }
 
-async fn serve_in(environment: Environment, fake: Arc<Fake>, options: EdgeOptions) -> Served {
+async fn serve_in(environment: Environment, fake: Arc<Fake>, options: EdgeOptions) -> TestEdge {
     let listener = environment.network.bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr();
     fake.state
@@ -85,9 +85,9 @@ async fn serve_in(environment: Environment, fake: Arc<Fake>, options: EdgeOption
         .insert(ME, fake::node("one", address.to_string()));
     let edge = Edge::serve(environment.clone(), listener, fake.clone(), options);
     assert_eq!(edge.address(), address);
-    Served {
+    TestEdge {
         edge,
-        browser: Browser {
+        http: HttpClient {
             environment: environment.clone(),
             address,
         },

@@ -14,7 +14,7 @@ fn module() -> (Vec<u8>, String) {
     (bytes, target)
 }
 
-fn pieces(fake: &Fake) -> Vec<(u64, usize)> {
+fn chunks(fake: &Fake) -> Vec<(u64, usize)> {
     let piece = |body: &Body| match body {
         Body::ModuleChunk(chunk) => (chunk.at, chunk.bytes.len()),
         other => panic!("{other:?}"),
@@ -26,19 +26,19 @@ fn pieces(fake: &Fake) -> Vec<(u64, usize)> {
 async fn repeated_upload_resends_only_last_chunk() {
     let served = serve(Fake::leading()).await;
     let (bytes, target) = module();
-    let answer = served.browser.call("PUT", &target, &[], &bytes).await;
+    let answer = served.http.call("PUT", &target, &[], &bytes).await;
     assert_eq!(
         answer.json(),
         json!({"module": Digest::of(&bytes).to_string(), "bytes": bytes.len()})
     );
     let chunk = MODULE_CHUNK_BYTES;
     let all = [(0, chunk), (chunk as u64, chunk), (2 * chunk as u64, 100)];
-    assert_eq!(pieces(&served.fake), all);
-    let answer = served.browser.call("PUT", &target, &[], &bytes).await;
+    assert_eq!(chunks(&served.fake), all);
+    let answer = served.http.call("PUT", &target, &[], &bytes).await;
     assert_eq!(answer.status, 200);
     let again = [&all[..], &all[2..]].concat();
     assert_eq!(
-        pieces(&served.fake),
+        chunks(&served.fake),
         again,
         "the last chunk should be resent, so that the module is not deleted before the plan"
     );
@@ -60,8 +60,8 @@ async fn partial_module_upload_resumes() {
         .catalog
         .modules
         .insert(Digest::of(&bytes), begun);
-    assert_eq!(served.browser.call("PUT", &target, &[], &bytes).await.status, 200);
-    assert_eq!(pieces(&served.fake).len(), 2);
+    assert_eq!(served.http.call("PUT", &target, &[], &bytes).await.status, 200);
+    assert_eq!(chunks(&served.fake).len(), 2);
 }
 
 #[tokio::test]
@@ -87,13 +87,13 @@ async fn invalid_module_is_rejected() {
         ("/v1/modules/abc", &bytes[..], 400, "malformed"),
         (target.as_str(), &vec![0; MODULE_BYTES_MAX + 1][..], 413, "too_large"),
     ] {
-        let answer = served.browser.call("PUT", target, &[], bytes).await;
+        let answer = served.http.call("PUT", target, &[], bytes).await;
         assert_eq!(answer.problem(), (status, code.into()), "{target}");
     }
-    assert!(pieces(&served.fake).is_empty());
+    assert!(chunks(&served.fake).is_empty());
     let good = b"\0asm\x01\0\0\0";
     let answer = served
-        .browser
+        .http
         .call("PUT", &format!("/v1/modules/{}", Digest::of(good)), &[], good)
         .await;
     assert_eq!(answer.status, 200);

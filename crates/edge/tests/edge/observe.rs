@@ -11,13 +11,13 @@ use machine::Index;
 use serde_json::Value;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 
-use crate::browser::Answer;
+use crate::browser::TestResponse;
 use crate::fake::{Fake, OTHER, node};
-use crate::framer::{Framer, submit};
-use crate::{Served, limits, serve_in};
+use crate::framer::{FrameClient, submit};
+use crate::{TestEdge, limits, serve_in};
 
 const TRANSFER: &str = "/v1/apps/ledger/commands/transfer";
-const ASK: (&str, &str) = ("Seachange-Trace", "1");
+const TRACE_HEADER: (&str, &str) = ("Seachange-Trace", "1");
 const PARENT: &str = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01";
 
 /// Returns options under which no command is slow or sampled. Every entry reports the current time for all of its
@@ -50,14 +50,14 @@ fn options(environment: &Environment) -> EdgeOptions {
     }
 }
 
-async fn leader(change: impl FnOnce(&mut EdgeOptions)) -> Served {
+async fn leader(change: impl FnOnce(&mut EdgeOptions)) -> TestEdge {
     let environment = environment::real::environment();
     let mut options = options(&environment);
     change(&mut options);
     serve_in(environment, Fake::leading(), options).await
 }
 
-fn trace_of(answer: &Answer) -> Option<Trace> {
+fn trace_of(answer: &TestResponse) -> Option<Trace> {
     let text = answer.headers.get("seachange-trace")?;
     Some(serde_json::from_str(text).unwrap())
 }
@@ -69,7 +69,7 @@ fn names(trace: &Trace) -> Vec<StageName> {
 #[tokio::test]
 async fn trace_is_returned_only_on_request() {
     let served = leader(|_| {}).await;
-    let answer = served.browser.call("POST", TRANSFER, &[ASK], b"{}").await;
+    let answer = served.http.call("POST", TRANSFER, &[TRACE_HEADER], b"{}").await;
     let trace = trace_of(&answer).unwrap();
     assert_eq!((trace.index, trace.node, trace.status), (Some(11), 1, 200));
     assert_eq!(
@@ -81,11 +81,11 @@ async fn trace_is_returned_only_on_request() {
         names(&trace),
         [Routed, Queued, Appended, Committed, Waited, Applied, Answered]
     );
-    assert_eq!(trace_of(&served.browser.post(TRANSFER, "{}").await), None);
+    assert_eq!(trace_of(&served.http.post(TRANSFER, "{}").await), None);
 
     let trapped = served
-        .browser
-        .call("POST", "/v1/apps/ledger/commands/trap", &[ASK], b"{}")
+        .http
+        .call("POST", "/v1/apps/ledger/commands/trap", &[TRACE_HEADER], b"{}")
         .await;
     let trace = trace_of(&trapped).unwrap();
     assert_eq!(
@@ -93,7 +93,7 @@ async fn trace_is_returned_only_on_request() {
         (Some(13), 422),
         "a failed command should be traced too"
     );
-    let list = served.browser.get("/v1/traces").await.json();
+    let list = served.http.get("/v1/traces").await.json();
     assert_eq!(
         list["recent"].as_array().unwrap().len(),
         2,
@@ -106,14 +106,14 @@ async fn trace_is_returned_only_on_request() {
 async fn caller_trace_is_continued() {
     let served = leader(|_| {}).await;
     let answer = served
-        .browser
+        .http
         .call("POST", TRANSFER, &[("traceparent", PARENT)], b"{}")
         .await;
     let trace = trace_of(&answer).unwrap();
     assert_eq!(trace.trace_id, "4bf92f3577b34da6a3ce929d0e0e4736");
     assert_eq!(trace.parent_span_id.as_deref(), Some("00f067aa0ba902b7"));
     let broken = ("traceparent", "00-0-0-01");
-    let answer = served.browser.call("POST", TRANSFER, &[broken, ASK], b"{}").await;
+    let answer = served.http.call("POST", TRANSFER, &[broken, TRACE_HEADER], b"{}").await;
     let trace = trace_of(&answer).unwrap();
     assert_eq!((trace.trace_id.len(), trace.parent_span_id), (32, None));
 }
@@ -129,8 +129,8 @@ async fn forwarded_command_includes_leader_stages() {
         state.catalog.cluster.nodes.insert(OTHER, node("two", address));
     });
     let answer = follower
-        .browser
-        .call("POST", TRANSFER, &[ASK, ("traceparent", PARENT)], b"{}")
+        .http
+        .call("POST", TRANSFER, &[TRACE_HEADER, ("traceparent", PARENT)], b"{}")
         .await;
     let trace = trace_of(&answer).unwrap();
     let of = |here: bool| {
@@ -144,26 +144,26 @@ async fn forwarded_command_includes_leader_stages() {
         [Routed, Queued, Appended, Committed, Waited, Applied, Answered]
     );
     assert_eq!(trace.index, Some(11));
-    let there = leader.browser.get("/v1/traces").await.json();
+    let there = leader.http.get("/v1/traces").await.json();
     assert_eq!(there["recent"][0]["trace_id"], trace.trace_id.as_str(), "{there}");
     assert_eq!(there["recent"][0]["parent_span_id"], trace.span_id.as_str(), "{there}");
 
-    let answer = follower.browser.call("POST", TRANSFER, &[ASK], b"{}").await;
+    let answer = follower.http.call("POST", TRANSFER, &[TRACE_HEADER], b"{}").await;
     let trace = trace_of(&answer).unwrap();
-    let there = leader.browser.get("/v1/traces").await.json();
+    let there = leader.http.get("/v1/traces").await.json();
     assert_eq!(
         there["recent"][0]["trace_id"],
         trace.trace_id.as_str(),
         "the leader should retain the trace too: {there}"
     );
 
-    let plain = follower.browser.post(TRANSFER, "{}").await;
+    let plain = follower.http.post(TRANSFER, "{}").await;
     assert_eq!(
         (plain.status, trace_of(&plain)),
         (200, None),
         "the leader's trace header should not reach the client"
     );
-    let page = follower.browser.get("/metrics").await.text();
+    let page = follower.http.get("/metrics").await.text();
     assert!(
         page.contains("seachange_forwarded_total{result=\"answered\"} 3\n"),
         "{page}"
@@ -173,21 +173,21 @@ async fn forwarded_command_includes_leader_stages() {
 #[tokio::test]
 async fn slow_and_sampled_commands_are_traced() {
     let served = leader(|options| options.observe.slow_command = Duration::ZERO).await;
-    served.browser.post(TRANSFER, "{}").await;
-    let (mut framer, _) = Framer::connect(&served.browser).await;
-    framer.ask(1, FromClient::Submit(submit("transfer", "{}"))).await;
-    let list = served.browser.get("/v1/traces").await.json();
+    served.http.post(TRANSFER, "{}").await;
+    let (mut framer, _) = FrameClient::connect(&served.http).await;
+    framer.request(1, FromClient::Submit(submit("transfer", "{}"))).await;
+    let list = served.http.get("/v1/traces").await.json();
     assert_eq!(list["recent"][0]["route"], "frames/submit", "{list}");
     assert_eq!(list["recent"][0]["command"], "transfer");
     assert_eq!(list["recent"].as_array().unwrap().len(), 2);
-    let page = served.browser.get("/metrics").await.text();
+    let page = served.http.get("/metrics").await.text();
     assert!(page.contains("seachange_slow_commands_total 2\n"), "{page}");
 
     let served = leader(|options| options.observe.trace_one_in = 3).await;
     for _ in 0..7 {
-        served.browser.post(TRANSFER, "{}").await;
+        served.http.post(TRANSFER, "{}").await;
     }
-    let list = served.browser.get("/v1/traces").await.json();
+    let list = served.http.get("/v1/traces").await.json();
     assert_eq!(
         list["recent"].as_array().unwrap().len(),
         3,
@@ -199,12 +199,12 @@ async fn slow_and_sampled_commands_are_traced() {
 async fn requests_connections_and_bytes_are_counted() {
     let more = |page: &mut environment::measure::Page| page.gauge("seachange_more", "Of the node.").is(7_u64);
     let served = leader(|options| options.observe.page = Some(Arc::new(more))).await;
-    served.browser.post(TRANSFER, "{}").await;
-    served.browser.post("/v1/apps/ledger/commands/trap", "{}").await;
-    served.browser.get("/nowhere").await;
-    let (mut framer, _) = Framer::connect(&served.browser).await;
-    framer.ask(1, FromClient::Submit(submit("transfer", "{}"))).await;
-    let answer = served.browser.get("/metrics").await;
+    served.http.post(TRANSFER, "{}").await;
+    served.http.post("/v1/apps/ledger/commands/trap", "{}").await;
+    served.http.get("/nowhere").await;
+    let (mut framer, _) = FrameClient::connect(&served.http).await;
+    framer.request(1, FromClient::Submit(submit("transfer", "{}"))).await;
+    let answer = served.http.get("/metrics").await;
     assert_eq!(
         answer.headers["content-type"],
         "text/plain; version=0.0.4; charset=utf-8"
@@ -288,7 +288,7 @@ async fn exported_spans_have_caller_as_parent() {
     let endpoint = collector.endpoint();
     let served = leader(|options| options.observe.collector = Some(endpoint)).await;
     served
-        .browser
+        .http
         .call("POST", TRANSFER, &[("traceparent", PARENT)], b"{}")
         .await;
     let (path, request) = collector.next("200 OK").await;
@@ -350,14 +350,14 @@ async fn failing_collector_does_not_affect_commands() {
     let endpoint = collector.endpoint();
     let served = leader(|options| options.observe.collector = Some(endpoint)).await;
     let traced = [("traceparent", PARENT)];
-    assert_eq!(served.browser.call("POST", TRANSFER, &traced, b"{}").await.status, 200);
+    assert_eq!(served.http.call("POST", TRANSFER, &traced, b"{}").await.status, 200);
     collector.next("503 Service Unavailable").await;
     drop(collector);
-    assert_eq!(served.browser.call("POST", TRANSFER, &traced, b"{}").await.status, 200);
+    assert_eq!(served.http.call("POST", TRANSFER, &traced, b"{}").await.status, 200);
     // The first request's eight spans are dropped after the 503, and the second's because the collector is gone.
     let dropped = async {
         while !served
-            .browser
+            .http
             .get("/metrics")
             .await
             .text()

@@ -2,7 +2,7 @@ use machine::{Consistency, Failure, FailureCode, Index, ReadError};
 use serde_json::json;
 use tokio::io::AsyncWriteExt;
 
-use crate::browser::Open;
+use crate::browser::StreamingResponse;
 use crate::fake::{Fake, OTHER, node};
 use crate::serve;
 
@@ -14,12 +14,12 @@ async fn rows_are_read_by_key_and_range() {
     served.fake.put_row("accounts", "b2", "3");
     let rows = "/v1/apps/ledger/tables/accounts/rows";
 
-    let answer = served.browser.get(&format!("{rows}/a%2F1%20%C3%BC")).await;
+    let answer = served.http.get(&format!("{rows}/a%2F1%20%C3%BC")).await;
     assert_eq!(
         answer.json(),
         json!({"index": 10, "key": "a/1 ü", "document": {"balance": 1}})
     );
-    let answer = served.browser.get(&format!("{rows}/missing")).await;
+    let answer = served.http.get(&format!("{rows}/missing")).await;
     assert_eq!(answer.problem(), (404, "row_not_found".into()));
     assert_eq!(answer.json()["index"], 10);
 
@@ -32,7 +32,7 @@ async fn rows_are_read_by_key_and_range() {
         ("?start=%62%32", vec!["b2"], false),
         ("?limit=2&consistency=stale", vec!["a/1 ü", "b1"], true),
     ] {
-        let json = served.browser.get(&format!("{rows}{parameters}")).await.json();
+        let json = served.http.get(&format!("{rows}{parameters}")).await.json();
         let found: Vec<&str> = json["rows"]
             .as_array()
             .unwrap()
@@ -56,33 +56,33 @@ async fn rows_are_read_by_key_and_range() {
         "?consistency=sometimes",
         "?limti=4",
     ] {
-        let answer = served.browser.get(&format!("{rows}{parameters}")).await;
+        let answer = served.http.get(&format!("{rows}{parameters}")).await;
         assert_eq!(answer.problem(), (400, "malformed".into()), "{parameters}");
     }
-    let answer = served.browser.get("/v1/apps/ledger/tables/nothing/rows").await;
+    let answer = served.http.get("/v1/apps/ledger/tables/nothing/rows").await;
     assert_eq!(answer.problem(), (404, "unknown_table".into()));
-    let answer = served.browser.get("/v1/apps/nothing/tables/accounts/rows/x").await;
+    let answer = served.http.get("/v1/apps/nothing/tables/accounts/rows/x").await;
     assert_eq!(answer.problem(), (404, "unknown_application".into()));
 }
 
 #[tokio::test]
 async fn query_returns_result_or_refusal() {
     let served = serve(Fake::leading()).await;
-    let answer = served.browser.post("/v1/apps/ledger/queries/total", "[1]").await;
+    let answer = served.http.post("/v1/apps/ledger/queries/total", "[1]").await;
     assert_eq!(
         answer.json(),
         json!({"index": 10, "outcome": "answered", "answer": [1]})
     );
-    let answer = served.browser.post("/v1/apps/ledger/queries/total", "").await;
+    let answer = served.http.post("/v1/apps/ledger/queries/total", "").await;
     assert_eq!(answer.json(), json!({"index": 10, "outcome": "answered"}));
     let answer = served
-        .browser
+        .http
         .post("/v1/apps/ledger/queries/decline?consistency=stale", "1")
         .await;
     assert_eq!(answer.json(), json!({"index": 10, "outcome": "refused", "answer": 1}));
-    let answer = served.browser.post("/v1/apps/ledger/queries/total", "{").await;
+    let answer = served.http.post("/v1/apps/ledger/queries/total", "{").await;
     assert_eq!(answer.problem(), (400, "malformed".into()));
-    let answer = served.browser.post("/v1/apps/ledger/queries/nothing", "").await;
+    let answer = served.http.post("/v1/apps/ledger/queries/nothing", "").await;
     assert_eq!(answer.problem(), (404, "unknown_query".into()));
 }
 
@@ -95,7 +95,7 @@ async fn read_errors_map_to_codes() {
         (ReadError::Unavailable("parked".into()), 503, "unavailable"),
     ] {
         served.fake.state.lock().reads.push_back(Err(error));
-        let answer = served.browser.post("/v1/apps/ledger/queries/total", "").await;
+        let answer = served.http.post("/v1/apps/ledger/queries/total", "").await;
         assert_eq!(answer.problem(), (status, code.into()));
     }
 }
@@ -105,21 +105,21 @@ async fn unconfirmed_read_is_retried_until_deadline() {
     let served = serve(Fake::leading()).await;
     let unconfirmed = || Err(ReadError::Unconfirmed("no quorum".into()));
     served.fake.state.lock().reads.push_back(unconfirmed());
-    let answer = served.browser.get("/v1/apps/ledger/tables/accounts/rows").await;
+    let answer = served.http.get("/v1/apps/ledger/tables/accounts/rows").await;
     assert_eq!(answer.status, 200);
 
     served.fake.state.lock().reads.extend((0..1000).map(|_| unconfirmed()));
-    let answer = served.browser.get("/v1/apps/ledger/tables/accounts/rows").await;
+    let answer = served.http.get("/v1/apps/ledger/tables/accounts/rows").await;
     assert_eq!(answer.problem(), (503, "read_unconfirmed".into()));
 }
 
 #[tokio::test]
 async fn applications_are_shown() {
     let served = serve(Fake::leading()).await;
-    let answer = served.browser.get("/v1/apps").await.json();
+    let answer = served.http.get("/v1/apps").await.json();
     assert_eq!(answer["index"], 10);
     assert_eq!(answer["apps"][0]["name"], "ledger");
-    let app = served.browser.get("/v1/apps/ledger").await.json();
+    let app = served.http.get("/v1/apps/ledger").await.json();
     assert_eq!(app, answer["apps"][0]);
     assert_eq!(app["in_force"], 1);
     assert_eq!(app["history"], json!([{"index": 5, "version": 1}]));
@@ -130,14 +130,14 @@ async fn applications_are_shown() {
         json!([{"name": "transfer", "versions": [1]}])
     );
     assert_eq!(version["manifest"]["streams"], json!([{"name": "ledger.transfers"}]));
-    let usage = served.browser.get("/v1/apps/ledger/usage").await.json();
+    let usage = served.http.get("/v1/apps/ledger/usage").await.json();
     assert_eq!(
         usage["commands"],
         json!([{"command": "transfer", "version": 1, "count": 7, "last_ms": 5}])
     );
-    let answer = served.browser.get("/v1/apps/nothing/usage").await;
+    let answer = served.http.get("/v1/apps/nothing/usage").await;
     assert_eq!(answer.problem(), (404, "unknown_application".into()));
-    let answer = served.browser.get("/v1/apps/nothing").await;
+    let answer = served.http.get("/v1/apps/nothing").await;
     assert_eq!(answer.problem(), (404, "unknown_application".into()));
 }
 
@@ -152,7 +152,7 @@ async fn status_lists_members_and_leader() {
         .cluster
         .nodes
         .insert(OTHER, node("two", "127.0.0.1:9".into()));
-    let status = served.browser.get("/v1/status").await.json();
+    let status = served.http.get("/v1/status").await.json();
     assert_eq!(status["name"], "one");
     assert_eq!(status["timer_backlog"], json!({"due": 0, "lag_ms": 0}));
     assert_eq!(status["role"], "follower");
@@ -167,23 +167,23 @@ async fn status_lists_members_and_leader() {
 #[tokio::test]
 async fn readyz_reports_reason_when_not_ready() {
     let served = serve(Fake::leading()).await;
-    assert_eq!(served.browser.get("/healthz").await.json(), json!({"ok": true}));
-    assert_eq!(served.browser.get("/readyz").await.json(), json!({"ok": true}));
+    assert_eq!(served.http.get("/healthz").await.json(), json!({"ok": true}));
+    assert_eq!(served.http.get("/readyz").await.json(), json!({"ok": true}));
     let check = async |reason: &str| {
-        let answer = served.browser.get("/readyz").await;
+        let answer = served.http.get("/readyz").await;
         assert_eq!(answer.status, 503);
         assert!(
             answer.json()["reason"].as_str().unwrap().contains(reason),
             "{}",
             answer.text()
         );
-        assert_eq!(served.browser.get("/healthz").await.status, 200);
+        assert_eq!(served.http.get("/healthz").await.status, 200);
     };
     served.fake.change_with(|state| state.cut_off = true);
     check("no leader confirmed").await;
     served.fake.change_with(|state| state.cut_off = false);
-    assert_eq!(served.browser.get("/readyz").await.status, 200);
-    assert_eq!(served.browser.open("HEAD", "/readyz", &[], b"").await.status, 200);
+    assert_eq!(served.http.get("/readyz").await.status, 200);
+    assert_eq!(served.http.open("HEAD", "/readyz", &[], b"").await.status, 200);
     served.fake.change_with(|state| state.committed = Index(20_000));
     check("19990 entries behind").await;
     // A node that was just rebuilt does not know how far behind it is, but the leader does.
@@ -211,14 +211,14 @@ async fn leaving_node_is_unready_but_still_serves() {
     let served = serve(Fake::leading()).await;
     // Use a keep-alive request. The test client sends `connection: close`, which any server would echo.
     let kept = async || {
-        let mut stream = served.browser.connect().await;
+        let mut stream = served.http.connect().await;
         let request = b"GET /v1/status HTTP/1.1\r\nhost: localhost\r\n\r\n";
         stream.write_all(request).await.unwrap();
-        Open::read(stream).await.whole().await
+        StreamingResponse::read(stream).await.read_to_end().await
     };
     assert_eq!(kept().await.headers.get("connection"), None);
     served.edge.leave();
-    assert_eq!(served.browser.get("/readyz").await.status, 503);
+    assert_eq!(served.http.get("/readyz").await.status, 503);
     let answer = kept().await;
     assert_eq!((answer.status, answer.headers["connection"].as_str()), (200, "close"));
 }
@@ -248,7 +248,7 @@ async fn pagination_has_no_gaps_or_duplicates() {
             let mut cursor = String::new();
             loop {
                 let page = format!("{target}?limit={size}&reverse={reverse}{parameters}{cursor}");
-                let json = served.browser.get(&page).await.json();
+                let json = served.http.get(&page).await.json();
                 let rows: client::wire::Rows = serde_json::from_value(json).unwrap();
                 found.extend(rows.rows.iter().map(|row| row.key.to_vec()));
                 assert_eq!(rows.more, rows.next.is_some());
@@ -282,14 +282,14 @@ async fn pagination_has_no_gaps_or_duplicates() {
         "?cursor=f61&reverse=true",
         "?cursor=f61&prefix=b",
     ] {
-        let answer = served.browser.get(&format!("{target}{parameters}")).await;
+        let answer = served.http.get(&format!("{target}{parameters}")).await;
         assert_eq!(answer.problem(), (400, "malformed".into()), "{parameters}");
     }
     // Each of the keys can also be read individually.
     for (escaped, key) in [("%00", "AA=="), ("a%FF", "Yf8="), ("%FF%FF", "//8=")] {
-        let row = served.browser.get(&format!("{target}/{escaped}")).await.json();
+        let row = served.http.get(&format!("{target}/{escaped}")).await.json();
         assert!(row["key_base64"] == key || row["key"] == "\0", "{row}");
     }
-    let row = served.browser.get(&format!("{target}/b%2F%252F%20+")).await.json();
+    let row = served.http.get(&format!("{target}/b%2F%252F%20+")).await.json();
     assert_eq!(row["key"], "b/%2F +");
 }

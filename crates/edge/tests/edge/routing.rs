@@ -6,13 +6,13 @@ use machine::{Decision, Index, Level, Module, SubmitError, TimeMs};
 use serde_json::{Value, json};
 
 use crate::fake::{Fake, ME, OTHER, node};
-use crate::{Served, limits, serve, serve_with};
+use crate::{TestEdge, limits, serve, serve_with};
 
 const TRANSFER: &str = "/v1/apps/ledger/commands/transfer";
-const CLAIM: [(&str, &str); 2] = [("Seachange-Session", "7"), ("Seachange-Sequence", "1")];
+const SESSION_HEADERS: [(&str, &str); 2] = [("Seachange-Session", "7"), ("Seachange-Sequence", "1")];
 
 /// Returns options with a long hold time, for tests that act while a request is held.
-pub fn patient() -> EdgeOptions {
+pub fn long_hold_options() -> EdgeOptions {
     EdgeOptions {
         limits: Limits {
             hold_max: Duration::from_secs(60),
@@ -23,14 +23,14 @@ pub fn patient() -> EdgeOptions {
 }
 
 /// Returns a follower and its leader.
-pub async fn pair() -> (Served, Served) {
+pub async fn pair() -> (TestEdge, TestEdge) {
     let leader = serve(Fake::leading()).await;
-    let follower = serve_with(Fake::following(Some(OTHER)), patient()).await;
-    lead_to(&follower.fake, &leader);
+    let follower = serve_with(Fake::following(Some(OTHER)), long_hold_options()).await;
+    set_leader(&follower.fake, &leader);
     (follower, leader)
 }
 
-fn lead_to(follower: &Arc<Fake>, leader: &Served) {
+fn set_leader(follower: &Arc<Fake>, leader: &TestEdge) {
     let address = leader.edge.address().to_string();
     follower.change_with(|state| {
         state.leader = Some(OTHER);
@@ -43,26 +43,23 @@ async fn follower_forwards_writes_to_leader() {
     let (follower, leader) = pair().await;
     follower.fake.change_with(|state| state.applied = Index(100));
     let answer = follower
-        .browser
-        .call("POST", &format!("{TRANSFER}?version=4"), &CLAIM, b"[1]")
+        .http
+        .call("POST", &format!("{TRANSFER}?version=4"), &SESSION_HEADERS, b"[1]")
         .await;
     assert_eq!(answer.json(), json!({"index": 11, "outcome": "applied", "reply": [1]}));
     let request = leader.fake.state.lock().requests[0].clone();
     assert_eq!((request.version, &request.payload[..]), (4, &b"[1]"[..]));
     assert_eq!(request.claim.unwrap().session.0, 7);
 
-    let answer = follower.browser.post("/v1/apps/ledger/commands/trap", "{}").await;
+    let answer = follower.http.post("/v1/apps/ledger/commands/trap", "{}").await;
     assert_eq!(answer.problem(), (422, "application_trapped".into()));
     assert_eq!(
-        follower.browser.post("/v1/sessions", "").await.json(),
+        follower.http.post("/v1/sessions", "").await.json(),
         json!({"session": 13})
     );
-    let answer = follower
-        .browser
-        .post("/v1/changes/9/revert", "{\"reason\":\"x\"}")
-        .await;
+    let answer = follower.http.post("/v1/changes/9/revert", "{\"reason\":\"x\"}").await;
     assert_eq!(answer.json(), json!({"change": 9, "index": 14}));
-    let answer = follower.browser.get("/v1/changes/8").await;
+    let answer = follower.http.get("/v1/changes/8").await;
     assert_eq!(
         answer.problem(),
         (404, "unknown_change".into()),
@@ -70,7 +67,7 @@ async fn follower_forwards_writes_to_leader() {
     );
     let bytes = b"module";
     let target = format!("/v1/modules/{}", machine::Digest::of(bytes));
-    assert_eq!(follower.browser.call("PUT", &target, &[], bytes).await.status, 200);
+    assert_eq!(follower.http.call("PUT", &target, &[], bytes).await.status, 200);
     assert_eq!(leader.fake.state.lock().bodies.len(), 3);
 }
 
@@ -90,13 +87,13 @@ async fn level_2_forwards_over_peer_connection() {
         state.committed = Index(100);
     });
     *follower.fake.connected.lock() = Some(leader.clone());
-    let answer = follower.browser.call("POST", TRANSFER, &CLAIM, b"[1]").await;
+    let answer = follower.http.call("POST", TRANSFER, &SESSION_HEADERS, b"[1]").await;
     assert_eq!(answer.json(), json!({"index": 11, "outcome": "applied", "reply": [1]}));
-    let session = follower.browser.post("/v1/sessions", "").await;
+    let session = follower.http.post("/v1/sessions", "").await;
     assert_eq!(session.json(), json!({"session": 12}));
     // The leader also reports its stage times over the peer connection.
     let traced = follower
-        .browser
+        .http
         .call("POST", TRANSFER, &[("Seachange-Trace", "1")], b"[1]")
         .await;
     let trace: Value = serde_json::from_str(&traced.headers["seachange-trace"]).unwrap();
@@ -110,7 +107,7 @@ async fn level_2_forwards_over_peer_connection() {
     let lines = ("Content-Type", "application/x-ndjson");
     let batch = b"{\"command\":\"transfer\",\"payload\":7}\n{\"command\":\"trap\",\"payload\":8}\n";
     let target = "/v1/apps/ledger/commands";
-    let answers = follower.browser.call("POST", target, &[lines], batch).await.text();
+    let answers = follower.http.call("POST", target, &[lines], batch).await.text();
     let answers: Vec<Value> = answers
         .lines()
         .map(|line| serde_json::from_str(line).unwrap())
@@ -128,7 +125,7 @@ async fn level_2_forwards_over_peer_connection() {
         reason: "there is no change 8".into(),
     };
     leader.state.lock().decisions.push_back(Ok(refusal));
-    let refused = follower.browser.post("/v1/changes/8/finalize", "").await;
+    let refused = follower.http.post("/v1/changes/8/finalize", "").await;
     assert_eq!(refused.problem(), (404, "unknown_change".into()));
     // The leader may have deleted a module that this node still lists, so the upload starts from the first chunk.
     let bytes = vec![7; 300 << 10];
@@ -142,7 +139,7 @@ async fn level_2_forwards_over_peer_connection() {
         .fake
         .change_with(|state| state.catalog.modules.insert(digest, shown));
     let stored = follower
-        .browser
+        .http
         .call("PUT", &format!("/v1/modules/{digest}"), &[], &bytes)
         .await;
     assert_eq!(stored.status, 200, "{}", stored.text());
@@ -153,7 +150,7 @@ async fn level_2_forwards_over_peer_connection() {
         .fake
         .change_with(|state| state.parked = Some("it lacks a module".into()));
     let before = leader.state.lock().bodies.len();
-    let in_vain = follower.browser.post("/v1/sessions", "").await;
+    let in_vain = follower.http.post("/v1/sessions", "").await;
     assert_eq!(in_vain.problem(), (503, "no_leader".into()));
     assert_eq!(leader.state.lock().bodies.len(), before);
 }
@@ -162,7 +159,7 @@ async fn level_2_forwards_over_peer_connection() {
 async fn follower_applies_decision_before_responding() {
     let (follower, _leader) = pair().await;
     let plan = json!({"manifest": {"application": "ledger", "version": 2}, "code": {"native": true}}).to_string();
-    let planned = follower.browser.post("/v1/changes", &plan);
+    let planned = follower.http.post("/v1/changes", &plan);
     let applies = async {
         // The follower has applied index 10, and the leader commits the plan at index 11.
         follower.fake.waits_for(Index(11)).await;
@@ -175,18 +172,18 @@ async fn follower_applies_decision_before_responding() {
 #[tokio::test]
 async fn write_is_held_until_leader_exists() {
     let leader = serve(Fake::leading()).await;
-    let follower = serve_with(Fake::following(None), patient()).await;
-    let held = follower.browser.post(TRANSFER, "{}");
+    let follower = serve_with(Fake::following(None), long_hold_options()).await;
+    let held = follower.http.post(TRANSFER, "{}");
     let elected = async {
         follower.fake.seen(1).await;
-        lead_to(&follower.fake, &leader);
+        set_leader(&follower.fake, &leader);
     };
     let (answer, ()) = futures::future::join(held, elected).await;
     assert_eq!(answer.status, 200, "{}", answer.text());
     assert_eq!(leader.fake.state.lock().requests.len(), 1);
 
     let alone = serve(Fake::following(None)).await;
-    let held = alone.browser.post(TRANSFER, "{}");
+    let held = alone.http.post(TRANSFER, "{}");
     let elected = async {
         alone.fake.seen(1).await;
         alone.fake.change_with(|state| state.leader = Some(ME));
@@ -203,7 +200,7 @@ async fn write_is_held_until_leader_exists() {
 #[tokio::test]
 async fn held_write_times_out() {
     let served = serve(Fake::following(None)).await;
-    let answer = served.browser.post(TRANSFER, "{}").await;
+    let answer = served.http.post(TRANSFER, "{}").await;
     assert_eq!(answer.problem(), (503, "no_leader".into()));
 }
 
@@ -217,7 +214,7 @@ async fn held_bytes_are_limited() {
         ..EdgeOptions::default()
     };
     let served = serve_with(Fake::following(None), options).await;
-    let answer = served.browser.post(TRANSFER, &format!("[{}1]", "1,".repeat(100))).await;
+    let answer = served.http.post(TRANSFER, &format!("[{}1]", "1,".repeat(100))).await;
     assert_eq!(answer.problem(), (503, "overloaded".into()));
 }
 
@@ -225,7 +222,7 @@ async fn held_bytes_are_limited() {
 async fn write_is_retried_when_leader_is_unreachable() {
     let (follower, gone) = pair().await;
     gone.edge.drain(Duration::from_secs(60)).await;
-    let held = follower.browser.post(TRANSFER, "{}");
+    let held = follower.http.post(TRANSFER, "{}");
     let elected = async {
         follower.fake.seen(2).await;
         follower.fake.change_with(|state| state.leader = Some(ME));
@@ -243,9 +240,9 @@ async fn write_is_retried_when_leader_is_unreachable() {
 async fn conflicting_leader_views_do_not_loop() {
     let one = serve(Fake::following(Some(OTHER))).await;
     let two = serve(Fake::following(Some(OTHER))).await;
-    lead_to(&one.fake, &two);
-    lead_to(&two.fake, &one);
-    let answer = one.browser.post(TRANSFER, "{}").await;
+    set_leader(&one.fake, &two);
+    set_leader(&two.fake, &one);
+    let answer = one.http.post(TRANSFER, "{}").await;
     assert_eq!(answer.problem(), (503, "no_leader".into()));
     let (asked_one, asked_two) = (
         one.fake.state.lock().requests.len(),
@@ -259,12 +256,12 @@ async fn unknown_outcome_is_retried_only_with_session() {
     let served = serve(Fake::leading()).await;
     let lost = || Err(SubmitError::OutcomeUnknown("leadership was lost".into()));
     served.fake.state.lock().submits.push_back(lost());
-    let answer = served.browser.call("POST", TRANSFER, &CLAIM, b"{}").await;
+    let answer = served.http.call("POST", TRANSFER, &SESSION_HEADERS, b"{}").await;
     assert_eq!(answer.status, 200, "{}", answer.text());
     assert_eq!(served.fake.state.lock().requests.len(), 2);
 
     served.fake.state.lock().submits.push_back(lost());
-    let answer = served.browser.post(TRANSFER, "{}").await;
+    let answer = served.http.post(TRANSFER, "{}").await;
     assert_eq!(answer.problem(), (504, "outcome_unknown".into()));
     assert_eq!(served.fake.state.lock().requests.len(), 3);
 }
@@ -276,7 +273,7 @@ async fn later_rejection_keeps_outcome_unknown() {
         Err(SubmitError::OutcomeUnknown("leadership was lost".into())),
         Err(SubmitError::Overloaded("full".into())),
     ]);
-    let answer = served.browser.call("POST", TRANSFER, &CLAIM, b"{}").await;
+    let answer = served.http.call("POST", TRANSFER, &SESSION_HEADERS, b"{}").await;
     assert_eq!(answer.problem(), (504, "outcome_unknown".into()));
 }
 
@@ -285,22 +282,22 @@ async fn forwarded_unknown_outcome_retries_only_with_session() {
     let (follower, leader) = pair().await;
     let lost = || Err(SubmitError::OutcomeUnknown("leadership was lost".into()));
     leader.fake.state.lock().submits.push_back(lost());
-    let answer = follower.browser.post(TRANSFER, "{}").await;
+    let answer = follower.http.post(TRANSFER, "{}").await;
     assert_eq!(answer.problem(), (504, "outcome_unknown".into()));
     assert_eq!(leader.fake.state.lock().requests.len(), 1);
 
     leader.fake.state.lock().submits.push_back(lost());
-    let answer = follower.browser.call("POST", TRANSFER, &CLAIM, b"{}").await;
+    let answer = follower.http.call("POST", TRANSFER, &SESSION_HEADERS, b"{}").await;
     assert_eq!(answer.status, 200, "{}", answer.text());
 }
 
 /// A suspended or partitioned leader keeps its connection open, but never responds.
 #[tokio::test]
 async fn hung_leader_is_abandoned_after_election() {
-    for (claim, status, code) in [(&CLAIM[..], 200, None), (&[], 504, Some("outcome_unknown"))] {
+    for (claim, status, code) in [(&SESSION_HEADERS[..], 200, None), (&[], 504, Some("outcome_unknown"))] {
         let (follower, leader) = pair().await;
         let waits = "/v1/apps/ledger/commands/wait";
-        let asked = follower.browser.call("POST", waits, claim, b"{}");
+        let asked = follower.http.call("POST", waits, claim, b"{}");
         let elected = async {
             leader.fake.seen(1).await;
             follower.fake.gate.add_permits(1);
@@ -317,10 +314,10 @@ async fn hung_leader_is_abandoned_after_election() {
 
 #[tokio::test]
 async fn leader_failure_retries_or_reports_unknown() {
-    for (claim, status, code) in [(&CLAIM[..], 200, None), (&[], 504, Some("outcome_unknown"))] {
+    for (claim, status, code) in [(&SESSION_HEADERS[..], 200, None), (&[], 504, Some("outcome_unknown"))] {
         let (follower, leader) = pair().await;
         let waits = "/v1/apps/ledger/commands/wait";
-        let asked = follower.browser.call("POST", waits, claim, b"{}");
+        let asked = follower.http.call("POST", waits, claim, b"{}");
         let dies = async {
             leader.fake.seen(1).await;
             follower.fake.change_with(|state| state.leader = Some(ME));

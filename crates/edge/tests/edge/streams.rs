@@ -16,13 +16,13 @@ fn offsets(text: &str) -> Vec<u64> {
 #[tokio::test]
 async fn events_are_read_by_offset_and_limit() {
     let served = serve(Fake::leading()).await;
-    assert_eq!(served.browser.get(STREAM).await.text(), "");
+    assert_eq!(served.http.get(STREAM).await.text(), "");
     served.fake.emit("ledger.transfers", b"{\n\"n\":1}");
     served.fake.emit("ledger.transfers", b"\xff");
     for _ in 2..10 {
         served.fake.emit("ledger.transfers", b"3");
     }
-    let answer = served.browser.get(&format!("{STREAM}?limit=2")).await;
+    let answer = served.http.get(&format!("{STREAM}?limit=2")).await;
     assert_eq!(answer.headers["content-type"], "application/x-ndjson");
     let text = answer.text();
     let lines: Vec<Value> = text.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
@@ -34,16 +34,16 @@ async fn events_are_read_by_offset_and_limit() {
     assert_eq!(lines.len(), 2);
 
     assert_eq!(
-        offsets(&served.browser.get(&format!("{STREAM}?from=7")).await.text()),
+        offsets(&served.http.get(&format!("{STREAM}?from=7")).await.text()),
         [7, 8, 9]
     );
-    assert_eq!(offsets(&served.browser.get(STREAM).await.text()).len(), 10);
-    assert_eq!(served.browser.get(&format!("{STREAM}?from=10")).await.text(), "");
-    assert_eq!(served.browser.get(&format!("{STREAM}?limit=0")).await.text(), "");
-    let answer = served.browser.get("/v1/streams/nothing.here").await;
+    assert_eq!(offsets(&served.http.get(STREAM).await.text()).len(), 10);
+    assert_eq!(served.http.get(&format!("{STREAM}?from=10")).await.text(), "");
+    assert_eq!(served.http.get(&format!("{STREAM}?limit=0")).await.text(), "");
+    let answer = served.http.get("/v1/streams/nothing.here").await;
     assert_eq!(answer.problem(), (404, "unknown_stream".into()));
     for parameters in ["?from=-1", "?from=x", "?follow=1", "?form=3"] {
-        let answer = served.browser.get(&format!("{STREAM}{parameters}")).await;
+        let answer = served.http.get(&format!("{STREAM}{parameters}")).await;
         assert_eq!(answer.problem(), (400, "malformed".into()), "{parameters}");
     }
 }
@@ -55,7 +55,7 @@ async fn multi_page_read_is_complete_and_ordered() {
     for _ in 0..20 {
         served.fake.emit("ledger.transfers", value);
     }
-    let text = served.browser.get(STREAM).await.text();
+    let text = served.http.get(STREAM).await.text();
     assert_eq!(offsets(&text), (0..20).collect::<Vec<_>>());
 }
 
@@ -64,7 +64,7 @@ async fn follow_streams_new_events() {
     let served = serve(Fake::leading()).await;
     served.fake.emit("ledger.transfers", b"0");
     let mut open = served
-        .browser
+        .http
         .open("GET", &format!("{STREAM}?follow=true&limit=3"), &[], b"")
         .await;
     assert_eq!(offsets(&open.record().await.unwrap()), [0]);
@@ -84,7 +84,7 @@ async fn server_sent_events_resume_and_send_heartbeats() {
     }
     let headers = [("Accept", "text/event-stream"), ("Last-Event-ID", "1")];
     let mut open = served
-        .browser
+        .http
         .open("GET", &format!("{STREAM}?follow=true"), &headers, b"")
         .await;
     assert_eq!(open.status, 200);
@@ -103,7 +103,7 @@ async fn server_sent_events_resume_and_send_heartbeats() {
             line => break assert_eq!(line, "id: 3"),
         }
     }
-    let answer = served.browser.call("GET", STREAM, &[("Last-Event-ID", "x")], b"").await;
+    let answer = served.http.call("GET", STREAM, &[("Last-Event-ID", "x")], b"").await;
     assert_eq!(answer.problem(), (400, "malformed".into()));
 }
 
@@ -113,7 +113,7 @@ async fn offset_past_end_fails_unless_node_lags() {
     served.fake.emit("ledger.transfers", b"0");
     let beyond = format!("{STREAM}?from=3");
     for headers in [&[][..], &[BATCHES], &[("Accept", "text/event-stream")]] {
-        let answer = served.browser.call("GET", &beyond, headers, b"").await;
+        let answer = served.http.call("GET", &beyond, headers, b"").await;
         assert_eq!(answer.problem(), (422, "offset_past_end".into()));
     }
     let lags = |times: usize| {
@@ -123,16 +123,16 @@ async fn offset_past_end_fails_unless_node_lags() {
         });
     };
     lags(1);
-    assert_eq!(served.browser.get(&beyond).await.text(), "");
+    assert_eq!(served.http.get(&beyond).await.text(), "");
     lags(usize::from(u16::MAX));
     let follow = format!("{beyond}&follow=true");
-    let mut open = served.browser.open("GET", &follow, &[], b"").await;
+    let mut open = served.http.open("GET", &follow, &[], b"").await;
     assert_eq!(open.line().await.unwrap(), "", "the reader should wait");
     (1..4).for_each(|_| served.fake.emit("ledger.transfers", b"0"));
     assert_eq!(offsets(&open.record().await.unwrap()), [3]);
 
     let follow = format!("{STREAM}?from=9&follow=true");
-    let mut open = served.browser.open("GET", &follow, &[], b"").await;
+    let mut open = served.http.open("GET", &follow, &[], b"").await;
     assert_eq!(open.line().await.unwrap(), "");
     lags(0);
     while let Some(line) = open.line().await {
@@ -153,7 +153,7 @@ async fn reconnect_after_end_returns_204() {
     let again = async |parameters: &str, last: &str| {
         let headers = [sse, ("Last-Event-ID", last)];
         let target = format!("{STREAM}{parameters}");
-        let answer = served.browser.call("GET", &target, &headers, b"").await;
+        let answer = served.http.call("GET", &target, &headers, b"").await;
         (answer.status, answer.text().matches("id: ").count())
     };
     assert_eq!(again("", "2").await, (200, 2));
@@ -168,7 +168,7 @@ async fn reconnect_after_end_returns_204() {
     assert_eq!(again("?from=1&limit=3&follow=true", "3").await, (204, 0));
     // Other clients use `Last-Event-ID` to page through a stream.
     let answer = served
-        .browser
+        .http
         .call("GET", &format!("{STREAM}?limit=2"), &[("Last-Event-ID", "1")], b"")
         .await;
     assert_eq!(offsets(&answer.text()), [2, 3]);
@@ -177,10 +177,10 @@ async fn reconnect_after_end_returns_204() {
 const BATCHES: (&str, &str) = ("Accept", "application/vnd.seachange.record-batches");
 
 /// Decodes record batches, and returns their events and the number of empty batches.
-fn unpacked(mut bytes: Bytes) -> (Vec<Event>, usize) {
+fn decode_batches(mut bytes: Bytes) -> (Vec<Event>, usize) {
     let (mut events, mut empty) = (Vec::new(), 0);
     while !bytes.is_empty() {
-        let whole = store::streams::batch::whole_bytes(&bytes).unwrap().unwrap();
+        let whole = store::streams::batch::total_size(&bytes).unwrap().unwrap();
         let batch = bytes.split_to(whole);
         match batch.slice(57..).get_u32() {
             0 => empty += 1,
@@ -205,22 +205,22 @@ async fn record_batches_are_returned_on_request() {
         ("?from=4", 0..0),
     ] {
         let target = format!("{STREAM}{parameters}");
-        let answer = served.browser.call("GET", &target, &[BATCHES], b"").await;
+        let answer = served.http.call("GET", &target, &[BATCHES], b"").await;
         assert_eq!(answer.headers["content-type"], BATCHES.1);
         assert_eq!(answer.headers["seachange-stream-end"], "4");
         assert_eq!(
-            unpacked(answer.body.into()),
+            decode_batches(answer.body.into()),
             (all[expected].to_vec(), 0),
             "{parameters}"
         );
     }
     let answer = served
-        .browser
+        .http
         .call("GET", &format!("{STREAM}?from=3"), &[BATCHES], b"")
         .await;
     assert_eq!(answer.headers["seachange-stream-from"], "3");
     let answer = served
-        .browser
+        .http
         .call("GET", "/v1/streams/nothing.here", &[BATCHES], b"")
         .await;
     assert_eq!(answer.problem(), (404, "unknown_stream".into()));
@@ -231,10 +231,10 @@ async fn followed_batches_include_events_and_heartbeats() {
     let served = serve(Fake::leading()).await;
     served.fake.emit("ledger.transfers", b"0");
     let target = format!("{STREAM}?follow=true&limit=2");
-    let mut open = served.browser.open("GET", &target, &[BATCHES], b"").await;
+    let mut open = served.http.open("GET", &target, &[BATCHES], b"").await;
     let (mut events, mut empty) = (Vec::new(), 0);
     while let Some(chunk) = open.next_chunk().await {
-        let (more, heartbeats) = unpacked(chunk.into());
+        let (more, heartbeats) = decode_batches(chunk.into());
         events.extend(more.iter().map(|event| event.offset.0));
         if empty == 0 && heartbeats > 0 {
             served.fake.emit("ledger.transfers", b"1");
@@ -248,7 +248,7 @@ async fn followed_batches_include_events_and_heartbeats() {
 async fn streams_are_listed_with_offsets() {
     let served = serve(Fake::leading()).await;
     served.fake.emit("ledger.transfers", b"0");
-    let streams = served.browser.get("/v1/streams").await.json();
+    let streams = served.http.get("/v1/streams").await.json();
     let record = json!({"name": "ledger.transfers", "start": 0, "end": 1, "bytes": 100, "segments": 1});
     assert_eq!(streams, json!({"index": 10, "streams": [record]}));
 }
@@ -259,7 +259,7 @@ async fn trimmed_stream_reports_its_start() {
     for _ in 0..10 {
         served.fake.emit("ledger.transfers", b"0");
     }
-    let answer = served.browser.post(&format!("{STREAM}/trim"), r#"{"before":6}"#).await;
+    let answer = served.http.post(&format!("{STREAM}/trim"), r#"{"before":6}"#).await;
     assert_eq!(
         answer.json(),
         json!({"stream": "ledger.transfers", "before": 6, "index": 11})
@@ -269,19 +269,19 @@ async fn trimmed_stream_reports_its_start() {
     };
     assert_eq!(served.fake.state.lock().bodies, [Body::TrimStreams(trim)]);
     for body in ["", "{}", r#"{"before":-1}"#, r#"{"before":6,"force":true}"#] {
-        let answer = served.browser.post(&format!("{STREAM}/trim"), body).await;
+        let answer = served.http.post(&format!("{STREAM}/trim"), body).await;
         assert_eq!(answer.problem(), (400, "malformed".into()), "{body}");
     }
     served.fake.state.lock().start = Offset(6);
-    let answer = served.browser.get(&format!("{STREAM}?from=5")).await;
+    let answer = served.http.get(&format!("{STREAM}?from=5")).await;
     assert_eq!(answer.problem(), (410, "events_trimmed".into()));
     assert_eq!(answer.json()["first_offset"], 6);
     // Without an offset, the read starts at the first available event.
-    let answer = served.browser.get(STREAM).await;
+    let answer = served.http.get(STREAM).await;
     assert_eq!(offsets(&answer.text()), [6, 7, 8, 9]);
     assert_eq!(answer.headers["seachange-stream-start"], "6");
     assert_eq!(answer.headers["seachange-stream-end"], "10");
-    let streams = served.browser.get("/v1/streams").await.json();
+    let streams = served.http.get("/v1/streams").await.json();
     assert_eq!(
         (&streams["streams"][0]["start"], &streams["streams"][0]["end"]),
         (&json!(6), &json!(10))
@@ -295,11 +295,11 @@ async fn trimmed_consumer_gets_missed_count_and_advice() {
         served.fake.emit("ledger.transfers", b"0");
     }
     let audit = format!("{STREAM}/consumers/audit");
-    served.browser.call("PUT", &audit, &[], br#"{"offset":2}"#).await;
+    served.http.call("PUT", &audit, &[], br#"{"offset":2}"#).await;
     served.fake.state.lock().start = Offset(6);
-    let record = served.browser.get(&audit).await.json();
+    let record = served.http.get(&audit).await.json();
     assert_eq!((&record["lag"], &record["missed"]), (&json!(4), &json!(4)));
-    let answer = served.browser.get(&format!("{STREAM}?consumer=audit")).await;
+    let answer = served.http.get(&format!("{STREAM}?consumer=audit")).await;
     assert_eq!(answer.problem(), (410, "events_trimmed".into()));
     let detail = answer.json()["detail"].to_string();
     assert!(
@@ -313,7 +313,7 @@ async fn reader_overtaken_by_trim_is_disconnected() {
     let served = serve(Fake::leading()).await;
     served.fake.emit("ledger.transfers", b"0");
     let mut open = served
-        .browser
+        .http
         .open("GET", &format!("{STREAM}?follow=true"), &[], b"")
         .await;
     assert_eq!(offsets(&open.record().await.unwrap()), [0]);
@@ -334,7 +334,7 @@ async fn reader_overtaken_by_trim_is_disconnected() {
         }
     };
     assert_eq!(rest, None, "no event may be skipped silently");
-    let answer = served.browser.get(&format!("{STREAM}?from=1&follow=true")).await;
+    let answer = served.http.get(&format!("{STREAM}?from=1&follow=true")).await;
     assert_eq!(answer.problem(), (410, "events_trimmed".into()));
 }
 
@@ -348,7 +348,7 @@ async fn events_use_requested_or_pinned_version() {
         state.streams.get_mut("ledger.transfers").unwrap()[1].version = 3;
     });
     let values = async |parameters: &str| {
-        let text = served.browser.get(&format!("{STREAM}{parameters}")).await.text();
+        let text = served.http.get(&format!("{STREAM}{parameters}")).await.text();
         let records = text.lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
         records
             .map(|record| (record["value"].clone(), record["version"].clone()))
@@ -360,11 +360,11 @@ async fn events_use_requested_or_pinned_version() {
     assert_eq!(values("?event_version=3").await, emitted);
     assert_eq!(values("?event_version=2").await, [first.clone(), (json!(2), json!(2))]);
     let audit = format!("{STREAM}/consumers/audit");
-    served.browser.call("PUT", &audit, &[], b"{\"offset\":0}").await;
+    served.http.call("PUT", &audit, &[], b"{\"offset\":0}").await;
     assert_eq!(values("?consumer=audit").await, emitted);
     let pin = format!("{audit}/event-version");
     let pinned = served
-        .browser
+        .http
         .call("PUT", &pin, &[], b"{\"event_version\":1}")
         .await
         .json();
@@ -373,8 +373,8 @@ async fn events_use_requested_or_pinned_version() {
         json!({"stream": "ledger.transfers", "name": "audit", "event_version": 1, "index": 12})
     );
     assert_eq!(values("?consumer=audit").await, [first, (json!(1), Value::Null)]);
-    assert_eq!(served.browser.get(&audit).await.json()["event_version"], 1);
-    let usage = served.browser.get("/v1/apps/ledger/usage").await.json();
+    assert_eq!(served.http.get(&audit).await.json()["event_version"], 1);
+    let usage = served.http.get("/v1/apps/ledger/usage").await.json();
     assert_eq!(
         usage["consumers"],
         json!([{"stream": "ledger.transfers", "name": "audit", "event_version": 1, "pinned": true, "last_ms": 5}])
@@ -382,7 +382,7 @@ async fn events_use_requested_or_pinned_version() {
     // Record batches are sent as stored, so they cannot be downcast.
     let accept = [("accept", "application/vnd.seachange.record-batches")];
     let answer = served
-        .browser
+        .http
         .call("GET", &format!("{STREAM}?consumer=audit"), &accept, b"")
         .await;
     assert_eq!(answer.problem(), (400, "malformed".into()));
@@ -391,11 +391,11 @@ async fn events_use_requested_or_pinned_version() {
         (&pin, "{\"event_version\":-1}"),
         (&audit, "{\"event_version\":1}"),
     ] {
-        let answer = served.browser.call("PUT", path, &[], body.as_bytes()).await;
+        let answer = served.http.call("PUT", path, &[], body.as_bytes()).await;
         assert_eq!(answer.problem(), (400, "malformed".into()), "{path} {body}");
     }
-    let answer = served.browser.get(&format!("{STREAM}?event_version=0")).await;
+    let answer = served.http.get(&format!("{STREAM}?event_version=0")).await;
     assert_eq!(answer.problem(), (400, "malformed".into()));
-    served.browser.call("PUT", &pin, &[], b"{\"event_version\":null}").await;
+    served.http.call("PUT", &pin, &[], b"{\"event_version\":null}").await;
     assert_eq!(values("?consumer=audit").await, emitted);
 }

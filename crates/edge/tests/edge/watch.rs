@@ -1,17 +1,17 @@
 use machine::{ChangeId, Index, Stage, Version};
 use serde_json::{Value, json};
 
-use crate::browser::Open;
+use crate::browser::StreamingResponse;
 use crate::fake::{Fake, ME, OTHER, change};
-use crate::{Served, serve};
+use crate::{TestEdge, serve};
 
-async fn record(open: &mut Open) -> Value {
+async fn record(open: &mut StreamingResponse) -> Value {
     serde_json::from_str(&open.record().await.unwrap()).unwrap()
 }
 
-async fn watch(served: &Served, parameters: &str, headers: &[(&str, &str)]) -> Open {
+async fn watch(served: &TestEdge, parameters: &str, headers: &[(&str, &str)]) -> StreamingResponse {
     let open = served
-        .browser
+        .http
         .open("GET", &format!("/v1/watch{parameters}"), headers, b"")
         .await;
     assert_eq!(open.status, 200);
@@ -107,7 +107,7 @@ async fn watch_filters_by_kind() {
     served.fake.change_with(|state| state.parked = Some("x".into()));
     served
         .fake
-        .change_with(|state| state.catalog.applications.get_mut("ledger").unwrap().in_force = None);
+        .change_with(|state| state.catalog.applications.get_mut("ledger").unwrap().active = None);
     let next = record(&mut open).await;
     assert_eq!(
         (&next["kind"], &next["application"]["in_force"]),
@@ -118,7 +118,7 @@ async fn watch_filters_by_kind() {
         ("/v1/watch?kind=status", &[]),
         ("/v1/watch", &[("Last-Event-ID", "x")]),
     ] {
-        let answer = served.browser.call("GET", target, headers, b"").await;
+        let answer = served.http.call("GET", target, headers, b"").await;
         assert_eq!(answer.problem(), (400, "malformed".into()), "{target}");
     }
 }
@@ -136,7 +136,7 @@ async fn watch_ends_when_node_stops() {
 #[tokio::test]
 async fn members_streams_and_tables_are_listed() {
     let served = serve(Fake::following(Some(OTHER))).await;
-    let members = served.browser.get("/v1/members").await.json();
+    let members = served.http.get("/v1/members").await.json();
     assert_eq!(
         (&members["index"], &members["term"], &members["leader"]),
         (&json!(10), &json!(3), &json!(2))
@@ -148,20 +148,20 @@ async fn members_streams_and_tables_are_listed() {
     served.fake.emit("ledger.transfers", b"1");
     served.fake.emit("ledger.transfers", b"2");
     assert_eq!(
-        served.browser.get("/v1/streams").await.json(),
+        served.http.get("/v1/streams").await.json(),
         json!({
             "index": 10,
             "streams": [{"name": "ledger.transfers", "start": 0, "end": 2, "bytes": 100, "segments": 1}]
         })
     );
     assert_eq!(
-        served.browser.get("/v1/apps/ledger/tables").await.json(),
+        served.http.get("/v1/apps/ledger/tables").await.json(),
         json!({
             "index": 10, "application": "ledger", "version": 1,
             "tables": [{"name": "accounts", "shape": 1, "converts": []}]
         })
     );
-    let answer = served.browser.get("/v1/apps/nothing/tables").await;
+    let answer = served.http.get("/v1/apps/nothing/tables").await;
     assert_eq!(answer.problem(), (404, "unknown_application".into()));
     served.fake.change_with(|state| state.leader = Some(ME));
 }

@@ -75,7 +75,7 @@ async fn http_decompression_has_a_time_limit() {
     let just_within = DECOMPRESSION_TIME_MAX - Duration::from_millis(1);
     for (step, status) in [(just_within, 200), (DECOMPRESSION_TIME_MAX, 503)] {
         let served = serve_in(with_slow_workers(step), Fake::leading(), EdgeOptions::default()).await;
-        assert_eq!(served.browser.call("POST", TRANSFER, &[], &body).await.status, status);
+        assert_eq!(served.http.call("POST", TRANSFER, &[], &body).await.status, status);
     }
 }
 
@@ -83,10 +83,10 @@ async fn http_decompression_has_a_time_limit() {
 async fn excess_gzip_members_and_encodings_are_rejected() {
     let served = serve(Fake::leading()).await;
     let body = [gzip(b"{}"), gzip(b"").repeat(GZIP_MEMBERS_MAX)].concat();
-    let answer = served.browser.call("POST", TRANSFER, &[], &body).await;
+    let answer = served.http.call("POST", TRANSFER, &[], &body).await;
     assert_eq!(answer.problem(), (413, "too_large".into()));
     let twice = [("content-encoding", "gzip"); 2];
-    let answer = served.browser.call("POST", TRANSFER, &twice, &gzip(&gzip(b"{}"))).await;
+    let answer = served.http.call("POST", TRANSFER, &twice, &gzip(&gzip(b"{}"))).await;
     assert_eq!(answer.problem(), (415, "unsupported_media_type".into()));
 }
 

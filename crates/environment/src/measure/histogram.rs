@@ -54,28 +54,28 @@ impl Histogram {
     /// Creates a histogram of durations, exported in seconds.
     #[must_use]
     pub fn seconds() -> Histogram {
-        Histogram::over(DURATIONS, 1_000_000_000)
+        Histogram::with_bounds(DURATIONS, 1_000_000_000)
     }
 
     /// Creates a histogram of durations with buckets down to 1 µs, exported in seconds.
     #[must_use]
     pub fn short_seconds() -> Histogram {
-        Histogram::over(SHORT_DURATIONS, 1_000_000_000)
+        Histogram::with_bounds(SHORT_DURATIONS, 1_000_000_000)
     }
 
     /// Creates a histogram of counts.
     #[must_use]
     pub fn counts() -> Histogram {
-        Histogram::over(COUNTS, 1)
+        Histogram::with_bounds(COUNTS, 1)
     }
 
     /// Creates a histogram of sizes in bytes.
     #[must_use]
     pub fn bytes() -> Histogram {
-        Histogram::over(BYTES, 1)
+        Histogram::with_bounds(BYTES, 1)
     }
 
-    fn over(bounds: &'static [u64], scale: u64) -> Histogram {
+    fn with_bounds(bounds: &'static [u64], scale: u64) -> Histogram {
         Histogram {
             bounds,
             scale,
@@ -86,22 +86,22 @@ impl Histogram {
 
     /// Records a duration.
     pub fn time(&self, took: Duration) {
-        self.note(nanoseconds(took), 1);
+        self.observe(nanoseconds(took), 1);
     }
 
     /// Records `count` observations of equal duration that add up to `took`.
     pub fn time_each(&self, took: Duration, count: u64) {
         if let Some(each) = nanoseconds(took).checked_div(count) {
-            self.note(each, count);
+            self.observe(each, count);
         }
     }
 
     /// Records a count or a size.
     pub fn size(&self, size: usize) {
-        self.note(size as u64, 1);
+        self.observe(size as u64, 1);
     }
 
-    fn note(&self, value: u64, count: u64) {
+    fn observe(&self, value: u64, count: u64) {
         let bucket = self.bounds.partition_point(|bound| *bound < value);
         self.buckets[bucket].fetch_add(count, Ordering::Relaxed);
         self.sum.fetch_add(value.saturating_mul(count), Ordering::Relaxed);

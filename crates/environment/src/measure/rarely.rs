@@ -8,7 +8,7 @@ use crate::Moment;
 pub struct Rarely {
     every: Duration,
     /// Time of the last report, and the number of occurrences suppressed since then.
-    told: Mutex<(Option<Moment>, u64)>,
+    last_report: Mutex<(Option<Moment>, u64)>,
 }
 
 impl Rarely {
@@ -17,7 +17,7 @@ impl Rarely {
     pub fn every(every: Duration) -> Rarely {
         Rarely {
             every,
-            told: Mutex::default(),
+            last_report: Mutex::default(),
         }
     }
 
@@ -25,14 +25,17 @@ impl Rarely {
     /// report. Otherwise returns `None`.
     pub fn happened(&self, now: Moment) -> Option<u64> {
         // Ignore poisoning, because a panic cannot leave these two values in an invalid state.
-        let mut told = self.told.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
-        let (last, passed_over) = &mut *told;
+        let mut state = self
+            .last_report
+            .lock()
+            .unwrap_or_else(std::sync::PoisonError::into_inner);
+        let (last, suppressed) = &mut *state;
         if last.is_some_and(|last| now - last < self.every) {
-            *passed_over += 1;
+            *suppressed += 1;
             return None;
         }
         *last = Some(now);
-        Some(std::mem::take(passed_over))
+        Some(std::mem::take(suppressed))
     }
 }
 
@@ -44,7 +47,7 @@ mod tests {
     fn suppressed_occurrences_are_counted() {
         let rarely = Rarely::every(Duration::from_secs(10));
         let at = |seconds| rarely.happened(Moment(Duration::from_secs(seconds)));
-        let told = [at(1), at(2), at(10), at(11), at(12), at(30), at(40)];
-        assert_eq!(told, [Some(0), None, None, Some(2), None, Some(1), Some(0)]);
+        let state = [at(1), at(2), at(10), at(11), at(12), at(30), at(40)];
+        assert_eq!(state, [Some(0), None, None, Some(2), None, Some(1), Some(0)]);
     }
 }

@@ -24,7 +24,7 @@ pub fn write_privately() {
 struct RealFile(fs::File);
 
 struct RealLock {
-    _held: fs::File,
+    _file: fs::File,
 }
 
 impl FileLock for RealLock {}
@@ -169,7 +169,7 @@ impl Disk for RealDisk {
             .truncate(false)
             .open(path)?;
         match file.try_lock() {
-            Ok(()) => Ok(Box::new(RealLock { _held: file })),
+            Ok(()) => Ok(Box::new(RealLock { _file: file })),
             Err(fs::TryLockError::WouldBlock) => Err(io::ErrorKind::WouldBlock.into()),
             Err(fs::TryLockError::Error(error)) => Err(error),
         }

@@ -33,12 +33,12 @@ fn with_tasks(tasks: RealTasks) -> Environment {
     // The pace is process-wide, like the clock.
     static PACE: OnceLock<Arc<Pace>> = OnceLock::new();
     // Open the random source now, before file descriptors can run out. If this fails, its first use reports the error.
-    RealChance::source().ok();
+    OsRandom::source().ok();
     Environment {
         clock: Arc::new(RealClock),
         pace: PACE.get_or_init(Arc::default).clone(),
         tasks: Arc::new(tasks),
-        chance: Arc::new(RealChance),
+        chance: Arc::new(OsRandom),
         network: Arc::new(RealNetwork),
         disk: Arc::new(RealDisk),
         system: Arc::new(RealSystem),
@@ -103,19 +103,19 @@ impl Tasks for RealTasks {
 /// very little of it unless it recurses. On a smaller stack, the host allocates a separate stack for each call.
 const WORKER_STACK_BYTES: usize = 144 << 20;
 
-struct RealChance;
+struct OsRandom;
 
-impl Chance for RealChance {
+impl Chance for OsRandom {
     fn next_u64(&self) -> u64 {
         let mut bytes = [0; 8];
-        match RealChance::source().and_then(|mut source| source.read_exact(&mut bytes)) {
+        match OsRandom::source().and_then(|mut source| source.read_exact(&mut bytes)) {
             Ok(()) => u64::from_le_bytes(bytes),
             Err(error) => panic!("cannot read random bytes from /dev/urandom: {error}"),
         }
     }
 }
 
-impl RealChance {
+impl OsRandom {
     /// Returns `/dev/urandom`. It is opened only once, so that running out of file descriptors does not terminate the
     /// process.
     fn source() -> std::io::Result<&'static File> {

@@ -28,7 +28,7 @@ impl Network for RealNetwork {
         Box::pin(async move {
             let stream = TcpStream::connect(address).await?;
             prepare(&stream)?;
-            give_up_on_silence(&stream)?;
+            set_user_timeout(&stream)?;
             Ok(Box::new(stream) as Box<dyn Stream>)
         })
     }
@@ -53,8 +53,8 @@ fn prepare(stream: &TcpStream) -> io::Result<()> {
     stream.set_nodelay(true)?;
     let socket = SockRef::from(stream);
     let keepalive = TcpKeepalive::new()
-        .with_time(SILENCE)
-        .with_interval(SILENCE / 4)
+        .with_time(KEEPALIVE_IDLE)
+        .with_interval(KEEPALIVE_IDLE / 4)
         .with_retries(4);
     socket.set_tcp_keepalive(&keepalive)
 }
@@ -62,14 +62,14 @@ fn prepare(stream: &TcpStream) -> io::Result<()> {
 /// Sets `TCP_USER_TIMEOUT` to detect a dead peer while data is in flight. The timeout also runs while a live peer does
 /// not read and its window is full. It is therefore not set on accepted connections, because clients may read
 /// arbitrarily slowly.
-fn give_up_on_silence(stream: &TcpStream) -> io::Result<()> {
+fn set_user_timeout(stream: &TcpStream) -> io::Result<()> {
     #[cfg(target_os = "linux")]
-    SockRef::from(stream).set_tcp_user_timeout(Some(SILENCE * 2))?;
+    SockRef::from(stream).set_tcp_user_timeout(Some(KEEPALIVE_IDLE * 2))?;
     Ok(())
 }
 
 /// Idle time before the first keepalive probe.
-const SILENCE: Duration = Duration::from_secs(10);
+const KEEPALIVE_IDLE: Duration = Duration::from_secs(10);
 
 #[cfg(all(test, target_os = "linux"))]
 mod tests {
@@ -83,8 +83,8 @@ mod tests {
         for stream in [&client, &accepted] {
             prepare(stream).unwrap();
         }
-        give_up_on_silence(&client).unwrap();
+        set_user_timeout(&client).unwrap();
         let limit = |stream: &TcpStream| SockRef::from(stream).tcp_user_timeout().unwrap();
-        assert_eq!((limit(&client), limit(&accepted)), (Some(SILENCE * 2), None));
+        assert_eq!((limit(&client), limit(&accepted)), (Some(KEEPALIVE_IDLE * 2), None));
     }
 }

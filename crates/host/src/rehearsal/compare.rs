@@ -5,13 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
 use bytes::Bytes;
-use machine::{Aspect, End, Expected, Failure, Outcome, Sample, Trial, both_ends, limits};
+use machine::{Aspect, Expected, Failure, Outcome, Sample, Trial, TrialResult, limits, truncate_middle};
 use serde_json::{Map, Value};
 
 /// The maximum number of differences that are reported for one command.
-const TOLD: usize = 4;
+const REPORTED_MAX: usize = 4;
 /// The maximum length, in bytes, of the reported error of a condition.
-const UNJUDGED_BYTES: usize = 400;
+const CONDITION_ERROR_BYTES: usize = 400;
 /// The maximum length, in bytes, of a displayed value.
 const SHOWN_BYTES: usize = 80;
 /// The maximum length, in bytes, of the reported cause when only the new version fails. It is long because the
@@ -25,7 +25,7 @@ pub(super) enum Verdict {
     /// The results differ, but only in expected ways.
     AsExpected,
     /// The results differ unexpectedly.
-    Otherwise {
+    Different {
         /// A description of the differences.
         what: String,
         /// Whether the new version fails where the active version does not.
@@ -49,39 +49,43 @@ pub(super) fn compare(trial: &Trial<'_>, expected: &[Expected], judge: &mut Judg
         trial,
         expected,
         judge,
-        unjudged: None,
-        told: Vec::new(),
+        condition_error: None,
+        reported: Vec::new(),
         failures: 0,
         more: 0,
         as_expected: 0,
     };
     let (real, new) = (&trial.real, &trial.new);
-    let class = |end: &End| std::mem::discriminant(&end.outcome);
+    let class = |end: &TrialResult| std::mem::discriminant(&end.outcome);
     if class(real) != class(new) {
         if let Outcome::Failed(failure) = &new.outcome {
-            differences.fail(failure, &said(&real.outcome));
+            differences.fail(failure, &describe_outcome(&real.outcome));
         } else {
-            let mut site = Site::of(Aspect::Reply, trial.command, "");
-            site.both = (outcome_value(&real.outcome), outcome_value(&new.outcome));
-            differences.add(&mut site, "", (said(&real.outcome), said(&new.outcome)));
+            let mut location = Location::of(Aspect::Reply, trial.command, "");
+            location.both = (outcome_value(&real.outcome), outcome_value(&new.outcome));
+            differences.add(
+                &mut location,
+                "",
+                (describe_outcome(&real.outcome), describe_outcome(&new.outcome)),
+            );
         }
     } else {
-        let site = Site::of(Aspect::Reply, trial.command, "");
-        differences.documents(site, answer(&real.outcome), answer(&new.outcome));
+        let location = Location::of(Aspect::Reply, trial.command, "");
+        differences.documents(location, reply_body(&real.outcome), reply_body(&new.outcome));
         differences.events(real, new);
         differences.rows(real, new);
         differences.schedules(real, new);
     }
     for lossy in &trial.lossy {
-        let key = whole(&lossy.key);
-        let site = Site::of(Aspect::WayBack, &lossy.table, &key);
+        let key = lossy_string(&lossy.key);
+        let location = Location::of(Aspect::WayBack, &lossy.table, &key);
         match &lossy.reads {
-            Ok(reads) => differences.documents(site, Some(&lossy.wrote), Some(reads)),
+            Ok(reads) => differences.documents(location, Some(&lossy.wrote), Some(reads)),
             Err(failure) => differences.fail(failure, &format!("wrote {}", shown(&lossy.wrote))),
         }
     }
-    match (differences.told.is_empty(), differences.as_expected) {
-        (false, _) => Verdict::Otherwise {
+    match (differences.reported.is_empty(), differences.as_expected) {
+        (false, _) => Verdict::Different {
             fails: differences.failures > 0,
             what: differences.text(),
         },
@@ -95,8 +99,8 @@ struct Differences<'a, 'j> {
     expected: &'a [Expected],
     judge: &'a mut Judge<'j>,
     /// The error of the first condition that could not be evaluated.
-    unjudged: Option<String>,
-    told: Vec<String>,
+    condition_error: Option<String>,
+    reported: Vec<String>,
     /// The number of leading reported items that are failures of only the new version.
     failures: usize,
     more: usize,
@@ -104,7 +108,7 @@ struct Differences<'a, 'j> {
 }
 
 /// A location at which the two versions are compared, such as a reply or a row.
-struct Site<'s> {
+struct Location<'s> {
     aspect: Aspect,
     name: &'s str,
     key: &'s str,
@@ -112,22 +116,22 @@ struct Site<'s> {
     both: (Option<Value>, Option<Value>),
     /// The cached result of each condition that was evaluated at this location, by the position of its declared
     /// difference.
-    judged: BTreeMap<usize, bool>,
+    condition_results: BTreeMap<usize, bool>,
 }
 
-impl<'s> Site<'s> {
-    fn of(aspect: Aspect, name: &'s str, key: &'s str) -> Site<'s> {
-        Site {
+impl<'s> Location<'s> {
+    fn of(aspect: Aspect, name: &'s str, key: &'s str) -> Location<'s> {
+        Location {
             aspect,
             name,
             key,
             both: (None, None),
-            judged: BTreeMap::new(),
+            condition_results: BTreeMap::new(),
         }
     }
 
     /// Returns whether `expected` covers the JSON pointer at this location.
-    fn is_of(&self, expected: &Expected, pointer: &str) -> bool {
+    fn is_covered_by(&self, expected: &Expected, pointer: &str) -> bool {
         let rest = pointer.strip_prefix(expected.pointer.as_str());
         expected.aspect == self.aspect
             && expected.name == self.name
@@ -135,25 +139,25 @@ impl<'s> Site<'s> {
     }
 
     /// Builds the input of a condition that is declared for `pointer`. Absent values are omitted.
-    fn question(&self, command: &str, pointer: &str) -> Value {
-        let mut question = Map::new();
-        question.insert("command".into(), command.into());
+    fn condition_input(&self, command: &str, pointer: &str) -> Value {
+        let mut input = Map::new();
+        input.insert("command".into(), command.into());
         if !self.key.is_empty() {
-            question.insert("key".into(), self.key.into());
+            input.insert("key".into(), self.key.into());
         }
         let (old, new) = &self.both;
         for (name, value) in [("old", old), ("new", new)] {
             if let Some(value) = value.as_ref().and_then(|value| value.pointer(pointer)) {
-                question.insert(name.into(), value.clone());
+                input.insert(name.into(), value.clone());
             }
         }
-        Value::Object(question)
+        Value::Object(input)
     }
 }
 
 impl Differences<'_, '_> {
     /// Compares the events of each stream, in order.
-    fn events(&mut self, real: &End, new: &End) {
+    fn events(&mut self, real: &TrialResult, new: &TrialResult) {
         let streams: BTreeSet<&String> = real
             .events
             .iter()
@@ -161,7 +165,7 @@ impl Differences<'_, '_> {
             .map(|(stream, ..)| stream)
             .collect();
         for stream in streams {
-            let of = |end: &'_ End| -> Vec<(Option<Bytes>, Bytes)> {
+            let of = |end: &'_ TrialResult| -> Vec<(Option<Bytes>, Bytes)> {
                 let events = end.events.iter().filter(|(name, ..)| name == stream);
                 events.map(|(_, key, value)| (key.clone(), value.clone())).collect()
             };
@@ -169,31 +173,32 @@ impl Differences<'_, '_> {
             if old.len() != new.len() {
                 let count = |events: &[_]| format!("{} events", events.len());
                 let all = |events: &[(_, Bytes)]| Some(events.iter().map(|(_, value)| value_of(value)).collect());
-                let mut site = Site::of(Aspect::Events, stream, "");
-                site.both = (all(&old), all(&new));
-                self.add(&mut site, "", (count(&old), count(&new)));
+                let mut location = Location::of(Aspect::Events, stream, "");
+                location.both = (all(&old), all(&new));
+                self.add(&mut location, "", (count(&old), count(&new)));
                 continue;
             }
             for ((old_key, old), (new_key, new)) in old.iter().zip(&new) {
                 if old_key != new_key {
                     let key = |key: &Option<Bytes>| format!("key {}", key.as_deref().map_or("none".into(), shown));
-                    let keyed = |key: &Option<Bytes>| Some(serde_json::json!({"key": key.as_deref().map(whole)}));
-                    let mut site = Site::of(Aspect::Events, stream, "");
-                    site.both = (keyed(old_key), keyed(new_key));
-                    self.add(&mut site, "", (key(old_key), key(new_key)));
+                    let keyed =
+                        |key: &Option<Bytes>| Some(serde_json::json!({"key": key.as_deref().map(lossy_string)}));
+                    let mut location = Location::of(Aspect::Events, stream, "");
+                    location.both = (keyed(old_key), keyed(new_key));
+                    self.add(&mut location, "", (key(old_key), key(new_key)));
                 }
-                self.documents(Site::of(Aspect::Events, stream, ""), Some(old), Some(new));
+                self.documents(Location::of(Aspect::Events, stream, ""), Some(old), Some(new));
             }
         }
     }
 
-    fn rows(&mut self, real: &End, new: &End) {
+    fn rows(&mut self, real: &TrialResult, new: &TrialResult) {
         let places: BTreeSet<&(String, Bytes)> = real.rows.keys().chain(new.rows.keys()).collect();
         for place in places {
-            let (table, key) = (&place.0, whole(&place.1));
+            let (table, key) = (&place.0, lossy_string(&place.1));
             match (real.rows.get(place), new.rows.get(place)) {
                 (Some(old), Some(new)) => {
-                    self.documents(Site::of(Aspect::Rows, table, &key), old.as_ref(), new.as_ref());
+                    self.documents(Location::of(Aspect::Rows, table, &key), old.as_ref(), new.as_ref());
                 }
                 (old, new) => {
                     let what = |row: Option<&Option<Bytes>>| match row {
@@ -201,34 +206,34 @@ impl Differences<'_, '_> {
                         None => "not written".into(),
                     };
                     let value = |row: Option<&Option<Bytes>>| row?.as_deref().map(value_of);
-                    let mut site = Site::of(Aspect::Rows, table, &key);
-                    site.both = (value(old), value(new));
-                    self.add(&mut site, "", (what(old), what(new)));
+                    let mut location = Location::of(Aspect::Rows, table, &key);
+                    location.both = (value(old), value(new));
+                    self.add(&mut location, "", (what(old), what(new)));
                 }
             }
         }
     }
 
     /// Compares timers by key, and the expiry times of rows.
-    fn schedules(&mut self, real: &End, new: &End) {
+    fn schedules(&mut self, real: &TrialResult, new: &TrialResult) {
         for (key, old) in &real.schedule.timers {
             let new = new.schedule.timers.get(key).and_then(Option::as_ref);
             self.documents(
-                Site::of(Aspect::Timers, self.trial.command, &whole(key)),
+                Location::of(Aspect::Timers, self.trial.command, &lossy_string(key)),
                 old.as_ref(),
                 new,
             );
         }
         for (place, old) in &real.schedule.expiries {
             // A deleted row has no expiry to compare. A row that one version does not write keeps its expiry under that version.
-            let deletes = |end: &End| end.rows.get(place).is_some_and(Option::is_none);
+            let deletes = |end: &TrialResult| end.rows.get(place).is_some_and(Option::is_none);
             if deletes(real) || deletes(new) {
                 continue;
             }
             let new = new.schedule.expiries.get(place).copied().flatten();
             let [old, new] = [*old, new].map(|at| at.map(|at| Bytes::from(at.0.to_string())));
             self.documents(
-                Site::of(Aspect::Expiry, &place.0, &whole(&place.1)),
+                Location::of(Aspect::Expiry, &place.0, &lossy_string(&place.1)),
                 old.as_ref(),
                 new.as_ref(),
             );
@@ -236,23 +241,23 @@ impl Differences<'_, '_> {
     }
 
     /// Compares two documents, either of which may be absent or not JSON.
-    fn documents(&mut self, mut site: Site<'_>, old: Option<&Bytes>, new: Option<&Bytes>) {
+    fn documents(&mut self, mut location: Location<'_>, old: Option<&Bytes>, new: Option<&Bytes>) {
         if old == new {
             return;
         }
         let parsed = |document: Option<&Bytes>| json::parse(document?).ok();
         if let (Some(old), Some(new)) = (parsed(old), parsed(new)) {
-            site.both = (Some(old.clone()), Some(new.clone()));
-            self.values(&mut site, &mut String::new(), (&old, &new));
+            location.both = (Some(old.clone()), Some(new.clone()));
+            self.values(&mut location, &mut String::new(), (&old, &new));
         } else {
             let what = |document: Option<&Bytes>| document.map_or("none".into(), |document| shown(document));
             let value = |document: Option<&Bytes>| document.map(|document| value_of(document));
-            site.both = (value(old), value(new));
-            self.add(&mut site, "", (what(old), what(new)));
+            location.both = (value(old), value(new));
+            self.add(&mut location, "", (what(old), what(new)));
         }
     }
 
-    fn values(&mut self, site: &mut Site<'_>, pointer: &mut String, (old, new): (&Value, &Value)) {
+    fn values(&mut self, location: &mut Location<'_>, pointer: &mut String, (old, new): (&Value, &Value)) {
         let end = pointer.len();
         match (old, new) {
             _ if old == new => {}
@@ -261,10 +266,10 @@ impl Differences<'_, '_> {
                 for field in fields {
                     let _ = write!(pointer, "/{}", field.replace('~', "~0").replace('/', "~1"));
                     match (old.get(field), new.get(field)) {
-                        (Some(old), Some(new)) => self.values(site, pointer, (old, new)),
+                        (Some(old), Some(new)) => self.values(location, pointer, (old, new)),
                         (old, new) => {
                             let what = |value: Option<&Value>| value.map_or("none".into(), text);
-                            self.add(site, pointer, (what(old), what(new)));
+                            self.add(location, pointer, (what(old), what(new)));
                         }
                     }
                     pointer.truncate(end);
@@ -273,24 +278,24 @@ impl Differences<'_, '_> {
             (Value::Array(old), Value::Array(new)) if old.len() == new.len() => {
                 for (place, both) in old.iter().zip(new).enumerate() {
                     let _ = write!(pointer, "/{place}");
-                    self.values(site, pointer, both);
+                    self.values(location, pointer, both);
                     pointer.truncate(end);
                 }
             }
-            _ => self.add(site, pointer, (text(old), text(new))),
+            _ => self.add(location, pointer, (text(old), text(new))),
         }
     }
 
-    fn add(&mut self, site: &mut Site<'_>, pointer: &str, (old, new): (String, String)) {
-        if self.is_expected(site, pointer) {
+    fn add(&mut self, location: &mut Location<'_>, pointer: &str, (old, new): (String, String)) {
+        if self.is_expected(location, pointer) {
             self.as_expected += 1;
-        } else if self.told.len() < TOLD {
-            let row = match site.key {
+        } else if self.reported.len() < REPORTED_MAX {
+            let row = match location.key {
                 "" => String::new(),
                 key => format!(" {}", clipped(key, SHOWN_BYTES)),
             };
-            let place = format!("{}:{}{pointer}", site.aspect.word(), site.name);
-            self.told.push(format!("{place}{row}: {old} → {new}"));
+            let place = format!("{}:{}{pointer}", location.aspect.word(), location.name);
+            self.reported.push(format!("{place}{row}: {old} → {new}"));
         } else {
             self.more += 1;
         }
@@ -299,16 +304,19 @@ impl Differences<'_, '_> {
     /// Records a failure of only the new version. Such a failure can never be expected, because it would immediately
     /// revert the version.
     fn fail(&mut self, failure: &Failure, instead: &str) {
-        if self.failures == TOLD {
+        if self.failures == REPORTED_MAX {
             self.more += 1;
             return;
         }
-        let (code, why) = (failure.code().name(), both_ends(&failure.to_string(), CAUSE_BYTES));
+        let (code, why) = (
+            failure.code().name(),
+            truncate_middle(&failure.to_string(), CAUSE_BYTES),
+        );
         let what = format!("{}:{code}: {instead} → {why}", Sample::FAILURE);
-        self.told.insert(self.failures, what);
+        self.reported.insert(self.failures, what);
         self.failures += 1;
-        if self.told.len() > TOLD {
-            self.told.pop();
+        if self.reported.len() > REPORTED_MAX {
+            self.reported.pop();
             self.more += 1;
         }
     }
@@ -316,29 +324,33 @@ impl Differences<'_, '_> {
     /// Returns whether the difference at `pointer` is listed in the plan, or is declared by the version with a
     /// condition that holds. Each condition is evaluated once, on the value at its own pointer, regardless of how many
     /// nested values differ.
-    fn is_expected(&mut self, site: &mut Site<'_>, pointer: &str) -> bool {
-        if self.expected.iter().any(|expected| site.is_of(expected, pointer)) {
+    fn is_expected(&mut self, location: &mut Location<'_>, pointer: &str) -> bool {
+        if self
+            .expected
+            .iter()
+            .any(|expected| location.is_covered_by(expected, pointer))
+        {
             return true;
         }
         for (place, declared) in self.trial.declared.iter().enumerate() {
-            if !site.is_of(&declared.at, pointer) {
+            if !location.is_covered_by(&declared.at, pointer) {
                 continue;
             }
-            let known = site.judged.get(&place).copied();
+            let known = location.condition_results.get(&place).copied();
             let holds = declared.when.is_empty()
                 || known.unwrap_or_else(|| {
-                    if self.unjudged.is_some() {
+                    if self.condition_error.is_some() {
                         // A failing condition must be fixed first, so the remaining conditions are not evaluated.
                         return false;
                     }
-                    let question = site.question(self.trial.command, &declared.at.pointer);
-                    (self.judge)(&declared.when, &question).unwrap_or_else(|why| {
+                    let input = location.condition_input(self.trial.command, &declared.at.pointer);
+                    (self.judge)(&declared.when, &input).unwrap_or_else(|why| {
                         let at = &declared.at;
-                        self.unjudged = Some(format!("the condition of the expected difference {at}: {why}"));
+                        self.condition_error = Some(format!("the condition of the expected difference {at}: {why}"));
                         false
                     })
                 });
-            site.judged.insert(place, holds);
+            location.condition_results.insert(place, holds);
             if holds {
                 return true;
             }
@@ -347,10 +359,10 @@ impl Differences<'_, '_> {
     }
 
     fn text(mut self) -> String {
-        if let Some(why) = &self.unjudged {
-            self.told.insert(self.failures, clipped(why, UNJUDGED_BYTES));
+        if let Some(why) = &self.condition_error {
+            self.reported.insert(self.failures, clipped(why, CONDITION_ERROR_BYTES));
         }
-        let mut text = self.told.join("; ");
+        let mut text = self.reported.join("; ");
         if self.more > 0 {
             let _ = write!(text, "; and {} more", self.more);
         }
@@ -360,7 +372,7 @@ impl Differences<'_, '_> {
 
 /// Returns the part of an outcome that is compared when both outcomes are of the same kind. The details of failures are
 /// not compared.
-fn answer(outcome: &Outcome) -> Option<&Bytes> {
+fn reply_body(outcome: &Outcome) -> Option<&Bytes> {
     match outcome {
         Outcome::Applied(reply) | Outcome::Refused(reply) => Some(reply),
         Outcome::Failed(_) | Outcome::SessionExpired => None,
@@ -380,14 +392,14 @@ fn outcome_value(outcome: &Outcome) -> Option<Value> {
 
 /// Parses a document as JSON, or returns it as a string if it is not valid JSON.
 fn value_of(document: &[u8]) -> Value {
-    json::parse(document).unwrap_or_else(|_| whole(document).into())
+    json::parse(document).unwrap_or_else(|_| lossy_string(document).into())
 }
 
-fn whole(bytes: &[u8]) -> String {
+fn lossy_string(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
 }
 
-fn said(outcome: &Outcome) -> String {
+fn describe_outcome(outcome: &Outcome) -> String {
     match outcome {
         Outcome::Applied(reply) => format!("applied {}", shown(reply)),
         Outcome::Refused(reply) => format!("refused {}", shown(reply)),
@@ -417,12 +429,12 @@ fn clipped(text: &str, bytes_max: usize) -> String {
 
 #[cfg(test)]
 mod tests {
-    use machine::{FailureCode, Index, Lossy};
+    use machine::{FailureCode, Index, LossyDocument};
 
     use super::*;
 
-    fn applied(reply: &str) -> End {
-        End {
+    fn applied(reply: &str) -> TrialResult {
+        TrialResult {
             outcome: Outcome::Applied(Bytes::from(reply.to_owned())),
             events: Vec::new(),
             rows: BTreeMap::new(),
@@ -434,21 +446,21 @@ mod tests {
         Bytes::from(text.to_owned())
     }
 
-    fn wrote(mut end: End, key: &str, document: Option<&str>) -> End {
+    fn wrote(mut end: TrialResult, key: &str, document: Option<&str>) -> TrialResult {
         end.rows.insert(("accounts".into(), bytes(key)), document.map(bytes));
         end
     }
 
-    fn emitted(mut end: End, key: Option<&str>, value: &str) -> End {
+    fn emitted(mut end: TrialResult, key: Option<&str>, value: &str) -> TrialResult {
         end.events.push(("l.log".into(), key.map(bytes), bytes(value)));
         end
     }
 
-    fn check(real: End, new: End, expected: &[&str]) -> String {
+    fn check(real: TrialResult, new: TrialResult, expected: &[&str]) -> String {
         check_trial(real, new, Vec::new(), expected)
     }
 
-    fn check_trial(real: End, new: End, lossy: Vec<Lossy>, expected: &[&str]) -> String {
+    fn check_trial(real: TrialResult, new: TrialResult, lossy: Vec<LossyDocument>, expected: &[&str]) -> String {
         let trial = Trial {
             wordless: false,
             change: machine::ChangeId(5),
@@ -465,7 +477,7 @@ mod tests {
         match compare(&trial, &expected, &mut |_, _| Ok(false)) {
             Verdict::Equal => "equal".into(),
             Verdict::AsExpected => "as expected".into(),
-            Verdict::Otherwise { what, fails } => {
+            Verdict::Different { what, fails } => {
                 assert_eq!(fails, what.starts_with(Sample::FAILURE), "{what}");
                 what
             }
@@ -496,7 +508,7 @@ mod tests {
 
     #[test]
     fn different_outcome_kind_is_one_difference() {
-        let trapped = |detail: &str| End {
+        let trapped = |detail: &str| TrialResult {
             outcome: Outcome::Failed(machine::Failure::new(FailureCode::Trapped, detail.to_owned())),
             ..applied("")
         };
@@ -598,7 +610,7 @@ mod tests {
 
     #[test]
     fn expected_write_does_not_excuse_expiry() {
-        let until = |mut end: End, at: Option<u64>| {
+        let until = |mut end: TrialResult, at: Option<u64>| {
             let place = ("accounts".to_owned(), bytes("ada"));
             end.schedule.expiries.insert(place, at.map(machine::TimeMs));
             end
@@ -621,7 +633,7 @@ mod tests {
     #[test]
     fn lossy_round_trip_is_a_difference() {
         let lossy = || {
-            vec![Lossy {
+            vec![LossyDocument {
                 table: "accounts".into(),
                 key: bytes("ada"),
                 wrote: bytes(r#"{"limit":9,"name":"a"}"#),
@@ -640,7 +652,7 @@ mod tests {
             "row \"ada\" could not be brought to shape 2: {} trapped on it",
             "x".repeat(200)
         );
-        let lossy = |key: &str| Lossy {
+        let lossy = |key: &str| LossyDocument {
             table: "accounts".into(),
             key: bytes(key),
             wrote: bytes("5"),

@@ -48,7 +48,7 @@ impl Fixture {
     }
 
     /// Runs `program` on `document`, and returns the result and the fuel consumed.
-    fn given(&mut self, program: &str, document: &str) -> (String, u64) {
+    fn run(&mut self, program: &str, document: &str) -> (String, u64) {
         let answer = self.call(&payload(program, document.as_bytes()));
         let bytes = answer.unwrap_or_else(|error| panic!("{program}: {error}"));
         (
@@ -74,7 +74,7 @@ fn refused(program: &str, document: &[u8]) -> (String, String) {
 fn check(document: &str, cases: &[(&str, &str)]) {
     let mut fixture = Fixture::new();
     for (program, result) in cases {
-        let (given, fuel) = fixture.given(program, document);
+        let (given, fuel) = fixture.run(program, document);
         assert_eq!(given, *result, "{program}");
         assert!(fuel < FUEL_SMALL, "{program}: {fuel}");
     }
@@ -325,7 +325,7 @@ fn manifest_matches_checked_in_file() {
 #[test]
 fn fuel_consumption_is_stable() {
     let mut fixture = Fixture::new();
-    let mut fuel = |program| fixture.given(program, ADA).1;
+    let mut fuel = |program| fixture.run(program, ADA).1;
     let rename = fuel(".name = .owner | del(.owner)");
     assert_eq!(
         rename,

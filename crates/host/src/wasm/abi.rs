@@ -98,8 +98,8 @@ impl<'a> Output<'a> {
         let packed = packed as u64;
         let pointer = (packed >> 32) as usize;
         let length = (packed & 0xffff_ffff) as usize;
-        let answer = memory.get(pointer..pointer.checked_add(length)?)?;
-        match answer.split_first()? {
+        let response = memory.get(pointer..pointer.checked_add(length)?)?;
+        match response.split_first()? {
             (0, rest) => Some(Output::Done(rest)),
             (1, rest) => Some(Output::Refused(rest)),
             (_, _) => None,

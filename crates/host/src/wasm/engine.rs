@@ -20,11 +20,11 @@ use super::{TABLE_ELEMENTS_MAX, imports};
 /// Bytes of native stack reserved per unit of metered depth. The meter counts eight units per value in a frame, and the
 /// engine may store a value in 16 bytes and pass it in eight more. Modules generated to find the worst case use less
 /// than three bytes per unit. The remainder is a margin for other processors and future engine versions.
-pub(super) const STACK_BYTES_A_UNIT: usize = 8;
+pub(super) const STACK_BYTES_PER_UNIT: usize = 8;
 
 /// The native stack that a guest may use, in bytes. It is large enough that the meter's depth limit is always reached
 /// first, because the native stack must never determine a result. Only the pages that a guest touches use memory.
-const GUEST_STACK_BYTES: usize = limits::DEPTH_MAX as usize * STACK_BYTES_A_UNIT;
+const GUEST_STACK_BYTES: usize = limits::DEPTH_MAX as usize * STACK_BYTES_PER_UNIT;
 
 /// The native stack that a thread must have left before it enters a guest, in bytes. This covers the guest's stack, the
 /// engine's entry code, and host functions, which can run at the guest's maximum depth and call into the store.
@@ -93,12 +93,12 @@ impl Engine {
     pub(super) fn shared() -> Result<Engine, String> {
         static SHARED: OnceLock<Result<Engine, String>> = OnceLock::new();
         SHARED
-            .get_or_init(|| Engine::fitting().map_err(|error| format!("{error:#}")))
+            .get_or_init(|| Engine::fastest_available().map_err(|error| format!("{error:#}")))
             .clone()
     }
 
     /// Creates the fastest engine for which this process has enough address space.
-    fn fitting() -> wasmtime::Result<Engine> {
+    fn fastest_available() -> wasmtime::Result<Engine> {
         Engine::new(GUEST_STACK_BYTES, Reservation::Ahead).or_else(|refused| {
             let engine = Engine::new(GUEST_STACK_BYTES, Reservation::AsNeeded)?;
             tracing::info!(

@@ -1,7 +1,7 @@
 //! The data in an instance's store: the handles that host functions need, and any misuse that they detected.
 
 use machine::Misuse;
-use machine::failure::{Cause, Given, Misdeed};
+use machine::failure::{Cause, HostArgument, InvalidHostCall};
 use wasmtime::{Global, Memory, ResourceLimiter};
 
 /// The data of an instance's store.
@@ -29,7 +29,7 @@ pub(super) struct Handles {
 /// The error with which the host aborts a guest. The cause is recorded in the store's data or in the meter's globals.
 #[derive(Debug, thiserror::Error)]
 #[error("the host ended the guest")]
-pub(super) struct Ended;
+pub(super) struct Aborted;
 
 impl ResourceLimiter for Guest {
     fn memory_growing(&mut self, _current: usize, desired: usize, maximum: Option<usize>) -> wasmtime::Result<bool> {
@@ -53,14 +53,19 @@ impl ResourceLimiter for Guest {
 }
 
 /// Returns the range of guest memory at `pointer` and `length`.
-pub(super) fn slice(memory: &[u8], pointer: u32, length: u32, what: Given) -> Result<&[u8], Misuse> {
+pub(super) fn slice(memory: &[u8], pointer: u32, length: u32, what: HostArgument) -> Result<&[u8], Misuse> {
     let end = (pointer as usize).checked_add(length as usize);
     end.and_then(|end| memory.get(pointer as usize..end))
         .ok_or_else(|| outside(memory.len(), pointer, length as usize, what))
 }
 
 /// Returns a mutable range of guest memory.
-pub(super) fn slice_mut(memory: &mut [u8], pointer: u32, length: usize, what: Given) -> Result<&mut [u8], Misuse> {
+pub(super) fn slice_mut(
+    memory: &mut [u8],
+    pointer: u32,
+    length: usize,
+    what: HostArgument,
+) -> Result<&mut [u8], Misuse> {
     let bytes = memory.len();
     let end = (pointer as usize).checked_add(length);
     end.and_then(|end| memory.get_mut(pointer as usize..end))
@@ -68,13 +73,13 @@ pub(super) fn slice_mut(memory: &mut [u8], pointer: u32, length: usize, what: Gi
 }
 
 /// Returns the UTF-8 name at `pointer` and `length`.
-pub(super) fn name(memory: &[u8], pointer: u32, length: u32, what: Given) -> Result<&str, Misuse> {
+pub(super) fn name(memory: &[u8], pointer: u32, length: u32, what: HostArgument) -> Result<&str, Misuse> {
     let bytes = slice(memory, pointer, length, what)?;
-    std::str::from_utf8(bytes).map_err(|_| misdeed(Misdeed::NotText { what }))
+    std::str::from_utf8(bytes).map_err(|_| misdeed(InvalidHostCall::NotUtf8 { what }))
 }
 
-fn outside(memory: usize, pointer: u32, length: usize, what: Given) -> Misuse {
-    misdeed(Misdeed::Outside {
+fn outside(memory: usize, pointer: u32, length: usize, what: HostArgument) -> Misuse {
+    misdeed(InvalidHostCall::OutOfBounds {
         what,
         pointer,
         length: length as u64,
@@ -83,6 +88,6 @@ fn outside(memory: usize, pointer: u32, length: usize, what: Given) -> Misuse {
 }
 
 /// Returns the error for a host call that the guest made incorrectly.
-pub(super) fn misdeed(done: Misdeed) -> Misuse {
-    Misuse::Failed(Cause::Misdeed { done }.into())
+pub(super) fn misdeed(done: InvalidHostCall) -> Misuse {
+    Misuse::Failed(Cause::InvalidHostCall { done }.into())
 }

@@ -4,12 +4,12 @@
 //! A call that is rejected or runs out of fuel aborts the guest. The cause is recorded in the store's data or in the
 //! meter's globals, and is read after the guest has stopped.
 
-use machine::failure::{Given, Misdeed};
+use machine::failure::{HostArgument, InvalidHostCall};
 use machine::{Context, Misuse};
 use wasmtime::{Caller, Linker, Val};
 
 use super::costs::{Charge, NAMESPACE};
-use super::guest::{Ended, Guest, misdeed, name, slice, slice_mut};
+use super::guest::{Aborted, Guest, misdeed, name, slice, slice_mut};
 use super::lend;
 
 /// The length that indicates an absent value.
@@ -25,7 +25,7 @@ type Host<'a> = Caller<'a, Guest>;
 pub(super) fn bind(linker: &mut Linker<Guest>) -> wasmtime::Result<()> {
     bind_reads(linker)?;
     bind_writes(linker)?;
-    bind_facts(linker)
+    bind_time_index_random(linker)
 }
 
 fn bind_reads(linker: &mut Linker<Guest>) -> wasmtime::Result<()> {
@@ -72,9 +72,9 @@ fn bind_writes(linker: &mut Linker<Guest>) -> wasmtime::Result<()> {
         "put",
         |host: Host, table: u32, table_len: u32, key: u32, key_len: u32, document: u32, document_len: u32| {
             serve(host, |memory, context| {
-                let table = name(memory, table, table_len, Given::Table)?;
-                let key = slice(memory, key, key_len, Given::Key)?;
-                let document = slice(memory, document, document_len, Given::Document)?;
+                let table = name(memory, table, table_len, HostArgument::Table)?;
+                let key = slice(memory, key, key_len, HostArgument::Key)?;
+                let document = slice(memory, document, document_len, HostArgument::Document)?;
                 Ok((context.put(table, key, document)?, Charge::NONE))
             })
         },
@@ -84,8 +84,8 @@ fn bind_writes(linker: &mut Linker<Guest>) -> wasmtime::Result<()> {
         "delete",
         |host: Host, table: u32, table_len: u32, key: u32, key_len: u32| {
             serve(host, |memory, context| {
-                let table = name(memory, table, table_len, Given::Table)?;
-                let key = slice(memory, key, key_len, Given::Key)?;
+                let table = name(memory, table, table_len, HostArgument::Table)?;
+                let key = slice(memory, key, key_len, HostArgument::Key)?;
                 Ok((context.delete(table, key)?, Charge::NONE))
             })
         },
@@ -95,9 +95,9 @@ fn bind_writes(linker: &mut Linker<Guest>) -> wasmtime::Result<()> {
         "emit",
         |host: Host, stream: u32, stream_len: u32, key: u32, key_len: u32, value: u32, value_len: u32| {
             serve(host, |memory, context| {
-                let stream = name(memory, stream, stream_len, Given::Stream)?;
-                let key = optional(memory, key, key_len, Given::EventKey)?;
-                let value = slice(memory, value, value_len, Given::EventValue)?;
+                let stream = name(memory, stream, stream_len, HostArgument::Stream)?;
+                let key = optional(memory, key, key_len, HostArgument::EventKey)?;
+                let value = slice(memory, value, value_len, HostArgument::EventValue)?;
                 let charge = Charge::written(key.map_or(0, <[u8]>::len));
                 Ok((context.emit(stream, key, value)?, charge))
             })
@@ -106,7 +106,7 @@ fn bind_writes(linker: &mut Linker<Guest>) -> wasmtime::Result<()> {
     Ok(())
 }
 
-fn bind_facts(linker: &mut Linker<Guest>) -> wasmtime::Result<()> {
+fn bind_time_index_random(linker: &mut Linker<Guest>) -> wasmtime::Result<()> {
     linker.func_wrap(NAMESPACE, "time", |host: Host| {
         serve(host, |_, context| Ok((context.time().0, Charge::NONE)))
     })?;
@@ -128,8 +128,9 @@ fn serve<R>(
         wasmtime::bail!("a guest called the host before it was instantiated");
     };
     let memory = handles.memory.data_mut(&mut host);
-    let answer = lend::borrow(|context| function(memory, context)).unwrap_or_else(|| Err(misdeed(Misdeed::TooEarly)));
-    match answer {
+    let outcome =
+        lend::borrow(|context| function(memory, context)).unwrap_or_else(|| Err(misdeed(InvalidHostCall::TooEarly)));
+    match outcome {
         Ok((result, Charge(0))) => Ok(result),
         Ok((result, Charge(fuel))) => {
             let Val::I64(left) = handles.budget.get(&mut host) else {
@@ -137,11 +138,11 @@ fn serve<R>(
             };
             let left = left.saturating_sub_unsigned(fuel);
             handles.budget.set(&mut host, Val::I64(left))?;
-            if left < 0 { Err(Ended.into()) } else { Ok(result) }
+            if left < 0 { Err(Aborted.into()) } else { Ok(result) }
         }
         Err(refused) => {
             host.data_mut().misuse = Some(refused);
-            Err(Ended.into())
+            Err(Aborted.into())
         }
     }
 }
@@ -153,13 +154,13 @@ fn get(
     key: (u32, u32),
     out: (u32, u32),
 ) -> Result<(i64, Charge), Misuse> {
-    let table = name(memory, table.0, table.1, Given::Table)?;
-    let key = slice(memory, key.0, key.1, Given::Key)?;
+    let table = name(memory, table.0, table.1, HostArgument::Table)?;
+    let key = slice(memory, key.0, key.1, HostArgument::Key)?;
     let Some(document) = context.get(table, key)? else {
         return Ok((-1, Charge::NONE));
     };
     if document.len() <= out.1 as usize {
-        slice_mut(memory, out.0, document.len(), Given::DocumentPlace)?.copy_from_slice(&document);
+        slice_mut(memory, out.0, document.len(), HostArgument::DocumentBuffer)?.copy_from_slice(&document);
     }
     Ok((document.len() as i64, Charge::read(document.len())))
 }
@@ -179,25 +180,25 @@ fn scan(
     range: &Range,
     out: (u32, u32),
 ) -> Result<(i64, Charge), Misuse> {
-    let table = name(memory, table.0, table.1, Given::Table)?;
-    let start = slice(memory, range.start.0, range.start.1, Given::ScanStart)?;
-    let end = optional(memory, range.end.0, range.end.1, Given::ScanEnd)?;
+    let table = name(memory, table.0, table.1, HostArgument::Table)?;
+    let start = slice(memory, range.start.0, range.start.1, HostArgument::ScanStart)?;
+    let end = optional(memory, range.end.0, range.end.1, HostArgument::ScanEnd)?;
     let end_charge = Charge::read(end.map_or(0, <[u8]>::len));
     let pairs = context.scan(table, start, end, range.limit as usize, range.reverse)?;
     let bytes_read = pairs.iter().map(|(key, document)| key.len() + document.len()).sum();
     let charge = end_charge.and(Charge::scanned(pairs.len(), bytes_read));
 
-    let room = out.1 as usize;
+    let capacity = out.1 as usize;
     let mut written = 0;
     for (key, document) in &pairs {
         let needed = key.len() + document.len() + 8;
-        if needed > room - written {
+        if needed > capacity - written {
             break;
         }
-        // `written` is less than `room`, so it fits in a u32. If the sum saturates, it is outside any guest memory and
+        // `written` is less than `capacity`, so it fits in a u32. If the sum saturates, it is outside any guest memory and
         // is rejected.
         let at = out.0.saturating_add(written as u32);
-        let target = slice_mut(memory, at, needed, Given::RowsPlace)?;
+        let target = slice_mut(memory, at, needed, HostArgument::RowsBuffer)?;
         let (length, rest) = target.split_at_mut(4);
         length.copy_from_slice(&(key.len() as u32).to_le_bytes());
         let (bytes, rest) = rest.split_at_mut(key.len());
@@ -214,7 +215,7 @@ fn scan(
     Ok((result, charge))
 }
 
-fn optional(memory: &[u8], pointer: u32, length: u32, what: Given) -> Result<Option<&[u8]>, Misuse> {
+fn optional(memory: &[u8], pointer: u32, length: u32, what: HostArgument) -> Result<Option<&[u8]>, Misuse> {
     if length == NONE {
         return Ok(None);
     }

@@ -6,13 +6,13 @@ use wasmtime::{
 
 use super::abi::{Function, Input, Output};
 use super::costs::ABI_VERSION;
-use super::guest::{Ended, Guest, Handles};
+use super::guest::{Aborted, Guest, Handles};
 use super::{Module, lend, messages};
 use crate::PrepareError;
-use crate::told::{Told, Trapped};
+use crate::told::{Diagnostics, TrapDetails};
 
 /// The buffer size that the self-test requests from a guest.
-const TRIED_BUFFER_BYTES: u32 = 1 << 10;
+const SELF_TEST_BUFFER_BYTES: u32 = 1 << 10;
 
 /// A running instance of a module. It must be discarded after a trap.
 pub(crate) struct Instance {
@@ -30,12 +30,12 @@ struct Sandbox {
     /// The address of the guest's log and panic messages, if it exports one.
     messages: Option<u32>,
     /// The engine's view of the last call, if that call was aborted.
-    ended: Option<Seen>,
+    ended: Option<AbortDetails>,
 }
 
 /// The engine's description of an aborted call. It is used only for this node's log.
-struct Seen {
-    why: String,
+struct AbortDetails {
+    reason: String,
     /// The function indexes on the guest's call stack, innermost first.
     running: Vec<u32>,
 }
@@ -51,16 +51,16 @@ struct Functions {
 }
 
 /// The reason that a call into the guest returned no result.
-enum Ending {
+enum CallAbort {
     /// A deterministic trap, which is the same on every node.
     Trap(Trap),
     /// An engine failure that is specific to this node.
     Engine(String),
 }
 
-impl Ending {
-    fn engine(error: wasmtime::Error) -> Ending {
-        Ending::Engine(format!("{error:#}"))
+impl CallAbort {
+    fn engine(error: wasmtime::Error) -> CallAbort {
+        CallAbort::Engine(format!("{error:#}"))
     }
 }
 
@@ -72,8 +72,8 @@ impl Instance {
     /// self-test.
     pub(crate) fn fresh(module: &Module) -> Result<Instance, CallError> {
         Instance::start(module).map_err(|ending| match ending {
-            Ending::Engine(text) => CallError::Engine(text),
-            Ending::Trap(trap) => CallError::Engine(format!(
+            CallAbort::Engine(text) => CallError::Engine(text),
+            CallAbort::Trap(trap) => CallError::Engine(format!(
                 "an application's start function trapped ({trap:?}), although it passed the module's self-test"
             )),
         })
@@ -84,9 +84,9 @@ impl Instance {
     /// # Errors
     /// Fails if the module is invalid, or if this machine cannot run it.
     pub(super) fn self_test(module: &Module) -> Result<(), PrepareError> {
-        let failed = |what: &str, ending: Ending| match ending {
-            Ending::Engine(text) => PrepareError::Engine(format!("{what} failed: {text}")),
-            Ending::Trap(trap) => PrepareError::SelfTest(format!("{what} trapped: {}", describe(&trap))),
+        let failed = |what: &str, ending: CallAbort| match ending {
+            CallAbort::Engine(text) => PrepareError::Engine(format!("{what} failed: {text}")),
+            CallAbort::Trap(trap) => PrepareError::SelfTest(format!("{what} trapped: {}", describe(&trap))),
         };
         let mut instance = Instance::start(module).map_err(|ending| failed("starting it", ending))?;
         let Instance { sandbox, functions, .. } = &mut instance;
@@ -101,9 +101,9 @@ impl Instance {
             });
         }
         let (pointer, _) = sandbox
-            .enter(&functions.buffer, TRIED_BUFFER_BYTES)
+            .enter(&functions.buffer, SELF_TEST_BUFFER_BYTES)
             .map_err(|ending| failed("buffer", ending))?;
-        if pointer as usize + TRIED_BUFFER_BYTES as usize > sandbox.handles.memory.data_size(&sandbox.store) {
+        if pointer as usize + SELF_TEST_BUFFER_BYTES as usize > sandbox.handles.memory.data_size(&sandbox.store) {
             return Err(PrepareError::SelfTest(
                 "buffer gave a place outside the module's memory: give a pointer to as many bytes as asked for".into(),
             ));
@@ -122,8 +122,8 @@ impl Instance {
         self.fuel_spent = limits::FUEL_MAX.saturating_sub(left.try_into().unwrap_or(0));
         match outcome {
             Ok((outcome, _)) => Ok(outcome),
-            Err(Ending::Trap(trap)) => Ok(CallOutcome::Trapped(trap)),
-            Err(Ending::Engine(text)) => Err(CallError::Engine(text)),
+            Err(CallAbort::Trap(trap)) => Ok(CallOutcome::Trapped(trap)),
+            Err(CallAbort::Engine(text)) => Err(CallError::Engine(text)),
         }
     }
 
@@ -133,7 +133,7 @@ impl Instance {
     }
 
     /// Returns the diagnostics of the last call, whose outcome was `outcome`.
-    pub(crate) fn told(&mut self, outcome: &CallOutcome, module: &Module) -> Told {
+    pub(crate) fn diagnostics(&mut self, outcome: &CallOutcome, module: &Module) -> Diagnostics {
         let sandbox = &mut self.sandbox;
         let memory = sandbox.handles.memory.data(&sandbox.store);
         let lines = sandbox.messages.and_then(|address| messages::lines(memory, address));
@@ -141,9 +141,9 @@ impl Instance {
         let trap = match outcome {
             CallOutcome::Done(_) | CallOutcome::Refused(_) => None,
             CallOutcome::Trapped(Trap::Stop(_) | Trap::Misuse(Misuse::Stop(_))) => None,
-            CallOutcome::Trapped(trap) => Some(Trapped {
-                why: match (trap, &seen) {
-                    (Trap::Guest, Some(seen)) => seen.why.clone(),
+            CallOutcome::Trapped(trap) => Some(TrapDetails {
+                reason: match (trap, &seen) {
+                    (Trap::Guest, Some(seen)) => seen.reason.clone(),
                     _ => describe(trap),
                 },
                 functions: module
@@ -151,21 +151,21 @@ impl Instance {
                     .functions(&seen.map(|seen| seen.running).unwrap_or_default()),
             }),
         };
-        Told {
+        Diagnostics {
             lines: lines.unwrap_or_default(),
             trap,
         }
     }
 
     /// Runs a call, and returns its reply or refusal with the remaining fuel.
-    fn outcome(&mut self, call: &Call<'_>, context: &mut dyn Context) -> Result<(CallOutcome, i64), Ending> {
+    fn outcome(&mut self, call: &Call<'_>, context: &mut dyn Context) -> Result<(CallOutcome, i64), CallAbort> {
         let Instance {
             sandbox,
             functions,
             head,
             ..
         } = self;
-        let too_long = || Ending::Engine("a call's input is longer than the machine's limits allow".into());
+        let too_long = || CallAbort::Engine("a call's input is longer than the machine's limits allow".into());
         let input = Input::of(call, head).ok_or_else(too_long)?;
         let length = u32::try_from(input.bytes()).map_err(|_| too_long())?;
         sandbox.refuel()?;
@@ -179,14 +179,14 @@ impl Instance {
         };
         let (packed, left) = lend::lend(context, || sandbox.enter(function, (pointer, length)))?;
         let output = Output::read(sandbox.handles.memory.data(&sandbox.store), packed);
-        let outcome = match output.ok_or(Ending::Trap(Trap::Guest))? {
+        let outcome = match output.ok_or(CallAbort::Trap(Trap::Guest))? {
             Output::Done(bytes) => CallOutcome::Done(bounded(bytes)?),
             Output::Refused(bytes) => CallOutcome::Refused(bounded(bytes)?),
         };
         Ok((outcome, left))
     }
 
-    fn start(module: &Module) -> Result<Instance, Ending> {
+    fn start(module: &Module) -> Result<Instance, CallAbort> {
         let mut store = Store::new(&module.engine.wasmtime, Guest::default());
         store.limiter(|guest| guest);
         let linked = module.pre.instantiate(&mut store).map_err(not_instantiated)?;
@@ -238,12 +238,15 @@ impl Instance {
 
 impl Sandbox {
     /// Resets the guest's fuel to the full budget of a call.
-    fn refuel(&mut self) -> Result<(), Ending> {
+    fn refuel(&mut self) -> Result<(), CallAbort> {
         let fuel = Val::I64(limits::FUEL_MAX as i64);
-        self.handles.budget.set(&mut self.store, fuel).map_err(Ending::engine)
+        self.handles
+            .budget
+            .set(&mut self.store, fuel)
+            .map_err(CallAbort::engine)
     }
 
-    fn left(&mut self) -> Result<i64, String> {
+    fn remaining_fuel(&mut self) -> Result<i64, String> {
         match self.handles.budget.get(&mut self.store) {
             Val::I64(left) => Ok(left),
             other => Err(format!("the meter's budget is not an i64 but {other:?}")),
@@ -256,46 +259,49 @@ impl Sandbox {
         &mut self,
         function: &TypedFunc<P, R>,
         params: P,
-    ) -> Result<(R, i64), Ending> {
+    ) -> Result<(R, i64), CallAbort> {
         let depth = Val::I32(limits::DEPTH_MAX as i32);
-        self.handles.depth.set(&mut self.store, depth).map_err(Ending::engine)?;
+        self.handles
+            .depth
+            .set(&mut self.store, depth)
+            .map_err(CallAbort::engine)?;
         let results = match function.call(&mut self.store, params) {
             Ok(results) => results,
-            Err(error) => return Err(self.why(error)),
+            Err(error) => return Err(self.classify_abort(error)),
         };
-        let left = self.left().map_err(Ending::Engine)?;
+        let left = self.remaining_fuel().map_err(CallAbort::Engine)?;
         // The code between the last check and the return may have exceeded the budget.
         if left < 0 {
-            return Err(Ending::Trap(Trap::Fuel));
+            return Err(CallAbort::Trap(Trap::Fuel));
         }
         Ok((results, left))
     }
 
     /// Determines why a call was aborted, following the rules in the meter's documentation.
-    fn why(&mut self, error: wasmtime::Error) -> Ending {
+    fn classify_abort(&mut self, error: wasmtime::Error) -> CallAbort {
         let running = error.downcast_ref::<WasmBacktrace>().map(WasmBacktrace::frames);
-        self.ended = Some(Seen {
-            why: error.root_cause().to_string(),
+        self.ended = Some(AbortDetails {
+            reason: error.root_cause().to_string(),
             running: running.into_iter().flatten().map(FrameInfo::func_index).collect(),
         });
         match self.store.data_mut().misuse.take() {
-            Some(Misuse::Stop(stop)) => return Ending::Trap(Trap::Stop(stop)),
-            Some(misuse @ Misuse::Failed(_)) => return Ending::Trap(Trap::Misuse(misuse)),
+            Some(Misuse::Stop(stop)) => return CallAbort::Trap(Trap::Stop(stop)),
+            Some(misuse @ Misuse::Failed(_)) => return CallAbort::Trap(Trap::Misuse(misuse)),
             None => {}
         }
         let trap = error.downcast_ref::<wasmtime::Trap>().copied();
-        if !trap.is_some_and(is_guests_own) && !error.is::<Ended>() {
+        if !trap.is_some_and(is_guest_trap) && !error.is::<Aborted>() {
             // Use only the trap's message, because the call's error starts with a backtrace.
-            return trap.map_or_else(|| Ending::engine(error), |trap| Ending::Engine(trap.to_string()));
+            return trap.map_or_else(|| CallAbort::engine(error), |trap| CallAbort::Engine(trap.to_string()));
         }
         let Val::I32(depth) = self.handles.depth.get(&mut self.store) else {
-            return Ending::Engine("the meter's depth is not an i32".into());
+            return CallAbort::Engine("the meter's depth is not an i32".into());
         };
-        match self.left() {
-            Err(text) => Ending::Engine(text),
-            Ok(_) if depth < 0 => Ending::Trap(Trap::Depth),
-            Ok(left) if left < 0 => Ending::Trap(Trap::Fuel),
-            Ok(_) => Ending::Trap(self.panic().map_or(Trap::Guest, Trap::Panic)),
+        match self.remaining_fuel() {
+            Err(text) => CallAbort::Engine(text),
+            Ok(_) if depth < 0 => CallAbort::Trap(Trap::Depth),
+            Ok(left) if left < 0 => CallAbort::Trap(Trap::Fuel),
+            Ok(_) => CallAbort::Trap(self.panic().map_or(Trap::Guest, Trap::Panic)),
         }
     }
 
@@ -305,13 +311,13 @@ impl Sandbox {
     }
 
     /// Writes a call's input to the buffer that the guest allocated.
-    fn fill(&mut self, pointer: u32, input: &Input<'_>) -> Result<(), Ending> {
+    fn fill(&mut self, pointer: u32, input: &Input<'_>) -> Result<(), CallAbort> {
         let start = pointer as usize;
-        let room = start
+        let buffer = start
             .checked_add(input.bytes())
             .and_then(|end| self.handles.memory.data_mut(&mut self.store).get_mut(start..end))
-            .ok_or(Ending::Trap(Trap::Guest))?;
-        let (head, rest) = room.split_at_mut(input.head.len());
+            .ok_or(CallAbort::Trap(Trap::Guest))?;
+        let (head, rest) = buffer.split_at_mut(input.head.len());
         head.copy_from_slice(input.head);
         rest.copy_from_slice(input.rest);
         Ok(())
@@ -325,26 +331,26 @@ struct Exported<'s> {
 }
 
 impl Exported<'_> {
-    fn export<T>(&mut self, export: &ModuleExport, kind: fn(Extern) -> Option<T>) -> Result<T, Ending> {
+    fn export<T>(&mut self, export: &ModuleExport, kind: fn(Extern) -> Option<T>) -> Result<T, CallAbort> {
         let found = self.instance.get_module_export(&mut *self.store, export);
         found
             .and_then(kind)
-            .ok_or_else(|| Ending::Engine("an instance lacks an export that its module has".into()))
+            .ok_or_else(|| CallAbort::Engine("an instance lacks an export that its module has".into()))
     }
 
-    fn global(&mut self, export: &ModuleExport) -> Result<Global, Ending> {
+    fn global(&mut self, export: &ModuleExport) -> Result<Global, CallAbort> {
         self.export(export, Extern::into_global)
     }
 
-    fn function<P: WasmParams, R: WasmResults>(&mut self, export: &ModuleExport) -> Result<TypedFunc<P, R>, Ending> {
+    fn function<P: WasmParams, R: WasmResults>(&mut self, export: &ModuleExport) -> Result<TypedFunc<P, R>, CallAbort> {
         let function: Func = self.export(export, Extern::into_func)?;
-        function.typed(&*self.store).map_err(Ending::engine)
+        function.typed(&*self.store).map_err(CallAbort::engine)
     }
 }
 
 /// Returns whether the guest's own code can cause `trap`. Any other trap is an engine limit, which a guest can reach
 /// only through a host fault.
-fn is_guests_own(trap: wasmtime::Trap) -> bool {
+fn is_guest_trap(trap: wasmtime::Trap) -> bool {
     use wasmtime::Trap;
     matches!(
         trap,
@@ -360,18 +366,18 @@ fn is_guests_own(trap: wasmtime::Trap) -> bool {
 }
 
 /// Classifies an instantiation error. A module whose segments are out of bounds traps at instantiation on every node.
-fn not_instantiated(error: wasmtime::Error) -> Ending {
+fn not_instantiated(error: wasmtime::Error) -> CallAbort {
     match error.downcast_ref::<wasmtime::Trap>() {
-        Some(trap) if is_guests_own(*trap) => Ending::Trap(Trap::Guest),
-        Some(_) | None => Ending::engine(error),
+        Some(trap) if is_guest_trap(*trap) => CallAbort::Trap(Trap::Guest),
+        Some(_) | None => CallAbort::engine(error),
     }
 }
 
 /// Copies a reply if it is within the size limit.
-fn bounded(answer: &[u8]) -> Result<Bytes, Ending> {
+fn bounded(answer: &[u8]) -> Result<Bytes, CallAbort> {
     crate::reply::bounded(answer)
         .map(Bytes::copy_from_slice)
-        .map_err(Ending::Trap)
+        .map_err(CallAbort::Trap)
 }
 
 fn describe(trap: &Trap) -> String {

@@ -3,9 +3,9 @@
 use wasmparser::{BinaryReader, Name, NameSectionReader, Parser, Payload};
 
 /// The maximum number of frames reported for a trap.
-const FUNCTIONS_TOLD_MAX: usize = 8;
+const FRAMES_REPORTED_MAX: usize = 8;
 /// Name prefixes of the runtime functions between a panic and the code that panicked.
-const MACHINERY: [&str; 5] = ["core::", "std::", "alloc::", "__rust", "rust_"];
+const RUNTIME_PREFIXES: [&str; 5] = ["core::", "std::", "alloc::", "__rust", "rust_"];
 
 /// The module's raw `name` section, which is empty if the module was stripped.
 #[derive(Default)]
@@ -27,12 +27,12 @@ impl Names {
     pub(super) fn functions(&self, running: &[u32]) -> Vec<String> {
         let names: Vec<String> = running.iter().map(|index| self.function(*index)).collect();
         let is_machinery = |name: &String| {
-            MACHINERY
+            RUNTIME_PREFIXES
                 .iter()
                 .any(|start| name.trim_start_matches('<').starts_with(start))
         };
-        let told = names.iter().position(|name| !is_machinery(name)).unwrap_or(0);
-        names.into_iter().skip(told).take(FUNCTIONS_TOLD_MAX).collect()
+        let first = names.iter().position(|name| !is_machinery(name)).unwrap_or(0);
+        names.into_iter().skip(first).take(FRAMES_REPORTED_MAX).collect()
     }
 
     fn function(&self, index: u32) -> String {

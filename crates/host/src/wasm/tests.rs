@@ -14,7 +14,7 @@ use crate::testing::Memory;
 use crate::{Host, PrepareError, Registry};
 
 /// The address at which test guests store their output: one status byte, followed by the reply.
-const ANSWER: &str = "40000";
+const OUTPUT_ADDRESS: &str = "40000";
 
 /// Returns a guest whose `apply` is `body`, with parameters `$in` and `$len` and locals `$i` and `$n`. Names are stored
 /// at addresses 0 (`t`), 1 (`s`), 2 (`broken`), 8 (`nope`) and 12 (invalid UTF-8). For a one-letter command name, the

@@ -5,7 +5,7 @@ use std::io::Read;
 use flate2::bufread::{DeflateDecoder, GzDecoder};
 
 use super::{Error, Input, corrupt, read_bounded};
-use crate::limits::UNPACKED_BYTES_MAX;
+use crate::limits::DECOMPRESSED_BYTES_MAX;
 
 const MAGIC: &[u8] = &[0x1f, 0x8b];
 /// The greatest distance of a deflate match.
@@ -19,7 +19,7 @@ pub(super) fn single_member(input: &mut Input<'_>, out: &mut Vec<u8>) -> Result<
     // The constructor consumes the member's header.
     let decoder = GzDecoder::new(&mut *input);
     let blocks = decoder.get_ref().rest;
-    read_bounded(decoder, out, UNPACKED_BYTES_MAX)?;
+    read_bounded(decoder, out, DECOMPRESSED_BYTES_MAX)?;
     if input.rest.starts_with(MAGIC) {
         return Err(corrupt(
             "librdkafka consumers read only the first gzip member; compress the batch as one member",

@@ -3,7 +3,7 @@
 use ruzstd::decoding::{BlockDecodingStrategy, FrameDecoder};
 
 use super::{Error, Input, Origin, check_size, corrupt};
-use crate::limits::UNPACKED_BYTES_MAX;
+use crate::limits::DECOMPRESSED_BYTES_MAX;
 
 /// Bits of the frame header descriptor. A single-segment frame always declares its content size.
 const CONTENT_SIZE: u8 = 0b1100_0000;
@@ -24,15 +24,15 @@ pub(super) fn decompress(input: &mut Input<'_>, out: &mut Vec<u8>, origin: Origi
     };
     // The decoder releases no output until its window is full, so a large window must be limited while it fills. Other frames are
     // drained after each block, so that a match beyond the window fails as it does in a streaming consumer.
-    if window_bytes >= UNPACKED_BYTES_MAX as u64 {
-        let past_limit = BlockDecodingStrategy::UptoBytes(UNPACKED_BYTES_MAX + 1);
+    if window_bytes >= DECOMPRESSED_BYTES_MAX as u64 {
+        let past_limit = BlockDecodingStrategy::UptoBytes(DECOMPRESSED_BYTES_MAX + 1);
         if !frame.decode_blocks(&mut *input, past_limit).map_err(corrupt)? {
-            return Err(Error::TooLarge(UNPACKED_BYTES_MAX));
+            return Err(Error::TooLarge(DECOMPRESSED_BYTES_MAX));
         }
     }
     loop {
         frame.collect_to_writer(&mut *out).map_err(corrupt)?;
-        check_size(out.len(), UNPACKED_BYTES_MAX)?;
+        check_size(out.len(), DECOMPRESSED_BYTES_MAX)?;
         if frame.is_finished() {
             break;
         }

@@ -1,7 +1,7 @@
 //! Entries that record their requester. Apply checks the requester's permission again and writes the request to the
 //! audit stream.
 
-use super::{ANONYMOUS, Access, Caller, ChangeAccess, Permission, Right, TokenId, Wish, wish};
+use super::{ANONYMOUS, Access, Action, Caller, ChangeAccess, Permission, Right, TokenId, wish};
 use crate::codec::{Codec, Error, Reader};
 use crate::json::quoted;
 use crate::machine::Machine;
@@ -16,25 +16,25 @@ const REFUSED_BYTES_MAX: usize = 300;
 
 /// The client that requested an entry, and its address.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Asker {
+pub struct Requester {
     /// The client's identity, or `None` if it is anonymous.
     pub caller: Option<Caller>,
     /// The client's address as seen by the receiving node. Informational only.
     pub from: String,
 }
-record!(Asker { caller, from });
+record!(Requester { caller, from });
 
 /// An entry body together with its requester.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Asked {
+pub struct Attributed {
     /// The requester.
-    pub by: Asker,
+    pub by: Requester,
     /// The requested operation.
     pub body: Body,
 }
 
 /// The whole struct is boxed because very few entries have a requester.
-impl Codec for Box<Asked> {
+impl Codec for Box<Attributed> {
     fn encode(&self, out: &mut Vec<u8>) {
         self.by.encode(out);
         self.body.number().encode(out);
@@ -47,51 +47,51 @@ impl Codec for Box<Asked> {
             return Err(reader.invalid("an entry that somebody has asked for holds another one"));
         }
         let body = Body::decode(number, reader)?;
-        Ok(Box::new(Asked { by, body }))
+        Ok(Box::new(Attributed { by, body }))
     }
 }
 
 impl Body {
     /// Attaches the requester to this body, unless it already has one.
     #[must_use]
-    pub fn asked_by(self, by: Asker) -> Body {
+    pub fn requested_by(self, by: Requester) -> Body {
         match self {
             Body::Asked(_) => self,
-            body => Body::Asked(Box::new(Asked { by, body })),
+            body => Body::Asked(Box::new(Attributed { by, body })),
         }
     }
 
     /// Splits the body into its requester, if any, and the operation.
     #[must_use]
-    pub fn apart(self) -> (Option<Asker>, Body) {
+    pub fn split_requester(self) -> (Option<Requester>, Body) {
         match self {
-            Body::Asked(asked) => (Some(asked.by), asked.body),
+            Body::Asked(request) => (Some(request.by), request.body),
             body => (None, body),
         }
     }
 
     /// Returns whether the entry is audited. Routine client traffic and module chunks are not.
-    fn is_told(&self) -> bool {
-        !self.is_clients() && !matches!(self, Body::ModuleChunk(_))
+    fn is_audited(&self) -> bool {
+        !self.is_client_request() && !matches!(self, Body::ModuleChunk(_))
     }
 }
 
 impl Machine {
     /// Returns a rejection if the requester lacks the permission for `body`. The receiving node may have checked it
     /// against outdated roles.
-    pub(crate) fn may_not(&self, by: &Asker, body: &Body) -> Option<Decision> {
+    pub(crate) fn check_permission(&self, by: &Requester, body: &Body) -> Option<Decision> {
         // `Recover` does its own permission check. `SkipEntry` takes effect as soon as it is committed, so only the
         // receiving node can authorize it.
         if matches!(body, Body::ChangeAccess(ChangeAccess::Recover) | Body::SkipEntry(_)) {
             return None;
         }
         let access = &self.catalog.cluster.access;
-        let wish = body.wish(&self.catalog);
+        let action = body.required_action(&self.catalog);
         // Access changes require an administrator even before permissions are enforced. Otherwise, any client could
         // lock out all others.
         let counts = access.required || matches!(body, Body::ChangeAccess(_));
-        let is_refused = counts && !access.judge(by.caller.as_ref(), &wish).is_yes();
-        is_refused.then(|| refused("permission_denied", wish::denied(by.name(), &wish)))
+        let is_refused = counts && !access.evaluate(by.caller.as_ref(), &action).is_allowed();
+        is_refused.then(|| refused("permission_denied", wish::denied(by.name(), &action)))
     }
 
     /// Returns the failure outcome of a command if its caller lacks the permission to send it.
@@ -102,14 +102,14 @@ impl Machine {
         }
         let caller = request.caller.as_deref();
         let permission = self.permission_for(request);
-        let wish = permission.wish();
-        (!access.judge(caller, &wish).is_yes()).then(|| no_right(caller, &wish))
+        let action = permission.action();
+        (!access.evaluate(caller, &action).is_allowed()).then(|| permission_denied(caller, &action))
     }
 
     /// Returns the permission that apply requires for a client's command at the cluster's level.
     pub(crate) fn permission_for<'a>(&self, request: &RequestView<'a>) -> Permission<'a> {
         if !self.catalog.has(Feature::CollectionGrants) {
-            return Wish::within(Right::Send, request.application, request.command).into();
+            return Action::within(Right::Send, request.application, request.command).into();
         }
         let (caller, names) = (request.caller.as_deref(), (request.application, request.command));
         self.catalog.permission_to_send(caller, names, request.payload)
@@ -117,7 +117,7 @@ impl Machine {
 
     /// Appends a request and its outcome to the audit stream. The format must not change, because nodes compare these
     /// bytes.
-    pub(crate) fn tell_audit(&mut self, index: Index, by: &Asker, told: &str, txn: &mut dyn StateTxn) {
+    pub(crate) fn write_audit(&mut self, index: Index, by: &Requester, told: &str, txn: &mut dyn StateTxn) {
         let mut value = format!("{{\"index\":{index},\"by\":{}", quoted(by.name()));
         let token = by.caller.as_ref().and_then(|caller| caller.token);
         if let Some(token) = token {
@@ -131,39 +131,39 @@ impl Machine {
 
     /// Describes an entry for the audit stream, or returns `None` if the entry is not audited. Must be called before
     /// the entry changes any state.
-    pub(crate) fn to_tell(&self, body: &Body) -> Option<Told> {
-        body.is_told().then(|| Told {
+    pub(crate) fn audit_record(&self, body: &Body) -> Option<AuditRecord> {
+        body.is_audited().then(|| AuditRecord {
             entry: body.name(),
-            right: body.wish(&self.catalog).to_string(),
+            right: body.required_action(&self.catalog).to_string(),
             what: body.detail(&self.catalog),
         })
     }
 }
 
 /// Returns the outcome of a command that was sent in another principal's session.
-pub(crate) fn anothers_session(request: &RequestView<'_>) -> Outcome {
-    let wish = Wish::within(Right::Send, request.application, request.command);
-    no_right(request.caller.as_deref(), &wish)
+pub(crate) fn foreign_session(request: &RequestView<'_>) -> Outcome {
+    let action = Action::within(Right::Send, request.application, request.command);
+    permission_denied(request.caller.as_deref(), &action)
 }
 
 #[cold]
-fn no_right(caller: Option<&Caller>, wish: &Wish<'_>) -> Outcome {
+fn permission_denied(caller: Option<&Caller>, wish: &Action<'_>) -> Outcome {
     let name = caller.map_or(ANONYMOUS, |caller| &caller.name).to_owned();
     let wish = wish.to_string();
-    Outcome::Failed(Cause::Denied { name, wish }.into())
+    Outcome::Failed(Cause::Denied { name, action: wish }.into())
 }
 
 /// The description of a request in the audit stream.
-pub(crate) struct Told {
+pub(crate) struct AuditRecord {
     entry: &'static str,
     right: String,
     what: String,
 }
 
-impl Told {
+impl AuditRecord {
     /// Formats the request and its outcome as JSON object members. The strings of a rejected request are unvalidated,
     /// so they are truncated.
-    pub(crate) fn ended(&self, decision: &Decision) -> String {
+    pub(crate) fn with_outcome(&self, decision: &Decision) -> String {
         let (outcome, bytes_max) = match decision {
             Decision::Refused { code, .. } => (format!("refused\",\"code\":\"{code}"), REFUSED_BYTES_MAX),
             Decision::Done { .. }
@@ -181,7 +181,7 @@ impl Told {
     }
 }
 
-impl Asker {
+impl Requester {
     /// Returns the principal's name.
     #[must_use]
     pub fn name(&self) -> &str {
@@ -192,8 +192,8 @@ impl Asker {
 impl Access {
     /// Returns whether the caller can still administer the cluster after the token `but` is revoked. A cluster without
     /// an administrator would be locked.
-    pub(super) fn still_has(&self, by: Option<&Caller>, but: Option<TokenId>) -> bool {
+    pub(super) fn still_administers(&self, by: Option<&Caller>, but: Option<TokenId>) -> bool {
         let is_its_own = but.is_some() && by.is_some_and(|caller| caller.token == but);
-        !is_its_own && self.judge(by, &Wish::to(Right::Administer)).is_yes()
+        !is_its_own && self.evaluate(by, &Action::to(Right::Administer)).is_allowed()
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{ANONYMOUS, Access, Asker, Grant, Holder, OWNER, Right, ScramKeys, Token, TokenId, Wish, grant};
+use super::{ANONYMOUS, Access, Action, Grant, Holder, OWNER, Requester, Right, ScramKeys, Token, TokenId, grant};
 use crate::codec::Codec;
 use crate::manifest::is_name;
 use crate::refusal::refused;
@@ -68,31 +68,31 @@ crate::variants!(ChangeAccess {
 });
 
 /// A rejection: an error code and a message.
-type No = (&'static str, String);
+type Rejection = (&'static str, String);
 
 /// Applies an access change, or rejects it and leaves the state unchanged.
 pub(crate) fn change(
     catalog: &mut Catalog,
     (index, time): (Index, TimeMs),
-    by: &Asker,
-    asked: ChangeAccess,
+    by: &Requester,
+    request: ChangeAccess,
 ) -> Decision {
-    if asked == ChangeAccess::Recover {
+    if request == ChangeAccess::Recover {
         return recover(catalog, (index, time), by);
     }
     let before = &catalog.cluster.access;
     let mut after = before.clone();
-    let revoked = match &asked {
+    let revoked = match &request {
         ChangeAccess::RevokeToken { token } => Some(*token),
         _ => None,
     };
     let is_begun = before.has_administrator();
-    if let Err((code, reason)) = after.take(asked, time) {
+    if let Err((code, reason)) = after.apply_change(request, time) {
         return refused(code, reason);
     }
-    if after.judge(None, &Wish::to(Right::Administer)).is_yes() {
-        let why = "whoever shows no credentials cannot say who may do what: give the role to a principal";
-        return refused("access_invalid", why);
+    if after.evaluate(None, &Action::to(Right::Administer)).is_allowed() {
+        let message = "whoever shows no credentials cannot say who may do what: give the role to a principal";
+        return refused("access_invalid", message);
     }
     let is_owner = by.caller.as_ref().is_some_and(|caller| caller.owner.is_some());
     if is_owner && after.has_administrator() {
@@ -102,19 +102,19 @@ pub(crate) fn change(
     let is_lost = match is_owner {
         // An owner creates the first administrator, but is not an administrator itself.
         true => after.required && !after.has_administrator(),
-        false => is_begun && !after.still_has(by.caller.as_ref(), revoked),
+        false => is_begun && !after.still_administers(by.caller.as_ref(), revoked),
     };
     if is_lost {
-        let why = "whoever asks for it could not administer the cluster any more, and perhaps nobody: have another administrator do it";
-        return refused("last_administrator", why);
+        let message = "whoever asks for it could not administer the cluster any more, and perhaps nobody: have another administrator do it";
+        return refused("last_administrator", message);
     }
     let bytes = after.to_bytes().len();
     if bytes > limits::ACCESS_BYTES_MAX {
-        let why = format!(
+        let message = format!(
             "roles and tokens would take {bytes} bytes, and {} are the most: revoke tokens that have expired",
             limits::ACCESS_BYTES_MAX
         );
-        return refused("access_invalid", why);
+        return refused("access_invalid", message);
     }
     catalog.cluster.access = after;
     Decision::Done { index }
@@ -122,12 +122,12 @@ pub(crate) fn change(
 
 /// Records an owner's recovery request. A majority is sufficient, because root access to a majority of the voters
 /// already allows writing arbitrary log entries.
-fn recover(catalog: &mut Catalog, (index, time): (Index, TimeMs), by: &Asker) -> Decision {
+fn recover(catalog: &mut Catalog, (index, time): (Index, TimeMs), by: &Requester) -> Decision {
     let voters = &catalog.voters;
     let owned = by.caller.as_ref().and_then(|caller| caller.owner);
     let Some(node) = owned.filter(|node| voters.contains(node)) else {
-        let why = "only the owner of a voter's data directory can say that: run it on the machine of one";
-        return refused("permission_denied", why);
+        let message = "only the owner of a voter's data directory can say that: run it on the machine of one";
+        return refused("permission_denied", message);
     };
     let access = &mut catalog.cluster.access;
     access.claims.insert(node, time);
@@ -139,10 +139,10 @@ fn recover(catalog: &mut Catalog, (index, time): (Index, TimeMs), by: &Asker) ->
 }
 
 impl Access {
-    fn take(&mut self, asked: ChangeAccess, time: TimeMs) -> Result<(), No> {
-        match asked {
+    fn apply_change(&mut self, request: ChangeAccess, time: TimeMs) -> Result<(), Rejection> {
+        match request {
             ChangeAccess::SetRole { role, grants } => {
-                self.require_own(&role)?;
+                self.require_custom_role(&role)?;
                 self.roles.insert(role, grants);
             }
             ChangeAccess::RemoveRole { role } => self.remove_role(&role)?,
@@ -165,10 +165,10 @@ impl Access {
                 scram,
             } => {
                 if principal == ANONYMOUS {
-                    let why = format!(
+                    let message = format!(
                         "{ANONYMOUS} is whoever shows no credentials, and has no token: name another principal"
                     );
-                    return Err(("access_invalid", why));
+                    return Err(("access_invalid", message));
                 }
                 check_principal(&principal)?;
                 for role in roles {
@@ -192,8 +192,8 @@ impl Access {
             }
             ChangeAccess::Require { credentials } => {
                 if credentials && !self.has_administrator() {
-                    let why = "nobody could administer the cluster any more: make an administrator first (seachange access begin)";
-                    return Err(("last_administrator", why.to_owned()));
+                    let message = "nobody could administer the cluster any more: make an administrator first (seachange access begin)";
+                    return Err(("last_administrator", message.to_owned()));
                 }
                 self.required = credentials;
             }
@@ -203,8 +203,8 @@ impl Access {
         Ok(())
     }
 
-    fn remove_role(&mut self, role: &str) -> Result<(), No> {
-        self.require_own(role)?;
+    fn remove_role(&mut self, role: &str) -> Result<(), Rejection> {
+        self.require_custom_role(role)?;
         if self.roles.remove(role).is_none() {
             return Err(unknown_role(role));
         }
@@ -215,13 +215,13 @@ impl Access {
         Ok(())
     }
 
-    fn allow(&mut self, to: Holder, grant: Grant) -> Result<(), No> {
+    fn allow(&mut self, to: Holder, grant: Grant) -> Result<(), Rejection> {
         let role = to.own_role();
         self.roles.entry(role.clone()).or_default().insert(grant);
         self.give(to, role)
     }
 
-    fn disallow(&mut self, to: &Holder, grant: &Grant) -> Result<(), No> {
+    fn disallow(&mut self, to: &Holder, grant: &Grant) -> Result<(), Rejection> {
         let role = to.own_role();
         let grants = self.roles.entry(role.clone()).or_default();
         grants.remove(grant);
@@ -232,7 +232,7 @@ impl Access {
         }
     }
 
-    fn give(&mut self, to: Holder, role: String) -> Result<(), No> {
+    fn give(&mut self, to: Holder, role: String) -> Result<(), Rejection> {
         let (Holder::Principal { name } | Holder::Group { name }) = &to;
         check_principal(name)?;
         self.role(&role).ok_or_else(|| unknown_role(&role))?;
@@ -240,10 +240,10 @@ impl Access {
         Ok(())
     }
 
-    fn require_own(&self, role: &str) -> Result<(), No> {
+    fn require_custom_role(&self, role: &str) -> Result<(), Rejection> {
         if grant::built_in(role).is_some() {
-            let why = format!("every cluster has the role {role}, and it stays as it is: make one of another name");
-            return Err(("access_invalid", why));
+            let message = format!("every cluster has the role {role}, and it stays as it is: make one of another name");
+            return Err(("access_invalid", message));
         }
         match is_name(role) {
             true => Ok(()),
@@ -257,26 +257,26 @@ impl Access {
 
 /// Validates a principal or group name. The rules are lenient because names also come from certificates and identity
 /// providers.
-pub(super) fn check_principal(name: &str) -> Result<(), No> {
+pub(super) fn check_principal(name: &str) -> Result<(), Rejection> {
     let is_sound = !name.is_empty() && name.len() <= limits::PRINCIPAL_BYTES_MAX && !name.chars().any(char::is_control);
     if !is_sound || name == OWNER {
         let most = limits::PRINCIPAL_BYTES_MAX;
-        let why =
+        let message =
             format!("{name:?} can name nobody: use 1 to {most} bytes without control characters, and not {OWNER}");
-        return Err(("access_invalid", why));
+        return Err(("access_invalid", message));
     }
     Ok(())
 }
 
-fn unknown_role(role: &str) -> No {
-    let why = format!("there is no role {role:?}: seachange role list shows those there are");
-    ("unknown_role", why)
+fn unknown_role(role: &str) -> Rejection {
+    let message = format!("there is no role {role:?}: seachange role list shows those there are");
+    ("unknown_role", message)
 }
 
 impl Catalog {
     /// Returns whether the caller may perform the action now.
     #[must_use]
-    pub fn allows(&self, caller: Option<&super::Caller>, wish: &Wish<'_>) -> bool {
-        self.cluster.access.allows(caller, wish)
+    pub fn allows(&self, caller: Option<&super::Caller>, action: &Action<'_>) -> bool {
+        self.cluster.access.allows(caller, action)
     }
 }

@@ -7,7 +7,7 @@
 
 use std::borrow::Cow;
 
-use super::{Caller, Grant, Right, Wish};
+use super::{Action, Caller, Grant, Right};
 use crate::json::{self, Items};
 use crate::manifest::is_name;
 use crate::{Catalog, Digest, Feature, Request};
@@ -23,7 +23,7 @@ const SHARED_TABLES: [&str; 2] = ["history", PIECES];
 /// Hexadecimal digits in the unguessable part of an upload's name.
 const UPLOAD_DIGITS: usize = 32;
 
-/// A required permission that can own its last name. See [`Wish`].
+/// A required permission that can own its last name. See [`Action`].
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Permission<'a> {
     right: Right,
@@ -34,8 +34,8 @@ pub struct Permission<'a> {
 impl Permission<'_> {
     /// Returns the form that roles are checked against.
     #[must_use]
-    pub fn wish(&self) -> Wish<'_> {
-        Wish {
+    pub fn action(&self) -> Action<'_> {
+        Action {
             right: self.right,
             of: self.of,
             what: self.what.as_deref(),
@@ -43,8 +43,8 @@ impl Permission<'_> {
     }
 }
 
-impl<'a> From<Wish<'a>> for Permission<'a> {
-    fn from(Wish { right, of, what }: Wish<'a>) -> Self {
+impl<'a> From<Action<'a>> for Permission<'a> {
+    fn from(Action { right, of, what }: Action<'a>) -> Self {
         let what = what.map(Cow::Borrowed);
         Permission { right, of, what }
     }
@@ -78,7 +78,7 @@ impl Catalog {
     #[must_use]
     pub fn is_builtin_documents(&self, application: &str) -> bool {
         let is_builtin = |version: &crate::ApplicationVersion| version.manifest.about == ABOUT;
-        application == DOCUMENTS && self.in_force(DOCUMENTS).is_none_or(is_builtin)
+        application == DOCUMENTS && self.active_version(DOCUMENTS).is_none_or(is_builtin)
     }
 
     /// Returns the permission that decides whether `caller` may send a command: the caller may send it if and only if it has
@@ -91,7 +91,7 @@ impl Catalog {
         payload: &[u8],
     ) -> Permission<'a> {
         if !self.is_builtin_documents(application) {
-            return Wish::within(Right::Send, application, command).into();
+            return Action::within(Right::Send, application, command).into();
         }
         let check = Check { catalog: self, caller };
         let result = match command {
@@ -100,7 +100,7 @@ impl Catalog {
             "clear" => check.command(command, unique_text(payload, "collection").as_deref()),
             _ => check.command(command, None),
         };
-        let any_command = Wish::with(Right::Send, DOCUMENTS);
+        let any_command = Action::with(Right::Send, DOCUMENTS);
         result.err().unwrap_or(any_command.into())
     }
 
@@ -109,7 +109,7 @@ impl Catalog {
     pub(crate) fn hides_documents(&self, caller: Option<&Caller>, application: &str, table: &str) -> bool {
         self.has(Feature::CollectionGrants)
             && self.is_builtin_documents(application)
-            && !self.allows(caller, &Wish::within(Right::Read, application, table))
+            && !self.allows(caller, &Action::within(Right::Read, application, table))
     }
 
     /// Returns the permission that `caller` lacks to send a `documents` command for one collection, if any.
@@ -133,13 +133,13 @@ struct Check<'c> {
 
 impl Check<'_> {
     fn require<'a>(&self, permission: Permission<'a>) -> Result<(), Permission<'a>> {
-        let verdict = self.catalog.cluster.access.judge(self.caller, &permission.wish());
-        if verdict.is_yes() { Ok(()) } else { Err(permission) }
+        let verdict = self.catalog.cluster.access.evaluate(self.caller, &permission.action());
+        if verdict.is_allowed() { Ok(()) } else { Err(permission) }
     }
 
     /// Requires a grant for the command in general, or in `collection`.
     fn command<'a>(&self, command: &'a str, collection: Option<&str>) -> Result<(), Permission<'a>> {
-        let Err(general) = self.require(Wish::within(Right::Send, DOCUMENTS, command).into()) else {
+        let Err(general) = self.require(Action::within(Right::Send, DOCUMENTS, command).into()) else {
             return Ok(());
         };
         let collection = collection.filter(|name| is_name(name) && !SHARED_TABLES.contains(name));
@@ -155,7 +155,7 @@ impl Check<'_> {
     /// Requires the permissions that cover every possible `write` payload.
     fn any_write(&self) -> Result<(), Permission<'static>> {
         self.command("write", None)?;
-        self.require(Wish::within(Right::Read, DOCUMENTS, PIECES).into())
+        self.require(Action::within(Right::Read, DOCUMENTS, PIECES).into())
     }
 
     /// The application also accepts arrays in place of objects. Such a payload, or any other that is not understood here,
@@ -256,10 +256,10 @@ mod tests {
         access.required = true;
         let caller = Caller::named("ada");
         let permission = catalog.permission_to_send(Some(&caller), (DOCUMENTS, command), payload.as_bytes());
-        if catalog.allows(Some(&caller), &permission.wish()) {
+        if catalog.allows(Some(&caller), &permission.action()) {
             return String::new();
         }
-        permission.wish().to_string()
+        permission.action().to_string()
     }
 
     fn writes(collections: &[&str]) -> String {

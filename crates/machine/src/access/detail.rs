@@ -4,7 +4,7 @@ use super::ChangeAccess;
 use crate::{Body, Catalog, Security, Step, TokenId};
 
 /// The maximum number of grants, roles or CAs listed in one audit record.
-const TOLD_MAX: usize = 32;
+const LISTED_MAX: usize = 32;
 
 impl Body {
     /// Returns a short description of the request, or an empty string if the entry's kind is sufficient.
@@ -60,7 +60,7 @@ fn security(before: &Security, after: &Security) -> String {
     let distrusted = after.distrusted.difference(&before.distrusted);
     let distrusted = distrusted.map(|authority| format!("distrust {authority}"));
     let all = plaintext.into_iter().chain(trusted).chain(distrusted);
-    all.take(TOLD_MAX).collect::<Vec<_>>().join(", ")
+    all.take(LISTED_MAX).collect::<Vec<_>>().join(", ")
 }
 
 fn version(manifest: &crate::Manifest) -> String {
@@ -82,7 +82,7 @@ impl ChangeAccess {
     fn detail(&self) -> String {
         match self {
             ChangeAccess::SetRole { role, grants } => {
-                let grants: Vec<String> = grants.iter().take(TOLD_MAX).map(ToString::to_string).collect();
+                let grants: Vec<String> = grants.iter().take(LISTED_MAX).map(ToString::to_string).collect();
                 format!("set role {role}: {}", grants.join(", "))
             }
             ChangeAccess::RemoveRole { role } => format!("remove role {role}"),
@@ -93,7 +93,7 @@ impl ChangeAccess {
             } => {
                 let roles: String = roles
                     .iter()
-                    .take(TOLD_MAX)
+                    .take(LISTED_MAX)
                     .map(|role| format!(", give {role}"))
                     .collect();
                 format!("token {} for {principal}{roles}", TokenId::of(hash))

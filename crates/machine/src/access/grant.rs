@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::sync::LazyLock;
 
-use super::Wish;
+use super::Action;
 use crate::codec::{Codec, Error, Reader};
 use crate::{limits, numbered, record};
 
@@ -183,11 +183,11 @@ impl Grant {
 
     /// Returns whether this grant permits the action.
     #[must_use]
-    pub fn covers(&self, wish: &Wish<'_>) -> bool {
-        wish.right == Right::See
-            || self.right == wish.right
-                && wish.of.is_none_or(|of| self.of.matches(of))
-                && wish.what.is_none_or(|what| self.what.matches(what))
+    pub fn covers(&self, action: &Action<'_>) -> bool {
+        action.right == Right::See
+            || self.right == action.right
+                && action.of.is_none_or(|of| self.of.matches(of))
+                && action.what.is_none_or(|what| self.what.matches(what))
     }
 }
 
@@ -210,7 +210,7 @@ impl fmt::Display for Grant {
 
 /// An error from parsing a grant.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum UnreadGrant {
+pub enum ParseGrantError {
     /// The first word is not a known right.
     #[error(
         "{0:?} is no right: there are see, read, query, send, follow, consume, produce, create, manage, change, operate, administer and vouch"
@@ -225,24 +225,24 @@ pub enum UnreadGrant {
 }
 
 impl std::str::FromStr for Grant {
-    type Err = UnreadGrant;
+    type Err = ParseGrantError;
 
-    fn from_str(text: &str) -> Result<Grant, UnreadGrant> {
+    fn from_str(text: &str) -> Result<Grant, ParseGrantError> {
         let mut words = text.split_whitespace();
         let first = words.next().unwrap_or_default();
-        let right = Right::read(first).ok_or_else(|| UnreadGrant::Right(first.to_owned()))?;
+        let right = Right::read(first).ok_or_else(|| ParseGrantError::Right(first.to_owned()))?;
         let mut grant = Grant::all(right);
-        for (place, word) in words.enumerate() {
+        for (position, word) in words.enumerate() {
             // Only topics and groups have capitals in their names.
             let may_be_kafkas = matches!(
                 right,
                 Right::Follow | Right::Consume | Right::Produce | Right::Create | Right::Manage
             );
             let pattern = Pattern::read(word).filter(|_| may_be_kafkas || !word.contains(char::is_uppercase));
-            let pattern = pattern.ok_or_else(|| UnreadGrant::Pattern(word.to_owned()))?;
-            match place {
-                place if place >= right.names() => {
-                    return Err(UnreadGrant::Names(text.to_owned(), right.name(), right.names()));
+            let pattern = pattern.ok_or_else(|| ParseGrantError::Pattern(word.to_owned()))?;
+            match position {
+                position if position >= right.names() => {
+                    return Err(ParseGrantError::Names(text.to_owned(), right.name(), right.names()));
                 }
                 0 => grant.of = pattern,
                 _ => grant.what = pattern,

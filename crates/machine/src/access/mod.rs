@@ -12,13 +12,13 @@ mod wish;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-pub(crate) use asked::anothers_session;
-pub use asked::{AUDIT_STREAM, Asked, Asker};
+pub(crate) use asked::foreign_session;
+pub use asked::{AUDIT_STREAM, Attributed, Requester};
 pub use change::ChangeAccess;
 pub(crate) use change::change;
 pub use collections::{DOCUMENTS, Permission, upload_name};
-pub use grant::{BUILT_IN, Grant, Pattern, Right, UnreadGrant};
-pub use wish::Wish;
+pub use grant::{BUILT_IN, Grant, ParseGrantError, Pattern, Right};
+pub use wish::Action;
 pub(crate) use wish::denied;
 
 use crate::codec::{Codec, Error, Reader};
@@ -57,7 +57,7 @@ impl Caller {
 
     /// Returns the reason why this identity is invalid, or `None` if it is valid.
     #[must_use]
-    pub fn trouble(&self) -> Option<String> {
+    pub fn validation_error(&self) -> Option<String> {
         let is_reserved = self.name == ANONYMOUS || self.name == OWNER;
         if is_reserved || change::check_principal(&self.name).is_err() {
             return Some(format!("{:?} can name no principal", self.name));
@@ -70,7 +70,7 @@ impl Caller {
     }
 
     /// Returns the JSON representation that is passed to applications.
-    pub(crate) fn told(&self) -> String {
+    pub(crate) fn to_json(&self) -> String {
         let groups: Vec<String> = self.groups.iter().map(|group| quoted(group)).collect();
         format!("{{\"name\":{},\"groups\":[{}]}}", quoted(&self.name), groups.join(","))
     }
@@ -241,7 +241,7 @@ pub enum Verdict<'a> {
 impl Verdict<'_> {
     /// Returns whether the action is permitted.
     #[must_use]
-    pub fn is_yes(&self) -> bool {
+    pub fn is_allowed(&self) -> bool {
         match self {
             Verdict::Granted { .. } | Verdict::Owner => true,
             Verdict::Denied | Verdict::Revoked => false,
@@ -263,9 +263,9 @@ impl Access {
     /// Checks an action against the caller's roles, even if permissions are not enforced yet. A `caller` of `None` is
     /// anonymous.
     #[must_use]
-    pub fn judge(&self, caller: Option<&Caller>, wish: &Wish<'_>) -> Verdict<'_> {
+    pub fn evaluate(&self, caller: Option<&Caller>, action: &Action<'_>) -> Verdict<'_> {
         let Some(caller) = caller else {
-            return self.judge(Some(&Caller::named(ANONYMOUS)), wish);
+            return self.evaluate(Some(&Caller::named(ANONYMOUS)), action);
         };
         if caller.token.is_some_and(|token| !self.tokens.contains_key(&token)) {
             return Verdict::Revoked;
@@ -281,7 +281,7 @@ impl Access {
         let holders = std::iter::once(Holder::Principal { name }).chain(groups.map(|name| Holder::Group { name }));
         for to in holders {
             for role in self.given.get(&to).into_iter().flatten() {
-                if let Some(grant) = self.grants(role).find(|grant| grant.covers(wish)) {
+                if let Some(grant) = self.grants(role).find(|grant| grant.covers(action)) {
                     return Verdict::Granted { to, role, grant };
                 }
             }
@@ -291,8 +291,8 @@ impl Access {
 
     /// Returns whether the caller may perform the action now. Everything is allowed while permissions are not enforced.
     #[must_use]
-    pub fn allows(&self, caller: Option<&Caller>, wish: &Wish<'_>) -> bool {
-        !self.required || self.judge(caller, wish).is_yes()
+    pub fn allows(&self, caller: Option<&Caller>, action: &Action<'_>) -> bool {
+        !self.required || self.evaluate(caller, action).is_allowed()
     }
 
     /// Merges another cluster's access state when this cluster takes over its clients. If `returns` is set, this

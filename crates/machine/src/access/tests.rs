@@ -18,25 +18,28 @@ fn access(given: &[(&str, &str)]) -> Access {
 #[test]
 fn role_permits_only_its_grants() {
     let access = access(&[("ada", "clerk"), ("group:audit", "reader"), ("bob", "nothing")]);
-    let may = |name: &str, wish: Wish<'_>| access.judge(Some(&Caller::named(name)), &wish).is_yes();
-    assert!(may("ada", Wish::within(Right::Send, "ledger", "transfer")));
-    assert!(!may("ada", Wish::within(Right::Send, "ledger", "open")));
-    assert!(!may("ada", Wish::within(Right::Send, "ledger2", "transfer")));
-    assert!(may("ada", Wish::within(Right::Read, "ledger", "accounts")));
-    assert!(may("ada", Wish::with(Right::Follow, "ledger.transfers")));
-    assert!(!may("ada", Wish::with(Right::Follow, "flights.landed")));
+    let may = |name: &str, action: Action<'_>| access.evaluate(Some(&Caller::named(name)), &action).is_allowed();
+    assert!(may("ada", Action::within(Right::Send, "ledger", "transfer")));
+    assert!(!may("ada", Action::within(Right::Send, "ledger", "open")));
+    assert!(!may("ada", Action::within(Right::Send, "ledger2", "transfer")));
+    assert!(may("ada", Action::within(Right::Read, "ledger", "accounts")));
+    assert!(may("ada", Action::with(Right::Follow, "ledger.transfers")));
+    assert!(!may("ada", Action::with(Right::Follow, "flights.landed")));
     assert!(
-        may("ada", Wish::to(Right::See)),
+        may("ada", Action::to(Right::See)),
         "whoever has any right sees how the cluster is"
     );
-    assert!(!may("bob", Wish::to(Right::See)), "a role without grants gives nothing");
-    assert!(!may("eve", Wish::to(Right::See)));
+    assert!(
+        !may("bob", Action::to(Right::See)),
+        "a role without grants gives nothing"
+    );
+    assert!(!may("eve", Action::to(Right::See)));
     let auditor = Caller {
         groups: ["audit".to_owned()].into(),
         ..Caller::named("eve")
     };
-    let read = Wish::within(Right::Read, "ledger", "accounts");
-    let verdict = access.judge(Some(&auditor), &read);
+    let read = Action::within(Right::Read, "ledger", "accounts");
+    let verdict = access.evaluate(Some(&auditor), &read);
     assert!(matches!(verdict, Verdict::Granted { to: Holder::Group { .. }, role, .. } if role == "reader"));
     assert!(!access.allows(None, &read));
 }
@@ -45,9 +48,9 @@ fn role_permits_only_its_grants() {
 fn everything_is_allowed_until_credentials_are_required() {
     let mut access = access(&[]);
     access.required = false;
-    assert!(access.allows(None, &Wish::to(Right::Operate)));
+    assert!(access.allows(None, &Action::to(Right::Operate)));
     assert_eq!(
-        access.judge(None, &Wish::to(Right::Operate)),
+        access.evaluate(None, &Action::to(Right::Operate)),
         Verdict::Denied,
         "and it can be told what will change"
     );
@@ -59,13 +62,13 @@ fn owner_is_allowed_until_an_administrator_exists() {
         owner: Some(NodeId(1)),
         ..Caller::named(OWNER)
     };
-    let administer = Wish::to(Right::Administer);
+    let administer = Action::to(Right::Administer);
     assert_eq!(
-        access(&[("ada", "clerk")]).judge(Some(&owner), &administer),
+        access(&[("ada", "clerk")]).evaluate(Some(&owner), &administer),
         Verdict::Owner
     );
     assert_eq!(
-        access(&[("ada", "admin")]).judge(Some(&owner), &administer),
+        access(&[("ada", "admin")]).evaluate(Some(&owner), &administer),
         Verdict::Denied
     );
 }
@@ -81,14 +84,18 @@ fn caller_name_and_size_are_validated() {
         (ANONYMOUS.to_owned(), false),
         (OWNER.to_owned(), false),
     ] {
-        assert_eq!(Caller::named(name.clone()).trouble().is_none(), can_be, "{name:?}");
+        assert_eq!(
+            Caller::named(name.clone()).validation_error().is_none(),
+            can_be,
+            "{name:?}"
+        );
     }
     let with = |bytes: usize| Caller {
         groups: ["x".repeat(bytes)].into(),
         ..Caller::named("ada")
     };
     let room = limits::CALLER_BYTES_MAX - with(0).bytes();
-    assert!(with(room).trouble().is_none() && with(room + 1).trouble().is_some());
+    assert!(with(room).validation_error().is_none() && with(room + 1).validation_error().is_some());
 }
 
 #[test]

@@ -7,7 +7,7 @@ use crate::{Body, Catalog, ChangeId, HandoverStep, Subject};
 
 /// An action that a caller wants to perform. It is permitted if one of the caller's grants covers it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Wish<'a> {
+pub struct Action<'a> {
     /// The required right.
     pub right: Right,
     /// The application or stream. If `None`, a grant for any of them is sufficient.
@@ -16,11 +16,11 @@ pub struct Wish<'a> {
     pub what: Option<&'a str>,
 }
 
-impl<'a> Wish<'a> {
+impl<'a> Action<'a> {
     /// Creates an action that has no target.
     #[must_use]
-    pub fn to(right: Right) -> Wish<'a> {
-        Wish {
+    pub fn to(right: Right) -> Action<'a> {
+        Action {
             right,
             of: None,
             what: None,
@@ -29,46 +29,46 @@ impl<'a> Wish<'a> {
 
     /// Creates an action on an application or a stream.
     #[must_use]
-    pub fn with(right: Right, of: &'a str) -> Wish<'a> {
-        Wish {
+    pub fn with(right: Right, of: &'a str) -> Action<'a> {
+        Action {
             of: Some(of),
-            ..Wish::to(right)
+            ..Action::to(right)
         }
     }
 
     /// Returns the action of reading a stream. A table's feed requires the same permission as its rows.
     #[must_use]
-    pub fn to_follow(stream: &'a str) -> Wish<'a> {
+    pub fn to_follow(stream: &'a str) -> Action<'a> {
         match stream.strip_suffix(".changes").and_then(|feed| feed.split_once('.')) {
-            Some((application, table)) => Wish::within(Right::Read, application, table),
-            None if stream == AUDIT_STREAM => Wish::to(Right::Administer),
-            None => Wish::with(Right::Follow, stream),
+            Some((application, table)) => Action::within(Right::Read, application, table),
+            None if stream == AUDIT_STREAM => Action::to(Right::Administer),
+            None => Action::with(Right::Follow, stream),
         }
     }
 
     /// Returns the permission to take a step of a change, which depends on the kind of change.
     #[must_use]
-    pub fn to_steer(catalog: &'a Catalog, change: ChangeId) -> Wish<'a> {
+    pub fn to_control_change(catalog: &'a Catalog, change: ChangeId) -> Action<'a> {
         match catalog.changes.get(&change).map(|change| &change.subject) {
-            Some(Subject::Application(upgrade)) => Wish::with(Right::Change, &upgrade.application),
-            Some(Subject::Security(_)) => Wish::to(Right::Administer),
+            Some(Subject::Application(upgrade)) => Action::with(Right::Change, &upgrade.application),
+            Some(Subject::Security(_)) => Action::to(Right::Administer),
             Some(Subject::Level(_) | Subject::Members(_) | Subject::Migration(_) | Subject::Takeover(_)) | None => {
-                Wish::to(Right::Operate)
+                Action::to(Right::Operate)
             }
         }
     }
 
     /// Creates an action on one item of an application or a stream.
     #[must_use]
-    pub fn within(right: Right, of: &'a str, what: &'a str) -> Wish<'a> {
-        Wish {
+    pub fn within(right: Right, of: &'a str, what: &'a str) -> Action<'a> {
+        Action {
             what: Some(what),
-            ..Wish::with(right, of)
+            ..Action::with(right, of)
         }
     }
 }
 
-impl fmt::Display for Wish<'_> {
+impl fmt::Display for Action<'_> {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.write_str(self.right.name())?;
         for name in [self.of, self.what].into_iter().flatten() {
@@ -81,36 +81,36 @@ impl fmt::Display for Wish<'_> {
 impl Body {
     /// Returns the action that the requester of this entry must be permitted to perform.
     #[must_use]
-    pub fn wish<'a>(&'a self, catalog: &'a Catalog) -> Wish<'a> {
+    pub fn required_action<'a>(&'a self, catalog: &'a Catalog) -> Action<'a> {
         match self {
-            Body::OpenSession => Wish::to(Right::See),
-            Body::ModuleChunk(_) => Wish::to(Right::Change),
-            Body::PlanApplication(plan) => Wish::with(Right::Change, &plan.manifest.application),
-            Body::PlanGuarded(guarded) => Wish::with(Right::Change, &guarded.plan.manifest.application),
-            Body::ChangeStep(asked) => Wish::to_steer(catalog, asked.change),
-            Body::GoOnWithout(asked) => Wish::to_steer(catalog, asked.change),
-            Body::RemoveApplication(asked) => Wish::with(Right::Change, &asked.application),
-            Body::PurgeApplication(asked) => Wish::with(Right::Change, &asked.application),
-            Body::PurgeTable(asked) => Wish::with(Right::Change, &asked.application),
-            Body::ResolveTimers(request) => Wish::with(Right::Change, &request.application),
-            Body::SteerConversion(asked) => Wish::with(Right::Change, &asked.application),
-            Body::SwitchFeed(asked) if asked.on => Wish::within(Right::Read, &asked.application, &asked.table),
+            Body::OpenSession => Action::to(Right::See),
+            Body::ModuleChunk(_) => Action::to(Right::Change),
+            Body::PlanApplication(plan) => Action::with(Right::Change, &plan.manifest.application),
+            Body::PlanGuarded(guarded) => Action::with(Right::Change, &guarded.plan.manifest.application),
+            Body::ChangeStep(asked) => Action::to_control_change(catalog, asked.change),
+            Body::GoOnWithout(asked) => Action::to_control_change(catalog, asked.change),
+            Body::RemoveApplication(asked) => Action::with(Right::Change, &asked.application),
+            Body::PurgeApplication(asked) => Action::with(Right::Change, &asked.application),
+            Body::PurgeTable(asked) => Action::with(Right::Change, &asked.application),
+            Body::ResolveTimers(request) => Action::with(Right::Change, &request.application),
+            Body::SteerConversion(asked) => Action::with(Right::Change, &asked.application),
+            Body::SwitchFeed(asked) if asked.on => Action::within(Right::Read, &asked.application, &asked.table),
             // Disabling a feed deletes events that other readers may need.
-            Body::SwitchFeed(asked) => Wish::with(Right::Change, &asked.application),
-            Body::CommitConsumer(asked) => Wish::within(Right::Consume, &asked.stream, &asked.consumer),
-            Body::PinConsumer(asked) => Wish::within(Right::Consume, &asked.stream, &asked.consumer),
-            Body::RemoveConsumer(asked) => Wish::within(Right::Consume, &asked.stream, &asked.consumer),
+            Body::SwitchFeed(asked) => Action::with(Right::Change, &asked.application),
+            Body::CommitConsumer(asked) => Action::within(Right::Consume, &asked.stream, &asked.consumer),
+            Body::PinConsumer(asked) => Action::within(Right::Consume, &asked.stream, &asked.consumer),
+            Body::RemoveConsumer(asked) => Action::within(Right::Consume, &asked.stream, &asked.consumer),
             // A takeover also imports the other cluster's roles.
-            Body::ChangeAccess(_) | Body::PlanSecurity(_) | Body::PlanTakeover(_) => Wish::to(Right::Administer),
+            Body::ChangeAccess(_) | Body::PlanSecurity(_) | Body::PlanTakeover(_) => Action::to(Right::Administer),
             Body::HandOver(asked) => match asked.step {
                 // After these steps, clients' credentials are forwarded to the other cluster.
-                HandoverStep::Fence { .. } | HandoverStep::Commit { .. } => Wish::to(Right::Vouch),
+                HandoverStep::Fence { .. } | HandoverStep::Commit { .. } => Action::to(Right::Vouch),
                 HandoverStep::Lift { .. } | HandoverStep::Reopen | HandoverStep::Announce { .. } => {
-                    Wish::to(Right::Operate)
+                    Action::to(Right::Operate)
                 }
             },
-            Body::ChangeTopic(asked) => asked.wish(),
-            Body::Asked(asked) => asked.body.wish(catalog),
+            Body::ChangeTopic(asked) => asked.required_permission(),
+            Body::Asked(asked) => asked.body.required_action(catalog),
             // Entries that clients never request are internal to the members, and require `operate` as well.
             Body::Genesis(_)
             | Body::Requests(_)
@@ -145,7 +145,7 @@ impl Body {
             | Body::TakeRows(_)
             | Body::SteerMigration(_)
             | Body::TakeEvents(_)
-            | Body::StepTakeover(_) => Wish::to(Right::Operate),
+            | Body::StepTakeover(_) => Action::to(Right::Operate),
         }
     }
 }

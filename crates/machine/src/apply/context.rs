@@ -15,9 +15,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use super::effects::Effects;
-use crate::failure::{NoRow, Oversize};
+use crate::failure::{ConversionFailure, Oversize};
 use crate::json;
-use crate::moves::Moving;
+use crate::moves::RunningMoves;
 use crate::{
     ApplicationVersion, Applications, Call, CallError, CallOutcome, Caller, Catalog, Cause, ChangeId, Context,
     Contract, Feature, Index, Indexes, Misuse, Pair, Row, Shape, StateRead, Stop, TableId, TimeMs, Trap, Upgrade,
@@ -26,7 +26,7 @@ use crate::{
 use expired::ExpiryClock;
 pub(crate) use expiry::expiry_time;
 pub(crate) use indexes::Indexing;
-pub(crate) use moves::Course;
+pub(crate) use moves::DirectedMove;
 
 /// An application's tables as seen by one version, normally the active one.
 pub(crate) struct Tables<'a> {
@@ -43,7 +43,7 @@ impl<'a> Tables<'a> {
     /// Returns the tables of the application's active version, or `None` if it has no active version.
     pub(crate) fn of(catalog: &'a Catalog, name: &str) -> Option<Tables<'a>> {
         let application = catalog.applications.get(name)?;
-        let version = application.versions.get(&application.in_force?)?;
+        let version = application.versions.get(&application.active?)?;
         let before = application
             .reversible
             .and_then(|change| catalog.upgrade(change)?.from)
@@ -73,7 +73,7 @@ impl<'a> Tables<'a> {
 
     /// Returns the tables of an upgrade's target version as they will be after the switch. `ids` maps their names to
     /// table ids.
-    pub(crate) fn to_come(
+    pub(crate) fn after_upgrade(
         catalog: &'a Catalog,
         upgrade: &Upgrade,
         ids: &'a BTreeMap<String, TableId>,
@@ -112,12 +112,12 @@ impl<'a> Tables<'a> {
     }
 
     /// Returns the table moves of the application's current upgrade, if any.
-    pub(crate) fn moving(&self) -> Option<&'a Moving> {
+    pub(crate) fn moving(&self) -> Option<&'a RunningMoves> {
         self.catalog.moving(&self.version.manifest.application)
     }
 
     /// Returns another version of the application.
-    fn other(&self, version: Version) -> Option<&'a ApplicationVersion> {
+    fn other_version(&self, version: Version) -> Option<&'a ApplicationVersion> {
         let application = self.catalog.applications.get(&self.version.manifest.application)?;
         application.versions.get(&version)
     }
@@ -135,7 +135,7 @@ impl<'a> Tables<'a> {
         let found = self.version.manifest.table(name).zip(self.ids.get(name));
         found
             .map(|(spec, id)| (*id, spec.shape))
-            .ok_or_else(|| Misuse::Failed(Cause::unnamed_table(name)))
+            .ok_or_else(|| Misuse::Failed(Cause::undeclared_table(name)))
     }
 
     /// Returns the position of a stream in the manifest.
@@ -280,7 +280,7 @@ impl<'a> CommandContext<'a> {
     ) -> Result<Bytes, Misuse> {
         let failed = |why| Misuse::Failed(Cause::unconverted(table, key, (from, to), why));
         let Some(version) = version else {
-            return Err(failed(NoRow::NoConverter));
+            return Err(failed(ConversionFailure::NoConverter));
         };
         let call = Call::Migrate {
             table,
@@ -294,17 +294,17 @@ impl<'a> CommandContext<'a> {
             .call(&version.manifest, &version.code, call, &mut NoContext)
         {
             Ok(CallOutcome::Done(document)) if document.len() <= limits::DOCUMENT_BYTES_MAX => Ok(document),
-            Ok(CallOutcome::Done(_)) => Err(failed(NoRow::TooLarge)),
+            Ok(CallOutcome::Done(_)) => Err(failed(ConversionFailure::TooLarge)),
             Ok(CallOutcome::Refused(reason)) => {
                 let text = String::from_utf8_lossy(&reason).into_owned();
-                Err(failed(NoRow::Said { text }))
+                Err(failed(ConversionFailure::Message { text }))
             }
             Ok(CallOutcome::Trapped(Trap::Stop(stop) | Trap::Misuse(Misuse::Stop(stop)))) => Err(Misuse::Stop(stop)),
             Ok(CallOutcome::Trapped(
                 Trap::Guest | Trap::Panic(_) | Trap::Fuel | Trap::Depth | Trap::Misuse(Misuse::Failed(_)),
             )) => {
                 let version = version.manifest.version;
-                Err(failed(NoRow::Trapped { version }))
+                Err(failed(ConversionFailure::Trapped { version }))
             }
             Err(CallError::Engine(reason)) => Err(Misuse::Stop(Stop::Fault(reason))),
             // The module was available when the entry began. The entry is now partly applied, so it is too late to
@@ -325,7 +325,7 @@ impl<'a> CommandContext<'a> {
     }
 
     /// While an upgrade can be reverted, rejects a write that cannot be converted back to the previous version's shape.
-    fn require_way_back(
+    fn require_revertible(
         &mut self,
         table: &str,
         id: TableId,
@@ -386,7 +386,7 @@ impl<'a> CommandContext<'a> {
     ) -> Result<(Vec<Pair>, bool), Misuse> {
         let (id, shape) = match self.tables.find(table) {
             Ok(found) => found,
-            Err(_) if self.names_timers(table) => return self.scan_timers((start, end), limit, reverse),
+            Err(_) if self.is_timer_table(table) => return self.scan_timers((start, end), limit, reverse),
             Err(_) => return self.scan_index(table, (start, end), limit, reverse),
         };
         let end = end.map(bound);
@@ -474,11 +474,11 @@ impl Context for CommandContext<'_> {
             Ok(found) => found,
             Err(_) if table == CONFIG && self.tables.catalog.has(Feature::Config) => return Ok(self.config(key)),
             Err(_) if table == CALLER && self.tables.catalog.has(Feature::Access) => {
-                return Ok(self.caller.as_ref().map(|caller| caller.told().into()));
+                return Ok(self.caller.as_ref().map(|caller| caller.to_json().into()));
             }
-            Err(_) if self.names_timers(table) => return self.timer(key),
+            Err(_) if self.is_timer_table(table) => return self.timer(key),
             Err(unknown) => {
-                let expiring = self.names_expiry(table).ok_or(unknown)?;
+                let expiring = self.expiry_table(table).ok_or(unknown)?;
                 return self.expiry(expiring, key);
             }
         };
@@ -496,9 +496,9 @@ impl Context for CommandContext<'_> {
         self.require_writing()?;
         let (id, shape) = match self.tables.find(table) {
             Ok(found) => found,
-            Err(_) if self.names_timers(table) => return self.set_timer(key, Some(document)),
+            Err(_) if self.is_timer_table(table) => return self.set_timer(key, Some(document)),
             Err(unknown) => {
-                let expiring = self.names_expiry(table).ok_or(unknown)?;
+                let expiring = self.expiry_table(table).ok_or(unknown)?;
                 return self.set_expiry(expiring, key, Some(document));
             }
         };
@@ -511,14 +511,14 @@ impl Context for CommandContext<'_> {
             return Err(Misuse::Failed(Oversize::Document { bytes }.failure()));
         }
         self.charge(key.len() + document.len())?;
-        self.require_way_back(table, id, key, document, shape)?;
+        self.require_revertible(table, id, key, document, shape)?;
         let row = Row {
             shape,
             document: Bytes::copy_from_slice(document),
         };
         self.effects.writes.insert(id, key, Some(row));
         if self.tables.catalog.has_derived() || self.indexing.is_some() {
-            self.forget_expiry(id, key)?;
+            self.clear_expiry(id, key)?;
             self.note_write(id, key);
         }
         Ok(())
@@ -528,9 +528,9 @@ impl Context for CommandContext<'_> {
         self.require_writing()?;
         let (id, _) = match self.tables.find(table) {
             Ok(found) => found,
-            Err(_) if self.names_timers(table) => return self.set_timer(key, None),
+            Err(_) if self.is_timer_table(table) => return self.set_timer(key, None),
             Err(unknown) => {
-                let expiring = self.names_expiry(table).ok_or(unknown)?;
+                let expiring = self.expiry_table(table).ok_or(unknown)?;
                 return self.set_expiry(expiring, key, None);
             }
         };
@@ -540,7 +540,7 @@ impl Context for CommandContext<'_> {
         }
         self.effects.writes.insert(id, key, None);
         if self.tables.catalog.has_derived() || self.indexing.is_some() {
-            self.forget_expiry(id, key)?;
+            self.clear_expiry(id, key)?;
             self.note_write(id, key);
         }
         Ok(())
@@ -560,8 +560,8 @@ impl Context for CommandContext<'_> {
 
     fn emit(&mut self, stream: &str, key: Option<&[u8]>, value: &[u8]) -> Result<(), Misuse> {
         self.require_writing()?;
-        let Some(place) = self.tables.stream(stream) else {
-            return Err(Misuse::Failed(Cause::unnamed_stream(stream)));
+        let Some(position) = self.tables.stream(stream) else {
+            return Err(Misuse::Failed(Cause::undeclared_stream(stream)));
         };
         let bytes = value.len() + key.map_or(0, <[u8]>::len);
         if bytes > limits::EVENT_BYTES_MAX {
@@ -569,7 +569,7 @@ impl Context for CommandContext<'_> {
             return Err(Misuse::Failed(Oversize::Event { bytes }.failure()));
         }
         self.charge(bytes)?;
-        self.effects.events.push(place, key, value);
+        self.effects.events.push(position, key, value);
         Ok(())
     }
 

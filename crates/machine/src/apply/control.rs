@@ -16,15 +16,15 @@ use crate::{
 impl Machine {
     pub(crate) fn apply_control(&mut self, index: Index, body: Body, world: &mut World<'_>) -> Result<Decision, Stop> {
         if body.needs_genesis() && self.catalog.cluster.level == Level(0) {
-            let why = "the cluster has not begun: its first entry is missing";
-            return Ok(refused("no_cluster", why));
+            let message = "the cluster has not begun: its first entry is missing";
+            return Ok(refused("no_cluster", message));
         }
         let time = self.position.time;
         Ok(match body {
             Body::Genesis(genesis) => self.apply_genesis(index, genesis),
             Body::OpenSession => self.open_session(index, None),
             Body::ModuleChunk(chunk) => self.apply_module_chunk(index, chunk, world)?,
-            Body::LetGo(asked) => collection::let_go(self.catalog_mut(), index, asked),
+            Body::LetGo(asked) => collection::retire(self.catalog_mut(), index, asked),
             Body::DropModule(asked) => match collection::may_drop(&self.catalog, time, &asked) {
                 Ok(()) => self
                     .drop_module(asked.module, world)
@@ -55,7 +55,7 @@ impl Machine {
             Body::MarkDigest => self.mark_digest(index),
             Body::ReportDigest(report) => self.report_digest(index, &report),
             Body::OpenWindow(open) => change::open_window(self.catalog_mut(), index, time, open),
-            Body::Rehearsed(said) => change::rehearsed(self.catalog_mut(), index, time, said),
+            Body::Rehearsed(said) => change::record_findings(self.catalog_mut(), index, time, said),
             Body::ConvertRows(convert) => self.convert_rows(index, &convert, world)?,
             Body::FillIndex(fill) => self.fill_index(index, &fill, world)?,
             Body::FillTable(fill) => self.fill_table(index, &fill, world)?,
@@ -64,9 +64,9 @@ impl Machine {
             Body::SwitchFeed(asked) => self.switch_feed(index, &asked),
             Body::DropIndex(asked) => self.drop_index(index, &asked, world)?,
             Body::AssignVerification(assign) => change::assign(self.catalog_mut(), index, time, assign),
-            Body::Verified(said) => change::verified(self.catalog_mut(), index, time, said),
+            Body::Verified(said) => change::record_verification(self.catalog_mut(), index, time, said),
             Body::SkipEntry(skip) => self.skip_decided(index, &skip)?,
-            Body::SteerConversion(steer) => conversion::steer(self.catalog_mut(), index, &steer),
+            Body::SteerConversion(steer) => conversion::control(self.catalog_mut(), index, &steer),
             Body::RemoveApplication(remove) => self.remove_application(index, remove),
             Body::PurgeApplication(purge) => self.purge_application(index, &purge, world)?,
             Body::PurgeTable(purge) => self.purge_table(index, &purge, world)?,
@@ -78,7 +78,7 @@ impl Machine {
             | Body::PlanTakeover(_)
             | Body::StepTakeover(_)) => self.apply_between_clusters(index, between, world)?,
             elsewhere @ (Body::Requests(_) | Body::RequestsBy(_) | Body::Asked(_) | Body::ChangeAccess(_)) => {
-                return misled(&elsewhere);
+                return misrouted(&elsewhere);
             }
         })
     }
@@ -88,13 +88,13 @@ impl Machine {
         let at = (index, self.position.time);
         Ok(match body {
             Body::PlanMigration(plan) => change::migration::plan(self.catalog_mut(), at, plan),
-            Body::TakeRows(asked) => self.take_rows(index, &asked, world)?,
-            Body::TakeEvents(asked) => self.take_events(index, &asked, world),
-            Body::SteerMigration(asked) => change::migration::steer(self.catalog_mut(), index, asked),
-            Body::HandOver(asked) => self.hand_over(index, asked, world)?,
+            Body::TakeRows(request) => self.import_rows(index, &request, world)?,
+            Body::TakeEvents(request) => self.import_events(index, &request, world),
+            Body::SteerMigration(request) => change::migration::control(self.catalog_mut(), index, request),
+            Body::HandOver(request) => self.hand_over(index, request, world)?,
             Body::PlanTakeover(plan) => change::takeover::plan(self.catalog_mut(), at, plan),
-            Body::StepTakeover(asked) => self.step_takeover(index, asked, world)?,
-            other => return misled(&other),
+            Body::StepTakeover(request) => self.step_takeover(index, request, world)?,
+            other => return misrouted(&other),
         })
     }
 
@@ -232,11 +232,11 @@ fn with_all_members(level: Level) -> RaiseWithout {
 
 /// Handles an entry that another code path should have applied.
 #[cold]
-fn misled(body: &Body) -> Result<Decision, Stop> {
+fn misrouted(body: &Body) -> Result<Decision, Stop> {
     match body {
         Body::ChangeAccess(_) => {
-            let why = "nobody has asked for it who could say who may do what";
-            Ok(refused("permission_denied", why))
+            let message = "nobody has asked for it who could say who may do what";
+            Ok(refused("permission_denied", message))
         }
         other => Err(Stop::Halt(format!("an entry reached the wrong path: {other:?}"))),
     }

@@ -3,7 +3,7 @@
 //! A change of a collection's rules can require an update of its existing documents. The update is started by the entry that
 //! switches the version, so it cannot be lost if the node that requested the change fails.
 
-use super::{Author, CommandContext, Tables};
+use super::{CommandContext, Tables, WriteOrigin};
 use crate::json::{self, Items};
 use crate::machine::{Machine, Stop, World};
 use crate::{ChangeStep, Context, Decision, Feature, Index, Misuse, TIMERS, change};
@@ -57,11 +57,11 @@ impl Machine {
             }
         }
         let (indexing, mut effects) = (context.take_indexing(), context.into_effects());
-        let author = Author {
+        let author = WriteOrigin {
             index,
-            place: 0,
+            position: 0,
             command: "switch",
         };
-        self.take_effects((&mut effects, indexing), &tables, &author, world.txn)
+        self.commit_effects((&mut effects, indexing), &tables, &author, world.txn)
     }
 }

@@ -9,11 +9,11 @@ use crate::{Row, StateError, TableId};
 
 /// The maximum number of writes stored in a sorted vector, which is fastest for small commands. Beyond this, writes
 /// move to a map so that insertion stays cheap.
-const FEW: usize = 8;
+const SMALL_WRITES_MAX: usize = 8;
 
 /// The maximum capacity, in bytes, that a buffer retains between commands. It covers nearly all commands, and releases
 /// the memory of an occasional large one.
-const KEPT_BYTES: usize = 64 << 10;
+const RETAINED_BYTES_MAX: usize = 64 << 10;
 
 /// The writes and events of one command. The buffers are reused for the next command to avoid allocations.
 #[derive(Debug, Default)]
@@ -72,14 +72,14 @@ impl Writes {
                     self.few[at].row = row;
                     return;
                 }
-                Err(at) if self.few.len() < FEW => {
+                Err(at) if self.few.len() < SMALL_WRITES_MAX => {
                     let start = self.keys.len();
                     self.keys.extend_from_slice(key);
                     let key = start..self.keys.len();
                     self.few.insert(at, Write { table, key, row });
                     return;
                 }
-                Err(_) => self.spread(),
+                Err(_) => self.spill_to_map(),
             }
         }
         let rows = self.many.entry(table).or_default();
@@ -153,7 +153,7 @@ impl Writes {
         })
     }
 
-    fn spread(&mut self) {
+    fn spill_to_map(&mut self) {
         for write in self.few.drain(..) {
             let rows = self.many.entry(write.table).or_default();
             rows.insert(Bytes::copy_from_slice(&self.keys[write.key]), write.row);
@@ -165,7 +165,7 @@ impl Writes {
         self.few.clear();
         self.many.clear();
         self.keys.clear();
-        self.keys.shrink_to(KEPT_BYTES);
+        self.keys.shrink_to(RETAINED_BYTES_MAX);
     }
 }
 
@@ -185,7 +185,7 @@ struct Emitted {
 }
 
 /// An event as emitted by a command: an optional key, and a value.
-pub(crate) type Given<'e> = (Option<&'e [u8]>, &'e [u8]);
+pub(crate) type EventData<'e> = (Option<&'e [u8]>, &'e [u8]);
 
 impl Events {
     /// Appends an event. `stream` is the stream's position in the manifest.
@@ -200,21 +200,21 @@ impl Events {
     }
 
     /// Returns all events, each with the position of its stream in the manifest.
-    pub(crate) fn iter(&self) -> impl Iterator<Item = (usize, Given<'_>)> {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (usize, EventData<'_>)> {
         let mut rest = &self.bytes[..];
         self.events.iter().map(move |event| {
-            let (key, behind) = rest.split_at(event.key_bytes.unwrap_or(0));
-            let (value, behind) = behind.split_at(event.value_bytes);
-            rest = behind;
+            let (key, remaining) = rest.split_at(event.key_bytes.unwrap_or(0));
+            let (value, remaining) = remaining.split_at(event.value_bytes);
+            rest = remaining;
             (event.stream, (event.key_bytes.map(|_| key), value))
         })
     }
 
     fn clear(&mut self) {
         self.events.clear();
-        self.events.shrink_to(KEPT_BYTES / size_of::<Emitted>());
+        self.events.shrink_to(RETAINED_BYTES_MAX / size_of::<Emitted>());
         self.bytes.clear();
-        self.bytes.shrink_to(KEPT_BYTES);
+        self.bytes.shrink_to(RETAINED_BYTES_MAX);
     }
 }
 
@@ -289,7 +289,7 @@ mod tests {
         effects.events.push(0, None, b"");
         effects.events.push(1, Some(b""), b"three");
         let events: Vec<_> = effects.events.iter().collect();
-        let expected: [(usize, Given<'_>); 3] =
+        let expected: [(usize, EventData<'_>); 3] =
             [(1, (Some(b"k"), b"one")), (0, (None, b"")), (1, (Some(b""), b"three"))];
         assert_eq!(events, expected);
         effects.writes.insert(TableId(1), b"k", None);

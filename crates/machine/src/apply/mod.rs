@@ -11,17 +11,19 @@ mod streams;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use context::{CommandContext, Course, Indexing, NoContext, Tables, expiry_time};
+pub(crate) use context::{CommandContext, DirectedMove, Indexing, NoContext, Tables, expiry_time};
 
 pub(crate) use effects::Effects;
 pub(crate) use internal::Origin;
-pub(crate) use requests::{Author, Keep, Played, ended, raise, replace_row, takes, trap_failure};
+pub(crate) use requests::{
+    CommandResult, Keep, WriteOrigin, command_outcome, replace_row, required_upcasts, trap_failure, upcast_payload,
+};
 
 use crate::change::application::archive;
 use crate::codec::{Codec, Error, Reader};
 use crate::entry::Head;
 use crate::machine::{Machine, Output, Stop, World};
-use crate::{Asker, Body, ConvertRows, Decision, Entry, FillIndex, FillTable, Index, Level, RaiseWithout, access};
+use crate::{Body, ConvertRows, Decision, Entry, FillIndex, FillTable, Index, Level, RaiseWithout, Requester, access};
 
 impl Machine {
     /// Applies the entry at `index`, which must directly follow [`Machine::applied`].
@@ -34,27 +36,27 @@ impl Machine {
         }
         let mut reader = Reader::new(payload);
         let entry = match Head::read(&mut reader) {
-            Ok(Some(head)) if !self.catalog.serves() => return Ok(self.pass_by(index, head.time)),
+            Ok(Some(head)) if !self.catalog.serves() => return Ok(self.discard_fenced(index, head.time)),
             Ok(Some(head)) => return self.apply_requests(index, head, reader, world),
             Ok(None) => Entry::from_bytes(payload),
             Err(error) => Err(error),
         };
         let entry = entry.map_err(|error| Stop::Park(undecodable(index, &error)))?;
-        let (by, body) = entry.body.apart();
+        let (by, body) = entry.body.split_requester();
         self.commands_run.clear();
         self.require(index, &body, world)?;
         if let Body::RunTimers(_) = &body {
             self.require_timers(entry.time, world)?;
         }
         self.advance_time(entry.time);
-        self.take_back_overdue(index);
+        self.revert_overdue(index);
         self.follow_expiry_rules(index, world)?;
-        let told = by.as_ref().and_then(|_| self.to_tell(&body));
-        let refusal = by.as_ref().and_then(|by| self.may_not(by, &body));
+        let audit_record = by.as_ref().and_then(|_| self.audit_record(&body));
+        let refusal = by.as_ref().and_then(|by| self.check_permission(by, &body));
         let may_archive = archive::follows(&body);
         let decision = match refusal.or_else(|| self.not_serving(&body)) {
             Some(refusal) => refusal,
-            None => self.apply_asked(index, by.as_ref(), body, world)?,
+            None => self.apply_with_requester(index, by.as_ref(), body, world)?,
         };
         self.after_switch(index, world)?;
         if may_archive && !matches!(decision, Decision::Refused { .. }) {
@@ -62,11 +64,11 @@ impl Machine {
         }
         self.settle_rehearsals(index, world);
         self.deadline = self.catalog.deadline();
-        self.some_arrives = self.catalog.arriving().next().is_some();
+        self.has_incoming_migration = self.catalog.importing_applications().next().is_some();
         self.trail.clear();
         index.encode(&mut self.trail);
-        if let (Some(by), Some(told)) = (&by, told) {
-            self.tell_audit(index, by, &told.ended(&decision), world.txn);
+        if let (Some(by), Some(audit_record)) = (&by, audit_record) {
+            self.write_audit(index, by, &audit_record.with_outcome(&decision), world.txn);
         }
         self.position.digest.chain(&self.trail);
         self.position.applied = index;
@@ -80,17 +82,17 @@ impl Machine {
     }
 
     /// Applies a control entry, including the kinds whose effect depends on the requester.
-    fn apply_asked(
+    fn apply_with_requester(
         &mut self,
         index: Index,
-        by: Option<&Asker>,
+        by: Option<&Requester>,
         body: Body,
         world: &mut World<'_>,
     ) -> Result<Decision, Stop> {
         match (by, body) {
-            (Some(by), Body::ChangeAccess(asked)) => {
+            (Some(by), Body::ChangeAccess(request)) => {
                 let at = (index, self.position.time);
-                Ok(access::change(self.catalog_mut(), at, by, asked))
+                Ok(access::change(self.catalog_mut(), at, by, request))
             }
             (Some(by), Body::OpenSession) => Ok(self.open_session(index, by.caller.as_ref())),
             (_, body) => self.apply_control(index, body, world),
@@ -109,8 +111,8 @@ impl Machine {
         if let Body::Kafka(requests) = body {
             self.require_kafka(requests, world)?;
         }
-        if let Body::TakeRows(asked) = body {
-            self.require_code_for(asked.change, world)?;
+        if let Body::TakeRows(request) = body {
+            self.require_code_for(request.change, world)?;
         }
         if let Body::RaiseLevel(level) | Body::RaiseWithout(RaiseWithout { level, .. }) = body
             && self.catalog.cluster.level != Level(0)

@@ -20,11 +20,15 @@ impl Machine {
             application: name,
             reason,
         } = remove;
-        let Some(version) = self.catalog.in_force(&name).map(|version| version.manifest.version) else {
+        let Some(version) = self
+            .catalog
+            .active_version(&name)
+            .map(|version| version.manifest.version)
+        else {
             return refused("unknown_application", self.catalog.no_application(&name).to_string());
         };
         if let Some(running) = self.catalog.running_change(&name) {
-            return change::under_way(running);
+            return change::change_running(running);
         }
         let brings = |migration: &Migration| migration.plan.application == name;
         if let Some((id, ..)) = self.catalog.migrations().find(|(.., migration)| brings(migration)) {
@@ -43,7 +47,7 @@ impl Machine {
         let time = self.position.time;
         let catalog = self.catalog_mut();
         if let Some(application) = catalog.applications.get_mut(&name) {
-            application.in_force = None;
+            application.active = None;
         }
         let removed = Removed {
             index,
@@ -65,7 +69,7 @@ impl Machine {
     ) -> Result<Decision, Stop> {
         let name = &purge.application;
         if !self.catalog.removed.contains_key(name) {
-            let reason = match self.catalog.in_force(name) {
+            let reason = match self.catalog.active_version(name) {
                 Some(_) => format!("{name} is in service: remove it first, and look whether anybody misses it"),
                 None => self.catalog.no_application(name).to_string(),
             };
@@ -75,7 +79,7 @@ impl Machine {
             let reason = format!("{name} is being installed again: abort that change first");
             return Ok(refused("change_running", reason));
         }
-        self.give_up_rows(name);
+        self.drop_indexes_and_feeds(name);
         let mut left = limits::PURGE_ROWS_MAX;
         for table in self.catalog.tables_of(name) {
             left -= self.delete_rows(table, left, world)?;
@@ -93,7 +97,7 @@ impl Machine {
 
     /// Drops the application's indexes and closes its feeds before any row is deleted. They would be inconsistent if
     /// the application were reinstalled before the purge completes.
-    fn give_up_rows(&mut self, name: &str) {
+    fn drop_indexes_and_feeds(&mut self, name: &str) {
         let is_indexed = |indexes: &crate::Indexes| !indexes.stored.is_empty();
         if self.catalog.indexes.get(name).is_some_and(is_indexed)
             && let Some(indexes) = self.catalog_mut().indexes.get_mut(name)
@@ -150,7 +154,7 @@ impl Machine {
         catalog.removed.remove(name);
         catalog.conversions.remove(name);
         catalog.contracts.remove(name);
-        catalog.let_go.remove(name);
+        catalog.retired.remove(name);
         catalog.archived.remove(name);
         catalog.kept_tables.remove(name);
         catalog.indexes.remove(name);
@@ -165,16 +169,16 @@ impl Machine {
 /// remedy.
 fn transform_needed(catalog: &Catalog) -> Option<String> {
     let (name, programs) = catalog.needs_transform()?;
-    let told = programs.iter().take(PROGRAMS_TOLD_MAX);
-    let told: Vec<String> = told
+    let listed = programs.iter().take(PROGRAMS_LISTED_MAX);
+    let listed: Vec<String> = listed
         .map(|(version, what)| format!("{what} (version {version})"))
         .collect();
-    let more = match programs.len() - told.len() {
+    let more = match programs.len() - listed.len() {
         0 => String::new(),
         more => format!(", and {more} more"),
     };
     let application = catalog.applications.get(name);
-    let has_answered = |(version, _): &(Version, String)| application.is_some_and(|it| it.has_answered(*version));
+    let has_answered = |(version, _): &(Version, String)| application.is_some_and(|it| it.was_ever_active(*version));
     let to_come = catalog
         .running_change(name)
         .filter(|_| !programs.iter().any(has_answered));
@@ -190,11 +194,11 @@ fn transform_needed(catalog: &Catalog) -> Option<String> {
              {purge}"
         ),
     };
-    let told = told.join(", ");
+    let listed = listed.join(", ");
     Some(format!(
-        "application {TRANSFORM} runs programs of {name}: {told}{more}; {remedy}"
+        "application {TRANSFORM} runs programs of {name}: {listed}{more}; {remedy}"
     ))
 }
 
 /// The maximum number of programs named in that message.
-const PROGRAMS_TOLD_MAX: usize = 4;
+const PROGRAMS_LISTED_MAX: usize = 4;

@@ -2,20 +2,20 @@
 
 use bytes::Bytes;
 
-use crate::access::anothers_session;
+use crate::access::foreign_session;
 use crate::codec::{Codec, Reader};
 use crate::entry::{Head, RequestView};
 use crate::failure::FailedUpcast;
 use crate::machine::{Machine, Output, Stop, World};
-use crate::sessions::{Known, RequestHash};
+use crate::sessions::{RequestHash, SessionLookup};
 use crate::timers::next_due;
 use crate::{
     Applications, Call, CallError, CallOutcome, Cause, ChangeId, EVENT_VERSION_FIRST, EventView, Failure, Feature,
-    Index, Miscast, Misuse, NoDocument, Offset, Outcome, Reply, Row, RowHash, StateDigest, StateError, StateTxn,
-    TRANSFORM, TableId, TimeMs, Trap, Upcast,
+    Index, Misuse, Offset, Outcome, Reply, Row, RowHash, StateDigest, StateError, StateTxn, TRANSFORM, TableId, TimeMs,
+    TransformError, TransformFailure, Trap, Upcast,
 };
 
-use super::effects::{Given, Writes};
+use super::effects::{EventData, Writes};
 use super::internal::was_internal;
 use super::{CommandContext, Effects, Indexing, Origin, Tables};
 
@@ -32,15 +32,15 @@ pub(crate) enum Keep {
 }
 
 /// Identifies the command that made a write.
-pub(crate) struct Author<'a> {
+pub(crate) struct WriteOrigin<'a> {
     pub(crate) index: Index,
     /// The command's position within the entry.
-    pub(crate) place: usize,
+    pub(crate) position: usize,
     pub(crate) command: &'a str,
 }
 
 /// The result of a command, before its effects reach the state.
-pub(crate) struct Played<'a> {
+pub(crate) struct CommandResult<'a> {
     pub(crate) outcome: &'a Outcome,
     /// Meaningful only if the outcome is `Applied`.
     pub(crate) effects: &'a Effects,
@@ -59,23 +59,23 @@ impl Machine {
         self.require_code(&requests, world)?;
         self.advance_time(head.time);
         if self.deadline.is_some_and(|deadline| deadline <= self.position.time) {
-            self.take_back_overdue(index);
+            self.revert_overdue(index);
             self.after_switch(index, world)?;
         }
         self.trail.clear();
         index.encode(&mut self.trail);
         let mut replies = Vec::with_capacity(requests.len());
-        for (place, request) in requests.iter().enumerate() {
-            let reply = self.once(index, request, |machine| {
+        for (position, request) in requests.iter().enumerate() {
+            let reply = self.run_once(index, request, |machine| {
                 if let Some(denied) = machine.denied(request) {
                     return Ok(denied);
                 }
-                match machine.arrives_by(request.application) {
-                    Some(change) => Ok(not_here_yet(request.application, change)),
-                    None => machine.run(index, place, request, world),
+                match machine.importing_change(request.application) {
+                    Some(change) => Ok(still_importing(request.application, change)),
+                    None => machine.run(index, position, request, world),
                 }
             })?;
-            reply.compared(&self.catalog, &mut self.trail);
+            reply.encode_for_digest(&self.catalog, &mut self.trail);
             replies.push(reply);
         }
         self.end_commands(world);
@@ -116,7 +116,7 @@ impl Machine {
             .filled_for(name)
             .into_iter()
             .chain(self.catalog.moved_by(name));
-        for version in self.catalog.kept(name).chain(to_come) {
+        for version in self.catalog.retained_versions(name).chain(to_come) {
             world
                 .applications
                 .ready(&version.manifest, &version.code)
@@ -125,7 +125,7 @@ impl Machine {
         // Upcasts, downcasts and moves also need the transform application.
         let contracts = self.catalog.contracts.get(name).into_iter().flatten();
         let contracts = contracts
-            .filter(|(version, contract)| contract.has_casts() && !self.catalog.is_let_go(name, **version))
+            .filter(|(version, contract)| contract.has_casts() && !self.catalog.is_retired(name, **version))
             .map(|(_, contract)| contract);
         let moves = self.catalog.moving(name);
         let moves = moves.and_then(|moving| self.catalog.contract(name, moving.to));
@@ -143,31 +143,31 @@ impl Machine {
 
     /// Runs a request at most once per idempotency key. A retry receives the stored reply. Otherwise, this calls `run`
     /// and stores its reply.
-    pub(crate) fn once(
+    pub(crate) fn run_once(
         &mut self,
         index: Index,
         request: &RequestView<'_>,
         run: impl FnOnce(&mut Machine) -> Result<Outcome, Stop>,
     ) -> Result<Reply, Stop> {
         let Some(claim) = &request.claim else {
-            let outcome = run(self)?.kept(&self.catalog);
+            let outcome = run(self)?.into_stored(&self.catalog);
             return Ok(Reply { index, outcome });
         };
         let hash = self.catalog.has(Feature::RequestHashes);
         let hash = hash.then(|| RequestHash::of(request.application, request.command, request.payload));
         let caller = request.caller.as_ref().map(|caller| caller.name.as_str());
         let outcome = match self.sessions.look_up((claim, caller), hash, self.position.time) {
-            Known::New => run(self)?.kept(&self.catalog),
-            Known::Repeat(reply) => return Ok(reply),
-            Known::Other => {
+            SessionLookup::New => run(self)?.into_stored(&self.catalog),
+            SessionLookup::Repeat(reply) => return Ok(reply),
+            SessionLookup::SequenceReused => {
                 let outcome = Outcome::Failed(Cause::sequence_reused(claim));
                 return Ok(Reply { index, outcome });
             }
-            Known::Anothers => {
-                let outcome = anothers_session(request);
+            SessionLookup::WrongOwner => {
+                let outcome = foreign_session(request);
                 return Ok(Reply { index, outcome });
             }
-            Known::Expired => {
+            SessionLookup::Expired => {
                 let outcome = Outcome::SessionExpired;
                 return Ok(Reply { index, outcome });
             }
@@ -179,8 +179,10 @@ impl Machine {
 
     /// Returns the change that is importing the application, while another cluster still serves it.
     #[inline]
-    pub(crate) fn arrives_by(&self, application: &str) -> Option<ChangeId> {
-        let mut arriving = self.some_arrives.then(|| self.catalog.arriving())?;
+    pub(crate) fn importing_change(&self, application: &str) -> Option<ChangeId> {
+        let mut arriving = self
+            .has_incoming_migration
+            .then(|| self.catalog.importing_applications())?;
         arriving.find_map(|(name, change)| (name == application).then_some(change))
     }
 
@@ -189,18 +191,18 @@ impl Machine {
     pub(crate) fn run(
         &mut self,
         index: Index,
-        place: usize,
+        position: usize,
         request: &RequestView<'_>,
         world: &mut World<'_>,
     ) -> Result<Outcome, Stop> {
-        self.run_from(Origin::Client, (index, place), request, world)
+        self.run_from(Origin::Client, (index, position), request, world)
     }
 
     /// Runs a command under the active version, or under the previous one if the command causes an automatic revert.
     pub(crate) fn run_from(
         &mut self,
         origin: Origin,
-        (index, place): (Index, usize),
+        (index, position): (Index, usize),
         request: &RequestView<'_>,
         world: &mut World<'_>,
     ) -> Result<Outcome, Stop> {
@@ -213,7 +215,7 @@ impl Machine {
         {
             return Ok(Outcome::Failed(failure));
         }
-        let upcasts = match takes(&tables, request) {
+        let upcasts = match required_upcasts(&tables, request) {
             Ok(upcasts) => upcasts,
             Err(failure) => return Ok(Outcome::Failed(failure)),
         };
@@ -223,13 +225,13 @@ impl Machine {
             request.version,
             self.position.time,
         );
-        let outcome = self.call(&tables, (index, place), request, &upcasts, world, Keep::Effects)?;
+        let outcome = self.call(&tables, (index, position), request, &upcasts, world, Keep::Effects)?;
         let before = match &outcome {
             Outcome::Failed(_) | Outcome::Refused(_) if origin == Origin::Client && was_internal(&catalog, request) => {
                 None
             }
-            Outcome::Failed(failure) => self.answer_as_before((index, place), failure, request, world)?,
-            Outcome::Refused(reply) => self.count_refusal((index, place), reply, request, world)?,
+            Outcome::Failed(failure) => self.retry_with_previous_version((index, position), failure, request, world)?,
+            Outcome::Refused(reply) => self.count_refusal((index, position), reply, request, world)?,
             Outcome::Applied(_) | Outcome::SessionExpired => None,
         };
         if before.is_some() {
@@ -249,14 +251,14 @@ impl Machine {
         keep: Keep,
     ) -> Result<Outcome, Stop> {
         let manifest = &tables.version.manifest;
-        let raised = match upcasts.is_empty() {
+        let converted = match upcasts.is_empty() {
             true => None,
-            false => match raise(tables, upcasts, request, world.converter)? {
-                Ok(raised) => raised,
+            false => match upcast_payload(tables, upcasts, request, world.converter)? {
+                Ok(converted) => converted,
                 Err(failure) => return Ok(Outcome::Failed(failure)),
             },
         };
-        let (version, payload) = match &raised {
+        let (version, payload) = match &converted {
             Some((version, payload)) => (*version, &payload[..]),
             None => (request.version, request.payload),
         };
@@ -277,10 +279,10 @@ impl Machine {
         context.index(&mut outcome);
         let indexing = context.take_indexing();
         let mut effects = context.into_effects();
-        let outcome = ended(outcome, self.catalog.has(Feature::PanicTexts))?;
+        let outcome = command_outcome(outcome, self.catalog.has(Feature::PanicTexts))?;
         if keep == Keep::Effects {
             if self.rehearsing {
-                let played = Played {
+                let played = CommandResult {
                     outcome: &outcome,
                     effects: &effects,
                 };
@@ -288,8 +290,12 @@ impl Machine {
             }
             if let Outcome::Applied(_) = outcome {
                 let command = request.command;
-                let author = Author { index, place, command };
-                self.take_effects((&mut effects, indexing), tables, &author, world.txn)?;
+                let author = WriteOrigin {
+                    index,
+                    position: place,
+                    command,
+                };
+                self.commit_effects((&mut effects, indexing), tables, &author, world.txn)?;
             }
         }
         self.effects = effects.cleared();
@@ -297,11 +303,11 @@ impl Machine {
     }
 
     /// Commits all writes and events of a successful call to the state.
-    pub(crate) fn take_effects(
+    pub(crate) fn commit_effects(
         &mut self,
         (effects, indexing): (&mut Effects, Option<Box<Indexing>>),
         tables: &Tables<'_>,
-        author: &Author<'_>,
+        author: &WriteOrigin<'_>,
         txn: &mut dyn StateTxn,
     ) -> Result<(), Stop> {
         // Most clusters have no feeds.
@@ -309,7 +315,7 @@ impl Machine {
             true => None,
             false => Some(self.row_changes(effects, tables, author, txn)?),
         };
-        let (until, tables_now) = &self.written_lately;
+        let (until, tables_now) = &self.recently_written;
         let is_known = self.position.time < *until && effects.writes.are_in(tables_now);
         if !is_known && self.catalog.has(Feature::TableUse) {
             self.note_written(&effects.writes);
@@ -319,8 +325,8 @@ impl Machine {
             .writes
             .take(|table, key, row| replace_row(digest, txn, table, key, row))?;
         let promised = tables.contract().map(|contract| &contract.events);
-        for (place, (key, value)) in effects.events.iter() {
-            let stream = &tables.version.manifest.streams[place];
+        for (position, (key, value)) in effects.events.iter() {
+            let stream = &tables.version.manifest.streams[position];
             let version = promised.map_or(EVENT_VERSION_FIRST, |events| events.version_of(stream));
             self.emit(stream, (key, value), version, txn);
         }
@@ -335,23 +341,23 @@ impl Machine {
         if indexing.timers {
             self.timer_next = next_due(&*txn)?;
         }
-        self.take_news(&tables.version.manifest.application, *indexing);
+        self.record_violations(&tables.version.manifest.application, *indexing);
         Ok(())
     }
 
-    /// Records the hour of each table's last write in the catalog. `written_lately` only caches which tables are
+    /// Records the hour of each table's last write in the catalog. `recently_written` only caches which tables are
     /// already recorded for this hour.
     #[cold]
     fn note_written(&mut self, writes: &Writes) {
         let hour = TimeMs(self.position.time.0 / HOUR_MS * HOUR_MS);
-        if self.position.time >= self.written_lately.0 {
-            self.written_lately = (TimeMs(hour.0 + HOUR_MS), Vec::new());
+        if self.position.time >= self.recently_written.0 {
+            self.recently_written = (TimeMs(hour.0 + HOUR_MS), Vec::new());
         }
         for table in writes.tables() {
-            if self.written_lately.1.contains(&table) {
+            if self.recently_written.1.contains(&table) {
                 continue;
             }
-            self.written_lately.1.push(table);
+            self.recently_written.1.push(table);
             if self.catalog.written.get(&table) != Some(&hour) {
                 self.catalog_mut().written.insert(table, hour);
             }
@@ -360,7 +366,7 @@ impl Machine {
 
     /// Appends an event to a stream, and includes it in the digest.
     #[inline(always)]
-    pub(crate) fn emit(&mut self, stream: &String, given: Given<'_>, version: u16, txn: &mut dyn StateTxn) {
+    pub(crate) fn emit(&mut self, stream: &String, given: EventData<'_>, version: u16, txn: &mut dyn StateTxn) {
         self.emit_at(self.position.time, stream, given, version, txn);
     }
 
@@ -370,7 +376,7 @@ impl Machine {
         &mut self,
         time: TimeMs,
         stream: &String,
-        (key, value): Given<'_>,
+        (key, value): EventData<'_>,
         version: u16,
         txn: &mut dyn StateTxn,
     ) {
@@ -413,17 +419,17 @@ pub(crate) fn replace_row(
 }
 
 /// Converts a call's outcome to a command's outcome. See [`trap_failure`] for `include_panic_message`.
-pub(crate) fn ended(outcome: CallOutcome, says_why: bool) -> Result<Outcome, Stop> {
+pub(crate) fn command_outcome(outcome: CallOutcome, include_panic_message: bool) -> Result<Outcome, Stop> {
     Ok(match outcome {
         CallOutcome::Done(reply) => Outcome::Applied(reply),
         CallOutcome::Refused(reply) => Outcome::Refused(reply),
-        CallOutcome::Trapped(trap) => Outcome::Failed(trap_failure(trap, says_why)?),
+        CallOutcome::Trapped(trap) => Outcome::Failed(trap_failure(trap, include_panic_message)?),
     })
 }
 
 /// Checks that the version accepts a command, and returns the upcasts that its payload needs. The list is empty if the
 /// payload's version is accepted directly.
-pub(crate) fn takes<'a>(tables: &Tables<'a>, request: &RequestView<'_>) -> Result<Vec<&'a Upcast>, Failure> {
+pub(crate) fn required_upcasts<'a>(tables: &Tables<'a>, request: &RequestView<'_>) -> Result<Vec<&'a Upcast>, Failure> {
     let manifest = &tables.version.manifest;
     let Some(command) = manifest.command(request.command) else {
         let unknown = Cause::UnknownCommand {
@@ -445,7 +451,7 @@ pub(crate) fn takes<'a>(tables: &Tables<'a>, request: &RequestView<'_>) -> Resul
             application: manifest.application.clone(),
             version: manifest.version,
             command: command.name.clone(),
-            asked: request.version,
+            requested: request.version,
             taken: command.versions.clone(),
         };
         unknown.into()
@@ -454,15 +460,15 @@ pub(crate) fn takes<'a>(tables: &Tables<'a>, request: &RequestView<'_>) -> Resul
 
 /// Applies upcasts to a command's payload. Returns the resulting version and payload, or `None` if there are no
 /// upcasts.
-pub(crate) fn raise(
+pub(crate) fn upcast_payload(
     tables: &Tables<'_>,
     upcasts: &[&Upcast],
     request: &RequestView<'_>,
     converter: &mut dyn Applications,
 ) -> Result<Result<Option<(u16, Bytes)>, Failure>, Stop> {
-    let mut raised: Option<(u16, Bytes)> = None;
+    let mut converted: Option<(u16, Bytes)> = None;
     for upcast in upcasts {
-        let document = raised.as_ref().map_or(request.payload, |(_, payload)| payload);
+        let document = converted.as_ref().map_or(request.payload, |(_, payload)| payload);
         let Upcast {
             command,
             from,
@@ -471,21 +477,21 @@ pub(crate) fn raise(
         } = upcast;
         let done = match tables.transform() {
             Some(transform) => crate::transform(transform, converter, program, document),
-            None => Err(Miscast::Failed(NoDocument::NoTransform {
+            None => Err(TransformError::Failed(TransformFailure::NoTransform {
                 application: TRANSFORM.to_owned(),
             })),
         };
         match done {
-            Ok(document) => raised = Some((*to, document)),
-            Err(Miscast::Stop(stop)) => return Err(stop),
-            Err(Miscast::Failed(why)) => {
+            Ok(document) => converted = Some((*to, document)),
+            Err(TransformError::Stop(stop)) => return Err(stop),
+            Err(TransformError::Failed(why)) => {
                 let failed = FailedUpcast {
                     command: command.clone(),
                     from: *from,
                     to: *to,
                     payload: excerpt(document),
                     why: match why {
-                        NoDocument::Said { text } => NoDocument::Said {
+                        TransformFailure::Message { text } => TransformFailure::Message {
                             text: excerpt(text.as_bytes()),
                         },
                         why => why,
@@ -496,7 +502,7 @@ pub(crate) fn raise(
             }
         }
     }
-    Ok(Ok(raised))
+    Ok(Ok(converted))
 }
 
 /// Returns the beginning of a document, for use in error messages.
@@ -514,9 +520,9 @@ const EXCERPT_CHARACTERS: usize = 200;
 /// Converts a trap to the failure that the client sees. Replies are replicated state and must be identical on every
 /// node, so the engine's message is never included. The application's panic message is included if
 /// `include_panic_message` is set.
-pub(crate) fn trap_failure(trap: Trap, says_why: bool) -> Result<Failure, Stop> {
+pub(crate) fn trap_failure(trap: Trap, include_panic_message: bool) -> Result<Failure, Stop> {
     match trap {
-        Trap::Panic(why) if says_why => Ok(Cause::Trapped { why: Some(why) }.into()),
+        Trap::Panic(why) if include_panic_message => Ok(Cause::Trapped { why: Some(why) }.into()),
         Trap::Guest | Trap::Panic(_) => Ok(Cause::Trapped { why: None }.into()),
         Trap::Fuel => Ok(Cause::OutOfFuel.into()),
         Trap::Depth => Ok(Cause::TooDeep.into()),
@@ -536,7 +542,7 @@ impl From<CallError> for Stop {
 
 /// Returns the failure for a command to an application that another cluster still serves.
 #[cold]
-fn not_here_yet(application: &str, change: ChangeId) -> Outcome {
+fn still_importing(application: &str, change: ChangeId) -> Outcome {
     let application = application.to_owned();
     Outcome::Failed(Cause::Arriving { application, change }.into())
 }

@@ -113,7 +113,7 @@ fn require_served(catalog: &Catalog, stream: &str, version: u16) -> Result<(), R
             format!("events of {stream} are emitted in version {emitted}: pin to that one, or to an earlier one");
         return Err(("event_version_unserved", reason));
     }
-    if version < emitted && catalog.way_down(stream, emitted, version).is_none() {
+    if version < emitted && catalog.downcast_chain(stream, emitted, version).is_none() {
         let reason = format!(
             "events of {stream} are emitted in version {emitted}, and the manifest in force has no downcast that brings \
              them into version {version}: pin to {emitted}, or bring a version of the application with one"

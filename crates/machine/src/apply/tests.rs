@@ -180,7 +180,7 @@ impl Applications for Notes {
                 }
                 Ok(CallOutcome::Done(before))
             }
-            Call::Query { query, payload } if query.starts_with("move-") => Ok(moves::asked(query, payload)),
+            Call::Query { query, payload } if query.starts_with("move-") => Ok(moves::move_query(query, payload)),
             Call::Query { .. } => Ok(CallOutcome::Done(Bytes::from_static(b"answer"))),
             Call::Migrate { .. } if manifest.version == Version(3) => Err(CallError::NotReady("only planned".into())),
             Call::Migrate { from: Shape(1), .. } if manifest.version == Version(4) => {
@@ -290,7 +290,7 @@ impl Run {
     /// Simulates the availability of code: retiring a version deletes its code, and planning it restores the code.
     fn follow(&mut self, bytes: &[u8]) {
         match Entry::from_bytes(bytes).map(|entry| entry.body) {
-            Ok(Body::LetGo(asked)) if self.machine.catalog().is_let_go("notes", asked.version) => {
+            Ok(Body::LetGo(asked)) if self.machine.catalog().is_retired("notes", asked.version) => {
                 self.notes.gone.insert(asked.version);
             }
             Ok(Body::PlanApplication(plan) | Body::PlanGuarded(PlanGuarded { plan, .. })) => {
@@ -307,11 +307,11 @@ impl Run {
         }
     }
 
-    fn request(&mut self, claim: Option<Claim>, command: &str, text: &str) -> Reply {
+    fn request(&mut self, claim: Option<IdempotencyKey>, command: &str, text: &str) -> Reply {
         self.request_in(1, claim, command, text)
     }
 
-    fn request_in(&mut self, version: u16, claim: Option<Claim>, command: &str, text: &str) -> Reply {
+    fn request_in(&mut self, version: u16, claim: Option<IdempotencyKey>, command: &str, text: &str) -> Reply {
         let request = Request {
             caller: None,
             claim,
@@ -483,7 +483,7 @@ fn reused_sequence_is_rejected_from_level_2() {
         let Decision::SessionOpened { session, .. } = run.control(Body::OpenSession) else {
             panic!("no session")
         };
-        let claim = Some(Claim {
+        let claim = Some(IdempotencyKey {
             session,
             sequence: Sequence(1),
             settled: Sequence(1),
@@ -513,7 +513,7 @@ fn retry_returns_original_reply_without_effects() {
         panic!("no session")
     };
     let claim = |sequence| {
-        Some(Claim {
+        Some(IdempotencyKey {
             session,
             sequence: Sequence(sequence),
             settled: Sequence(1),
@@ -524,7 +524,7 @@ fn retry_returns_original_reply_without_effects() {
     let rows = run.rows.rows.clone();
     assert_eq!(run.request(claim(1), "put", "a one"), first);
     assert_eq!(run.rows.rows, rows);
-    let stranger = Claim {
+    let stranger = IdempotencyKey {
         session: SessionId(9999),
         sequence: Sequence(1),
         settled: Sequence(1),
@@ -702,7 +702,7 @@ fn save_and_load_preserve_digest() {
     let Decision::SessionOpened { session, .. } = run.control(Body::OpenSession) else {
         panic!("no session")
     };
-    let claim = Claim {
+    let claim = IdempotencyKey {
         session,
         sequence: Sequence(1),
         settled: Sequence(1),

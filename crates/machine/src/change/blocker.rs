@@ -2,11 +2,11 @@
 
 use std::fmt;
 
-use super::application::{RowTally, Tally, unlike};
-use super::history::{Named, all};
-use crate::change::migration::ArrivalAhead;
-use crate::indexes::IndexAhead;
-use crate::moves::MoveAhead;
+use super::application::{RowTally, Tally, divergence_message};
+use super::history::{NamedNode, join_names};
+use crate::change::migration::PendingImport;
+use crate::indexes::PendingIndex;
+use crate::moves::PendingMove;
 use crate::{ChangeId, ClusterId, Index, Level, NodeId, TimeMs, Version};
 
 /// A condition that prevents the next step of a change.
@@ -17,24 +17,24 @@ pub struct Blocker {
     /// The log time since which the change has been waiting.
     pub since: TimeMs,
     /// The kind of blocker, with its details.
-    pub what: Awaited,
+    pub what: BlockerKind,
 }
 
 /// The conditions that can block a change.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Awaited {
+pub enum BlockerKind {
     /// The cluster has no voters yet.
     Voters,
     /// A node cannot run the version, and must be fixed.
     Mending {
-        node: Named,
+        node: NamedNode,
         version: Version,
         /// The reason that the node reported.
         reason: String,
     },
     /// A node has not reported whether it can run the version.
     Report {
-        node: Named,
+        node: NamedNode,
         version: Version,
         /// The time waited so far, in whole seconds.
         waited_s: u64,
@@ -61,34 +61,34 @@ pub enum Awaited {
         /// The elapsed and the required duration in whole seconds, if the plan requires a duration.
         seconds: Option<(u64, u64)>,
         /// The nodes that are currently rehearsing.
-        nodes: Vec<Named>,
+        nodes: Vec<NamedNode>,
     },
     /// Verification has not started. It starts once every voter is ready.
     RowsToBegin,
     /// A node is still verifying the stored rows.
-    Rows { node: Named },
+    Rows { node: NamedNode },
     /// An operator must approve the rows that failed verification.
     ApprovalOfRows {
         change: ChangeId,
         /// The node that found the rows.
-        node: Named,
+        node: NamedNode,
         /// The verification's results.
         tally: RowTally,
     },
     /// An index is still being backfilled, or has rows that it cannot accept.
     Index {
         /// The backfill's progress.
-        ahead: IndexAhead,
+        ahead: PendingIndex,
     },
     /// A move has not finished, or has rows that it cannot move.
     Moved {
         /// The move's progress.
-        ahead: MoveAhead,
+        ahead: PendingMove,
     },
     /// A table has not received all rows from the source cluster.
     Arrival {
         /// The copy's progress.
-        ahead: ArrivalAhead,
+        ahead: PendingImport,
     },
     /// The source cluster of a takeover has not handed over.
     OtherCluster {
@@ -99,51 +99,51 @@ pub enum Awaited {
     },
     /// A node cannot work with the planned connection security, or has not reported.
     Secured {
-        node: Named,
+        node: NamedNode,
         /// The node's reason, or an empty string if it has not reported.
         reason: String,
     },
     /// A member holds the level.
-    Release { node: Named },
+    Release { node: NamedNode },
     /// A member needs a newer binary.
     Binary {
-        node: Named,
+        node: NamedNode,
         /// The highest level that the member's binary supports.
         level_max: Level,
     },
     /// Without the excluded members, no quorum could continue to apply entries.
     Majority,
     /// A future voter has not caught up with the log.
-    CaughtUp { node: Named },
+    CaughtUp { node: NamedNode },
 }
 
-impl Awaited {
+impl BlockerKind {
     /// Returns the stable code used in the public API.
     #[must_use]
     pub fn code(&self) -> &'static str {
         match self {
-            Awaited::Voters => "voters",
-            Awaited::Mending { .. } => "mending",
-            Awaited::Report { .. } => "report",
-            Awaited::SameModule => "same_module",
-            Awaited::Determinism { .. } => "determinism",
-            Awaited::ApprovalOfDifferences { .. } => "approval_of_differences",
-            Awaited::Rehearsal { .. } => "rehearsal",
-            Awaited::RowsToBegin => "rows_to_begin",
-            Awaited::Rows { .. } => "rows",
-            Awaited::ApprovalOfRows { .. } => "approval_of_rows",
-            Awaited::Index { ahead } if ahead.has_unfit() => "unfit_rows",
-            Awaited::Index { .. } => "filled_index",
-            Awaited::Moved { ahead } if ahead.has_unfit() => "unfit_rows",
-            Awaited::Moved { .. } => "moved_rows",
-            Awaited::Arrival { ahead } if ahead.stuck.is_some() => "unfit_rows",
-            Awaited::Arrival { .. } => "arriving_rows",
-            Awaited::OtherCluster { .. } => "other_cluster",
-            Awaited::Secured { .. } => "secured",
-            Awaited::Release { .. } => "release",
-            Awaited::Binary { .. } => "binary",
-            Awaited::Majority => "majority",
-            Awaited::CaughtUp { .. } => "caught_up",
+            BlockerKind::Voters => "voters",
+            BlockerKind::Mending { .. } => "mending",
+            BlockerKind::Report { .. } => "report",
+            BlockerKind::SameModule => "same_module",
+            BlockerKind::Determinism { .. } => "determinism",
+            BlockerKind::ApprovalOfDifferences { .. } => "approval_of_differences",
+            BlockerKind::Rehearsal { .. } => "rehearsal",
+            BlockerKind::RowsToBegin => "rows_to_begin",
+            BlockerKind::Rows { .. } => "rows",
+            BlockerKind::ApprovalOfRows { .. } => "approval_of_rows",
+            BlockerKind::Index { ahead } if ahead.has_violations() => "unfit_rows",
+            BlockerKind::Index { .. } => "filled_index",
+            BlockerKind::Moved { ahead } if ahead.has_violations() => "unfit_rows",
+            BlockerKind::Moved { .. } => "moved_rows",
+            BlockerKind::Arrival { ahead } if ahead.stuck.is_some() => "unfit_rows",
+            BlockerKind::Arrival { .. } => "arriving_rows",
+            BlockerKind::OtherCluster { .. } => "other_cluster",
+            BlockerKind::Secured { .. } => "secured",
+            BlockerKind::Release { .. } => "release",
+            BlockerKind::Binary { .. } => "binary",
+            BlockerKind::Majority => "majority",
+            BlockerKind::CaughtUp { .. } => "caught_up",
         }
     }
 }
@@ -155,19 +155,23 @@ fn seen(commands: Option<(u64, u64)>, seconds: Option<(u64, u64)>) -> String {
     parts.join(" and ")
 }
 
-fn rehearsed_on(nodes: &[Named]) -> String {
+fn rehearsed_on(nodes: &[NamedNode]) -> String {
     match nodes.is_empty() {
         true => "it begins once every voter is ready".to_owned(),
-        false => format!("on {}", all(nodes)),
+        false => format!("on {}", join_names(nodes)),
     }
 }
 
-fn or_without(change: ChangeId, node: &Named) -> String {
+fn or_without(change: ChangeId, node: &NamedNode) -> String {
     format!(", or go on without it (seachange change without {change} {node}; by itself once it was down for 5 s)")
 }
 
-fn undetermined(formatter: &mut fmt::Formatter<'_>, window: Index) -> fmt::Result {
-    write!(formatter, "{}: mend the version, and abort the change", unlike(window))
+fn write_nondeterministic(formatter: &mut fmt::Formatter<'_>, window: Index) -> fmt::Result {
+    write!(
+        formatter,
+        "{}: mend the version, and abort the change",
+        divergence_message(window)
+    )
 }
 
 fn handing_over(formatter: &mut fmt::Formatter<'_>, cluster: ClusterId, is_fenced: bool) -> fmt::Result {
@@ -178,7 +182,7 @@ fn handing_over(formatter: &mut fmt::Formatter<'_>, cluster: ClusterId, is_fence
     write!(formatter, "cluster {:016x} is {what}", cluster.0)
 }
 
-fn unsecured(formatter: &mut fmt::Formatter<'_>, node: &Named, reason: &str) -> fmt::Result {
+fn unsecured(formatter: &mut fmt::Formatter<'_>, node: &NamedNode, reason: &str) -> fmt::Result {
     match reason {
         "" => write!(
             formatter,
@@ -189,15 +193,15 @@ fn unsecured(formatter: &mut fmt::Formatter<'_>, node: &Named, reason: &str) -> 
 }
 
 /// Describes the blocker and its remedy.
-impl fmt::Display for Awaited {
+impl fmt::Display for BlockerKind {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Awaited::Voters => formatter.write_str("the cluster has no voters yet"),
-            Awaited::Mending { node, version, reason } => write!(
+            BlockerKind::Voters => formatter.write_str("the cluster has no voters yet"),
+            BlockerKind::Mending { node, version, reason } => write!(
                 formatter,
                 "{node} cannot run version {version}: {reason}; mend that node, or abort the change"
             ),
-            Awaited::Report {
+            BlockerKind::Report {
                 node,
                 version,
                 waited_s,
@@ -210,15 +214,15 @@ impl fmt::Display for Awaited {
                     without.map(|change| or_without(change, node)).unwrap_or_default()
                 )
             }
-            Awaited::SameModule => formatter.write_str(
+            BlockerKind::SameModule => formatter.write_str(
                 "the voters instrumented the module to different bytes; run the same binary on all, or abort the change",
             ),
-            Awaited::Determinism { window } => undetermined(formatter, *window),
-            Awaited::ApprovalOfDifferences { change, tally } => write!(
+            BlockerKind::Determinism { window } => write_nondeterministic(formatter, *window),
+            BlockerKind::ApprovalOfDifferences { change, tally } => write!(
                 formatter,
                 "{tally}: abort the change and mend the version; or say so where that is how it should be, `change approve {change}`"
             ),
-            Awaited::Rehearsal {
+            BlockerKind::Rehearsal {
                 commands,
                 seconds,
                 nodes,
@@ -226,34 +230,34 @@ impl fmt::Display for Awaited {
                 write!(formatter, "rehearsed so far: {}, ", seen(*commands, *seconds))?;
                 formatter.write_str(&rehearsed_on(nodes))
             }
-            Awaited::CaughtUp { node } => write!(formatter, "{node} votes once it has the log: start it"),
-            Awaited::RowsToBegin => formatter.write_str(
+            BlockerKind::CaughtUp { node } => write!(formatter, "{node} votes once it has the log: start it"),
+            BlockerKind::RowsToBegin => formatter.write_str(
                 "every stored row is to be brought into the new shape and back: it begins once every voter is ready",
             ),
-            Awaited::Rows { node } => write!(
+            BlockerKind::Rows { node } => write!(
                 formatter,
                 "{node} brings every stored row into the new shape and back, and has not come to the end"
             ),
-            Awaited::ApprovalOfRows { change, node, tally } => write!(
+            BlockerKind::ApprovalOfRows { change, node, tally } => write!(
                 formatter,
                 "{node} has brought {tally}: mend the version or the rows, and abort the change; or take it as it is, \
                  `change approve {change}`"
             ),
-            Awaited::Index { ahead } => ahead.fmt(formatter),
-            Awaited::Moved { ahead } => ahead.fmt(formatter),
-            Awaited::Arrival { ahead } => ahead.fmt(formatter),
-            Awaited::OtherCluster { cluster, is_fenced } => handing_over(formatter, *cluster, *is_fenced),
-            Awaited::Secured { node, reason } => unsecured(formatter, node, reason),
-            Awaited::Release { node } => write!(
+            BlockerKind::Index { ahead } => ahead.fmt(formatter),
+            BlockerKind::Moved { ahead } => ahead.fmt(formatter),
+            BlockerKind::Arrival { ahead } => ahead.fmt(formatter),
+            BlockerKind::OtherCluster { cluster, is_fenced } => handing_over(formatter, *cluster, *is_fenced),
+            BlockerKind::Secured { node, reason } => unsecured(formatter, node, reason),
+            BlockerKind::Release { node } => write!(
                 formatter,
                 "the level is held, at {node}: let it go (seachange level release)"
             ),
-            Awaited::Binary { node, level_max } => write!(
+            BlockerKind::Binary { node, level_max } => write!(
                 formatter,
                 "{node} runs a binary that knows levels up to {level_max}: give it a newer one; or, if it is gone for good, raise \
                  the level without it (seachange level raise --without {node})"
             ),
-            Awaited::Majority => formatter.write_str(
+            BlockerKind::Majority => formatter.write_str(
                 "without them there would be no majority of the voters that could apply on: start one of them, with a newer binary",
             ),
         }

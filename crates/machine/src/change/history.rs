@@ -9,7 +9,7 @@ use crate::{
     variants,
 };
 
-use super::application::{Break, RowTally, Tally, unlike};
+use super::application::{Break, RowTally, Tally, divergence_message};
 
 /// One event in a change's history.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -19,7 +19,7 @@ pub struct ChangeEvent {
     /// The log time of that entry.
     pub time: TimeMs,
     /// The kind of event, with its details.
-    pub what: Happened,
+    pub what: ChangeEventKind,
     /// The reason that the requester gave, or an empty string.
     pub reason: String,
 }
@@ -42,7 +42,7 @@ impl fmt::Display for ChangeEvent {
 
 /// The kinds of events in a change's history.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Happened {
+pub enum ChangeEventKind {
     /// An event that is stored only as text, as all events are at level 1.
     Told {
         /// The human-readable description.
@@ -62,13 +62,13 @@ pub enum Happened {
     },
     /// A node reported that it is ready for the change.
     NodeReady {
-        node: Named,
+        node: NamedNode,
         /// The digest of the instrumented module that the node will run.
         instrumented: Digest,
     },
     /// A node reported that it cannot run the change.
     NodeFailed {
-        node: Named,
+        node: NamedNode,
         /// The human-readable reason.
         reason: String,
     },
@@ -82,7 +82,7 @@ pub enum Happened {
     /// The change proceeds without unreachable nodes.
     GoesOnWithout {
         /// The excluded nodes.
-        nodes: Vec<Named>,
+        nodes: Vec<NamedNode>,
     },
     /// Two nodes rehearsed the same commands and got different results.
     RehearsedUnlike {
@@ -101,7 +101,7 @@ pub enum Happened {
     },
     /// A node finished verifying the stored rows.
     RowsVerified {
-        node: Named,
+        node: NamedNode,
         /// The verification's results.
         tally: RowTally,
     },
@@ -158,14 +158,14 @@ pub enum Happened {
         /// The first entry to which the new level applies.
         from_index: Index,
         /// Members that need a newer binary before they can continue to apply entries.
-        without: Vec<Named>,
+        without: Vec<NamedNode>,
     },
     /// A membership change was planned.
     MembersPlanned {
         /// The new voters.
-        added: Vec<Named>,
+        added: Vec<NamedNode>,
         /// The members to remove.
-        removed: Vec<Named>,
+        removed: Vec<NamedNode>,
     },
     /// The Raft group started to change to the planned voters.
     MembersSwitched,
@@ -240,7 +240,7 @@ pub enum Happened {
     /// The security change was finalized, and can no longer be reverted.
     SecurityFinalized,
 }
-variants!(Happened {
+variants!(ChangeEventKind {
     1 Told { text },
     2 Planned { application, from, to, breaks, allowed },
     3 NodeReady { node, instrumented },
@@ -282,13 +282,13 @@ variants!(Happened {
 
 /// A node, with the name that it had at the time.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Named {
+pub struct NamedNode {
     pub node: NodeId,
     pub name: String,
 }
-record!(Named { node, name });
+record!(NamedNode { node, name });
 
-impl fmt::Display for Named {
+impl fmt::Display for NamedNode {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.write_str(&self.name)
     }
@@ -330,57 +330,57 @@ variants!(Trigger {
     3 Refused { new, old, refusals, command, index },
 });
 
-impl Happened {
+impl ChangeEventKind {
     /// Returns the stable code used in the public API.
     #[must_use]
     pub fn code(&self) -> &'static str {
         match self {
-            Happened::Told { .. } => "told",
-            Happened::Planned { .. } => "planned",
-            Happened::NodeReady { .. } => "node_ready",
-            Happened::NodeFailed { .. } => "node_failed",
-            Happened::EveryVoterReady { .. } => "every_voter_ready",
-            Happened::VoterJoined => "voter_joined",
-            Happened::GoesOnWithout { .. } => "goes_on_without",
-            Happened::RehearsedUnlike { .. } => "rehearsed_unlike",
-            Happened::CameOutOtherwise { .. } => "came_out_otherwise",
-            Happened::Rehearsed { .. } => "rehearsed",
-            Happened::RowsVerified { .. } => "rows_verified",
-            Happened::Approved { .. } => "approved",
-            Happened::Switched { .. } => "switched",
-            Happened::Confirmed => "confirmed",
-            Happened::Finalized { .. } => "finalized",
-            Happened::Reverted { .. } => "reverted",
-            Happened::TakenBack { .. } => "taken_back",
-            Happened::Aborted => "aborted",
-            Happened::LevelRaised { .. } => "level_raised",
-            Happened::MembersPlanned { .. } => "members_planned",
-            Happened::MembersSwitched => "members_switched",
-            Happened::MembersChanged => "members_changed",
-            Happened::MigrationPlanned { .. } => "migration_planned",
-            Happened::MigrationComplete { .. } => "migration_complete",
-            Happened::MigrationStopped => "migration_stopped",
-            Happened::TakeoverPlanned { .. } => "takeover_planned",
-            Happened::OtherFenced { .. } => "other_fenced",
-            Happened::TakenOver { .. } => "taken_over",
-            Happened::TakeoverGivenUp => "takeover_given_up",
-            Happened::TakeoverFailed { .. } => "takeover_failed",
-            Happened::TakeoverFinalized { .. } => "takeover_finalized",
-            Happened::TakeoverReverted { .. } => "takeover_reverted",
-            Happened::SecurityPlanned { .. } => "security_planned",
-            Happened::SecurityWaits => "security_waits",
-            Happened::SecuritySwitched { .. } => "security_switched",
-            Happened::SecurityReverted => "security_reverted",
-            Happened::SecurityFinalized => "security_finalized",
+            ChangeEventKind::Told { .. } => "told",
+            ChangeEventKind::Planned { .. } => "planned",
+            ChangeEventKind::NodeReady { .. } => "node_ready",
+            ChangeEventKind::NodeFailed { .. } => "node_failed",
+            ChangeEventKind::EveryVoterReady { .. } => "every_voter_ready",
+            ChangeEventKind::VoterJoined => "voter_joined",
+            ChangeEventKind::GoesOnWithout { .. } => "goes_on_without",
+            ChangeEventKind::RehearsedUnlike { .. } => "rehearsed_unlike",
+            ChangeEventKind::CameOutOtherwise { .. } => "came_out_otherwise",
+            ChangeEventKind::Rehearsed { .. } => "rehearsed",
+            ChangeEventKind::RowsVerified { .. } => "rows_verified",
+            ChangeEventKind::Approved { .. } => "approved",
+            ChangeEventKind::Switched { .. } => "switched",
+            ChangeEventKind::Confirmed => "confirmed",
+            ChangeEventKind::Finalized { .. } => "finalized",
+            ChangeEventKind::Reverted { .. } => "reverted",
+            ChangeEventKind::TakenBack { .. } => "taken_back",
+            ChangeEventKind::Aborted => "aborted",
+            ChangeEventKind::LevelRaised { .. } => "level_raised",
+            ChangeEventKind::MembersPlanned { .. } => "members_planned",
+            ChangeEventKind::MembersSwitched => "members_switched",
+            ChangeEventKind::MembersChanged => "members_changed",
+            ChangeEventKind::MigrationPlanned { .. } => "migration_planned",
+            ChangeEventKind::MigrationComplete { .. } => "migration_complete",
+            ChangeEventKind::MigrationStopped => "migration_stopped",
+            ChangeEventKind::TakeoverPlanned { .. } => "takeover_planned",
+            ChangeEventKind::OtherFenced { .. } => "other_fenced",
+            ChangeEventKind::TakenOver { .. } => "taken_over",
+            ChangeEventKind::TakeoverGivenUp => "takeover_given_up",
+            ChangeEventKind::TakeoverFailed { .. } => "takeover_failed",
+            ChangeEventKind::TakeoverFinalized { .. } => "takeover_finalized",
+            ChangeEventKind::TakeoverReverted { .. } => "takeover_reverted",
+            ChangeEventKind::SecurityPlanned { .. } => "security_planned",
+            ChangeEventKind::SecurityWaits => "security_waits",
+            ChangeEventKind::SecuritySwitched { .. } => "security_switched",
+            ChangeEventKind::SecurityReverted => "security_reverted",
+            ChangeEventKind::SecurityFinalized => "security_finalized",
         }
     }
 }
 
-impl fmt::Display for Happened {
+impl fmt::Display for ChangeEventKind {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Happened::Told { text } => formatter.write_str(text),
-            Happened::Planned {
+            ChangeEventKind::Told { text } => formatter.write_str(text),
+            ChangeEventKind::Planned {
                 application,
                 from,
                 to,
@@ -393,47 +393,51 @@ impl fmt::Display for Happened {
                     false => write!(formatter, ", {} ({allowed})", Break::all(breaks)),
                 }
             }
-            Happened::NodeReady { node, instrumented } => {
+            ChangeEventKind::NodeReady { node, instrumented } => {
                 write!(formatter, "{node} is ready (runs {})", instrumented.short())
             }
-            Happened::NodeFailed { node, reason } => write!(formatter, "{node} cannot run it: {reason}"),
-            Happened::EveryVoterReady { others: false } => formatter.write_str("every voter is ready"),
-            Happened::EveryVoterReady { others: true } => formatter.write_str("every other voter is ready"),
-            Happened::VoterJoined => formatter.write_str("a voter that is not ready has joined"),
-            Happened::GoesOnWithout { nodes } => write!(
+            ChangeEventKind::NodeFailed { node, reason } => write!(formatter, "{node} cannot run it: {reason}"),
+            ChangeEventKind::EveryVoterReady { others: false } => formatter.write_str("every voter is ready"),
+            ChangeEventKind::EveryVoterReady { others: true } => formatter.write_str("every other voter is ready"),
+            ChangeEventKind::VoterJoined => formatter.write_str("a voter that is not ready has joined"),
+            ChangeEventKind::GoesOnWithout { nodes } => write!(
                 formatter,
                 "goes on without {}, which cannot be reached: it makes itself ready before it applies on",
-                all(nodes)
+                join_names(nodes)
             ),
-            Happened::RehearsedUnlike { window } => write!(formatter, "{}; it cannot switch", unlike(*window)),
-            Happened::CameOutOtherwise { sample } => came_out_otherwise(formatter, sample.as_ref()),
-            Happened::Rehearsed { tally } => write!(formatter, "rehearsed: {tally}"),
-            Happened::RowsVerified { node, tally } => write!(formatter, "{node} has brought {tally}"),
-            Happened::Approved { rehearsal, rows } => approved(formatter, *rehearsal, *rows),
-            Happened::Switched {
+            ChangeEventKind::RehearsedUnlike { window } => {
+                write!(formatter, "{}; it cannot switch", divergence_message(*window))
+            }
+            ChangeEventKind::CameOutOtherwise { sample } => write_difference(formatter, sample.as_ref()),
+            ChangeEventKind::Rehearsed { tally } => write!(formatter, "rehearsed: {tally}"),
+            ChangeEventKind::RowsVerified { node, tally } => write!(formatter, "{node} has brought {tally}"),
+            ChangeEventKind::Approved { rehearsal, rows } => approved(formatter, *rehearsal, *rows),
+            ChangeEventKind::Switched {
                 to,
                 from_index,
                 finalized,
             } => switched(formatter, *to, *from_index, *finalized),
-            Happened::Confirmed => formatter.write_str("confirmed: it stays switched; the way back stays open"),
-            Happened::Finalized { to } => write!(formatter, "finalized: version {to} is here to stay"),
-            Happened::Reverted { to, from_index } => answers_again(formatter, *to, *from_index),
-            Happened::TakenBack {
+            ChangeEventKind::Confirmed => formatter.write_str("confirmed: it stays switched; the way back stays open"),
+            ChangeEventKind::Finalized { to } => write!(formatter, "finalized: version {to} is here to stay"),
+            ChangeEventKind::Reverted { to, from_index } => write_reverted(formatter, *to, *from_index),
+            ChangeEventKind::TakenBack {
                 trigger,
                 cause,
                 to,
                 from_index,
                 place,
             } => {
-                taken_back(formatter, trigger, cause.as_ref())?;
-                answers_again(formatter, *to, *from_index)?;
+                write_trigger(formatter, trigger, cause.as_ref())?;
+                write_reverted(formatter, *to, *from_index)?;
                 within_entry(formatter, *place)
             }
-            Happened::Aborted => formatter.write_str("aborted: nothing has changed"),
-            Happened::MembersPlanned { added, removed } => members(formatter, added, removed),
-            Happened::MembersSwitched => formatter.write_str("whoever is to vote has caught up: the voters change"),
-            Happened::MembersChanged => formatter.write_str("done: whoever was taken out is no member any more"),
-            Happened::LevelRaised {
+            ChangeEventKind::Aborted => formatter.write_str("aborted: nothing has changed"),
+            ChangeEventKind::MembersPlanned { added, removed } => members(formatter, added, removed),
+            ChangeEventKind::MembersSwitched => {
+                formatter.write_str("whoever is to vote has caught up: the voters change")
+            }
+            ChangeEventKind::MembersChanged => formatter.write_str("done: whoever was taken out is no member any more"),
+            ChangeEventKind::LevelRaised {
                 level,
                 from_index,
                 without,
@@ -444,43 +448,47 @@ impl fmt::Display for Happened {
 }
 
 /// Formats the events of migrations and takeovers.
-fn between_clusters(formatter: &mut fmt::Formatter<'_>, what: &Happened) -> fmt::Result {
+fn between_clusters(formatter: &mut fmt::Formatter<'_>, what: &ChangeEventKind) -> fmt::Result {
     match what {
-        Happened::MigrationPlanned { application, cluster } => arriving(formatter, application, *cluster),
-        Happened::MigrationComplete { rows, follows } => arrived(formatter, *rows, *follows),
-        Happened::MigrationStopped => formatter.write_str("stopped: what has come stays"),
-        Happened::TakeoverPlanned { cluster, left_behind } => takes_over(formatter, *cluster, left_behind),
-        Happened::OtherFenced { fence } => write!(formatter, "the other cluster has stopped at its entry {fence}"),
-        Happened::TakenOver { from_index, forced } => taken_over(formatter, *from_index, *forced),
-        Happened::TakeoverGivenUp => formatter.write_str("given up, unless the other cluster has handed over already"),
-        Happened::TakeoverFailed { reason } => write!(formatter, "the other cluster serves on: {reason}"),
-        Happened::TakeoverFinalized { cluster } => {
+        ChangeEventKind::MigrationPlanned { application, cluster } => arriving(formatter, application, *cluster),
+        ChangeEventKind::MigrationComplete { rows, follows } => arrived(formatter, *rows, *follows),
+        ChangeEventKind::MigrationStopped => formatter.write_str("stopped: what has come stays"),
+        ChangeEventKind::TakeoverPlanned { cluster, left_behind } => takes_over(formatter, *cluster, left_behind),
+        ChangeEventKind::OtherFenced { fence } => {
+            write!(formatter, "the other cluster has stopped at its entry {fence}")
+        }
+        ChangeEventKind::TakenOver { from_index, forced } => taken_over(formatter, *from_index, *forced),
+        ChangeEventKind::TakeoverGivenUp => {
+            formatter.write_str("given up, unless the other cluster has handed over already")
+        }
+        ChangeEventKind::TakeoverFailed { reason } => write!(formatter, "the other cluster serves on: {reason}"),
+        ChangeEventKind::TakeoverFinalized { cluster } => {
             write!(
                 formatter,
                 "finalized: cluster {:016x} cannot take over again",
                 cluster.0
             )
         }
-        Happened::TakeoverReverted { cluster } => {
+        ChangeEventKind::TakeoverReverted { cluster } => {
             write!(formatter, "reverted: cluster {:016x} serves again", cluster.0)
         }
-        other => of_connections(formatter, other),
+        other => write_security_event(formatter, other),
     }
 }
 
 /// Formats the events of security changes.
-fn of_connections(formatter: &mut fmt::Formatter<'_>, what: &Happened) -> fmt::Result {
+fn write_security_event(formatter: &mut fmt::Formatter<'_>, what: &ChangeEventKind) -> fmt::Result {
     let back = |finalized| if finalized { "" } else { "; there is a way back" };
     match what {
-        Happened::SecurityPlanned { what } => write!(formatter, "planned: nodes take {what}"),
-        Happened::SecurityWaits => formatter.write_str("somebody has come again who could not do with it"),
-        Happened::SecuritySwitched {
+        ChangeEventKind::SecurityPlanned { what } => write!(formatter, "planned: nodes take {what}"),
+        ChangeEventKind::SecurityWaits => formatter.write_str("somebody has come again who could not do with it"),
+        ChangeEventKind::SecuritySwitched {
             tls_only: true,
             finalized,
         } => write!(formatter, "switched: nothing but TLS is taken{}", back(*finalized)),
-        Happened::SecuritySwitched { finalized, .. } => write!(formatter, "switched{}", back(*finalized)),
-        Happened::SecurityReverted => formatter.write_str("reverted: connections are secured as before"),
-        Happened::SecurityFinalized => formatter.write_str("finalized: it is here to stay"),
+        ChangeEventKind::SecuritySwitched { finalized, .. } => write!(formatter, "switched{}", back(*finalized)),
+        ChangeEventKind::SecurityReverted => formatter.write_str("reverted: connections are secured as before"),
+        ChangeEventKind::SecurityFinalized => formatter.write_str("finalized: it is here to stay"),
         other => formatter.write_str(other.code()),
     }
 }
@@ -492,7 +500,7 @@ fn planned(formatter: &mut fmt::Formatter<'_>, application: &str, from: Option<V
     }
 }
 
-fn came_out_otherwise(formatter: &mut fmt::Formatter<'_>, sample: Option<&Sample>) -> fmt::Result {
+fn write_difference(formatter: &mut fmt::Formatter<'_>, sample: Option<&Sample>) -> fmt::Result {
     match sample {
         Some(sample) => write!(
             formatter,
@@ -523,19 +531,24 @@ fn switched(formatter: &mut fmt::Formatter<'_>, to: Version, from_index: Index, 
     )
 }
 
-fn raised(formatter: &mut fmt::Formatter<'_>, level: Level, from_index: Index, without: &[Named]) -> fmt::Result {
+fn raised(formatter: &mut fmt::Formatter<'_>, level: Level, from_index: Index, without: &[NamedNode]) -> fmt::Result {
     write!(formatter, "switched: level {level} counts from entry {from_index} on")?;
     match without.is_empty() {
         true => Ok(()),
-        false => write!(formatter, "; without {}", all(without)),
+        false => write!(formatter, "; without {}", join_names(without)),
     }
 }
 
-fn members(formatter: &mut fmt::Formatter<'_>, added: &[Named], removed: &[Named]) -> fmt::Result {
+fn members(formatter: &mut fmt::Formatter<'_>, added: &[NamedNode], removed: &[NamedNode]) -> fmt::Result {
     match (added.is_empty(), removed.is_empty()) {
-        (true, _) => write!(formatter, "planned: without {}", all(removed)),
-        (false, true) => write!(formatter, "planned: with {}", all(added)),
-        (false, false) => write!(formatter, "planned: {} in the place of {}", all(added), all(removed)),
+        (true, _) => write!(formatter, "planned: without {}", join_names(removed)),
+        (false, true) => write!(formatter, "planned: with {}", join_names(added)),
+        (false, false) => write!(
+            formatter,
+            "planned: {} in the place of {}",
+            join_names(added),
+            join_names(removed)
+        ),
     }
 }
 
@@ -577,7 +590,7 @@ fn taken_over(formatter: &mut fmt::Formatter<'_>, from_index: Index, forced: boo
     )
 }
 
-fn taken_back(formatter: &mut fmt::Formatter<'_>, trigger: &Trigger, cause: Option<&RevertCause>) -> fmt::Result {
+fn write_trigger(formatter: &mut fmt::Formatter<'_>, trigger: &Trigger, cause: Option<&RevertCause>) -> fmt::Result {
     match cause {
         Some(cause) => write!(formatter, "{trigger} ({cause}); "),
         None => write!(formatter, "{trigger}; "),
@@ -594,7 +607,7 @@ fn within_entry(formatter: &mut fmt::Formatter<'_>, place: u64) -> fmt::Result {
     }
 }
 
-fn answers_again(formatter: &mut fmt::Formatter<'_>, to: Version, from_index: Index) -> fmt::Result {
+fn write_reverted(formatter: &mut fmt::Formatter<'_>, to: Version, from_index: Index) -> fmt::Result {
     write!(formatter, "reverted: version {to} answers from entry {from_index} on")
 }
 
@@ -627,20 +640,20 @@ impl fmt::Display for Trigger {
 }
 
 /// Joins node names with "and", for use in a sentence.
-pub(super) fn all(nodes: &[Named]) -> String {
+pub(super) fn join_names(nodes: &[NamedNode]) -> String {
     let names: Vec<&str> = nodes.iter().map(|node| node.name.as_str()).collect();
     names.join(" and ")
 }
 
 impl Catalog {
     /// Returns a node with its current name.
-    pub(crate) fn named(&self, node: NodeId) -> Named {
+    pub(crate) fn named(&self, node: NodeId) -> NamedNode {
         let name = self.node_name(node);
-        Named { node, name }
+        NamedNode { node, name }
     }
 
     /// Builds an event in the form that the cluster's level stores.
-    pub(super) fn event(&self, (index, time): (Index, TimeMs), what: Happened, reason: &str) -> ChangeEvent {
+    pub(super) fn event(&self, (index, time): (Index, TimeMs), what: ChangeEventKind, reason: &str) -> ChangeEvent {
         let event = ChangeEvent {
             index,
             time,
@@ -649,17 +662,23 @@ impl Catalog {
         };
         match self.has(Feature::WordlessDigests) {
             true => event,
-            false => Told::of(&event).into(),
+            false => TextEvent::of(&event).into(),
         }
     }
 
     /// Appends an event to a change's history.
-    pub(crate) fn note(&mut self, id: ChangeId, at: (Index, TimeMs), what: Happened) {
-        self.note_with(id, at, what, "");
+    pub(crate) fn record_event(&mut self, id: ChangeId, at: (Index, TimeMs), what: ChangeEventKind) {
+        self.record_event_with_reason(id, at, what, "");
     }
 
     /// Appends an event to a change's history, with the requester's reason.
-    pub(super) fn note_with(&mut self, id: ChangeId, at: (Index, TimeMs), what: Happened, reason: &str) {
+    pub(super) fn record_event_with_reason(
+        &mut self,
+        id: ChangeId,
+        at: (Index, TimeMs),
+        what: ChangeEventKind,
+        reason: &str,
+    ) {
         let event = self.event(at, what, reason);
         if let Some(change) = self.changes.get_mut(&id) {
             change.history.push(event);
@@ -668,16 +687,16 @@ impl Catalog {
 }
 
 /// An event in the level 1 format, which stores only text.
-struct Told {
+struct TextEvent {
     index: Index,
     time: TimeMs,
     text: String,
 }
-record!(Told { index, time, text });
+record!(TextEvent { index, time, text });
 
-impl Told {
-    fn of(event: &ChangeEvent) -> Told {
-        Told {
+impl TextEvent {
+    fn of(event: &ChangeEvent) -> TextEvent {
+        TextEvent {
             index: event.index,
             time: event.time,
             text: event.to_string(),
@@ -685,13 +704,13 @@ impl Told {
     }
 }
 
-impl From<Told> for ChangeEvent {
-    fn from(told: Told) -> ChangeEvent {
-        let Told { index, time, text } = told;
+impl From<TextEvent> for ChangeEvent {
+    fn from(event: TextEvent) -> ChangeEvent {
+        let TextEvent { index, time, text } = event;
         ChangeEvent {
             index,
             time,
-            what: Happened::Told { text },
+            what: ChangeEventKind::Told { text },
             reason: String::new(),
         }
     }
@@ -704,7 +723,7 @@ pub(super) fn encode(history: &[ChangeEvent], level: Level, out: &mut Vec<u8>) {
             put_varint(history.len() as u64, out);
             history.iter().for_each(|event| event.encode(out));
         }
-        false => history.iter().map(Told::of).collect::<Vec<_>>().encode(out),
+        false => history.iter().map(TextEvent::of).collect::<Vec<_>>().encode(out),
     }
 }
 
@@ -715,7 +734,7 @@ pub(super) fn encode(history: &[ChangeEvent], level: Level, out: &mut Vec<u8>) {
 pub(super) fn decode(reader: &mut Reader<'_>, level: Level) -> Result<Vec<ChangeEvent>, Error> {
     match level >= Feature::WordlessDigests.level() {
         true => Codec::decode(reader),
-        false => Ok(Vec::<Told>::decode(reader)?
+        false => Ok(Vec::<TextEvent>::decode(reader)?
             .into_iter()
             .map(ChangeEvent::from)
             .collect()),
@@ -729,8 +748,8 @@ mod tests {
     use super::*;
     use crate::{Break, Failure, FailureCode, Unconverted};
 
-    fn one_of_each() -> Vec<Happened> {
-        let node = Named {
+    fn one_of_each() -> Vec<ChangeEventKind> {
+        let node = NamedNode {
             node: NodeId(2),
             name: "b".into(),
         };
@@ -741,7 +760,7 @@ mod tests {
             command: command.clone(),
             what: "reply:put: 1 → 2".into(),
         };
-        let taken_back = |trigger, cause, place| Happened::TakenBack {
+        let taken_back = |trigger, cause, place| ChangeEventKind::TakenBack {
             trigger,
             cause,
             to: old,
@@ -749,8 +768,8 @@ mod tests {
             place,
         };
         vec![
-            Happened::Told { text: "planned".into() },
-            Happened::Planned {
+            ChangeEventKind::Told { text: "planned".into() },
+            ChangeEventKind::Planned {
                 application: "notes".into(),
                 from: Some(old),
                 to: new,
@@ -767,22 +786,22 @@ mod tests {
                 ],
                 allowed: "nobody reads it".into(),
             },
-            Happened::NodeReady {
+            ChangeEventKind::NodeReady {
                 node: node.clone(),
                 instrumented: Digest([1; 32]),
             },
-            Happened::NodeFailed {
+            ChangeEventKind::NodeFailed {
                 node: node.clone(),
                 reason: "no room".into(),
             },
-            Happened::EveryVoterReady { others: true },
-            Happened::VoterJoined,
-            Happened::GoesOnWithout {
+            ChangeEventKind::EveryVoterReady { others: true },
+            ChangeEventKind::VoterJoined,
+            ChangeEventKind::GoesOnWithout {
                 nodes: vec![node.clone()],
             },
-            Happened::RehearsedUnlike { window: index },
-            Happened::CameOutOtherwise { sample: Some(sample) },
-            Happened::Rehearsed {
+            ChangeEventKind::RehearsedUnlike { window: index },
+            ChangeEventKind::CameOutOtherwise { sample: Some(sample) },
+            ChangeEventKind::Rehearsed {
                 tally: Tally {
                     commands: 9,
                     differed: 2,
@@ -791,7 +810,7 @@ mod tests {
                     thorough: true,
                 },
             },
-            Happened::RowsVerified {
+            ChangeEventKind::RowsVerified {
                 node: node.clone(),
                 tally: RowTally {
                     rows: 3,
@@ -799,18 +818,18 @@ mod tests {
                     first: Some(Unconverted::new(b"k"[..].into(), "no".into())),
                 },
             },
-            Happened::Approved {
+            ChangeEventKind::Approved {
                 rehearsal: true,
                 rows: true,
             },
-            Happened::Switched {
+            ChangeEventKind::Switched {
                 to: new,
                 from_index: index,
                 finalized: true,
             },
-            Happened::Confirmed,
-            Happened::Finalized { to: new },
-            Happened::Reverted {
+            ChangeEventKind::Confirmed,
+            ChangeEventKind::Finalized { to: new },
+            ChangeEventKind::Reverted {
                 to: old,
                 from_index: index,
             },
@@ -836,18 +855,18 @@ mod tests {
                 None,
                 0,
             ),
-            Happened::Aborted,
-            Happened::LevelRaised {
+            ChangeEventKind::Aborted,
+            ChangeEventKind::LevelRaised {
                 level: Level(2),
                 from_index: index,
                 without: vec![node.clone()],
             },
-            Happened::MembersPlanned {
+            ChangeEventKind::MembersPlanned {
                 added: vec![node.clone()],
                 removed: vec![node],
             },
-            Happened::MembersSwitched,
-            Happened::MembersChanged,
+            ChangeEventKind::MembersSwitched,
+            ChangeEventKind::MembersChanged,
         ]
     }
 
@@ -871,7 +890,7 @@ mod tests {
                 .map(|catalog| catalog.event((Index(9), TimeMs(5)), what.clone(), "so it was asked"))
                 .into();
             assert_eq!(told.to_string(), kept.to_string());
-            assert_eq!(told.what, Happened::Told { text: told.to_string() });
+            assert_eq!(told.what, ChangeEventKind::Told { text: told.to_string() });
             assert_eq!(kept.what, what);
             for (event, level) in [(told, Level(1)), (kept.clone(), Level(2))] {
                 let mut bytes = Vec::new();
@@ -884,7 +903,7 @@ mod tests {
 
     #[test]
     fn level_1_encoding_matches_first_release() {
-        let event = catalog(1).event((Index(9), TimeMs(5)), Happened::Aborted, "late");
+        let event = catalog(1).event((Index(9), TimeMs(5)), ChangeEventKind::Aborted, "late");
         let mut bytes = Vec::new();
         encode(&[event], Level(1), &mut bytes);
         let text = b"aborted: nothing has changed (late)";

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{application, members, migration, security, takeover};
 use crate::refusal::refused;
 use crate::{
-    Catalog, Change, ChangeId, ChangeStep, Decision, Guarded, Happened, Index, NodeId, NodeReady, Readiness, Report,
-    Stage, Step, Subject, TimeMs, indexes, limits, moves,
+    Catalog, Change, ChangeEventKind, ChangeId, ChangeStep, Decision, Index, NodeId, NodeReady, Readiness, Report,
+    SafeguardState, Stage, Step, Subject, TimeMs, indexes, limits, moves,
 };
 
 /// Creates the record of a change that the entry at `at` has planned.
@@ -14,7 +14,7 @@ pub(super) fn begin(
     catalog: &mut Catalog,
     at: (Index, TimeMs),
     subject: Subject,
-    (what, reason): (Happened, &str),
+    (what, reason): (ChangeEventKind, &str),
 ) -> ChangeId {
     let id = ChangeId(at.0.0);
     let change = Change {
@@ -44,12 +44,12 @@ pub(crate) fn node_ready(catalog: &mut Catalog, index: Index, time: TimeMs, repo
         return Decision::Done { index };
     }
     let what = match report.readiness.clone() {
-        Readiness::Ready { instrumented } => Happened::NodeReady { node, instrumented },
-        Readiness::Failed { reason } => Happened::NodeFailed { node, reason },
+        Readiness::Ready { instrumented } => ChangeEventKind::NodeReady { node, instrumented },
+        Readiness::Failed { reason } => ChangeEventKind::NodeFailed { node, reason },
     };
     if change.readiness.get(&report.node) != Some(&report.readiness) {
         change.readiness.insert(report.node, report.readiness);
-        catalog.note(report.change, (index, time), what);
+        catalog.record_event(report.change, (index, time), what);
     }
     settle_readiness(catalog, index, time);
     security::settle(catalog, index, time);
@@ -59,7 +59,8 @@ pub(crate) fn node_ready(catalog: &mut Catalog, index: Index, time: TimeMs, repo
 /// Moves upgrades between `Preparing` and `Ready`, after a readiness report or a membership change.
 pub(crate) fn settle_readiness(catalog: &mut Catalog, index: Index, time: TimeMs) {
     let running = catalog.upgrades().filter(|(_, change, _)| !change.stage.is_final());
-    let running: Vec<(ChangeId, BTreeSet<NodeId>)> = running.map(|(id, ..)| (id, catalog.awaited(id))).collect();
+    let running: Vec<(ChangeId, BTreeSet<NodeId>)> =
+        running.map(|(id, ..)| (id, catalog.required_voters(id))).collect();
     for (id, awaited) in running {
         let Some(change) = catalog.changes.get_mut(&id) else {
             continue;
@@ -67,14 +68,14 @@ pub(crate) fn settle_readiness(catalog: &mut Catalog, index: Index, time: TimeMs
         let ready = application::ready_digest(change, &awaited).is_some();
         let others = awaited.len() < catalog.voters.len();
         let (stage, what) = match (change.stage, ready) {
-            (Stage::Preparing, true) => (Stage::Ready, Happened::EveryVoterReady { others }),
-            (Stage::Ready, false) => (Stage::Preparing, Happened::VoterJoined),
+            (Stage::Preparing, true) => (Stage::Ready, ChangeEventKind::EveryVoterReady { others }),
+            (Stage::Ready, false) => (Stage::Preparing, ChangeEventKind::VoterJoined),
             (Stage::Preparing | Stage::Ready, _)
             | (Stage::Switched | Stage::Finalized | Stage::Aborted | Stage::Reverted, _) => continue,
         };
         change.stage = stage;
         let name = change.upgrade().map(|upgrade| upgrade.application.clone());
-        catalog.note(id, (index, time), what);
+        catalog.record_event(id, (index, time), what);
         if let Some(name) = name.filter(|_| stage == Stage::Ready) {
             indexes::settle(catalog, &name, time, indexes::NONE_EMPTY);
         }
@@ -82,42 +83,44 @@ pub(crate) fn settle_readiness(catalog: &mut Catalog, index: Index, time: TimeMs
 }
 
 /// Performs a step of a change, or rejects it.
-pub(crate) fn take_step(catalog: &mut Catalog, index: Index, time: TimeMs, asked: &ChangeStep) -> Decision {
-    let Some(change) = catalog.changes.get(&asked.change) else {
-        return refused("unknown_change", format!("there is no change {}", asked.change));
+pub(crate) fn take_step(catalog: &mut Catalog, index: Index, time: TimeMs, request: &ChangeStep) -> Decision {
+    let Some(change) = catalog.changes.get(&request.change) else {
+        return refused("unknown_change", format!("there is no change {}", request.change));
     };
     let stage = change.stage;
-    let taken = match (asked.step, stage) {
+    let result = match (request.step, stage) {
         // The Raft configuration has not started to change, for example because too few of the new voters are
         // reachable.
         (Step::Abort, Stage::Switched) if members::has_not_begun(catalog, &change.subject) => {
-            members::take(catalog, index, (asked.change, asked.step))
+            members::perform_step(catalog, index, (request.change, request.step))
         }
         (Step::Approve, Stage::Switched) => {
-            let refusal = step_refused(asked, change);
-            moves::partial::approve(catalog, asked.change).ok_or(refusal)
+            let refusal = step_refused(request, change);
+            moves::partial::approve(catalog, request.change).ok_or(refusal)
         }
         (Step::Switch | Step::Abort | Step::Approve, Stage::Preparing | Stage::Ready)
         | (Step::Finalize | Step::Revert | Step::Confirm, Stage::Switched) => match &change.subject {
-            Subject::Application(_) => application::take(catalog, (index, time), (asked.change, asked.step)),
-            Subject::Members(_) if stage != Stage::Switched => {
-                members::take(catalog, index, (asked.change, asked.step))
+            Subject::Application(_) => {
+                application::perform_step(catalog, (index, time), (request.change, request.step))
             }
-            Subject::Migration(_) => migration::take(catalog, asked.change, asked.step),
-            Subject::Takeover(_) => takeover::take(catalog, asked.change, asked.step),
-            Subject::Security(_) => security::take(catalog, index, (asked.change, asked.step)),
+            Subject::Members(_) if stage != Stage::Switched => {
+                members::perform_step(catalog, index, (request.change, request.step))
+            }
+            Subject::Migration(_) => migration::perform_step(catalog, request.change, request.step),
+            Subject::Takeover(_) => takeover::perform_step(catalog, request.change, request.step),
+            Subject::Security(_) => security::perform_step(catalog, index, (request.change, request.step)),
             // The Raft configuration is already changing, and that must run to completion.
-            Subject::Members(_) => Err(step_refused(asked, change)),
+            Subject::Members(_) => Err(step_refused(request, change)),
             // A level raise is complete with its only entry.
-            Subject::Level(_) => Err(step_refused(asked, change)),
+            Subject::Level(_) => Err(step_refused(request, change)),
         },
         (Step::Switch | Step::Finalize | Step::Revert | Step::Abort | Step::Confirm | Step::Approve, _) => {
-            Err(step_refused(asked, change))
+            Err(step_refused(request, change))
         }
     };
-    match taken {
+    match result {
         Ok(what) => {
-            catalog.note_with(asked.change, (index, time), what, &asked.reason);
+            catalog.record_event_with_reason(request.change, (index, time), what, &request.reason);
             // Dropping a node that never joined the Raft group produces no configuration entry, so complete the change
             // now.
             members::settle(catalog, (index, time));
@@ -127,9 +130,9 @@ pub(crate) fn take_step(catalog: &mut Catalog, index: Index, time: TimeMs, asked
     }
 }
 
-fn step_refused(asked: &ChangeStep, change: &Change) -> Decision {
+fn step_refused(request: &ChangeStep, change: &Change) -> Decision {
     // This text follows "which is STAGE:" in the message.
-    let why = match (asked.step, change.stage) {
+    let why = match (request.step, change.stage) {
         (_, Stage::Switched) if matches!(change.subject, Subject::Members(_)) => {
             "the voters change, and that comes to its end"
         }
@@ -144,7 +147,7 @@ fn step_refused(asked: &ChangeStep, change: &Change) -> Decision {
             "it takes no step any more"
         }
     };
-    let word = match asked.step {
+    let word = match request.step {
         Step::Switch => "switch",
         Step::Finalize => "finalize",
         Step::Revert => "revert",
@@ -156,16 +159,16 @@ fn step_refused(asked: &ChangeStep, change: &Change) -> Decision {
         "step_refused",
         format!(
             "cannot {word} change {}, which is {}: {why}",
-            asked.change,
+            request.change,
             change.stage.name()
         ),
     )
 }
 
-pub(super) fn confirm(catalog: &mut Catalog, id: ChangeId) -> Result<Happened, Decision> {
+pub(super) fn confirm(catalog: &mut Catalog, id: ChangeId) -> Result<ChangeEventKind, Decision> {
     let waiting = catalog.guarded.get_mut(&id).and_then(|guarded| guarded.deadline.take());
     match waiting {
-        Some(_) => Ok(Happened::Confirmed),
+        Some(_) => Ok(ChangeEventKind::Confirmed),
         None => Err(refused(
             "step_refused",
             format!("change {id} waits for nobody to confirm it: finalize it, or leave it as it is"),
@@ -175,7 +178,7 @@ pub(super) fn confirm(catalog: &mut Catalog, id: ChangeId) -> Result<Happened, D
 
 /// Returns the changes whose confirmation deadline has passed at `time`.
 pub(crate) fn overdue(catalog: &Catalog, time: TimeMs) -> Vec<ChangeId> {
-    let overdue = |guarded: &Guarded| guarded.deadline.is_some_and(|deadline| deadline <= time);
+    let overdue = |guarded: &SafeguardState| guarded.deadline.is_some_and(|deadline| deadline <= time);
     let ids = catalog.guarded.iter().filter(|(_, guarded)| overdue(guarded));
     ids.map(|(id, _)| *id).collect()
 }

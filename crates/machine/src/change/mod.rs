@@ -14,26 +14,26 @@ pub(crate) mod security;
 pub(crate) mod takeover;
 
 pub use application::rehearsal::next_window;
-pub(crate) use application::rehearsal::{open_window, rehearsed};
+pub(crate) use application::rehearsal::{open_window, record_findings};
 pub use application::verification::next_verification;
-pub(crate) use application::verification::{assign, verified};
-pub use application::{Check, Preview, Report, StepAhead, Verdict, dropped, next_without, preview, tables_dropped};
-pub(crate) use application::{force, go_on_without, plan_application, plan_guarded, revert_by_itself, under_way};
-pub use blocker::{Awaited, Blocker};
-pub use history::{ChangeEvent, Happened, Named, Trigger};
+pub(crate) use application::verification::{assign, record_verification};
+pub use application::{Check, Preview, PreviewStep, Report, Verdict, dropped, next_without, preview, tables_dropped};
+pub(crate) use application::{change_running, force, go_on_without, plan_application, plan_guarded, revert_on_trigger};
+pub use blocker::{Blocker, BlockerKind};
+pub use history::{ChangeEvent, ChangeEventKind, NamedNode, Trigger};
 pub(crate) use level::raise;
 pub use level::{NextLevel, Raise, next_level};
 pub use lifecycle::report;
 pub(crate) use lifecycle::{node_ready, overdue, settle_readiness, take_step};
 pub use members::{
-    Beside, Caution, MemberCatalog, MemberNote, MemberNotes, Newcomer, NoteMember, Outlook, OutlookStep, PlanMembers,
-    Recover, Recovered, Roster, UNNAMED, Way, When, check_members, may_fail,
+    Caution, FaultTolerance, FaultTolerancePhase, MemberAttributes, MemberCatalog, MemberNote, MembershipOptions,
+    Newcomer, NoteMember, PlanMembers, Recover, Recovered, Roster, UNNAMED, Way, When, check_members, may_fail,
 };
 pub use migration::{
-    ArrivalAhead, Arrived, ArrivedEvent, ArrivedEvents, ArrivedRow, Migration, MigrationTable, PlanMigration,
-    SteerMigration, TakeEvents, TakeRows,
+    ControlMigration, ImportEvents, ImportRows, ImportedEvent, ImportedRow, Migration, MigrationTable, PendingImport,
+    PlanMigration, StreamProgress, TableProgress,
 };
 pub use record::{Change, Stage, Subject, Upgrade};
 pub(crate) use record::{decode_others, decode_upgrades, encode_others, encode_upgrades};
-pub use security::{PlanSecurity, Securing, Security};
-pub use takeover::{ActiveConfig, CarriedRow, PlanTakeover, StepTakeover, Takeover, TakeoverStep};
+pub use security::{PlanSecurity, Security, SecurityChange};
+pub use takeover::{ActiveConfig, ClientStateRow, PlanTakeover, StepTakeover, Takeover, TakeoverStep};

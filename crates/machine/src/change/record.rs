@@ -6,8 +6,8 @@ use std::fmt;
 use super::history::{self, ChangeEvent};
 use crate::codec::{Codec, Error, Reader, put_varint};
 use crate::{
-    Catalog, ChangeId, Index, Level, Migration, NodeId, Raise, Readiness, Roster, Securing, TableId, Takeover, Version,
-    numbered,
+    Catalog, ChangeId, Index, Level, Migration, NodeId, Raise, Readiness, Roster, SecurityChange, TableId, Takeover,
+    Version, numbered,
 };
 
 /// A planned change and its state.
@@ -39,7 +39,7 @@ pub enum Subject {
     /// A takeover of another cluster's clients. Requires level 2.
     Takeover(Takeover),
     /// A change of connection security. Requires level 2.
-    Security(Securing),
+    Security(SecurityChange),
 }
 
 impl Subject {

@@ -13,8 +13,8 @@ use super::lifecycle;
 use crate::codec::Codec;
 use crate::refusal::refused;
 use crate::{
-    Awaited, Blocker, Catalog, Change, ChangeId, Decision, Digest, Happened, Index, Readiness, Report, Stage, Step,
-    Subject, TimeMs, limits, record,
+    Blocker, BlockerKind, Catalog, Change, ChangeEventKind, ChangeId, Decision, Digest, Index, Readiness, Report,
+    Stage, Step, Subject, TimeMs, limits, record,
 };
 
 /// The connection security settings that apply to all nodes.
@@ -50,7 +50,7 @@ impl PlanSecurity {
 
 /// A change of connection security.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Securing {
+pub struct SecurityChange {
     /// The previous settings.
     pub before: Security,
     /// The new settings.
@@ -58,15 +58,15 @@ pub struct Securing {
     /// Whether to finalize automatically at the switch.
     pub finalize: bool,
 }
-record!(Securing {
+record!(SecurityChange {
     before,
     after,
     finalize
 });
 
-impl std::fmt::Display for Securing {
+impl std::fmt::Display for SecurityChange {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let Securing { before, after, .. } = self;
+        let SecurityChange { before, after, .. } = self;
         let new = after.trusted.keys().filter(|known| !before.trusted.contains_key(known));
         let gone = after.distrusted.difference(&before.distrusted);
         let mut parts = Vec::new();
@@ -84,7 +84,7 @@ impl std::fmt::Display for Securing {
 impl Catalog {
     /// Returns the running security change, if any.
     #[must_use]
-    pub fn securing(&self) -> Option<(ChangeId, &Change, &Securing)> {
+    pub fn security_change(&self) -> Option<(ChangeId, &Change, &SecurityChange)> {
         self.changes.iter().find_map(|(id, change)| match &change.subject {
             Subject::Security(securing) if !change.stage.is_final() => Some((*id, change, securing)),
             _ => None,
@@ -99,14 +99,14 @@ pub(crate) fn plan(catalog: &mut Catalog, at: (Index, TimeMs), plan: PlanSecurit
     if security == before {
         return refused("security_invalid", PlanSecurity::UNCHANGED);
     }
-    if let Some((id, change, _)) = catalog.securing() {
-        let why = match change.stage {
+    if let Some((id, change, _)) = catalog.security_change() {
+        let message = match change.stage {
             Stage::Switched => {
                 format!("change {id} can still be taken back: finalize it first (seachange change finalize {id})")
             }
             _ => format!("change {id} is under way: wait for it, or abort it"),
         };
-        return refused("change_running", why);
+        return refused("change_running", message);
     }
     let bytes = security.to_bytes().len();
     if bytes > limits::SECURITY_BYTES_MAX {
@@ -116,12 +116,12 @@ pub(crate) fn plan(catalog: &mut Catalog, at: (Index, TimeMs), plan: PlanSecurit
             format!("the authorities take {bytes} bytes, and {most} are the most"),
         );
     }
-    let securing = Securing {
+    let securing = SecurityChange {
         before,
         after: security,
         finalize,
     };
-    let what = Happened::SecurityPlanned {
+    let what = ChangeEventKind::SecurityPlanned {
         what: securing.to_string(),
     };
     Decision::Planned(lifecycle::begin(catalog, at, Subject::Security(securing), (what, "")))
@@ -129,30 +129,30 @@ pub(crate) fn plan(catalog: &mut Catalog, at: (Index, TimeMs), plan: PlanSecurit
 
 /// Moves the running security change between `Preparing` and `Ready`.
 pub(super) fn settle(catalog: &mut Catalog, index: Index, time: TimeMs) {
-    let Some((id, change, _)) = catalog.securing() else {
+    let Some((id, change, _)) = catalog.security_change() else {
         return;
     };
-    let is_ready = waits_for(catalog, id, change).is_empty();
+    let is_ready = unready_voters(catalog, id, change).is_empty();
     let (stage, what) = match (change.stage, is_ready) {
-        (Stage::Preparing, true) => (Stage::Ready, Happened::EveryVoterReady { others: false }),
-        (Stage::Ready, false) => (Stage::Preparing, Happened::SecurityWaits),
+        (Stage::Preparing, true) => (Stage::Ready, ChangeEventKind::EveryVoterReady { others: false }),
+        (Stage::Ready, false) => (Stage::Preparing, ChangeEventKind::SecurityWaits),
         _ => return,
     };
     if let Some(change) = catalog.changes.get_mut(&id) {
         change.stage = stage;
     }
-    catalog.note(id, (index, time), what);
+    catalog.record_event(id, (index, time), what);
 }
 
-fn waits_for(catalog: &Catalog, id: ChangeId, change: &Change) -> Vec<Blocker> {
+fn unready_voters(catalog: &Catalog, id: ChangeId, change: &Change) -> Vec<Blocker> {
     let since = change.history.last().map_or(TimeMs(0), |event| event.time);
-    let waits = catalog.awaited(id).into_iter().filter_map(|node| {
+    let waits = catalog.required_voters(id).into_iter().filter_map(|node| {
         let reason = match change.readiness.get(&node) {
             Some(Readiness::Ready { .. }) => return None,
             Some(Readiness::Failed { reason }) => reason.clone(),
             None => String::new(),
         };
-        let what = Awaited::Secured {
+        let what = BlockerKind::Secured {
             node: catalog.named(node),
             reason,
         };
@@ -166,7 +166,7 @@ fn waits_for(catalog: &Catalog, id: ChangeId, change: &Change) -> Vec<Blocker> {
 pub(super) fn report(catalog: &Catalog, id: ChangeId, change: &Change) -> Report {
     match change.stage {
         Stage::Preparing | Stage::Ready => {
-            let blockers = waits_for(catalog, id, change);
+            let blockers = unready_voters(catalog, id, change);
             let due = (blockers.is_empty() && change.stage == Stage::Ready).then_some(Step::Switch);
             Report { blockers, due }
         }
@@ -175,22 +175,26 @@ pub(super) fn report(catalog: &Catalog, id: ChangeId, change: &Change) -> Report
 }
 
 /// Performs a step that the change's stage allows.
-pub(super) fn take(catalog: &mut Catalog, index: Index, (id, step): (ChangeId, Step)) -> Result<Happened, Decision> {
+pub(super) fn perform_step(
+    catalog: &mut Catalog,
+    index: Index,
+    (id, step): (ChangeId, Step),
+) -> Result<ChangeEventKind, Decision> {
     let unknown = || refused("unknown_change", format!("there is no change {id}"));
     let change = catalog.changes.get(&id).ok_or_else(unknown)?;
     let Subject::Security(securing) = &change.subject else {
         return Err(unknown());
     };
-    let Securing {
+    let SecurityChange {
         before,
         after,
         finalize,
     } = securing.clone();
     match step {
         Step::Switch => {
-            if let Some(blocker) = waits_for(catalog, id, change).first() {
-                let why = format!("change {id} cannot switch: {}", blocker.what);
-                return Err(refused("change_blocked", why));
+            if let Some(blocker) = unready_voters(catalog, id, change).first() {
+                let message = format!("change {id} cannot switch: {}", blocker.what);
+                return Err(refused("change_blocked", message));
             }
             let what = after.tls_only;
             catalog.cluster.security = after;
@@ -199,7 +203,7 @@ pub(super) fn take(catalog: &mut Catalog, index: Index, (id, step): (ChangeId, S
             }
             let stage = if finalize { Stage::Finalized } else { Stage::Switched };
             lifecycle::end(catalog, id, stage);
-            Ok(Happened::SecuritySwitched {
+            Ok(ChangeEventKind::SecuritySwitched {
                 tls_only: what,
                 finalized: finalize,
             })
@@ -207,15 +211,15 @@ pub(super) fn take(catalog: &mut Catalog, index: Index, (id, step): (ChangeId, S
         Step::Revert => {
             catalog.cluster.security = before;
             lifecycle::end(catalog, id, Stage::Reverted);
-            Ok(Happened::SecurityReverted)
+            Ok(ChangeEventKind::SecurityReverted)
         }
         Step::Finalize => {
             lifecycle::end(catalog, id, Stage::Finalized);
-            Ok(Happened::SecurityFinalized)
+            Ok(ChangeEventKind::SecurityFinalized)
         }
         Step::Abort => {
             lifecycle::end(catalog, id, Stage::Aborted);
-            Ok(Happened::Aborted)
+            Ok(ChangeEventKind::Aborted)
         }
         Step::Confirm | Step::Approve => Err(refused(
             "step_refused",

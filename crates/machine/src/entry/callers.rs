@@ -29,9 +29,9 @@ impl Codec for RequestsBy {
 
 /// A request that is encoded together with its caller, for forwarding between nodes.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct CalledRequest(pub Request);
+pub struct RequestWithCaller(pub Request);
 
-impl Codec for CalledRequest {
+impl Codec for RequestWithCaller {
     fn encode(&self, out: &mut Vec<u8>) {
         self.0.encode(out);
         self.0.caller.is_some().encode(out);
@@ -43,17 +43,17 @@ impl Codec for CalledRequest {
         let request = Request::decode(reader)?;
         let caller: Option<Caller> = Codec::decode(reader)?;
         let caller = caller.map(Arc::new);
-        Ok(CalledRequest(Request { caller, ..request }))
+        Ok(RequestWithCaller(Request { caller, ..request }))
     }
 }
 
 /// Appends the list of distinct callers, followed by each request's 1-based index into that list. An anonymous request
 /// has index 0.
 pub(super) fn put<'a>(callers: impl Iterator<Item = Option<&'a Arc<Caller>>> + Clone, out: &mut Vec<u8>) {
-    let mut places = BTreeMap::new();
+    let mut positions = BTreeMap::new();
     let mut listed = Vec::new();
     for caller in callers.clone().flatten() {
-        places.entry(caller).or_insert_with(|| {
+        positions.entry(caller).or_insert_with(|| {
             listed.push(caller);
             listed.len() as u64
         });
@@ -61,7 +61,7 @@ pub(super) fn put<'a>(callers: impl Iterator<Item = Option<&'a Arc<Caller>>> + C
     put_varint(listed.len() as u64, out);
     listed.iter().for_each(|caller| caller.encode(out));
     for caller in callers {
-        put_varint(caller.map_or(0, |caller| places[caller]), out);
+        put_varint(caller.map_or(0, |caller| positions[caller]), out);
     }
 }
 
@@ -70,11 +70,11 @@ pub(super) fn read(reader: &mut Reader<'_>, count: usize) -> Result<Vec<Option<A
     let listed: Vec<Caller> = Codec::decode(reader)?;
     let listed: Vec<Arc<Caller>> = listed.into_iter().map(Arc::new).collect();
     let one = |reader: &mut Reader<'_>| {
-        let place = usize::try_from(reader.varint()?).unwrap_or(usize::MAX);
-        let Some(place) = place.checked_sub(1) else {
+        let position = usize::try_from(reader.varint()?).unwrap_or(usize::MAX);
+        let Some(position) = position.checked_sub(1) else {
             return Ok(None);
         };
-        let caller = listed.get(place).cloned();
+        let caller = listed.get(position).cloned();
         caller
             .map(Some)
             .ok_or_else(|| reader.invalid("a request is of a caller that is not listed"))

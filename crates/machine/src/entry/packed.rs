@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::{Claim, ENTRY_FORMAT, Entry, Request, callers};
+use super::{ENTRY_FORMAT, Entry, IdempotencyKey, Request, callers};
 use crate::codec::{Codec, Error, Reader, put_varint};
 use crate::{Caller, TimeMs};
 
@@ -54,8 +54,8 @@ impl From<&[Request]> for PackedRequests {
         for request in requests {
             request.encode(&mut out);
         }
-        let are_called = requests.iter().any(|request| request.caller.is_some());
-        let callers = requests.iter().filter(|_| are_called);
+        let has_callers = requests.iter().any(|request| request.caller.is_some());
+        let callers = requests.iter().filter(|_| has_callers);
         PackedRequests {
             count: requests.len(),
             bytes: out.into(),
@@ -72,16 +72,16 @@ pub fn pack<'a>(time: TimeMs, requests: impl Iterator<Item = &'a PackedRequests>
         bytes += packed.bytes();
         count += packed.count();
     }
-    let are_called = requests.clone().any(|packed| !packed.callers.is_empty());
+    let has_callers = requests.clone().any(|packed| !packed.callers.is_empty());
     let mut out = Vec::with_capacity(bytes + 32);
     out.push(ENTRY_FORMAT);
-    put_varint(if are_called { REQUESTS_BY } else { REQUESTS }, &mut out);
+    put_varint(if has_callers { REQUESTS_BY } else { REQUESTS }, &mut out);
     time.encode(&mut out);
     put_varint(count as u64, &mut out);
     for packed in requests.clone() {
         out.extend_from_slice(&packed.bytes);
     }
-    if are_called {
+    if has_callers {
         callers::put(requests.flat_map(PackedRequests::callers), &mut out);
     }
     out
@@ -104,7 +104,7 @@ pub(crate) struct Head {
     pub time: TimeMs,
     pub count: usize,
     /// Whether the requests are followed by their callers.
-    are_called: bool,
+    has_callers: bool,
 }
 
 impl Head {
@@ -121,7 +121,7 @@ impl Head {
         Ok(Some(Head {
             time: TimeMs::decode(reader)?,
             count: reader.count()?,
-            are_called,
+            has_callers: are_called,
         }))
     }
 
@@ -131,7 +131,7 @@ impl Head {
         for _ in 0..self.count {
             requests.push(RequestView::read(reader)?);
         }
-        if self.are_called {
+        if self.has_callers {
             let callers = callers::read(reader, self.count)?;
             for (request, caller) in requests.iter_mut().zip(callers) {
                 request.caller = caller;
@@ -147,7 +147,7 @@ pub struct RequestView<'a> {
     /// See [`Request::caller`].
     pub caller: Option<Arc<Caller>>,
     /// See [`Request::claim`].
-    pub claim: Option<Claim>,
+    pub claim: Option<IdempotencyKey>,
     /// See [`Request::application`].
     pub application: &'a str,
     /// See [`Request::command`].
@@ -177,7 +177,7 @@ impl<'a> RequestView<'a> {
 
     /// Returns whether `payload` is an entry that contains requests.
     #[must_use]
-    pub fn is_of(payload: &[u8]) -> bool {
+    pub fn is_request_entry(payload: &[u8]) -> bool {
         matches!(Head::read(&mut Reader::new(payload)), Ok(Some(_)))
     }
 

@@ -5,11 +5,12 @@ use proptest::prelude::*;
 use super::*;
 use crate::codec::{Codec, Reader};
 use crate::{
-    ArrivedEvent, ArrivedRow, Asker, AssignVerification, CarriedRow, ChangeAccess, ChangeSetting, ConvertRows,
-    DropIndex, DropModule, FillIndex, FillTable, Findings, HandOver, HandoverStep, LetGo, MemberNote, MigrationTable,
-    NoteMember, Offset, OpenWindow, PlanMembers, PlanMigration, PlanSecurity, PlanTakeover, PurgeTable, Recover,
-    Rehearsed, Sample, Security, Setting, Shape, SkipEntry, SteerConversion, SteerMigration, StepTakeover, SwitchFeed,
-    TableId, TakeEvents, TakeRows, TakeoverStep, Unconverted, Verified, VerifiedRows, Version,
+    AssignVerification, ChangeAccess, ChangeSetting, ClientStateRow, ControlConversion, ControlMigration, ConvertRows,
+    DropIndex, DropModule, FillIndex, FillTable, Findings, HandOver, HandoverStep, ImportEvents, ImportRows,
+    ImportedEvent, ImportedRow, MemberNote, MigrationTable, NoteMember, Offset, OpenWindow, PlanMembers, PlanMigration,
+    PlanSecurity, PlanTakeover, PurgeTable, Recover, Requester, RetireVersion, Sample, Security, Setting, Shape,
+    SkipEntry, StepTakeover, SwitchFeed, TableId, TakeoverStep, Unconverted, VerificationReport, VerifiedRows, Version,
+    WindowReport,
 };
 
 fn request() -> impl Strategy<Value = Request> {
@@ -23,7 +24,7 @@ fn request() -> impl Strategy<Value = Request> {
     )
         .prop_map(|(claim, application, command, version, payload)| Request {
             caller: None,
-            claim: claim.map(|(session, sequence, settled)| Claim {
+            claim: claim.map(|(session, sequence, settled)| IdempotencyKey {
                 session: SessionId(session),
                 sequence: Sequence(sequence),
                 settled: Sequence(settled),
@@ -35,7 +36,7 @@ fn request() -> impl Strategy<Value = Request> {
         })
 }
 
-fn called() -> Request {
+fn authenticated_request() -> Request {
     Request {
         caller: Some(Arc::new(Caller::named("ada"))),
         claim: None,
@@ -137,8 +138,8 @@ pub(crate) fn one_of_each() -> Vec<Body> {
     let of_kafka = crate::kafka::samples::entries();
     [
         all,
-        of_late(node),
-        of_later_still(node),
+        of_upgrades(node),
+        of_administration(node),
         of_tables(),
         of_takeovers(),
         of_kafka,
@@ -155,7 +156,7 @@ fn of_level_3() -> Vec<Body> {
     })]
 }
 
-fn of_late(node: NodeId) -> Vec<Body> {
+fn of_upgrades(node: NodeId) -> Vec<Body> {
     vec![
         Body::PlanGuarded(plan_guarded()),
         Body::RemoveApplication(RemoveApplication {
@@ -178,7 +179,7 @@ fn of_late(node: NodeId) -> Vec<Body> {
             after: Bytes::from_static(b"ada"),
             rows: 100,
         }),
-        Body::SteerConversion(SteerConversion {
+        Body::SteerConversion(ControlConversion {
             application: "ledger".into(),
             paused: Some(true),
             rate: None,
@@ -187,7 +188,7 @@ fn of_late(node: NodeId) -> Vec<Body> {
             change: ChangeId(80),
             nodes: [node].into(),
         }),
-        Body::Verified(Verified {
+        Body::Verified(VerificationReport {
             node,
             change: ChangeId(80),
             rows: VerifiedRows {
@@ -203,7 +204,7 @@ fn of_late(node: NodeId) -> Vec<Body> {
     ]
 }
 
-fn of_later_still(node: NodeId) -> Vec<Body> {
+fn of_administration(node: NodeId) -> Vec<Body> {
     vec![
         Body::SkipEntry(SkipEntry {
             entry: Index(70),
@@ -214,7 +215,7 @@ fn of_later_still(node: NodeId) -> Vec<Body> {
             consumer: "audit".into(),
             version: Some(1),
         }),
-        Body::LetGo(LetGo {
+        Body::LetGo(RetireVersion {
             application: "ledger".into(),
             version: Version(2),
         }),
@@ -300,11 +301,11 @@ fn of_tables() -> Vec<Body> {
             rate: 10_000,
             deadline: Some(TimeMs(9)),
         }),
-        Body::TakeRows(TakeRows {
+        Body::TakeRows(ImportRows {
             change: ChangeId(80),
             table: 0,
             after: "r1".into(),
-            rows: vec![ArrivedRow {
+            rows: vec![ImportedRow {
                 cursor: "r2".into(),
                 key: Bytes::from_static(b"ada"),
                 shape: Shape(1),
@@ -314,23 +315,23 @@ fn of_tables() -> Vec<Body> {
             next: "c3".into(),
             reached: Some(Index(70)),
         }),
-        Body::SteerMigration(SteerMigration {
+        Body::SteerMigration(ControlMigration {
             change: ChangeId(80),
             paused: Some(false),
             rate: None,
             skip: true,
-            trouble: None,
+            source_error: None,
         }),
     ]
 }
 
 fn of_takeovers() -> Vec<Body> {
     vec![
-        Body::TakeEvents(TakeEvents {
+        Body::TakeEvents(ImportEvents {
             change: ChangeId(80),
             stream: 0,
             from: Offset(7),
-            events: vec![ArrivedEvent {
+            events: vec![ImportedEvent {
                 time: TimeMs(9),
                 key: None,
                 value: Bytes::from_static(b"{}"),
@@ -358,15 +359,15 @@ fn of_takeovers() -> Vec<Body> {
                 time: TimeMs(7),
                 predecessors: [ClusterId(3)].into(),
                 after: Bytes::new(),
-                rows: vec![CarriedRow {
+                rows: vec![ClientStateRow {
                     key: Bytes::from_static(b"\x01"),
                     value: Bytes::from_static(b"{}"),
                 }],
                 all: false,
             },
         }),
-        Body::RequestsBy(RequestsBy(vec![called()])),
-        Body::OpenSession.asked_by(Asker {
+        Body::RequestsBy(RequestsBy(vec![authenticated_request()])),
+        Body::OpenSession.requested_by(Requester {
             caller: Some(Caller::named("ada")),
             from: "127.0.0.1:5".into(),
         }),
@@ -385,14 +386,14 @@ fn of_takeovers() -> Vec<Body> {
     ]
 }
 
-fn rehearsed(node: NodeId) -> Rehearsed {
+fn rehearsed(node: NodeId) -> WindowReport {
     let sample = Sample {
         index: Index(90),
         place: 3,
         command: "transfer".into(),
         what: "otherwise".into(),
     };
-    Rehearsed {
+    WindowReport {
         node,
         change: ChangeId(80),
         window: Index(82),
@@ -472,7 +473,7 @@ proptest! {
             caller: (who > 0).then(|| Arc::new(Caller::named(format!("{who}")))),
             ..request
         });
-        let requests: Vec<Request> = called.chain([self::called()]).collect();
+        let requests: Vec<Request> = called.chain([self::authenticated_request()]).collect();
         let packed: Vec<PackedRequests> = requests.chunks(together).map(PackedRequests::from).collect();
         let bytes = pack(TimeMs(1), packed.iter());
         let entry = Entry { time: TimeMs(1), body: Body::RequestsBy(RequestsBy(requests.clone())) };

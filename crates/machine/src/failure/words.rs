@@ -5,14 +5,17 @@
 
 use std::fmt::{Display, Formatter, Result};
 
-use super::{Cause, FailedUpcast, Failure, Given, Misdeed, NoDocument, NoRow, Oversize, UnconvertedRow, UnmovedRow};
+use super::{
+    Cause, ConversionFailure, FailedUpcast, Failure, HostArgument, InvalidHostCall, Oversize, TransformFailure,
+    UnconvertedRow, UnmovedRow,
+};
 use crate::{ChangeId, Removed, access, limits};
 
 impl Display for Failure {
     fn fmt(&self, formatter: &mut Formatter<'_>) -> Result {
         match self {
-            Failure::Told { text, .. } => formatter.write_str(text),
-            Failure::Known(cause) => cause.fmt(formatter),
+            Failure::Message { text, .. } => formatter.write_str(text),
+            Failure::Structured(cause) => cause.fmt(formatter),
         }
     }
 }
@@ -37,7 +40,7 @@ impl Display for Cause {
                 application,
                 version,
                 command,
-                asked,
+                requested: asked,
                 taken,
             } => write!(
                 formatter,
@@ -62,11 +65,11 @@ impl Display for Cause {
                 "entry {index} was skipped by the decision in entry {by}, because this program failed at it: nothing of it was done{}",
                 in_brackets(reason)
             ),
-            Cause::UnnamedTable { name } => write!(
+            Cause::UndeclaredTable { name } => write!(
                 formatter,
                 "the application asked for table {name:?}, which its manifest does not name"
             ),
-            Cause::UnnamedStream { name } => write!(
+            Cause::UndeclaredStream { name } => write!(
                 formatter,
                 "the application emitted to stream {name:?}, which its manifest does not name"
             ),
@@ -75,13 +78,13 @@ impl Display for Cause {
             Cause::Unconverted { row } => row.fmt(formatter),
             Cause::Unmoved { row } => row.fmt(formatter),
             Cause::TooLarge { what } => what.fmt(formatter),
-            Cause::UnreadBounds { index } => unread_bounds(formatter, index),
-            Cause::UnreadTimer => formatter.write_str(
+            Cause::InvalidBounds { index } => unread_bounds(formatter, index),
+            Cause::InvalidTimer => formatter.write_str(
                 "the application gave a timer that cannot be understood: it is a JSON object with `at_ms`, `command` and `payload`",
             ),
             Cause::Arriving { application, change } => arriving(formatter, application, *change),
-            Cause::Denied { name, wish } => formatter.write_str(&access::denied(name, wish)),
-            Cause::Misdeed { done } => {
+            Cause::Denied { name, action: wish } => formatter.write_str(&access::denied(name, wish)),
+            Cause::InvalidHostCall { done } => {
                 write!(formatter, "the application asked the host for what it may not: {done}")
             }
         }
@@ -183,7 +186,7 @@ impl Display for Oversize {
                     limits::EFFECTS_BYTES_MAX
                 )
             }
-            Oversize::Answer { bytes } => write!(
+            Oversize::Reply { bytes } => write!(
                 formatter,
                 "the application's answer has {bytes} bytes and the limit is {}: answer with less, or in parts",
                 limits::COMMAND_BYTES_MAX
@@ -192,50 +195,50 @@ impl Display for Oversize {
     }
 }
 
-impl Display for NoDocument {
+impl Display for TransformFailure {
     fn fmt(&self, formatter: &mut Formatter<'_>) -> Result {
         match self {
-            NoDocument::Said { text } => formatter.write_str(text),
-            NoDocument::NoTransform { application } => {
+            TransformFailure::Message { text } => formatter.write_str(text),
+            TransformFailure::NoTransform { application } => {
                 write!(formatter, "there is no application {application} to run it")
             }
-            NoDocument::TooLarge { bytes } => {
+            TransformFailure::TooLarge { bytes } => {
                 write!(
                     formatter,
                     "it makes {bytes} bytes: {} are the most",
                     limits::COMMAND_BYTES_MAX
                 )
             }
-            NoDocument::OutOfFuel => {
+            TransformFailure::OutOfFuel => {
                 formatter.write_str("it used up its fuel: it loops, or the document is too large for it")
             }
-            NoDocument::TooDeep => formatter.write_str("its calls went too deep"),
-            NoDocument::Trapped => formatter.write_str("it trapped: it used up its memory, most likely"),
+            TransformFailure::TooDeep => formatter.write_str("its calls went too deep"),
+            TransformFailure::Trapped => formatter.write_str("it trapped: it used up its memory, most likely"),
         }
     }
 }
 
-impl Display for NoRow {
+impl Display for ConversionFailure {
     fn fmt(&self, formatter: &mut Formatter<'_>) -> Result {
         match self {
-            NoRow::Said { text } => formatter.write_str(text),
-            NoRow::NoConverter => formatter.write_str("no version at hand converts between the two"),
-            NoRow::TooLarge => formatter.write_str("the result is too large"),
-            NoRow::Trapped { version } => write!(formatter, "version {version} trapped on it"),
+            ConversionFailure::Message { text } => formatter.write_str(text),
+            ConversionFailure::NoConverter => formatter.write_str("no version at hand converts between the two"),
+            ConversionFailure::TooLarge => formatter.write_str("the result is too large"),
+            ConversionFailure::Trapped { version } => write!(formatter, "version {version} trapped on it"),
         }
     }
 }
 
-impl Display for Misdeed {
+impl Display for InvalidHostCall {
     fn fmt(&self, formatter: &mut Formatter<'_>) -> Result {
         match self {
-            Misdeed::NotText { what } => {
+            InvalidHostCall::NotUtf8 { what } => {
                 write!(
                     formatter,
                     "{what} that it gave is not UTF-8: give a name of the manifest"
                 )
             }
-            Misdeed::Outside {
+            InvalidHostCall::OutOfBounds {
                 what,
                 pointer,
                 length,
@@ -244,26 +247,26 @@ impl Display for Misdeed {
                 formatter,
                 "{what} that it gave lies at {pointer} with {length} bytes, outside its memory of {memory} bytes"
             ),
-            Misdeed::TooEarly => formatter.write_str(
+            InvalidHostCall::TooEarly => formatter.write_str(
                 "it called the host in its start function, abi_version or buffer: do so in apply, query or migrate",
             ),
         }
     }
 }
 
-impl Display for Given {
+impl Display for HostArgument {
     fn fmt(&self, formatter: &mut Formatter<'_>) -> Result {
         formatter.write_str(match self {
-            Given::Table => "the table",
-            Given::Stream => "the stream",
-            Given::Key => "the key",
-            Given::Document => "the document",
-            Given::EventKey => "the event's key",
-            Given::EventValue => "the event's value",
-            Given::ScanStart => "the scan's start",
-            Given::ScanEnd => "the scan's end",
-            Given::DocumentPlace => "the place for the document",
-            Given::RowsPlace => "the place for the rows",
+            HostArgument::Table => "the table",
+            HostArgument::Stream => "the stream",
+            HostArgument::Key => "the key",
+            HostArgument::Document => "the document",
+            HostArgument::EventKey => "the event's key",
+            HostArgument::EventValue => "the event's value",
+            HostArgument::ScanStart => "the scan's start",
+            HostArgument::ScanEnd => "the scan's end",
+            HostArgument::DocumentBuffer => "the place for the document",
+            HostArgument::RowsBuffer => "the place for the rows",
         })
     }
 }
@@ -274,22 +277,22 @@ mod tests {
 
     use super::*;
     use crate::codec::Codec;
-    use crate::{Claim, FailureCode, Index, Sequence, SessionId, Shape, TimeMs, Version};
+    use crate::{FailureCode, IdempotencyKey, Index, Sequence, SessionId, Shape, TimeMs, Version};
 
-    const GIVEN: [Given; 10] = [
-        Given::Table,
-        Given::Stream,
-        Given::Key,
-        Given::Document,
-        Given::EventKey,
-        Given::EventValue,
-        Given::ScanStart,
-        Given::ScanEnd,
-        Given::DocumentPlace,
-        Given::RowsPlace,
+    const GIVEN: [HostArgument; 10] = [
+        HostArgument::Table,
+        HostArgument::Stream,
+        HostArgument::Key,
+        HostArgument::Document,
+        HostArgument::EventKey,
+        HostArgument::EventValue,
+        HostArgument::ScanStart,
+        HostArgument::ScanEnd,
+        HostArgument::DocumentBuffer,
+        HostArgument::RowsBuffer,
     ];
 
-    fn unconverted(why: NoRow) -> Cause {
+    fn unconverted(why: ConversionFailure) -> Cause {
         let row = UnconvertedRow {
             table: "accounts".into(),
             key: Bytes::from_static(b"ada"),
@@ -303,7 +306,7 @@ mod tests {
     /// Returns the causes that the first release can report, in the order of the expected file.
     fn of_level_1() -> Vec<Cause> {
         let (application, version) = (String::from("ledger"), Version(2));
-        let outside = |what| Misdeed::Outside {
+        let outside = |what| InvalidHostCall::OutOfBounds {
             what,
             pointer: 9,
             length: 8,
@@ -320,7 +323,7 @@ mod tests {
                 application,
                 version,
                 command: "open".into(),
-                asked: 3,
+                requested: 3,
                 taken: vec![1, 2],
             },
             Cause::Upcast {
@@ -329,32 +332,37 @@ mod tests {
                     from: 1,
                     to: 2,
                     payload: "{}".into(),
-                    why: NoDocument::Said { text: "no".into() },
+                    why: TransformFailure::Message { text: "no".into() },
                     program: ".".into(),
                 },
             },
             Cause::Trapped { why: None },
             Cause::OutOfFuel,
             Cause::TooDeep,
-            Cause::UnnamedTable { name: "a".into() },
-            Cause::UnnamedStream { name: "s".into() },
+            Cause::UndeclaredTable { name: "a".into() },
+            Cause::UndeclaredStream { name: "s".into() },
             Cause::WritingQuery,
             Cause::Impure,
-            unconverted(NoRow::NoConverter),
-            unconverted(NoRow::TooLarge),
-            unconverted(NoRow::Trapped { version }),
+            unconverted(ConversionFailure::NoConverter),
+            unconverted(ConversionFailure::TooLarge),
+            unconverted(ConversionFailure::Trapped { version }),
         ];
         let oversize = [
             Oversize::Key { bytes: 0 },
             Oversize::Document { bytes: 5 },
             Oversize::Event { bytes: 5 },
             Oversize::Effects,
-            Oversize::Answer { bytes: 5 },
+            Oversize::Reply { bytes: 5 },
         ];
         causes.extend(oversize.map(|what| Cause::TooLarge { what }));
-        let misdeeds = [Misdeed::NotText { what: Given::Table }, Misdeed::TooEarly];
+        let misdeeds = [
+            InvalidHostCall::NotUtf8 {
+                what: HostArgument::Table,
+            },
+            InvalidHostCall::TooEarly,
+        ];
         let misdeeds = misdeeds.into_iter().chain(GIVEN.map(outside));
-        causes.extend(misdeeds.map(|done| Cause::Misdeed { done }));
+        causes.extend(misdeeds.map(|done| Cause::InvalidHostCall { done }));
         causes
     }
 
@@ -384,14 +392,14 @@ mod tests {
             skipped.to_string(),
             no_application(None),
             no_application(Some(removed)),
-            NoDocument::NoTransform {
+            TransformFailure::NoTransform {
                 application: "transform".into(),
             }
             .to_string(),
-            NoDocument::TooLarge { bytes: 5 }.to_string(),
-            NoDocument::OutOfFuel.to_string(),
-            NoDocument::TooDeep.to_string(),
-            NoDocument::Trapped.to_string(),
+            TransformFailure::TooLarge { bytes: 5 }.to_string(),
+            TransformFailure::OutOfFuel.to_string(),
+            TransformFailure::TooDeep.to_string(),
+            TransformFailure::Trapped.to_string(),
         ];
         let all = format!("{}{}\n", lines.concat(), others.join("\n"));
         expect_test::expect_file!["words.level-1.txt"].assert_eq(&all);
@@ -399,7 +407,7 @@ mod tests {
 
     #[test]
     fn later_levels_add_detail() {
-        let claim = Claim {
+        let claim = IdempotencyKey {
             session: SessionId(7),
             sequence: Sequence(2),
             settled: Sequence(1),
@@ -425,7 +433,7 @@ mod tests {
     fn only_long_messages_are_truncated() {
         let long = "x".repeat(1000);
         let text = long.clone();
-        let said = unconverted(NoRow::Said { text });
+        let said = unconverted(ConversionFailure::Message { text });
         for failure in [Failure::new(FailureCode::Trapped, long), said.into()] {
             assert!(failure.shortened(100).to_string().len() < 250);
         }

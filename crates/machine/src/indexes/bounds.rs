@@ -21,27 +21,27 @@ const MEMBERS: [&str; 4] = ["equals", "prefix", "start", "end"];
 
 /// Returns the scan position and the row key for an index entry, given the entry's key and document. A position
 /// consists of the length of the values, the values and the row key.
-pub(crate) fn place_of(by_values: &[u8], length: &[u8]) -> (Bytes, Bytes) {
-    let place = Bytes::from([length, by_values.get(1..).unwrap_or_default()].concat());
-    let key = place.slice_ref(row_key(&place));
-    (place, key)
+pub(crate) fn position_of(by_values: &[u8], length: &[u8]) -> (Bytes, Bytes) {
+    let position = Bytes::from([length, by_values.get(1..).unwrap_or_default()].concat());
+    let key = position.slice_ref(row_key(&position));
+    (position, key)
 }
 
 /// Returns the key of the row at a scan position.
 #[must_use]
-pub fn row_key(place: &[u8]) -> &[u8] {
-    parts(place).map_or(&[], |(_, key)| key)
+pub fn row_key(position: &[u8]) -> &[u8] {
+    parts(position).map_or(&[], |(_, key)| key)
 }
 
-fn parts(place: &[u8]) -> Option<(&[u8], &[u8])> {
-    let (length, rest) = place.split_first_chunk()?;
+fn parts(position: &[u8]) -> Option<(&[u8], &[u8])> {
+    let (length, rest) = position.split_first_chunk()?;
     rest.split_at_checked(usize::from(u16::from_be_bytes(*length)))
 }
 
 /// Returns whether the scan position `at` is within `bounds`, or `None` if either is malformed.
 #[must_use]
 pub fn covers(bounds: &[u8], at: &[u8]) -> Option<bool> {
-    let wanted = wanted(bounds, usize::MAX)?;
+    let wanted = parse_bounds(bounds, usize::MAX)?;
     let (values, key) = parts(at)?;
     Some(wanted.contains(&by_values(values, key)))
 }
@@ -55,9 +55,9 @@ fn by_values(values: &[u8], key: &[u8]) -> Vec<u8> {
 pub(crate) fn range(start: &[u8], end: Option<&[u8]>, fields: usize) -> Option<Range<Vec<u8>>> {
     let side = |bound: &[u8]| match bound {
         [] => Some(vec![BY_VALUES]..vec![BY_VALUES + 1]),
-        [b'{', ..] => wanted(bound, fields),
-        place => {
-            let (values, key) = parts(place)?;
+        [b'{', ..] => parse_bounds(bound, fields),
+        position => {
+            let (values, key) = parts(position)?;
             let key = by_values(values, key);
             Some(key.clone()..key)
         }
@@ -65,14 +65,14 @@ pub(crate) fn range(start: &[u8], end: Option<&[u8]>, fields: usize) -> Option<R
     Some(side(start)?.start..side(end.unwrap_or_default())?.end)
 }
 
-fn wanted(object: &[u8], fields: usize) -> Option<Range<Vec<u8>>> {
+fn parse_bounds(object: &[u8], fields: usize) -> Option<Range<Vec<u8>>> {
     let mut given = [None; 4];
     let mut members = Items::of(object);
     for member in &mut members {
-        let place = MEMBERS.iter().position(|name| member.is_named(name))?;
-        given[place] = Some(member.value);
+        let position = MEMBERS.iter().position(|name| member.is_named(name))?;
+        given[position] = Some(member.value);
     }
-    let is_whole = members.is_through() && json::length(object) == object.trim_ascii_end().len();
+    let is_whole = members.reached_end() && json::length(object) == object.trim_ascii_end().len();
     let [equals, prefix, start, end] = given;
     let (count, base) = leading(equals)?;
     let goes_on = usize::from(prefix.or(start).or(end).is_some());
@@ -85,21 +85,21 @@ fn wanted(object: &[u8], fields: usize) -> Option<Range<Vec<u8>>> {
         key
     };
     let of_kind = |kind: u8| [&base[..], &[kind]].concat();
-    let mut range = all_behind(base.clone());
+    let mut range = prefix_range(base.clone());
     let mut narrow = |other: Range<Vec<u8>>| {
         range.start = std::mem::take(&mut range.start).max(other.start);
         range.end = std::mem::take(&mut range.end).min(other.end);
     };
     if let Some(prefix) = prefix {
         let mut key = base.clone();
-        values::put_beginning(&beginning(prefix)?, &mut key);
-        narrow(all_behind(key));
+        values::put_prefix(&beginning(prefix)?, &mut key);
+        narrow(prefix_range(key));
     }
     if let Some(start) = start {
-        narrow(with(start)..of_kind(values::alike(start).end));
+        narrow(with(start)..of_kind(values::type_range(start).end));
     }
     if let Some(end) = end {
-        narrow(of_kind(values::alike(end).start)..with(end));
+        narrow(of_kind(values::type_range(end).start)..with(end));
     }
     Some(range)
 }
@@ -121,7 +121,7 @@ fn leading(equals: Option<&[u8]>) -> Option<(usize, Vec<u8>)> {
         values::put(Some(item.value), &mut key);
         count += 1;
     }
-    items.is_through().then_some((count, key))
+    items.reached_end().then_some((count, key))
 }
 
 fn beginning(value: &[u8]) -> Option<Cow<'_, [u8]>> {
@@ -129,7 +129,7 @@ fn beginning(value: &[u8]) -> Option<Cow<'_, [u8]>> {
 }
 
 /// Returns the range of all keys that have the prefix `start`.
-pub(crate) fn all_behind(start: Vec<u8>) -> Range<Vec<u8>> {
+pub(crate) fn prefix_range(start: Vec<u8>) -> Range<Vec<u8>> {
     let mut end = start.clone();
     // The first byte is never 0xff, so this loop leaves at least one byte.
     while end.last() == Some(&u8::MAX) {
@@ -157,25 +157,25 @@ mod tests {
         ("\"Zoe\"", "null"),
     ];
 
-    fn places() -> Vec<Vec<u8>> {
+    fn positions() -> Vec<Vec<u8>> {
         let of_row = |(key, (first, second)): (u8, &(&str, &str))| {
             let mut values = Vec::new();
             values::put(Some(first.as_bytes()), &mut values);
             values::put(Some(second.as_bytes()), &mut values);
             let length = u16::try_from(values.len()).unwrap().to_be_bytes();
-            place_of(&by_values(&values, &[key]), &length).0.to_vec()
+            position_of(&by_values(&values, &[key]), &length).0.to_vec()
         };
         (0..).zip(&ROWS).map(of_row).collect()
     }
 
     fn found(start: &[u8], end: Option<&[u8]>) -> Option<Vec<usize>> {
         let range = range(start, end, 2)?;
-        let at = |place: &[u8]| parts(place).map(|(values, key)| by_values(values, key));
-        let places = places();
+        let at = |position: &[u8]| parts(position).map(|(values, key)| by_values(values, key));
+        let places = positions();
         let inside = places
             .iter()
             .enumerate()
-            .filter(|(_, place)| range.contains(&at(place).unwrap()));
+            .filter(|(_, position)| range.contains(&at(position).unwrap()));
         Some(inside.map(|(row, _)| row).collect())
     }
 
@@ -216,7 +216,7 @@ mod tests {
 
     #[test]
     fn scan_resumes_from_returned_position() {
-        let places = places();
+        let places = positions();
         let wanted = br#"{"equals":"Ada"}"#;
         assert_eq!(row_key(&places[4]), [4]);
         let next = [&places[4][..], &[0]].concat();

@@ -5,13 +5,13 @@ use std::fmt;
 
 use bytes::Bytes;
 
-use super::{Indexes, StoredIndex, Unfit, rows_that};
+use super::{Indexes, RowViolation, StoredIndex, describe_rows};
 use crate::apply::{CommandContext, Effects, Indexing, Tables, replace_row};
 use crate::change::application::conversion::next_rows;
 use crate::codec::Codec;
 use crate::machine::{Machine, Stop, World};
 use crate::refusal::refused;
-use crate::{Awaited, Catalog, ChangeId, Decision, Feature, Index, Misuse, TableId, TimeMs, limits, record};
+use crate::{BlockerKind, Catalog, ChangeId, Decision, Feature, Index, Misuse, TableId, TimeMs, limits, record};
 
 /// Backfills the next batch of a table's rows into an index.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -46,7 +46,7 @@ pub fn next_fill(catalog: &Catalog, name: &str, rows: u64) -> Option<FillIndex> 
     let indexes = catalog.indexes.get(name).filter(|indexes| !indexes.paused)?;
     let (id, index) = indexes.stored.iter().find(|(_, index)| index.done.is_none())?;
     // The rescan of a removed application waits until the application is installed again.
-    if catalog.in_force(name).is_none() && catalog.running_change(name).is_none() {
+    if catalog.active_version(name).is_none() && catalog.running_change(name).is_none() {
         return None;
     }
     Some(FillIndex {
@@ -80,38 +80,38 @@ pub fn next_drop(catalog: &Catalog) -> Option<DropIndex> {
 }
 
 /// Returns the blockers of a change's switch that are caused by its new indexes.
-pub(crate) fn blockers(catalog: &Catalog, change: ChangeId) -> Vec<Awaited> {
+pub(crate) fn blockers(catalog: &Catalog, change: ChangeId) -> Vec<BlockerKind> {
     let Some(upgrade) = catalog.upgrade(change) else {
         return Vec::new();
     };
     let indexes = catalog.indexes.get(&upgrade.application).into_iter();
     let ahead = indexes.flat_map(|indexes| indexes.stored.values().map(move |index| (indexes, index)));
-    let ahead = ahead.filter(|(_, index)| index.ahead == Some(change));
+    let ahead = ahead.filter(|(_, index)| index.pending_change == Some(change));
     ahead.filter_map(|(indexes, index)| blocker(indexes, index)).collect()
 }
 
-fn blocker(indexes: &Indexes, index: &StoredIndex) -> Option<Awaited> {
-    let ahead = IndexAhead {
+fn blocker(indexes: &Indexes, index: &StoredIndex) -> Option<BlockerKind> {
+    let ahead = PendingIndex {
         index: index.spec.name.clone(),
         table: index.spec.table.clone(),
-        looked: index.looked,
+        scanned: index.scanned,
         paused: indexes.paused,
         duplicates: index.duplicates,
         failed: index.failed,
         first: index.samples.first().cloned(),
     };
-    (index.done.is_none() || ahead.has_unfit()).then_some(Awaited::Index { ahead })
+    (index.done.is_none() || ahead.has_violations()).then_some(BlockerKind::Index { ahead })
 }
 
 /// The status of a change's new index that is incomplete or has violations.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct IndexAhead {
+pub struct PendingIndex {
     /// The index's name.
     pub index: String,
     /// The indexed table.
     pub table: String,
     /// The number of rows that the backfill has scanned.
-    pub looked: u64,
+    pub scanned: u64,
     /// Whether an operator has paused the backfill.
     pub paused: bool,
     /// The number of rows that violate uniqueness.
@@ -119,23 +119,26 @@ pub struct IndexAhead {
     /// The number of rows that cannot be converted to the index's shape.
     pub failed: u64,
     /// An example of a duplicate or failed row.
-    pub first: Option<Unfit>,
+    pub first: Option<RowViolation>,
 }
 
-impl IndexAhead {
+impl PendingIndex {
     /// Returns whether any rows are duplicates or cannot be converted.
-    pub(crate) fn has_unfit(&self) -> bool {
+    pub(crate) fn has_violations(&self) -> bool {
         self.duplicates + self.failed > 0
     }
 }
 
 /// Describes the problem and how to fix it.
-impl fmt::Display for IndexAhead {
+impl fmt::Display for PendingIndex {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let IndexAhead {
-            index, table, looked, ..
+        let PendingIndex {
+            index,
+            table,
+            scanned: looked,
+            ..
         } = self;
-        if !self.has_unfit() {
+        if !self.has_violations() {
             write!(
                 formatter,
                 "index {index} of table {table} is being filled: {looked} rows so far"
@@ -145,12 +148,12 @@ impl fmt::Display for IndexAhead {
                 false => Ok(()),
             };
         }
-        let alike = rows_that(
+        let alike = describe_rows(
             self.duplicates,
             "has the same values as another",
             "have the same values as others",
         );
-        let failed = rows_that(
+        let failed = describe_rows(
             self.failed,
             "cannot be brought into its shape",
             "cannot be brought into its shape",
@@ -185,7 +188,7 @@ impl Machine {
         // An application that is being installed over existing rows has no active version.
         let to_come = || {
             let (_, _, upgrade) = catalog.running_change(name)?;
-            Tables::to_come(&catalog, upgrade, &nothing)
+            Tables::after_upgrade(&catalog, upgrade, &nothing)
         };
         let Some((stored, tables)) = stored.zip(Tables::of(&catalog, name).or_else(to_come)) else {
             let reason = format!("these rows of {name} are not what is to be indexed next: something came in between");
@@ -207,23 +210,23 @@ impl Machine {
         }
         let listed = (context.take_indexing(), context.into_effects());
         world.converter.end_entry();
-        self.take_listed(name, listed, world)?;
+        self.commit_indexing(name, listed, world)?;
         if let Some(stored) = self.stored_index(name, fill.index) {
-            stored.looked += found.rows.len() as u64;
+            stored.scanned += found.rows.len() as u64;
             if let Some((last, _)) = found.rows.last() {
                 stored.reached = last.clone();
             }
             stored.done = (!found.more).then_some(time);
             // Nodes compare the progress of the backfill, but not the human-readable samples.
-            let mut said = stored.clone();
-            said.samples.clear();
-            self.position.digest.chain(&said.to_bytes());
+            let mut compared = stored.clone();
+            compared.samples.clear();
+            self.position.digest.chain(&compared.to_bytes());
         }
         Ok(Decision::Done { index })
     }
 
     /// Writes the pending index entries to the state, and records the resulting index statistics.
-    pub(crate) fn take_listed(
+    pub(crate) fn commit_indexing(
         &mut self,
         name: &str,
         (indexing, mut effects): (Option<Box<Indexing>>, Effects),
@@ -234,13 +237,13 @@ impl Machine {
             .writes
             .take(|table, key, row| replace_row(digest, world.txn, table, key, row))?;
         if let Some(indexing) = indexing {
-            self.take_news(name, *indexing);
+            self.record_violations(name, *indexing);
         }
         Ok(())
     }
 
     /// Updates the catalog with the violations of indexes and moves that commands or a backfill have added or resolved.
-    pub(crate) fn take_news(&mut self, name: &str, indexing: Indexing) {
+    pub(crate) fn record_violations(&mut self, name: &str, indexing: Indexing) {
         if !indexing.expiring.is_subset(&self.catalog.expiring) {
             self.catalog_mut().expiring.extend(indexing.expiring);
         }
@@ -284,10 +287,10 @@ impl Machine {
     pub(crate) fn drop_index(
         &mut self,
         index: Index,
-        asked: &DropIndex,
+        request: &DropIndex,
         world: &mut World<'_>,
     ) -> Result<Decision, Stop> {
-        let DropIndex { application, index: id } = asked;
+        let DropIndex { application, index: id } = request;
         let indexes = self.catalog.indexes.get(application);
         if !indexes.is_some_and(|indexes| indexes.dropped.contains(id)) {
             let reason = format!("table {id} of {application} holds nothing that nobody needs");

@@ -22,11 +22,11 @@ use crate::{
     ApplicationVersion, Catalog, ChangeId, Manifest, Shape, Stage, TableId, TimeMs, Version, limits, moves, record,
 };
 
-pub(crate) use bounds::{all_behind, place_of, range};
 pub use bounds::{covers, row_key};
-pub use filling::{DropIndex, FillIndex, IndexAhead, next_drop, next_fill};
+pub(crate) use bounds::{position_of, prefix_range, range};
+pub use filling::{DropIndex, FillIndex, PendingIndex, next_drop, next_fill};
 pub(crate) use filling::{blockers, rescan_incomplete};
-pub(crate) use listing::{Listing, News};
+pub(crate) use listing::{Listing, ViolationDelta};
 
 /// An index declaration of a version.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -57,11 +57,11 @@ pub struct StoredIndex {
     pub shape: Shape,
     /// The change whose upcoming version is the only one to declare the index. `None` if the active version, or the
     /// version that a revert would restore, declares it.
-    pub ahead: Option<ChangeId>,
+    pub pending_change: Option<ChangeId>,
     /// The backfill cursor. The index contains all rows up to this key, and all rows written since the backfill began.
     pub reached: Bytes,
     /// The number of rows that the backfill has scanned.
-    pub looked: u64,
+    pub scanned: u64,
     /// The log time at which the backfill began.
     pub since: TimeMs,
     /// The log time at which the backfill completed. It is reset to `None` during a rescan.
@@ -71,15 +71,15 @@ pub struct StoredIndex {
     /// The number of rows that cannot be converted to the index's shape, and are therefore not indexed.
     pub failed: u64,
     /// Examples of duplicate and failed rows.
-    pub samples: Vec<Unfit>,
+    pub samples: Vec<RowViolation>,
 }
 record!(StoredIndex {
     rows_of,
     spec,
     shape,
-    ahead,
+    pending_change,
     reached,
-    looked,
+    scanned,
     since,
     done,
     duplicates,
@@ -89,17 +89,17 @@ record!(StoredIndex {
 
 /// A row that prevents an index from being completed.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Unfit {
+pub struct RowViolation {
     pub key: Bytes,
     /// The key of the row with the same values, if this row is a duplicate.
-    pub like: Option<Bytes>,
+    pub duplicate_of: Option<Bytes>,
     /// A human-readable description of the problem, if this row is not a duplicate.
     pub why: String,
 }
-record!(Unfit { key, like, why });
+record!(RowViolation { key, duplicate_of, why });
 
 /// Formats a row count followed by the singular or plural predicate. Returns `None` if the count is zero.
-pub(crate) fn rows_that(count: u64, one: &str, more: &str) -> Option<String> {
+pub(crate) fn describe_rows(count: u64, one: &str, more: &str) -> Option<String> {
     match count {
         0 => None,
         1 => Some(format!("1 row {one}")),
@@ -107,17 +107,17 @@ pub(crate) fn rows_that(count: u64, one: &str, more: &str) -> Option<String> {
     }
 }
 
-impl Unfit {
+impl RowViolation {
     /// Returns whether this sample refers to the row `key`.
-    pub(crate) fn names(&self, key: &[u8]) -> bool {
-        self.key == key || self.like.as_ref().is_some_and(|like| like == key)
+    pub(crate) fn refers_to(&self, key: &[u8]) -> bool {
+        self.key == key || self.duplicate_of.as_ref().is_some_and(|like| like == key)
     }
 }
 
-impl fmt::Display for Unfit {
+impl fmt::Display for RowViolation {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let key = String::from_utf8_lossy(&self.key);
-        match &self.like {
+        match &self.duplicate_of {
             Some(like) => write!(formatter, "{key:?}, like {:?}", String::from_utf8_lossy(like)),
             None => write!(formatter, "{key:?}: {}", self.why),
         }
@@ -168,7 +168,7 @@ impl Indexes {
     }
 
     /// Returns whether `table` has any index.
-    pub(crate) fn lists(&self, table: TableId) -> bool {
+    pub(crate) fn has_index_on(&self, table: TableId) -> bool {
         self.stored.values().any(|index| index.rows_of == table)
     }
 }
@@ -253,18 +253,18 @@ pub(crate) fn settle(catalog: &mut Catalog, name: &str, time: TimeMs, empty: Tab
         if settled.find(spec, (rows_of, shape)).is_some() {
             continue;
         }
-        let kept = known.and_then(|known| known.find(spec, (rows_of, shape)));
-        let kept = kept.and_then(|id| Some((id, before.remove(&id)?)));
-        let (id, mut index) = kept.unwrap_or_else(|| {
+        let existing = known.and_then(|known| known.find(spec, (rows_of, shape)));
+        let existing = existing.and_then(|id| Some((id, before.remove(&id)?)));
+        let (id, mut index) = existing.unwrap_or_else(|| {
             let id = table_next;
             table_next.0 += 1;
             let index = StoredIndex {
                 rows_of,
                 spec: spec.clone(),
                 shape,
-                ahead,
+                pending_change: ahead,
                 reached: Bytes::new(),
-                looked: 0,
+                scanned: 0,
                 since: time,
                 done: (rows_of >= empty).then_some(time),
                 duplicates: 0,
@@ -273,7 +273,7 @@ pub(crate) fn settle(catalog: &mut Catalog, name: &str, time: TimeMs, empty: Tab
             };
             (id, index)
         });
-        index.ahead = ahead;
+        index.pending_change = ahead;
         settled.stored.insert(id, index);
     }
     settled.dropped.extend(before.into_keys());
@@ -295,7 +295,7 @@ fn needed<'c>(catalog: &'c Catalog, name: &str) -> Vec<Needed<'c>> {
     let to_come = running.filter(|(_, change, _)| change.stage == Stage::Ready);
     let to_come = to_come.map(|(id, _, upgrade)| (upgrade.to, Some(id)));
     let versions = application
-        .in_force
+        .active
         .into_iter()
         .chain(before)
         .map(|version| (version, None));
@@ -325,12 +325,16 @@ impl Catalog {
     /// may call it before the switch. Returns `None` if the indexes use the active version's shapes.
     pub(crate) fn filled_for(&self, name: &str) -> Option<&ApplicationVersion> {
         let indexes = self.indexes.get(name)?;
-        let in_force = self.in_force(name);
+        let in_force = self.active_version(name);
         let is_new = |index: &&StoredIndex| {
             let table = in_force.and_then(|version| version.manifest.table(&index.spec.table));
             table.is_none_or(|table| table.shape != index.shape)
         };
-        let change = indexes.stored.values().filter(is_new).find_map(|index| index.ahead)?;
+        let change = indexes
+            .stored
+            .values()
+            .filter(is_new)
+            .find_map(|index| index.pending_change)?;
         let application = self.applications.get(name)?;
         application.versions.get(&self.upgrade(change)?.to)
     }

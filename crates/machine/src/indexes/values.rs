@@ -24,7 +24,7 @@ const OTHER: u8 = 8;
 pub(super) fn put(value: Option<&[u8]>, out: &mut Vec<u8>) -> bool {
     let value = value.map_or(&b"null"[..], |text| &text[..json::length(text)]);
     let begun = out.len();
-    let told = match value {
+    let encoded = match value {
         b"null" => {
             out.push(NOTHING);
             return false;
@@ -40,16 +40,16 @@ pub(super) fn put(value: Option<&[u8]>, out: &mut Vec<u8>) -> bool {
         [b'"', ..] => put_text(value, out),
         number => put_number(number, out),
     };
-    if told.is_none() {
+    if encoded.is_none() {
         out.truncate(begun);
         out.push(OTHER);
     }
-    told.is_some()
+    encoded.is_some()
 }
 
 /// Returns the range of tags that have the same JSON type as `value`. A range comparison with `value` matches only
 /// those tags.
-pub(super) fn alike(value: &[u8]) -> Range<u8> {
+pub(super) fn type_range(value: &[u8]) -> Range<u8> {
     let mut bytes = Vec::new();
     put(Some(value), &mut bytes);
     match bytes.first() {
@@ -62,14 +62,14 @@ pub(super) fn alike(value: &[u8]) -> Range<u8> {
 
 fn put_text(quoted: &[u8], out: &mut Vec<u8>) -> Option<()> {
     let text = json::text(quoted).filter(|text| text.len() <= limits::INDEXED_TEXT_BYTES_MAX)?;
-    put_beginning(&text, out);
+    put_prefix(&text, out);
     // The terminator sorts before the remainder of any longer string.
     out.extend_from_slice(&[0, 1]);
     Some(())
 }
 
 /// Appends the encoding that is shared by all strings with the prefix `text`.
-pub(super) fn put_beginning(text: &[u8], out: &mut Vec<u8>) {
+pub(super) fn put_prefix(text: &[u8], out: &mut Vec<u8>) {
     out.push(TEXT);
     for byte in text {
         out.push(*byte);
@@ -258,7 +258,7 @@ mod tests {
         fn arbitrary_input_does_not_panic(text in "\\PC{0,20}", number in "-?[0-9.eE+-]{0,12}") {
             bytes(&text);
             bytes(&number);
-            alike(text.as_bytes());
+            type_range(text.as_bytes());
         }
     }
 }

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use super::rows::Kind;
-use super::{Applying, Config, Topic};
+use super::{ApplyContext, Config, Topic};
 use crate::{Feature, Offset, StateError, TimeMs, record};
 
 /// A bound exceeds the true append time by at most one part in this many of the record's age, or by one initial window.
@@ -59,7 +59,7 @@ impl AppendTimes {
     }
 }
 
-impl Applying<'_, '_> {
+impl ApplyContext<'_, '_> {
     /// Records that a batch is appended at `base`. Most batches fall into the current window and change nothing.
     pub(super) fn record_append_time(&mut self, topic: &Topic, stream: &str, base: Offset) -> Result<(), StateError> {
         let (now, known) = (self.machine.time(), self.machine.kafka.append_times.get(stream));

@@ -3,7 +3,7 @@
 use std::ops::Bound::{Excluded, Included, Unbounded};
 
 use super::rows::{Kind, Page, number_in, scan};
-use super::{Applying, State};
+use super::{ApplyContext, State};
 use crate::codec::Codec;
 use crate::{Catalog, Decision, Index, Machine, Offset, StateError, StateRead, Stop, TimeMs, World, variants};
 
@@ -51,7 +51,7 @@ variants!(Expiry {
 
 impl Expiry {
     /// The delay until the next check of an item that is still in use.
-    pub const AGAIN_MS: u64 = 10 * 60 * 1000;
+    pub const RECHECK_MS: u64 = 10 * 60 * 1000;
     /// The limit on the items that one entry checks. It is low because each item may need its own scan.
     const STEP: Page = Page {
         rows: 100,
@@ -69,7 +69,7 @@ impl State {
         let turns = [(Excluded(last), Unbounded), (Unbounded, Included(last))];
         let mut extents = turns.into_iter().flat_map(|range| self.extents.range::<str, _>(range));
         let (stream, extent) =
-            extents.find(|(_, extent)| extent.is_to_compact(catalog, now) || extent.is_to_trim(catalog, now))?;
+            extents.find(|(_, extent)| extent.needs_compaction(catalog, now) || extent.needs_trim(catalog, now))?;
         Some(Cleaning::Compact {
             stream: stream.clone(),
             before: extent.end,
@@ -89,7 +89,7 @@ impl Machine {
         step: &Cleaning,
         world: &mut World<'_>,
     ) -> Result<Decision, Stop> {
-        let mut entry = Applying::new(self, index, world);
+        let mut entry = ApplyContext::new(self, index, world);
         match step {
             Cleaning::Compact { stream, before } => {
                 entry.compact(stream, *before)?;
@@ -101,7 +101,7 @@ impl Machine {
     }
 }
 
-impl Applying<'_, '_> {
+impl ApplyContext<'_, '_> {
     /// Returns how much log time remains of a period of `span_ms` that began at `since`.
     pub(super) fn left_ms(&self, since: TimeMs, span_ms: u64) -> u64 {
         since.0.saturating_add(span_ms).saturating_sub(self.machine.time().0)

@@ -59,37 +59,37 @@ impl Code {
     pub const INVALID_RECORD: Code = Code(87);
 
     /// Attaches a human-readable message, which some response types can carry.
-    pub fn because(self, reason: impl Into<String>) -> Refusal {
-        Refusal {
+    pub fn because(self, reason: impl Into<String>) -> KafkaError {
+        KafkaError {
             code: self,
             reason: Some(reason.into()),
         }
     }
 
     /// Returns the error code of a result, or [`Code::NONE`] on success.
-    pub fn of<T>(result: &Result<T, Refusal>) -> Code {
+    pub fn of<T>(result: &Result<T, KafkaError>) -> Code {
         result.as_ref().err().map_or(Code::NONE, |refusal| refusal.code)
     }
 }
 
 /// The error of a rejected Kafka operation.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Refusal {
+pub struct KafkaError {
     pub code: Code,
     /// A human-readable message. Nodes do not compare it.
     pub reason: Option<String>,
 }
 
-impl From<Code> for Refusal {
-    fn from(code: Code) -> Refusal {
-        Refusal { code, reason: None }
+impl From<Code> for KafkaError {
+    fn from(code: Code) -> KafkaError {
+        KafkaError { code, reason: None }
     }
 }
 
 /// The result of an [`Operation`](super::Operation). Each operation defines the meaning of the number.
-pub type Answer = Result<u64, Refusal>;
+pub type OperationResult = Result<u64, KafkaError>;
 
-impl Codec for Answer {
+impl Codec for OperationResult {
     fn encode(&self, out: &mut Vec<u8>) {
         Code::of(self).0.encode(out);
         match self {
@@ -100,7 +100,7 @@ impl Codec for Answer {
     fn decode(reader: &mut Reader<'_>) -> Result<Self, Error> {
         Ok(match Code(Codec::decode(reader)?) {
             Code::NONE => Ok(Codec::decode(reader)?),
-            code => Err(Refusal {
+            code => Err(KafkaError {
                 code,
                 reason: Codec::decode(reader)?,
             }),

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use serde_json::value::RawValue;
 
-use super::{Applying, Code, Record, Refusal, Undone, replies_of};
-use crate::apply::{Tables, takes};
+use super::{ApplyContext, Code, KafkaError, OperationError, Record, replies_of};
+use crate::apply::{Tables, required_upcasts};
 use crate::json::quoted;
 use crate::{Caller, EVENT_VERSION_FIRST, Offset, Outcome, Reply, RequestView};
 
@@ -23,7 +23,11 @@ impl Record {
         name.filter(|name| crate::manifest::is_name(name))
     }
 
-    fn as_command<'a>(&'a self, application: &'a str, caller: Option<Arc<Caller>>) -> Result<RequestView<'a>, Refusal> {
+    fn as_command<'a>(
+        &'a self,
+        application: &'a str,
+        caller: Option<Arc<Caller>>,
+    ) -> Result<RequestView<'a>, KafkaError> {
         let text = |bytes| std::str::from_utf8(bytes).ok();
         let command = self
             .command()
@@ -47,17 +51,17 @@ impl Record {
     }
 }
 
-fn invalid(why: impl std::fmt::Display) -> Refusal {
+fn invalid(why: impl std::fmt::Display) -> KafkaError {
     Code::INVALID_RECORD.because(format!("{why}; nothing of its batch was applied"))
 }
 
-impl Applying<'_, '_> {
+impl ApplyContext<'_, '_> {
     pub(super) fn run_commands(
         &mut self,
         caller: Option<&Caller>,
         application: &str,
         records: &[Record],
-    ) -> Result<Offset, Undone> {
+    ) -> Result<Offset, OperationError> {
         let requests = self.commands_in(caller, application, records)?;
         let (index, stream) = (self.index, replies_of(application));
         let base = self.machine.position.streams.get(&stream).copied().unwrap_or_default();
@@ -66,13 +70,13 @@ impl Applying<'_, '_> {
             let outcome = self
                 .machine
                 .run(index, place, &request, self.world)
-                .map_err(Undone::Stop)?;
+                .map_err(OperationError::Stop)?;
             let reply = Reply { index, outcome };
-            reply.compared(&self.machine.catalog, &mut self.machine.trail);
+            reply.encode_for_digest(&self.machine.catalog, &mut self.machine.trail);
             let value = format!(
                 "{{\"index\":{index},\"command\":{},{}}}",
                 quoted(request.command),
-                self.told(&reply.outcome)
+                self.outcome_fields(&reply.outcome)
             );
             let key = record.header("correlation-id").or(record.key.as_deref());
             self.machine
@@ -89,9 +93,9 @@ impl Applying<'_, '_> {
         caller: Option<&Caller>,
         application: &'r str,
         records: &'r [Record],
-    ) -> Result<Vec<RequestView<'r>>, Refusal> {
+    ) -> Result<Vec<RequestView<'r>>, KafkaError> {
         let tables = Tables::of(&self.machine.catalog, application).ok_or(Code::UNKNOWN_TOPIC_OR_PARTITION)?;
-        if self.machine.arrives_by(application).is_some() {
+        if self.machine.importing_change(application).is_some() {
             return Err(Code::POLICY_VIOLATION.because(format!(
                 "{application} comes from another cluster, which still serves it"
             )));
@@ -100,9 +104,9 @@ impl Applying<'_, '_> {
         let checked = records.iter().map(|record| {
             let request = record.as_command(application, shared.clone())?;
             let permission = self.machine.permission_for(&request);
-            self.require(caller, &permission.wish(), Code::TOPIC_AUTHORIZATION_FAILED)?;
+            self.require(caller, &permission.action(), Code::TOPIC_AUTHORIZATION_FAILED)?;
             tables.require_public(request.command).map_err(invalid)?;
-            takes(&tables, &request).map_err(invalid)?;
+            required_upcasts(&tables, &request).map_err(invalid)?;
             Ok(request)
         });
         checked.collect()
@@ -110,7 +114,7 @@ impl Applying<'_, '_> {
 
     /// Formats an outcome as the members of a JSON object. Nodes compare the result, so a failure includes its code but
     /// no message.
-    fn told(&mut self, outcome: &Outcome) -> String {
+    fn outcome_fields(&mut self, outcome: &Outcome) -> String {
         let (how, reply) = match outcome {
             Outcome::Applied(reply) => ("applied", reply),
             Outcome::Refused(reply) => ("refused", reply),

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::cleaning::Expiry;
 use super::rows::{Kind, Page, number_in, scan};
-use super::{Applying, Code, Config, Record, Topic, Undone};
+use super::{ApplyContext, Code, Config, OperationError, Record, Topic};
 use crate::{Catalog, Digest, Feature, Index, Offset, StateError, StateRead, TimeMs, record, variants};
 
 /// The offset range, size and compaction progress of a compacted partition.
@@ -49,7 +49,7 @@ impl Extent {
     }
 
     /// Returns whether the oldest record is due for deletion, or the whole topic has been deleted.
-    pub(super) fn is_to_trim(&self, catalog: &Catalog, now: TimeMs) -> bool {
+    pub(super) fn needs_trim(&self, catalog: &Catalog, now: TimeMs) -> bool {
         let Some(topic) = self.topic(catalog) else {
             return true;
         };
@@ -65,7 +65,7 @@ impl Extent {
     }
 
     /// Returns whether the first uncompacted record is old enough to replace earlier records.
-    pub(super) fn is_to_compact(&self, catalog: &Catalog, now: TimeMs) -> bool {
+    pub(super) fn needs_compaction(&self, catalog: &Catalog, now: TimeMs) -> bool {
         let lag = self
             .topic(catalog)
             .and_then(|topic| topic.number(Config::COMPACTION_LAG_MS));
@@ -137,13 +137,13 @@ fn bytes_of(record: &Record) -> u64 {
         .sum()
 }
 
-impl Applying<'_, '_> {
+impl ApplyContext<'_, '_> {
     pub(super) fn append_records(
         &mut self,
         topic: &Topic,
         stream: &str,
         records: Vec<Record>,
-    ) -> Result<Offset, Undone> {
+    ) -> Result<Offset, OperationError> {
         if records.iter().any(|record| record.key.is_none()) {
             return Err(Code::INVALID_RECORD
                 .because("a compacted topic takes no record without a key")
@@ -163,7 +163,7 @@ impl Applying<'_, '_> {
             self.put(&record_key(stream, extent.end), &Stored::First { appended, record })?;
             extent.end.0 += 1;
         }
-        self.keep_extent(stream, extent)?;
+        self.save_extent(stream, extent)?;
         Ok(base)
     }
 
@@ -181,7 +181,7 @@ impl Applying<'_, '_> {
         let (catalog, now) = (self.machine.catalog.clone(), self.machine.time());
         for ((offset, appended), record) in stored(&*self.world.txn, stream, from, Page::STEP)? {
             extent.dirty = Some((offset, appended));
-            if offset >= before || !extent.is_to_compact(&catalog, now) {
+            if offset >= before || !extent.needs_compaction(&catalog, now) {
                 break;
             }
             let key = newest_key(stream, &record);
@@ -203,36 +203,36 @@ impl Applying<'_, '_> {
             }
             extent.dirty = Some((Offset(offset.0 + 1), appended));
         }
-        self.keep_cleaned(stream, extent)
+        self.save_cleaned(stream, extent)
     }
 
     /// Deletes one batch of the oldest records that are due for deletion.
     pub(super) fn trim(&mut self, stream: &str) -> Result<(), StateError> {
-        let is_due = |extent: &Extent| extent.is_to_trim(&self.machine.catalog, self.machine.time());
+        let is_due = |extent: &Extent| extent.needs_trim(&self.machine.catalog, self.machine.time());
         let Some(mut extent) = self.extent(stream).filter(is_due) else {
             return Ok(());
         };
         let from = extent.oldest.map_or(extent.end, |(offset, _)| offset);
         for ((offset, appended), record) in stored(&*self.world.txn, stream, from, Page::STEP)? {
             extent.oldest = Some((offset, self.retention_start(appended, &record)));
-            if !extent.is_to_trim(&self.machine.catalog, self.machine.time()) {
+            if !extent.needs_trim(&self.machine.catalog, self.machine.time()) {
                 break;
             }
             self.remove(stream, &mut extent, offset)?;
             extent.start = extent.start.max(Offset(offset.0 + 1));
         }
-        self.keep_cleaned(stream, extent)
+        self.save_cleaned(stream, extent)
     }
 
     pub(super) fn expire_tombstone(&mut self, stream: String, offset: Offset) -> Result<(), StateError> {
         match self.extent(&stream) {
             // The last record is retained, because a reader needs it to detect the end of the partition.
             Some(extent) if offset.0 + 1 == extent.end.0 => self
-                .expire_in(Expiry::AGAIN_MS, &Expiry::Tombstone { stream, offset })
+                .expire_in(Expiry::RECHECK_MS, &Expiry::Tombstone { stream, offset })
                 .map(drop),
             Some(mut extent) => {
                 self.remove(&stream, &mut extent, offset)?;
-                self.keep_cleaned(&stream, extent)
+                self.save_cleaned(&stream, extent)
             }
             None => Ok(()),
         }
@@ -266,7 +266,7 @@ impl Applying<'_, '_> {
 
     /// Advances `oldest` and `dirty` to records that still exist, and saves the extent. Deletes the extent if it is
     /// empty and its topic has been deleted.
-    fn keep_cleaned(&mut self, stream: &str, mut extent: Extent) -> Result<(), StateError> {
+    fn save_cleaned(&mut self, stream: &str, mut extent: Extent) -> Result<(), StateError> {
         if let Some((from, _)) = extent.oldest {
             let first = stored(&*self.world.txn, stream, from, Page::ONE)?.next();
             extent.oldest = first.map(|((offset, appended), record)| (offset, self.retention_start(appended, &record)));
@@ -279,10 +279,10 @@ impl Applying<'_, '_> {
             Arc::make_mut(&mut self.machine.kafka.extents).remove(stream);
             return self.delete(&Kind::Extent.key(&[stream.as_bytes()]));
         }
-        self.keep_extent(stream, extent)
+        self.save_extent(stream, extent)
     }
 
-    pub(super) fn keep_extent(&mut self, stream: &str, extent: Extent) -> Result<(), StateError> {
+    pub(super) fn save_extent(&mut self, stream: &str, extent: Extent) -> Result<(), StateError> {
         self.put(&Kind::Extent.key(&[stream.as_bytes()]), &extent)?;
         Arc::make_mut(&mut self.machine.kafka.extents).insert(stream.to_owned(), extent);
         Ok(())

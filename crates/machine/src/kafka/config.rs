@@ -15,7 +15,7 @@ pub struct Config {
 #[derive(Debug, Clone, Copy)]
 enum Values {
     /// An integer with this minimum.
-    From(i64),
+    AtLeast(i64),
     OneOf(&'static [&'static str]),
 }
 
@@ -31,15 +31,15 @@ impl Config {
         Values::OneOf(&["delete", "compact", "compact,delete", "delete,compact"]),
     );
     /// The age at which records are deleted, or -1 for no limit.
-    pub const RETENTION_MS: Config = config("retention.ms", "604800000", Values::From(-1));
+    pub const RETENTION_MS: Config = config("retention.ms", "604800000", Values::AtLeast(-1));
     /// The number of bytes that each partition retains, or -1 for no limit.
-    pub const RETENTION_BYTES: Config = config("retention.bytes", "-1", Values::From(-1));
+    pub const RETENTION_BYTES: Config = config("retention.bytes", "-1", Values::AtLeast(-1));
     /// The age at which a record replaces older records with the same key.
-    pub const COMPACTION_LAG_MS: Config = config("min.compaction.lag.ms", "600000", Values::From(0));
+    pub const COMPACTION_LAG_MS: Config = config("min.compaction.lag.ms", "600000", Values::AtLeast(0));
     /// The time for which a tombstone is retained after it has been compacted.
-    pub const TOMBSTONE_MS: Config = config("delete.retention.ms", "86400000", Values::From(0));
+    pub const TOMBSTONE_MS: Config = config("delete.retention.ms", "86400000", Values::AtLeast(0));
     /// The maximum size of a batch as sent, in bytes.
-    pub const BATCH_BYTES: Config = config("max.message.bytes", "1048588", Values::From(0));
+    pub const BATCH_BYTES: Config = config("max.message.bytes", "1048588", Values::AtLeast(0));
     /// Whether the producer's clock or the broker's clock provides record timestamps.
     pub const TIMESTAMP_TYPE: Config = config(
         "message.timestamp.type",
@@ -47,7 +47,7 @@ impl Config {
         Values::OneOf(&["CreateTime", "LogAppendTime"]),
     );
     /// The maximum time by which a timestamp may be ahead of the node's clock.
-    pub const AHEAD_MS: Config = config("message.timestamp.after.max.ms", "3600000", Values::From(0));
+    pub const AHEAD_MS: Config = config("message.timestamp.after.max.ms", "3600000", Values::AtLeast(0));
 }
 
 /// The options that have an effect.
@@ -97,7 +97,7 @@ pub(super) fn checked(name: &str, value: &str) -> Result<String, String> {
         .find(|config| config.name == name)
         .map(|config| config.values)
     {
-        Some(Values::From(min)) if !value.parse::<i64>().is_ok_and(|number| number >= min) => {
+        Some(Values::AtLeast(min)) if !value.parse::<i64>().is_ok_and(|number| number >= min) => {
             Err(format!("{name} takes a whole number from {min} on, and not {value:?}"))
         }
         Some(Values::OneOf(words)) if !words.contains(&value.as_str()) => {

@@ -4,35 +4,42 @@ use std::sync::Arc;
 
 use super::cleaning::Expiry;
 use super::rows::Kind;
-use super::{Applying, Code, Committed, Group, GroupStep, Identity, Phase, Refusal, Source, Undone, is_partition};
+use super::{
+    ApplyContext, Code, Committed, Group, GroupStep, Identity, KafkaError, OperationError, Phase, Source, is_partition,
+};
 use crate::codec::Codec;
-use crate::{Caller, Consumer, Offset, Right, StateError, TimeMs, Wish, limits};
+use crate::{Action, Caller, Consumer, Offset, Right, StateError, TimeMs, limits};
 
 /// Returns the permission that group membership requires: to consume any stream under the group's name.
 #[must_use]
-pub fn group_wish(group: &str) -> Wish<'_> {
-    Wish {
+pub fn group_permission(group: &str) -> Action<'_> {
+    Action {
         what: Some(group),
-        ..Wish::to(Right::Consume)
+        ..Action::to(Right::Consume)
     }
 }
 
 /// A group's new offset in each stream. `None` deletes the offset.
-type Moves = Vec<(String, Option<Offset>)>;
+type OffsetUpdates = Vec<(String, Option<Offset>)>;
 
-impl Applying<'_, '_> {
-    pub(super) fn step_group(&mut self, caller: Option<&Caller>, name: &str, step: GroupStep) -> Result<u64, Undone> {
+impl ApplyContext<'_, '_> {
+    pub(super) fn step_group(
+        &mut self,
+        caller: Option<&Caller>,
+        name: &str,
+        step: GroupStep,
+    ) -> Result<u64, OperationError> {
         if name.is_empty() || name.len() > limits::TOPIC_NAME_BYTES_MAX || name.contains(char::is_control) {
             return Err(Code::INVALID_GROUP_ID.into());
         }
         // Only the coordinator submits `Evict` and `Settle`, so they need no permission.
         if !matches!(step, GroupStep::Evict { .. } | GroupStep::Settle { .. }) {
-            self.require(caller, &group_wish(name), Code::GROUP_AUTHORIZATION_FAILED)?;
+            self.require(caller, &group_permission(name), Code::GROUP_AUTHORIZATION_FAILED)?;
         }
         let bytes_max = bytes_max(&step);
         let before = self.machine.kafka.groups.get(name).cloned();
         let mut group = before.as_deref().cloned().unwrap_or_default();
-        let mut moves = Moves::new();
+        let mut moves = OffsetUpdates::new();
         match step {
             GroupStep::Join { member, .. } if member.protocols.len() > limits::GROUP_PROTOCOLS_MAX => {
                 return Err(Code::INCONSISTENT_GROUP_PROTOCOL.into());
@@ -62,7 +69,7 @@ impl Applying<'_, '_> {
                 return Err(Code::GROUP_MAX_SIZE_REACHED.into());
             }
             group.changed = self.machine.time();
-            self.keep_group(name, group, before.is_none().then_some(Expiry::AGAIN_MS))?;
+            self.save_group(name, group, before.is_none().then_some(Expiry::RECHECK_MS))?;
         }
         self.move_consumers(name, moves);
         Ok(generation)
@@ -74,10 +81,10 @@ impl Applying<'_, '_> {
         caller: Option<&Caller>,
         (name, group): (&str, &mut Group),
         offsets: Vec<Committed>,
-    ) -> Result<Moves, Refusal> {
+    ) -> Result<OffsetUpdates, KafkaError> {
         let consumers = self.machine.consumers();
         group.metadata.retain(|stream, _| consumers.get(stream, name).is_some());
-        let mut moves = Moves::new();
+        let mut moves = OffsetUpdates::new();
         for Committed {
             topic,
             partition,
@@ -91,7 +98,11 @@ impl Applying<'_, '_> {
                 .source(&topic)
                 .ok_or(Code::UNKNOWN_TOPIC_OR_PARTITION)?;
             let stream = source.stream(partition).ok_or(Code::UNKNOWN_TOPIC_OR_PARTITION)?;
-            self.require(caller, &source.to_commit(name), Code::TOPIC_AUTHORIZATION_FAILED)?;
+            self.require(
+                caller,
+                &source.commit_permission(name),
+                Code::TOPIC_AUTHORIZATION_FAILED,
+            )?;
             match metadata.is_empty() {
                 true => group.metadata.remove(&stream),
                 false => group.metadata.insert(stream.clone(), metadata),
@@ -114,7 +125,7 @@ impl Applying<'_, '_> {
         Ok(moves)
     }
 
-    fn move_consumers(&mut self, name: &str, moves: Moves) {
+    fn move_consumers(&mut self, name: &str, moves: OffsetUpdates) {
         let committed = self.machine.time();
         for (stream, offset) in moves {
             match offset {
@@ -128,7 +139,12 @@ impl Applying<'_, '_> {
         }
     }
 
-    fn delete_group(&mut self, caller: Option<&Caller>, name: &str, group: Option<&Group>) -> Result<(), Undone> {
+    fn delete_group(
+        &mut self,
+        caller: Option<&Caller>,
+        name: &str,
+        group: Option<&Group>,
+    ) -> Result<(), OperationError> {
         let consumers = self.machine.consumers();
         match group {
             Some(group) if !group.members.is_empty() => return Err(Code::NON_EMPTY_GROUP.into()),
@@ -142,7 +158,11 @@ impl Applying<'_, '_> {
                 .partition_of(stream)
                 .map(|(topic, _)| Source::Plain(topic));
             let source = plain.unwrap_or(Source::Stream { stream, version: None });
-            self.require(caller, &source.to_commit(name), Code::GROUP_AUTHORIZATION_FAILED)?;
+            self.require(
+                caller,
+                &source.commit_permission(name),
+                Code::GROUP_AUTHORIZATION_FAILED,
+            )?;
         }
         Ok(self.forget_group(name, |_| true)?)
     }
@@ -167,17 +187,17 @@ impl Applying<'_, '_> {
             .map(|(_, consumer)| consumer.committed)
             .max();
         let left = match committed {
-            _ if !group.members.is_empty() => Expiry::AGAIN_MS,
+            _ if !group.members.is_empty() => Expiry::RECHECK_MS,
             Some(committed) => self.left_ms(committed.max(group.changed), limits::GROUP_IDLE_MS_MAX),
             None => 0,
         };
         match left {
             0 => self.forget_group(name, |stream| is_partition(stream) || group.made.contains(stream)),
-            left => self.keep_group(name, Group::clone(&group), Some(left)),
+            left => self.save_group(name, Group::clone(&group), Some(left)),
         }
     }
 
-    fn keep_group(&mut self, name: &str, mut group: Group, due_in_ms: Option<u64>) -> Result<(), StateError> {
+    fn save_group(&mut self, name: &str, mut group: Group, due_in_ms: Option<u64>) -> Result<(), StateError> {
         if let Some(ms) = due_in_ms {
             group.due = self.expire_in(ms, &Expiry::Group { name: name.to_owned() })?;
         }

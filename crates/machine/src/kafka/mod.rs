@@ -22,47 +22,47 @@ mod topic;
 
 pub use append_times::AppendTimes;
 pub use cleaning::Cleaning;
-pub use code::{Answer, Code, Refusal};
+pub use code::{Code, KafkaError, OperationResult};
 pub use compacted::{Extent, records};
 pub use config::{CONFIGS, Config};
 pub use group::{Group, Identity, Member, Phase};
-pub use groups::group_wish;
-pub use operation::{Committed, GroupStep, Load, Operation, Produce, Record, Request, Sequenced};
+pub use groups::group_permission;
+pub use operation::{Committed, GroupStep, Operation, Produce, ProducePayload, Record, Request, Sequenced};
 pub use rows::State;
 pub use source::{COMMANDS, Source, is_partition, replies_of};
 pub use topic::{ChangeTopic, Topic, TopicStep};
 
 use crate::codec::Codec;
-use crate::{Caller, Decision, Index, Machine, StateError, Stop, Wish, World, limits};
+use crate::{Action, Caller, Decision, Index, Machine, StateError, Stop, World, limits};
 
 /// The reason why an operation did not complete.
-enum Undone {
+enum OperationError {
     /// The operation was rejected and had no effect. The rest of the entry is still applied.
-    Refused(Refusal),
+    Refused(KafkaError),
     /// The entry cannot be applied.
     Stop(Stop),
 }
 
-impl From<Refusal> for Undone {
-    fn from(refusal: Refusal) -> Undone {
-        Undone::Refused(refusal)
+impl From<KafkaError> for OperationError {
+    fn from(refusal: KafkaError) -> OperationError {
+        OperationError::Refused(refusal)
     }
 }
 
-impl From<Code> for Undone {
-    fn from(code: Code) -> Undone {
-        Undone::Refused(code.into())
+impl From<Code> for OperationError {
+    fn from(code: Code) -> OperationError {
+        OperationError::Refused(code.into())
     }
 }
 
-impl From<StateError> for Undone {
-    fn from(error: StateError) -> Undone {
-        Undone::Stop(error.into())
+impl From<StateError> for OperationError {
+    fn from(error: StateError) -> OperationError {
+        OperationError::Stop(error.into())
     }
 }
 
 /// The context for applying one entry.
-struct Applying<'a, 'w> {
+struct ApplyContext<'a, 'w> {
     machine: &'a mut Machine,
     world: &'a mut World<'w>,
     index: Index,
@@ -70,9 +70,9 @@ struct Applying<'a, 'w> {
     reply_bytes_left: usize,
 }
 
-impl<'a, 'w> Applying<'a, 'w> {
+impl<'a, 'w> ApplyContext<'a, 'w> {
     fn new(machine: &'a mut Machine, index: Index, world: &'a mut World<'w>) -> Self {
-        Applying {
+        ApplyContext {
             machine,
             world,
             index,
@@ -80,10 +80,10 @@ impl<'a, 'w> Applying<'a, 'w> {
         }
     }
 
-    fn require(&self, caller: Option<&Caller>, wish: &Wish<'_>, otherwise: Code) -> Result<(), Refusal> {
-        match self.machine.catalog.allows(caller, wish) {
+    fn require(&self, caller: Option<&Caller>, permission: &Action<'_>, otherwise: Code) -> Result<(), KafkaError> {
+        match self.machine.catalog.allows(caller, permission) {
             true => Ok(()),
-            false => Err(otherwise.because(crate::access::denied(name_of(caller), wish))),
+            false => Err(otherwise.because(crate::access::denied(name_of(caller), permission))),
         }
     }
 }
@@ -119,19 +119,19 @@ impl Machine {
         world: &mut World<'_>,
     ) -> Result<Decision, Stop> {
         self.trail.clear();
-        let mut entry = Applying::new(self, index, world);
+        let mut entry = ApplyContext::new(self, index, world);
         let mut answers = Vec::with_capacity(requests.len());
-        for (place, Request { caller, operation }) in requests.into_iter().enumerate() {
+        for (position, Request { caller, operation }) in requests.into_iter().enumerate() {
             let caller = caller.as_ref();
             let done = match operation {
-                Operation::NewProducer => entry.new_producer(place, caller),
+                Operation::NewProducer => entry.new_producer(position, caller),
                 Operation::Produce { produce } => entry.produce(caller, produce),
                 Operation::Group { group, step } => entry.step_group(caller, &group, step),
             };
             let answer = match done {
                 Ok(number) => Ok(number),
-                Err(Undone::Refused(refusal)) => Err(refusal),
-                Err(Undone::Stop(stop)) => return Err(stop),
+                Err(OperationError::Refused(refusal)) => Err(refusal),
+                Err(OperationError::Stop(stop)) => return Err(stop),
             };
             (Code::of(&answer).0, *answer.as_ref().unwrap_or(&0)).encode(&mut entry.machine.trail);
             answers.push(answer);

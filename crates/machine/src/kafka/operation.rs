@@ -46,7 +46,7 @@ pub struct Produce {
     /// The batch's sequence information, or `None` if the producer is not idempotent.
     pub sequenced: Option<Sequenced>,
     /// The records.
-    pub load: Load,
+    pub load: ProducePayload,
 }
 record!(Produce {
     topic,
@@ -69,7 +69,7 @@ record!(Sequenced { producer, epoch, first });
 
 /// The records of a batch, in the form that their topic requires.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Load {
+pub enum ProducePayload {
     /// An opaque batch, which is stored as the producer encoded it.
     Batch {
         /// The number of records.
@@ -80,7 +80,7 @@ pub enum Load {
     /// Decoded records, for command topics and compacted topics.
     Records { records: Vec<Record> },
 }
-variants!(Load {
+variants!(ProducePayload {
     1 Batch { count, bytes },
     2 Records { records },
 });

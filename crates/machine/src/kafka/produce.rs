@@ -2,12 +2,12 @@
 
 use bytes::Bytes;
 
-use super::{Applying, Code, Load, Produce, Source, Undone};
+use super::{ApplyContext, Code, OperationError, Produce, ProducePayload, Source};
 use crate::codec::put_bytes;
-use crate::{Caller, Offset, Right, Wish};
+use crate::{Action, Caller, Offset, Right};
 
-impl Applying<'_, '_> {
-    pub(super) fn produce(&mut self, caller: Option<&Caller>, produce: Produce) -> Result<u64, Undone> {
+impl ApplyContext<'_, '_> {
+    pub(super) fn produce(&mut self, caller: Option<&Caller>, produce: Produce) -> Result<u64, OperationError> {
         let Produce {
             topic,
             partition,
@@ -20,25 +20,25 @@ impl Applying<'_, '_> {
             .and_then(|source| Some((source, source.stream(partition)?)));
         let (source, stream) = found.ok_or(Code::UNKNOWN_TOPIC_OR_PARTITION)?;
         let count = match &load {
-            Load::Batch { count, .. } => *count,
-            Load::Records { records } => records.len() as u32,
+            ProducePayload::Batch { count, .. } => *count,
+            ProducePayload::Records { records } => records.len() as u32,
         };
         let append = |entry: &mut Self| {
             if let Source::Plain(_) = source {
                 entry.require(
                     caller,
-                    &Wish::with(Right::Produce, &topic),
+                    &Action::with(Right::Produce, &topic),
                     Code::TOPIC_AUTHORIZATION_FAILED,
                 )?;
             }
             match (source, load) {
-                (Source::Commands { application }, Load::Records { records }) => {
+                (Source::Commands { application }, ProducePayload::Records { records }) => {
                     entry.run_commands(caller, application, &records)
                 }
-                (Source::Plain(topic), Load::Records { records }) if topic.is_compacted() => {
+                (Source::Plain(topic), ProducePayload::Records { records }) if topic.is_compacted() => {
                     entry.append_records(topic, &stream, records)
                 }
-                (Source::Plain(topic), Load::Batch { bytes, .. }) if !topic.is_compacted() => {
+                (Source::Plain(topic), ProducePayload::Batch { bytes, .. }) if !topic.is_compacted() => {
                     let base = entry.append_batch(stream.clone(), count, bytes);
                     entry.record_append_time(topic, &stream, base)?;
                     Ok(base)
@@ -48,7 +48,7 @@ impl Applying<'_, '_> {
             }
         };
         let base = match sequenced {
-            Some(sequenced) => self.once(caller, (&topic, partition), (sequenced, count), append)?,
+            Some(sequenced) => self.append_once(caller, (&topic, partition), (sequenced, count), append)?,
             None => append(self)?,
         };
         Ok(base.0)

@@ -3,8 +3,8 @@
 
 use super::cleaning::Expiry;
 use super::rows::{Kind, Page, scan};
-use super::{Applying, Code, Sequenced, Undone, name_of};
-use crate::{Caller, Index, Offset, Right, StateError, TimeMs, Wish, limits, record};
+use super::{ApplyContext, Code, OperationError, Sequenced, name_of};
+use crate::{Action, Caller, Index, Offset, Right, StateError, TimeMs, limits, record};
 
 /// Sequence numbers are 31 bits wide, and wrap around to 0.
 const SEQUENCE_MASK: u32 = i32::MAX as u32;
@@ -14,12 +14,12 @@ struct Producer {
     /// The log time of the producer's last write.
     used: TimeMs,
     /// Whether the producer's whole history is known. A producer that has expired may resume at any sequence number.
-    is_whole: bool,
+    has_full_history: bool,
 }
 record!(Producer {
     principal,
     used,
-    is_whole
+    has_full_history
 });
 
 /// An appended batch. The most recent batches of each producer and partition are retained to detect retries. Invariant:
@@ -40,38 +40,38 @@ record!(Appended {
     topic
 });
 
-impl Applying<'_, '_> {
-    pub(super) fn new_producer(&mut self, place: usize, caller: Option<&Caller>) -> Result<u64, Undone> {
-        if !self.machine.catalog.allows(caller, &Wish::to(Right::Send)) {
-            self.require(caller, &Wish::to(Right::Produce), Code::CLUSTER_AUTHORIZATION_FAILED)?;
+impl ApplyContext<'_, '_> {
+    pub(super) fn new_producer(&mut self, position: usize, caller: Option<&Caller>) -> Result<u64, OperationError> {
+        if !self.machine.catalog.allows(caller, &Action::to(Right::Send)) {
+            self.require(caller, &Action::to(Right::Produce), Code::CLUSTER_AUTHORIZATION_FAILED)?;
         }
         let number = self
             .index
             .0
             .wrapping_mul(limits::ENTRY_COMMANDS_MAX as u64)
-            .wrapping_add(place as u64);
+            .wrapping_add(position as u64);
         // The seed separates this history's producers from those of other clusters and of lost entries.
         let id = (number ^ self.machine.catalog.id_seed()) & (i64::MAX as u64);
-        self.note_use(id, caller, true)?;
+        self.record_use(id, caller, true)?;
         self.expire_in(limits::PRODUCER_IDLE_MS_MAX, &Expiry::Producer { id })?;
         Ok(id)
     }
 
-    fn note_use(&mut self, id: u64, caller: Option<&Caller>, is_whole: bool) -> Result<(), StateError> {
+    fn record_use(&mut self, id: u64, caller: Option<&Caller>, is_whole: bool) -> Result<(), StateError> {
         let (principal, used) = (name_of(caller).to_owned(), self.machine.time());
         self.put(
             &Kind::Producer.key(&[&id.to_be_bytes()]),
             &Producer {
                 principal,
                 used,
-                is_whole,
+                has_full_history: is_whole,
             },
         )
     }
 
     /// Appends a batch at most once, and returns its base offset. For a retry, returns the original offset without
     /// calling `append`.
-    pub(super) fn once(
+    pub(super) fn append_once(
         &mut self,
         caller: Option<&Caller>,
         (topic, partition): (&str, u32),
@@ -83,15 +83,15 @@ impl Applying<'_, '_> {
             },
             count,
         ): (Sequenced, u32),
-        append: impl FnOnce(&mut Self) -> Result<Offset, Undone>,
-    ) -> Result<Offset, Undone> {
+        append: impl FnOnce(&mut Self) -> Result<Offset, OperationError>,
+    ) -> Result<Offset, OperationError> {
         let known: Option<Producer> = self.get(&Kind::Producer.key(&[&id.to_be_bytes()]))?;
         if known.as_ref().is_some_and(|known| known.principal != name_of(caller)) {
             return Err(Code::INVALID_PRODUCER_ID_MAPPING
                 .because("the producer id is another principal's")
                 .into());
         }
-        let is_whole = known.as_ref().is_some_and(|known| known.is_whole);
+        let is_whole = known.as_ref().is_some_and(|known| known.has_full_history);
         // The key uses the topic's name rather than its id. When a topic is recreated, some producers continue their
         // sequence and others restart at 0.
         let key = Kind::Batches.key(&[&id.to_be_bytes(), &partition.to_be_bytes(), topic.as_bytes()]);
@@ -116,8 +116,8 @@ impl Applying<'_, '_> {
             Some(_) | None => 0,
         };
         if first != expected {
-            let why = format!("the batch begins with sequence {first}, and {expected} is next");
-            return Err(Code::OUT_OF_ORDER_SEQUENCE_NUMBER.because(why).into());
+            let reason = format!("the batch begins with sequence {first}, and {expected} is next");
+            return Err(Code::OUT_OF_ORDER_SEQUENCE_NUMBER.because(reason).into());
         }
         let base = append(self)?;
         batches.retain(|batch| batch.epoch == epoch);
@@ -135,7 +135,7 @@ impl Applying<'_, '_> {
             Some(_) => {}
             None => drop(self.expire_in(limits::PRODUCER_IDLE_MS_MAX, &Expiry::Producer { id })?),
         }
-        self.note_use(id, caller, is_whole)?;
+        self.record_use(id, caller, is_whole)?;
         Ok(base)
     }
 

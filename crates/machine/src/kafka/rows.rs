@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::{AppendTimes, Applying, Extent, Group};
+use super::{AppendTimes, ApplyContext, Extent, Group};
 use crate::apply::replace_row;
 use crate::codec::Codec;
 use crate::machine::{KAFKA_TABLE, decode};
@@ -121,7 +121,7 @@ pub(super) fn number_in(rest: &[u8]) -> u64 {
     u64::from_be_bytes(rest.first_chunk().copied().unwrap_or_default())
 }
 
-impl Applying<'_, '_> {
+impl ApplyContext<'_, '_> {
     pub(super) fn get<T: Codec>(&self, key: &[u8]) -> Result<Option<T>, StateError> {
         let row = self.world.txn.get(KAFKA_TABLE, key)?;
         row.map(|row| decode(key, &row.document)).transpose()

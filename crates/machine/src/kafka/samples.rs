@@ -66,8 +66,8 @@ fn of_a_producer() -> [Operation; 3] {
     let (bytes, records) = ("batch".into(), vec![record; 3]);
     [
         Operation::NewProducer,
-        produce("delete", Load::Batch { count: 3, bytes }),
-        produce("compact", Load::Records { records }),
+        produce("delete", ProducePayload::Batch { count: 3, bytes }),
+        produce("compact", ProducePayload::Records { records }),
     ]
 }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::Topic;
-use crate::{Catalog, Right, Wish, feed_of};
+use crate::{Action, Catalog, Right, feed_of};
 
 /// The suffixes that follow an application's name in its command topic and its reply topic.
 pub const COMMANDS: &str = ".commands.in";
@@ -59,25 +59,25 @@ impl<'a> Source<'a> {
 
     /// Returns the permission that is required to read the topic.
     #[must_use]
-    pub fn to_read(self) -> Wish<'a> {
+    pub fn read_permission(self) -> Action<'a> {
         match self {
-            Source::Plain(topic) => Wish::with(Right::Follow, &topic.name),
-            Source::Stream { stream, .. } => Wish::to_follow(stream),
-            Source::Commands { .. } => Wish::to(Right::See),
+            Source::Plain(topic) => Action::with(Right::Follow, &topic.name),
+            Source::Stream { stream, .. } => Action::to_follow(stream),
+            Source::Commands { .. } => Action::to(Right::See),
         }
     }
 
     /// Returns the permission that is required to commit an offset for `group`.
     #[must_use]
-    pub fn to_commit(self, group: &'a str) -> Wish<'a> {
+    pub fn commit_permission(self, group: &'a str) -> Action<'a> {
         match self {
-            Source::Plain(topic) => Wish::within(Right::Consume, &topic.name, group),
+            Source::Plain(topic) => Action::within(Right::Consume, &topic.name, group),
             Source::Stream {
                 stream: crate::AUDIT_STREAM,
                 ..
-            } => self.to_read(),
+            } => self.read_permission(),
             Source::Stream { stream: of, .. } | Source::Commands { application: of } => {
-                Wish::within(Right::Consume, of, group)
+                Action::within(Right::Consume, of, group)
             }
         }
     }
@@ -98,7 +98,9 @@ impl Catalog {
             });
         }
         if let Some(application) = name.strip_suffix(COMMANDS) {
-            return self.in_force(application).map(|_| Source::Commands { application });
+            return self
+                .active_version(application)
+                .map(|_| Source::Commands { application });
         }
         let (stream, digits) = name.rsplit_once(".v")?;
         let version = digits
@@ -118,7 +120,11 @@ impl Catalog {
             .map(str::to_owned)
             .chain(self.topics.keys().cloned())
             .collect();
-        for application in self.applications.keys().filter(|name| self.in_force(name).is_some()) {
+        for application in self
+            .applications
+            .keys()
+            .filter(|name| self.active_version(name).is_some())
+        {
             names.extend([format!("{application}{COMMANDS}"), replies_of(application)]);
         }
         for (application, feeds) in &self.feeds {

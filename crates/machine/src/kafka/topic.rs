@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 
 use super::cleaning::Expiry;
 use super::source::{COMMANDS, REPLIES};
-use super::{Applying, config};
+use super::{ApplyContext, config};
 use crate::{
-    Catalog, Decision, Index, Machine, Offset, Right, Stop, TrimStreams, Wish, World, limits, record, refused, variants,
+    Action, Catalog, Decision, Index, Machine, Offset, Right, Stop, TrimStreams, World, limits, record, refused,
+    variants,
 };
 
 /// A topic that does not belong to an application.
@@ -122,8 +123,8 @@ impl ChangeTopic {
             (TopicStep::Alter { partitions, configs }, Some(before)) => {
                 let topic = altered(catalog, before.clone(), *partitions, configs)?;
                 if topic.is_compacted() != before.is_compacted() {
-                    let why = "whether a topic is compacted is fixed when it is created: create another one, and copy the records";
-                    return Err(refused("topic_config_invalid", why));
+                    let reason = "whether a topic is compacted is fixed when it is created: create another one, and copy the records";
+                    return Err(refused("topic_config_invalid", reason));
                 }
                 Ok(topic)
             }
@@ -133,11 +134,11 @@ impl ChangeTopic {
 
     /// Returns the permission that the change requires.
     #[must_use]
-    pub fn wish(&self) -> Wish<'_> {
+    pub fn required_permission(&self) -> Action<'_> {
         match self.step {
-            TopicStep::Create { .. } => Wish::with(Right::Create, &self.topic),
+            TopicStep::Create { .. } => Action::with(Right::Create, &self.topic),
             TopicStep::Alter { .. } | TopicStep::Trim { .. } | TopicStep::Delete => {
-                Wish::with(Right::Manage, &self.topic)
+                Action::with(Right::Manage, &self.topic)
             }
         }
     }
@@ -160,10 +161,10 @@ fn check_new(catalog: &Catalog, name: &str) -> Result<(), Decision> {
     }
     if !Topic::is_name(name) || name.ends_with(COMMANDS) || name.ends_with(REPLIES) {
         let most = limits::TOPIC_NAME_BYTES_MAX;
-        let why = format!(
+        let reason = format!(
             "{name:?} can name no topic: use 1 to {most} of A-Z a-z 0-9 . _ -, not ending in {COMMANDS} or {REPLIES}"
         );
-        return Err(refused("topic_invalid", why));
+        return Err(refused("topic_invalid", reason));
     }
     Ok(())
 }
@@ -178,20 +179,20 @@ fn altered(
         let (has, most) = (topic.partitions, limits::PARTITIONS_MAX);
         let free = most.saturating_sub(catalog.topics.values().map(|topic| topic.partitions).sum());
         if wanted <= has {
-            let why = format!("partitions can only be added: ask for more than {has}");
-            return Err(refused("topic_partitions_invalid", why));
+            let reason = format!("partitions can only be added: ask for more than {has}");
+            return Err(refused("topic_partitions_invalid", reason));
         }
         if wanted - has > free {
-            let why = format!(
+            let reason = format!(
                 "a cluster has {most} partitions at most, and {free} are free: ask for fewer, or delete a topic"
             );
-            return Err(refused("topic_partitions_invalid", why));
+            return Err(refused("topic_partitions_invalid", reason));
         }
         topic.partitions = wanted;
     }
     for (name, value) in configs {
         let value = value.as_ref().map(|value| config::checked(name, value)).transpose();
-        match value.map_err(|why| refused("topic_config_invalid", why))? {
+        match value.map_err(|reason| refused("topic_config_invalid", reason))? {
             Some(value) => topic.configs.insert(name.clone(), value),
             None => topic.configs.remove(name),
         };
@@ -203,14 +204,14 @@ impl Machine {
     pub(crate) fn change_topic(
         &mut self,
         index: Index,
-        asked: &ChangeTopic,
+        request: &ChangeTopic,
         world: &mut World<'_>,
     ) -> Result<Decision, Stop> {
-        let topic = match asked.outcome(&self.catalog, index) {
+        let topic = match request.outcome(&self.catalog, index) {
             Ok(topic) => topic,
             Err(refusal) => return Ok(refusal),
         };
-        match asked.step {
+        match request.step {
             TopicStep::Create { .. } | TopicStep::Alter { .. } => {
                 drop(self.catalog_mut().topics.insert(topic.name.clone(), topic))
             }
@@ -222,12 +223,12 @@ impl Machine {
                 // The rows of a compacted topic are deleted incrementally after the topic has been removed.
                 for stream in topic.streams() {
                     self.consumers.remove_all(&stream);
-                    Applying::new(self, index, world).delete_append_times(&stream)?;
+                    ApplyContext::new(self, index, world).delete_append_times(&stream)?;
                     if let Some(end) = self.position.streams.get(&stream).copied() {
                         // Moving the start to the end deletes the records. The stream itself is removed when it
                         // expires.
                         self.stream_starts_mut().insert(stream.clone(), end);
-                        Applying::new(self, index, world).expire_in(0, &Expiry::Stream { stream })?;
+                        ApplyContext::new(self, index, world).expire_in(0, &Expiry::Stream { stream })?;
                     }
                 }
                 self.catalog_mut().topics.remove(&topic.name);
@@ -247,7 +248,7 @@ impl Machine {
         match self.kafka.extents.get(&stream).cloned() {
             Some(mut extent) => {
                 extent.start = start;
-                Applying::new(self, index, world).keep_extent(&stream, extent)?;
+                ApplyContext::new(self, index, world).save_extent(&stream, extent)?;
             }
             None => drop(self.stream_starts_mut().insert(stream, start)),
         }

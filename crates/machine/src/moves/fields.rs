@@ -7,7 +7,7 @@ use crate::json::{self, Items};
 /// The error for a document that is not a JSON object.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error("it is no JSON object, and fields of one move")]
-pub(crate) struct NoObject;
+pub(crate) struct NotAnObject;
 
 /// A field to copy: the member names on its path, and its value if it has one.
 struct Field<'d> {
@@ -22,7 +22,7 @@ pub(crate) fn with_fields_of(
     other: Option<&[u8]>,
     fields: &[String],
     part: bool,
-) -> Result<Vec<u8>, NoObject> {
+) -> Result<Vec<u8>, NotAnObject> {
     let (document, other) = (object(document)?, object(other)?);
     let fields = fields.iter().map(|pointer| {
         let names: Vec<Cow<'_, str>> = pointer.split('/').skip(1).map(json::unescaped).collect();
@@ -34,21 +34,21 @@ pub(crate) fn with_fields_of(
     Ok(merged(document, &fields.iter().collect::<Vec<_>>(), 0, part))
 }
 
-fn object(document: Option<&[u8]>) -> Result<&[u8], NoObject> {
+fn object(document: Option<&[u8]>) -> Result<&[u8], NotAnObject> {
     let document = document.map_or(&b"{}"[..], <[u8]>::trim_ascii);
-    json::is_object(document).then_some(document).ok_or(NoObject)
+    json::is_object(document).then_some(document).ok_or(NotAnObject)
 }
 
 /// Returns `object` with `fields` applied. The first `depth` names of each field's path lead to `object`.
 fn merged(object: &[u8], fields: &[&Field<'_>], depth: usize, part: bool) -> Vec<u8> {
-    let mut made = vec![b'{'];
+    let mut output = vec![b'{'];
     let mut put = |name: &[u8], value: &[u8]| {
-        if made.len() > 1 {
-            made.push(b',');
+        if output.len() > 1 {
+            output.push(b',');
         }
-        made.extend_from_slice(name);
-        made.push(b':');
-        made.extend_from_slice(value);
+        output.extend_from_slice(name);
+        output.push(b':');
+        output.extend_from_slice(value);
     };
     let mut seen: Vec<&str> = Vec::new();
     for member in Items::of(object) {
@@ -75,8 +75,8 @@ fn merged(object: &[u8], fields: &[&Field<'_>], depth: usize, part: bool) -> Vec
             put(json::quoted(name).as_bytes(), &value);
         }
     }
-    made.push(b'}');
-    made
+    output.push(b'}');
+    output
 }
 
 fn under<'f, 'd>(fields: &[&'f Field<'d>], name: &str, depth: usize) -> Vec<&'f Field<'d>> {
@@ -96,9 +96,9 @@ fn changed(value: Option<&[u8]>, fields: &[&Field<'_>], depth: usize, part: bool
         return value.map(|value| json::value(value).to_vec());
     }
     let object = value.filter(|_| is_object).unwrap_or(b"{}");
-    let made = merged(object, fields, depth, part);
+    let output = merged(object, fields, depth, part);
     let was_empty = is_object && Items::of(object).next().is_none();
-    (!part || was_empty || made != b"{}").then_some(made)
+    (!part || was_empty || output != b"{}").then_some(output)
 }
 
 #[cfg(test)]
@@ -107,15 +107,15 @@ mod tests {
 
     use super::*;
 
-    fn made(document: Option<&str>, other: Option<&str>, fields: &[&str]) -> Result<String, NoObject> {
+    fn made(document: Option<&str>, other: Option<&str>, fields: &[&str]) -> Result<String, NotAnObject> {
         let fields: Vec<String> = fields.iter().map(|field| (*field).to_owned()).collect();
-        let made = with_fields_of(
+        let output = with_fields_of(
             document.map(str::as_bytes),
             other.map(str::as_bytes),
             &fields,
             document.is_none(),
         )?;
-        Ok(String::from_utf8(made).unwrap())
+        Ok(String::from_utf8(output).unwrap())
     }
 
     #[test]
@@ -163,8 +163,8 @@ mod tests {
     #[test]
     fn only_objects_have_fields() {
         for document in ["5", "[]", "", "{", "{\"a\"}", "{} {}", "{\"a\":1"] {
-            assert_eq!(made(Some(document), None, &["/a"]), Err(NoObject), "{document}");
-            assert_eq!(made(None, Some(document), &["/a"]), Err(NoObject), "{document}");
+            assert_eq!(made(Some(document), None, &["/a"]), Err(NotAnObject), "{document}");
+            assert_eq!(made(None, Some(document), &["/a"]), Err(NotAnObject), "{document}");
         }
     }
 

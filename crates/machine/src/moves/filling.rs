@@ -4,14 +4,14 @@ use std::fmt;
 
 use bytes::Bytes;
 
-use super::Moving;
-use crate::apply::{CommandContext, Course, Tables};
+use super::RunningMoves;
+use crate::apply::{CommandContext, DirectedMove, Tables};
 use crate::change::application::conversion::next_rows;
 use crate::codec::Codec;
-use crate::indexes::{Unfit, rows_that};
+use crate::indexes::{RowViolation, describe_rows};
 use crate::machine::{Machine, Stop, World};
 use crate::refusal::refused;
-use crate::{Awaited, Catalog, ChangeId, Decision, Index, Misuse, StoredMove, record};
+use crate::{BlockerKind, Catalog, ChangeId, Decision, Index, Misuse, StoredMove, record};
 
 /// Moves the next rows of a table. After the switch, checks them for missing parts instead.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -45,7 +45,7 @@ pub fn next_move(catalog: &Catalog, name: &str, rows: u64) -> Option<FillTable> 
 }
 
 /// Returns the blockers of a change's switch that are caused by its moves.
-pub(crate) fn blockers(catalog: &Catalog, change: ChangeId) -> Vec<Awaited> {
+pub(crate) fn blockers(catalog: &Catalog, change: ChangeId) -> Vec<BlockerKind> {
     let application = catalog.upgrade(change).map(|upgrade| &upgrade.application);
     let moving = application.and_then(|name| catalog.moving(name));
     let Some(moving) = moving.filter(|moving| moving.change == change) else {
@@ -55,23 +55,23 @@ pub(crate) fn blockers(catalog: &Catalog, change: ChangeId) -> Vec<Awaited> {
     moves.filter_map(|one| blocker(moving, one)).collect()
 }
 
-fn blocker(moving: &Moving, one: &StoredMove) -> Option<Awaited> {
-    let ahead = MoveAhead {
+fn blocker(moving: &RunningMoves, one: &StoredMove) -> Option<BlockerKind> {
+    let ahead = PendingMove {
         change: moving.change,
         from: one.spec.from.clone(),
         to: one.spec.to.clone(),
-        looked: one.looked,
+        scanned: one.scanned,
         paused: moving.paused,
         clashes: one.clashes,
         failed: if moving.approved { 0 } else { one.failed },
         first: one.samples.first().cloned(),
     };
-    (one.done.is_none() || ahead.has_unfit()).then_some(Awaited::Moved { ahead })
+    (one.done.is_none() || ahead.has_violations()).then_some(BlockerKind::Moved { ahead })
 }
 
 /// The status of a move that is incomplete or has violations.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct MoveAhead {
+pub struct PendingMove {
     /// The change that the move belongs to.
     pub change: ChangeId,
     /// The source table.
@@ -79,7 +79,7 @@ pub struct MoveAhead {
     /// The target table.
     pub to: String,
     /// The number of rows that the backfill has scanned.
-    pub looked: u64,
+    pub scanned: u64,
     /// Whether an operator has paused the backfill.
     pub paused: bool,
     /// The number of rows whose target key is owned by another row.
@@ -87,33 +87,38 @@ pub struct MoveAhead {
     /// The number of rows that cannot be moved.
     pub failed: u64,
     /// An example of a conflicting or failed row.
-    pub first: Option<Unfit>,
+    pub first: Option<RowViolation>,
 }
 
-impl MoveAhead {
+impl PendingMove {
     /// Returns whether any rows conflict or cannot be moved.
-    pub(crate) fn has_unfit(&self) -> bool {
+    pub(crate) fn has_violations(&self) -> bool {
         self.clashes + self.failed > 0
     }
 }
 
 /// Describes the problem and how to fix it.
-impl fmt::Display for MoveAhead {
+impl fmt::Display for PendingMove {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let MoveAhead { from, to, looked, .. } = self;
-        if !self.has_unfit() {
+        let PendingMove {
+            from,
+            to,
+            scanned: looked,
+            ..
+        } = self;
+        if !self.has_violations() {
             write!(formatter, "rows of table {from} move to table {to}: {looked} so far")?;
             return match self.paused {
                 true => formatter.write_str(", and paused (seachange app convert APP --resume)"),
                 false => Ok(()),
             };
         }
-        let clashes = rows_that(
+        let clashes = describe_rows(
             self.clashes,
             "wants a place that another one has",
             "want places that others have",
         );
-        let failed = rows_that(self.failed, "cannot be moved", "cannot be moved");
+        let failed = describe_rows(self.failed, "cannot be moved", "cannot be moved");
         let kinds: Vec<String> = clashes.into_iter().chain(failed).collect();
         write!(formatter, "from table {from} to table {to}, {}", kinds.join(", and "))?;
         if let Some(first) = &self.first {
@@ -152,7 +157,7 @@ impl Machine {
         let found = next_rows(&*world.txn, one.from, &fill.after, fill.rows)?;
         let time = self.position.time;
         let mut context = CommandContext::writing(&tables, &*world.txn, world.converter, time, index, (index.0, 0));
-        let course = Course {
+        let course = DirectedMove {
             moving,
             number,
             back: moving.switched,
@@ -161,7 +166,7 @@ impl Machine {
         let visited = if moving.switched {
             keys.try_for_each(|key| context.check_stored_row(course, key))
         } else {
-            context.carry_all(course, keys)
+            context.propagate_rows(course, keys)
         };
         match visited {
             Ok(()) => {}
@@ -171,19 +176,19 @@ impl Machine {
         }
         let listed = (context.take_indexing(), context.into_effects());
         world.converter.end_entry();
-        self.take_listed(name, listed, world)?;
+        self.commit_indexing(name, listed, world)?;
         let moves = self.catalog_mut().moves.get_mut(name);
         let moving = moves.and_then(|moves| moves.running.as_mut());
         if let Some(one) = moving.and_then(|moving| moving.moves.get_mut(number)) {
-            one.looked += found.rows.len() as u64;
+            one.scanned += found.rows.len() as u64;
             if let Some((last, _)) = found.rows.last() {
                 one.reached = last.clone();
             }
             one.done = (!found.more).then_some(time);
             // Nodes compare the progress of the backfill, but not the human-readable samples.
-            let mut said = one.clone();
-            said.samples.clear();
-            self.position.digest.chain(&said.to_bytes());
+            let mut compared = one.clone();
+            compared.samples.clear();
+            self.position.digest.chain(&compared.to_bytes());
         }
         Ok(Decision::Done { index })
     }

@@ -8,7 +8,7 @@ use std::ops::Range;
 use bytes::Bytes;
 
 use crate::TableId;
-use crate::indexes::all_behind;
+use crate::indexes::prefix_range;
 
 const BY_OLD: u8 = 1;
 const BY_NEW: u8 = 2;
@@ -25,7 +25,7 @@ pub(crate) struct Pair {
 
 impl Pair {
     /// Returns the two keys under which the link is stored.
-    pub(crate) fn places(&self, to: TableId) -> [Vec<u8>; 2] {
+    pub(crate) fn keys(&self, to: TableId) -> [Vec<u8>; 2] {
         let number = [number_of(self.number)];
         [
             [&of_old(self.number, &self.old), &self.new[..]].concat(),
@@ -34,8 +34,8 @@ impl Pair {
     }
 
     /// Decodes a link from a key in the range of a source row.
-    pub(crate) fn by_old(number: usize, old: &[u8], place: &[u8]) -> Pair {
-        let new = place.get(of_old(number, old).len()..).unwrap_or_default();
+    pub(crate) fn by_old(number: usize, old: &[u8], link_key: &[u8]) -> Pair {
+        let new = link_key.get(of_old(number, old).len()..).unwrap_or_default();
         Pair {
             number,
             old: Bytes::copy_from_slice(old),
@@ -44,9 +44,9 @@ impl Pair {
     }
 
     /// Decodes a link from a key in the range of a target row.
-    pub(crate) fn by_new(to: TableId, new: &[u8], place: &[u8]) -> Pair {
-        let behind = place.get(of_new(to, new).len()..).unwrap_or_default();
-        let (number, old) = behind.split_first().unwrap_or((&0, &[]));
+    pub(crate) fn by_new(to: TableId, new: &[u8], link_key: &[u8]) -> Pair {
+        let rest = link_key.get(of_new(to, new).len()..).unwrap_or_default();
+        let (number, old) = rest.split_first().unwrap_or((&0, &[]));
         Pair {
             number: usize::from(*number),
             old: Bytes::copy_from_slice(old),
@@ -57,12 +57,12 @@ impl Pair {
 
 /// Returns the key range of all links from a source row.
 pub(crate) fn of_old_row(number: usize, old: &[u8]) -> Range<Vec<u8>> {
-    all_behind(of_old(number, old))
+    prefix_range(of_old(number, old))
 }
 
 /// Returns the key range of all links to a target row.
 pub(crate) fn of_new_row(to: TableId, new: &[u8]) -> Range<Vec<u8>> {
-    all_behind(of_new(to, new))
+    prefix_range(of_new(to, new))
 }
 
 /// Returns the key that marks a row as impossible to move.
@@ -104,7 +104,7 @@ mod tests {
             old: Bytes::from_static(b"ada"),
             new: Bytes::from_static(b"eu/ada"),
         };
-        let [by_old, by_new] = pair.places(TableId(7));
+        let [by_old, by_new] = pair.keys(TableId(7));
         assert!(of_old_row(3, b"ada").contains(&by_old));
         assert!(of_new_row(TableId(7), b"eu/ada").contains(&by_new));
         assert_eq!(Pair::by_old(3, b"ada", &by_old), pair);

@@ -15,14 +15,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
-use crate::indexes::{News, Unfit};
+use crate::indexes::{RowViolation, ViolationDelta};
 use crate::{
     ApplicationVersion, Catalog, ChangeId, Feature, Shape, Stage, TableId, TimeMs, Version, json, limits, record,
 };
 
-pub(crate) use fields::{NoObject, with_fields_of};
+pub(crate) use fields::{NotAnObject, with_fields_of};
 pub(crate) use filling::blockers;
-pub use filling::{FillTable, MoveAhead, next_move};
+pub use filling::{FillTable, PendingMove, next_move};
 pub use spec::{Direction, MoveProgram, TableMove};
 pub(crate) use spec::{check, check_due, planned};
 
@@ -30,7 +30,7 @@ pub(crate) use spec::{check, check_due, planned};
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Moves {
     /// The moves of the running change.
-    pub running: Option<Moving>,
+    pub running: Option<RunningMoves>,
     /// For each table name that a move has reassigned, the first version in which it refers to the current table.
     pub first: BTreeMap<String, Version>,
 }
@@ -38,7 +38,7 @@ record!(Moves { running, first });
 
 /// The moves of one change.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Moving {
+pub struct RunningMoves {
     pub change: ChangeId,
     /// The change's new version.
     pub to: Version,
@@ -55,7 +55,7 @@ pub struct Moving {
     /// The maximum backfill rate, in rows per second.
     pub rate: u64,
 }
-record!(Moving {
+record!(RunningMoves {
     change,
     to,
     moves,
@@ -87,7 +87,7 @@ pub struct StoredMove {
     /// The backfill cursor. All rows up to this key have been moved, as have all rows written since the backfill began.
     pub reached: Bytes,
     /// The number of rows that the backfill has scanned.
-    pub looked: u64,
+    pub scanned: u64,
     /// The log time at which the backfill began.
     pub since: TimeMs,
     /// The log time at which the backfill completed.
@@ -97,7 +97,7 @@ pub struct StoredMove {
     /// Before the switch, the number of rows that cannot be moved. After it, the number of rows that lack this part.
     pub failed: u64,
     /// Examples of conflicting and failed rows.
-    pub samples: Vec<Unfit>,
+    pub samples: Vec<RowViolation>,
 }
 record!(StoredMove {
     spec,
@@ -108,7 +108,7 @@ record!(StoredMove {
     is_converted,
     is_linked,
     reached,
-    looked,
+    scanned,
     since,
     done,
     clashes,
@@ -142,15 +142,15 @@ impl StoredMove {
 
     /// Returns the programs for the forward direction, or for the reverse direction if `back` is set.
     pub(crate) fn direction(&self, back: bool) -> &Direction {
-        if back { &self.spec.back } else { &self.spec.there }
+        if back { &self.spec.back } else { &self.spec.forward }
     }
 
-    pub(crate) fn take(&mut self, news: News) {
-        news.settle(&mut self.clashes, &mut self.failed, &mut self.samples);
+    pub(crate) fn take(&mut self, news: ViolationDelta) {
+        news.apply_to(&mut self.clashes, &mut self.failed, &mut self.samples);
     }
 }
 
-impl Moving {
+impl RunningMoves {
     /// Returns whether `table` is the source of any move in the given direction.
     pub(crate) fn is_source(&self, table: TableId, back: bool) -> bool {
         self.moves.iter().any(|one| one.sides(back).0.id == table)
@@ -173,11 +173,11 @@ impl Moving {
     }
 
     /// Returns a field of `document` that no move from its table copies in the given direction.
-    pub(crate) fn left_behind(
+    pub(crate) fn dropped_field(
         &self,
         (number, back): (usize, bool),
         document: Option<&[u8]>,
-    ) -> Result<Option<String>, NoObject> {
+    ) -> Result<Option<String>, NotAnObject> {
         let source = |one: &StoredMove| one.sides(back).0.id;
         let Some((document, from)) = document.zip(self.moves.get(number).map(source)) else {
             return Ok(None);
@@ -209,7 +209,7 @@ impl Moving {
 impl Catalog {
     /// Returns the moves of an application's running change, before its switch or while it can be reverted.
     #[must_use]
-    pub fn moving(&self, application: &str) -> Option<&Moving> {
+    pub fn moving(&self, application: &str) -> Option<&RunningMoves> {
         self.moves.get(application)?.running.as_ref()
     }
 
@@ -248,7 +248,7 @@ pub(crate) fn settle(catalog: &mut Catalog, name: &str, time: TimeMs) {
     let known = catalog.moving(name).map(|moving| moving.change);
     let goes_on = |id: ChangeId, stage: Stage| known == Some(id) && matches!(stage, Stage::Ready | Stage::Switched);
     match running {
-        Some((id, stage, ..)) if goes_on(id, stage) => turn(catalog, name, stage == Stage::Switched),
+        Some((id, stage, ..)) if goes_on(id, stage) => set_direction(catalog, name, stage == Stage::Switched),
         _ if known.is_some() => end(catalog, name),
         _ => {}
     }
@@ -302,9 +302,9 @@ fn begin(catalog: &mut Catalog, name: &str, time: TimeMs, (change, from, to): (C
             to: *targets.entry(&spec.to).or_insert_with(&mut new_table),
             to_shape,
             is_converted: is_converted(&application.versions, to, &spec.to, from_shape),
-            is_linked: spec.there.key.is_some() || (spec.is_whole() && others.count() > 1),
+            is_linked: spec.forward.key.is_some() || (spec.is_whole() && others.count() > 1),
             reached: Bytes::new(),
-            looked: 0,
+            scanned: 0,
             since: time,
             done: None,
             clashes: 0,
@@ -317,7 +317,7 @@ fn begin(catalog: &mut Catalog, name: &str, time: TimeMs, (change, from, to): (C
     }
     let links = new_table();
     catalog.table_next = next;
-    let moving = Moving {
+    let moving = RunningMoves {
         change,
         to,
         moves,
@@ -337,7 +337,7 @@ fn is_converted(versions: &BTreeMap<Version, ApplicationVersion>, version: Versi
 }
 
 /// Sets the direction of the moves according to whether the new version is active.
-fn turn(catalog: &mut Catalog, name: &str, switched: bool) {
+fn set_direction(catalog: &mut Catalog, name: &str, switched: bool) {
     let tracks_partial_rows = catalog.has(Feature::PartialRows);
     let moves = catalog.moves.get_mut(name);
     let Some(moving) = moves

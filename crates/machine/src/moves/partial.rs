@@ -4,18 +4,18 @@
 //! optional field) or not (it meant to delete the row), so only the operator can decide. After the switch, [`StoredMove::failed`]
 //! counts the missing parts. While there are any, a manual revert needs approval, and every revert records them in the change's history.
 
-use super::{MoveProgram, Moving, StoredMove};
+use super::{MoveProgram, RunningMoves, StoredMove};
 use crate::refusal::refused;
-use crate::{Catalog, ChangeId, Decision, Feature, Happened};
+use crate::{Catalog, ChangeEventKind, ChangeId, Decision, Feature};
 
 impl StoredMove {
     /// Returns whether this move holds the fields that no other move takes. Every row has such a part, under its original key.
     pub(crate) fn is_main_part(&self) -> bool {
-        matches!(self.spec.there.document, Some(MoveProgram::Keep { .. }))
+        matches!(self.spec.forward.document, Some(MoveProgram::Keep { .. }))
     }
 }
 
-impl Moving {
+impl RunningMoves {
     /// Returns whether a move takes one of several parts of its source rows.
     pub(crate) fn is_part(&self, number: usize) -> bool {
         let is_shared = |one: &StoredMove| self.moves.iter().filter(|other| other.from == one.from).count() > 1;
@@ -24,7 +24,7 @@ impl Moving {
     }
 }
 
-fn switched(catalog: &Catalog, change: ChangeId) -> Option<&Moving> {
+fn switched(catalog: &Catalog, change: ChangeId) -> Option<&RunningMoves> {
     let moving = catalog.moving(&catalog.upgrade(change)?.application)?;
     (catalog.has(Feature::PartialRows) && moving.switched && moving.change == change).then_some(moving)
 }
@@ -64,12 +64,12 @@ pub(crate) fn require_approval(catalog: &Catalog, change: ChangeId) -> Result<()
 }
 
 /// Allows a revert despite partial rows, including later ones. Returns `None` if the change has none.
-pub(crate) fn approve(catalog: &mut Catalog, change: ChangeId) -> Option<Happened> {
+pub(crate) fn approve(catalog: &mut Catalog, change: ChangeId) -> Option<ChangeEventKind> {
     let problem = describe(catalog, change)?;
     let name = catalog.upgrade(change)?.application.clone();
     catalog.moves.get_mut(&name)?.running.as_mut()?.approved = true;
     let text = format!("approved: a revert may restore partial documents ({problem})");
-    Some(Happened::Told { text })
+    Some(ChangeEventKind::Told { text })
 }
 
 /// Starts a search for partial rows in the splits that switched before [`Feature::PartialRows`] was enabled.
@@ -79,7 +79,7 @@ pub(crate) fn start_search(catalog: &mut Catalog) {
         moving.approved = false;
         for one in moving.moves.iter_mut().filter(|one| one.is_main_part()) {
             one.reached.clear();
-            (one.looked, one.done) = (0, None);
+            (one.scanned, one.done) = (0, None);
         }
     }
 }

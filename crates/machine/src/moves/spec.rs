@@ -18,7 +18,7 @@ pub struct TableMove {
     /// The first version with the new layout. An upgrade from this version or a later one skips the move.
     pub since: Version,
     /// The transformation from source rows to target rows.
-    pub there: Direction,
+    pub forward: Direction,
     /// The transformation from target rows back to source rows.
     pub back: Direction,
 }
@@ -26,7 +26,7 @@ record!(TableMove {
     from,
     to,
     since,
-    there,
+    forward,
     back
 });
 
@@ -80,12 +80,12 @@ impl TableMove {
     /// Returns whether documents are moved unchanged.
     #[must_use]
     pub fn is_whole(&self) -> bool {
-        self.there.document.is_none()
+        self.forward.document.is_none()
     }
 
     /// Returns every jq program of the move, with a human-readable description of its purpose.
     pub(crate) fn programs(&self) -> impl Iterator<Item = (String, &str)> {
-        let ways = [("there", &self.there), ("back", &self.back)];
+        let ways = [("there", &self.forward), ("back", &self.back)];
         ways.into_iter().flat_map(|(way, direction)| {
             let what = format!("the move from table {} to table {}, {way}", self.from, self.to);
             let key = jq(&direction.key).map(|text| (format!("{what}, for the key"), text));
@@ -126,7 +126,7 @@ pub(crate) fn check(moves: &[TableMove], manifest: &Manifest) -> Result<(), Erro
                 manifest.version
             ));
         }
-        for program in [&one.there, &one.back].into_iter().flat_map(Direction::programs) {
+        for program in [&one.forward, &one.back].into_iter().flat_map(Direction::programs) {
             match program {
                 MoveProgram::Query { name } if !manifest.queries.contains(name) => {
                     return refuse(format!("version {} has no query {name}", manifest.version));
@@ -139,7 +139,7 @@ pub(crate) fn check(moves: &[TableMove], manifest: &Manifest) -> Result<(), Erro
         }
         let touches = |other: &&TableMove| other.from == *from || other.to == *to;
         let is_alone = moves.iter().filter(touches).count() == 1;
-        if from == to && one.is_whole() && one.there.key.is_none() && is_alone {
+        if from == to && one.is_whole() && one.forward.key.is_none() && is_alone {
             return refuse("it moves nothing: leave it out, or say what changes".into());
         }
         let others = moves.iter().filter(|other| other.to == *to);
@@ -181,12 +181,12 @@ fn check_fields(fields: &[String]) -> Option<String> {
 
 impl TableMove {
     /// Returns a description of what the move lacks to be reversible, or `None` if it is reversible.
-    fn one_way(&self, due: &[&TableMove]) -> Option<&'static str> {
+    fn missing_reverse(&self, due: &[&TableMove]) -> Option<&'static str> {
         let others = due.iter().filter(|other| other.to == self.to);
         if !self.is_whole() && self.back.document.is_none() {
             return Some("`back` says what becomes of a row that is carried back");
         }
-        if self.there.key.is_some() && self.back.key.is_none() {
+        if self.forward.key.is_some() && self.back.key.is_none() {
             return Some("`back_key` says under which key such a row lay");
         }
         if self.is_whole() && others.count() > 1 && self.back.key.is_none() {
@@ -201,7 +201,7 @@ impl TableMove {
 fn other_shape(one: &TableMove, before: &Manifest, manifest: &Manifest) -> Option<String> {
     let (from, to) = before.table(&one.from).zip(manifest.table(&one.to))?;
     let is_made = matches!(
-        one.there.document,
+        one.forward.document,
         Some(MoveProgram::Jq { .. } | MoveProgram::Query { .. })
     );
     let is_known = from.shape == to.shape || to.converts.contains(&from.shape);
@@ -236,7 +236,7 @@ pub(crate) fn check_due(catalog: &Catalog, plan: &PlanApplication, safeguards: &
     let name = &plan.manifest.application;
     let declared = safeguards.contract.as_ref().map_or(&[][..], |contract| &contract.moves);
     let Some(before) = catalog
-        .in_force(name)
+        .active_version(name)
         .map(|version| &version.manifest)
         .filter(|_| !declared.is_empty())
     else {
@@ -283,7 +283,7 @@ pub(crate) fn check_due(catalog: &Catalog, plan: &PlanApplication, safeguards: &
         if let Some(reason) = other_shape(one, before, &plan.manifest) {
             return Err(refused("rows_unmoved", reason));
         }
-        if let Some(missing) = one.one_way(&due).filter(|_| !plan.finalize) {
+        if let Some(missing) = one.missing_reverse(&due).filter(|_| !plan.finalize) {
             let reason = format!(
                 "the move from table {from} to table {to} has no way back, so that the change could not be taken back: {missing}; or \
                  plan it without a way back (--no-way-back)"
@@ -302,6 +302,6 @@ pub(crate) fn planned<'s>(
 ) -> Vec<&'s TableMove> {
     let name = &plan.manifest.application;
     let declared = safeguards.contract.as_ref().map_or(&[][..], |contract| &contract.moves);
-    let before = catalog.in_force(name).map(|version| version.manifest.version);
+    let before = catalog.active_version(name).map(|version| version.manifest.version);
     before.map_or_else(Vec::new, |before| due(catalog, name, before, declared))
 }

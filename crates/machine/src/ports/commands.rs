@@ -5,10 +5,10 @@ use crate::codec::{Codec, Error, Reader};
 use crate::{Body, ChangeId, Index, NodeId, Reply, Request, SessionId, record, refusal};
 
 /// The maximum number of requests in an atomic batch.
-pub const TOGETHER_COMMANDS_MAX: usize = 1024;
+pub const ATOMIC_BATCH_COMMANDS_MAX: usize = 1024;
 /// The maximum size of an atomic batch, measured with [`Request::encoded_bytes_max`]. A batch of one request may be
 /// larger.
-pub const TOGETHER_BYTES_MAX: usize = 256 << 10;
+pub const ATOMIC_BATCH_BYTES_MAX: usize = 256 << 10;
 
 /// The result of a control entry.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -29,7 +29,7 @@ pub enum Decision {
     /// A node was registered.
     Registered(NodeId),
     /// The result of each Kafka request, in order.
-    Answered(Vec<crate::kafka::Answer>),
+    Answered(Vec<crate::kafka::OperationResult>),
     /// The entry was refused and had no effect. The reason is the same on every node.
     Refused {
         /// A stable error code.
@@ -163,8 +163,8 @@ pub trait Commands: Send + Sync {
     /// Submits a request and waits for its reply.
     fn submit(&self, request: Request) -> Pending<'_, Result<Reply, SubmitError>>;
     /// Submits requests atomically, in one entry, and returns their replies in the same order.
-    /// [`TOGETHER_COMMANDS_MAX`] and [`TOGETHER_BYTES_MAX`] limit the batch.
-    fn submit_together<'a>(&'a self, requests: &'a [Request]) -> Pending<'a, Result<Vec<Reply>, SubmitError>>;
+    /// [`ATOMIC_BATCH_COMMANDS_MAX`] and [`ATOMIC_BATCH_BYTES_MAX`] limit the batch.
+    fn submit_batch<'a>(&'a self, requests: &'a [Request]) -> Pending<'a, Result<Vec<Reply>, SubmitError>>;
     /// Submits requests in order, and returns their pending results in the same order. The leader accepts them only
     /// while its leadership is uninterrupted.
     ///
@@ -178,10 +178,10 @@ pub trait Commands: Send + Sync {
 /// Forwards submissions from a follower to the leader over their peer connection. This is available from level 2 on
 /// ([`crate::Feature::PassedCommands`]). [`SubmitError::NotLeader`] means that the request was not accepted, so the
 /// caller may try another route.
-pub trait Passing: Send + Sync {
+pub trait Forwarding: Send + Sync {
     /// Forwards [`Commands::submit`] to `leader`.
     fn submit_to<'a>(&'a self, leader: NodeId, request: &'a Request) -> Pending<'a, Result<Reply, SubmitError>>;
-    /// Like [`Passing::submit_to`], but also returns the leader's stage timings.
+    /// Like [`Forwarding::submit_to`], but also returns the leader's stage timings.
     fn submit_timed_to<'a>(
         &'a self,
         leader: NodeId,

@@ -15,15 +15,16 @@ mod topics;
 pub use applications::{Applications, Call, CallError, CallOutcome, Context, Misuse, Pair, Trap};
 pub use cluster::{Cluster, Pending};
 pub use commands::{
-    Commands, Decision, Passing, StageTimes, SubmitError, TOGETHER_BYTES_MAX, TOGETHER_COMMANDS_MAX, TimedReply,
+    ATOMIC_BATCH_BYTES_MAX, ATOMIC_BATCH_COMMANDS_MAX, Commands, Decision, Forwarding, StageTimes, SubmitError,
+    TimedReply,
 };
 pub use copy::{Copies, CopyId, CopyListing, CopySnapshot};
 pub use overview::{MemberStatus, Overview, Role, Status, TimerBacklog};
-pub use reads::{Carried, Consistency, Read, ReadAnswer, ReadError, ReadValue, Reads};
-pub use rehearser::{End, Lossy, Rehearser, Schedule, Trial};
+pub use reads::{ClientStatePage, Consistency, Read, ReadError, ReadResponse, ReadValue, Reads};
+pub use rehearser::{LossyDocument, Rehearser, Schedule, Trial, TrialResult};
 pub use snapshots::{Disks, Scanned, SnapshotFile, SnapshotListing};
 pub use state::{Row, StateError, StateRead, StateTxn};
 pub use streams::{
-    BatchPage, ChangePage, ChangesFrom, Event, EventPage, EventView, StreamStatus, Streams, TableChange, WantedChanges,
+    BatchPage, ChangePage, ChangesFrom, ChangesRequest, Event, EventPage, EventView, StreamStatus, Streams, TableChange,
 };
 pub use topics::{Fetched, Topics};

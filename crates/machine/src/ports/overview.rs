@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::{Pending, SubmitError};
-use crate::{Catalog, ClusterId, Index, Level, NodeId, Outlook, PlanMembers, StateDigest, Term};
+use crate::{Catalog, ClusterId, FaultTolerance, Index, Level, NodeId, PlanMembers, StateDigest, Term};
 
 /// A node's Raft role.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -63,7 +63,7 @@ pub struct Status {
     /// The reason why the node is parked, if it is.
     pub parked: Option<String>,
     /// The known problems with the cluster's data, as one sentence each.
-    pub troubles: Vec<String>,
+    pub problems: Vec<String>,
     /// The time by which log time is ahead of the clocks of a majority of the voters.
     pub log_ahead_ms: u64,
     /// The number of elections that the node has observed in the last ten minutes.
@@ -93,7 +93,7 @@ pub trait Overview: Send + Sync {
     /// Returns the catalog as of this node's applied index.
     fn catalog(&self) -> Arc<Catalog>;
     /// Returns the cluster's fault tolerance as the leader sees it, both now and with `plan`.
-    fn outlook(&self, plan: Option<PlanMembers>) -> Pending<'_, Result<Outlook, SubmitError>>;
+    fn fault_tolerance(&self, plan: Option<PlanMembers>) -> Pending<'_, Result<FaultTolerance, SubmitError>>;
     /// Waits until this node has applied `index` and its catalog reflects that. Also returns soon after the node stops.
     fn applied(&self, index: Index) -> Pending<'_, ()>;
     /// Waits until it is decided whether this cluster or another one serves the clients. Also returns soon after the

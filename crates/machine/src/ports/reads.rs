@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 
 use super::Pending;
-use crate::{CarriedRow, ClusterId, Failure, Index, Offset, Removed, TimeMs, Usage, record};
+use crate::{ClientStateRow, ClusterId, Failure, Index, Offset, Removed, TimeMs, Usage, record};
 
 /// A read request.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -73,7 +73,7 @@ pub enum Consistency {
 
 /// The result of a read, with the index that it reflects.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ReadAnswer {
+pub struct ReadResponse {
     /// The applied index at which the read ran.
     pub index: Index,
     pub value: ReadValue,
@@ -208,9 +208,9 @@ pub enum ReadError {
 
 /// One page of the client state, other than rows and events, that a takeover transfers.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Carried {
+pub struct ClientStatePage {
     /// The rows, in key order.
-    pub rows: Vec<CarriedRow>,
+    pub rows: Vec<ClientStateRow>,
     /// Whether more rows follow.
     pub more: bool,
     /// The source cluster's log time.
@@ -218,7 +218,7 @@ pub struct Carried {
     /// The clusters whose clients the source cluster serves.
     pub predecessors: BTreeSet<ClusterId>,
 }
-record!(Carried {
+record!(ClientStatePage {
     rows,
     more,
     time,
@@ -228,9 +228,9 @@ record!(Carried {
 /// Reads, which any node can serve.
 pub trait Reads: Send + Sync {
     /// Performs a read at the given consistency level.
-    fn read(&self, read: Read, consistency: Consistency) -> Pending<'_, Result<ReadAnswer, ReadError>>;
+    fn read(&self, read: Read, consistency: Consistency) -> Pending<'_, Result<ReadResponse, ReadError>>;
     /// Returns the next page of this node's sessions, consumers and timers, after the given key.
-    fn carried(&self, behind: Bytes) -> Pending<'_, Result<Carried, ReadError>>;
+    fn client_state(&self, after: Bytes) -> Pending<'_, Result<ClientStatePage, ReadError>>;
     /// Returns the index that a read starting now must reflect to be linearizable. A quorum confirms the index.
     fn read_index(&self) -> Pending<'_, Result<Index, ReadError>>;
     /// Waits until this node has applied everything that was acknowledged before the call, and returns the applied

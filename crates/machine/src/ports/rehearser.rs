@@ -16,7 +16,7 @@ pub trait Rehearser {
     fn open(&mut self, change: ChangeId, index: Index, nodes: &BTreeSet<NodeId>, plan: &RehearsalPlan);
     /// Returns whether this node should rehearse the command at the given position of the entry. `window` is the
     /// currently open window.
-    fn wants(&mut self, change: ChangeId, window: Index, index: Index, place: usize) -> bool;
+    fn wants(&mut self, change: ChangeId, window: Index, index: Index, position: usize) -> bool;
     /// Returns the hosts that run the new version and convert its documents. Both are separate from the hosts that
     /// apply uses.
     fn hosts(&mut self) -> (&mut dyn Applications, &mut dyn Applications);
@@ -42,11 +42,11 @@ pub struct Trial<'a> {
     /// Whether human-readable messages are excluded from the data that nodes compare.
     pub wordless: bool,
     /// The result under the active version.
-    pub real: End,
+    pub real: TrialResult,
     /// The result under the new version. Its rows have been converted to the active version's shapes.
-    pub new: End,
+    pub new: TrialResult,
     /// The documents that the new version wrote, and that do not survive a round trip through the old shape.
-    pub lossy: Vec<Lossy>,
+    pub lossy: Vec<LossyDocument>,
     /// The differences that the new version declares as intended.
     pub declared: &'a [DeclaredDifference],
     /// The application that evaluates the conditions of the declared differences.
@@ -54,7 +54,7 @@ pub struct Trial<'a> {
 }
 
 /// The outcome and effects of a command under one version.
-pub struct End {
+pub struct TrialResult {
     /// The reply, the refusal, or the trap.
     pub outcome: Outcome,
     /// The emitted events, as stream, key and value.
@@ -76,7 +76,7 @@ pub struct Schedule {
 }
 
 /// A document that changes in a round trip through the old shape.
-pub struct Lossy {
+pub struct LossyDocument {
     pub table: String,
     pub key: Bytes,
     /// The document as the new version wrote it.

@@ -41,7 +41,7 @@ pub trait Disks: Send + Sync {
     /// if necessary.
     fn snapshot(&self) -> Pending<'_, Result<SnapshotListing, ReadError>>;
     /// Reads about 1 MiB of a snapshot's file, starting at byte `from`. Returns no bytes at the end of the file.
-    fn snapshot_piece(&self, index: Index, file: String, from: u64) -> Pending<'_, Result<Bytes, ReadError>>;
+    fn snapshot_chunk(&self, index: Index, file: String, from: u64) -> Pending<'_, Result<Bytes, ReadError>>;
     /// Rereads and verifies all data on this node's disk. The node stops if it finds corruption.
     fn scan_disk(&self) -> Pending<'_, Result<Scanned, ReadError>>;
 }

@@ -106,7 +106,7 @@ pub struct StreamStatus {
 
 /// A request for a table's changes.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct WantedChanges {
+pub struct ChangesRequest {
     pub application: String,
     pub table: String,
     /// The position of the first change to return.
@@ -179,7 +179,7 @@ pub trait Streams: Send + Sync {
         bytes_max: usize,
     ) -> Pending<'_, Result<BatchPage, ReadError>>;
     /// Reads the changes of a table whose feed is enabled.
-    fn changes(&self, wanted: WantedChanges) -> Pending<'_, Result<ChangePage, ReadError>>;
+    fn changes(&self, request: ChangesRequest) -> Pending<'_, Result<ChangePage, ReadError>>;
     /// Waits until the stream's end passes `beyond`. Also returns soon after the node stops serving.
     fn events_beyond(&self, stream: String, beyond: Offset) -> Pending<'_, ()>;
     /// Returns the current status of every stream on this node, by name.

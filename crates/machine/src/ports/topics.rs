@@ -23,7 +23,7 @@ pub trait Topics: Send + Sync {
     /// Returns the state of groups and compacted partitions, and the index that it reflects.
     fn state(&self) -> (Index, State);
     /// Returns the members that are not responding. Only the leader has this information.
-    fn silent(&self) -> BTreeSet<NodeId>;
+    fn unresponsive_members(&self) -> BTreeSet<NodeId>;
     /// Returns the start and end offsets of a stream.
     fn extent(&self, stream: &str) -> Range<Offset>;
     /// Returns an offset before which all records are older than `time`.

@@ -9,24 +9,24 @@ const SPARE: usize = 64;
 
 /// A cached reply.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Kept {
+pub(super) struct CachedReply {
     pub(super) sequence: Sequence,
     pub(super) reply: Reply,
     /// The hash of the request, or `None` if the reply was produced at level 1.
     request: Option<RequestHash>,
 }
 
-impl Kept {
+impl CachedReply {
     /// Returns whether the hash of the request is known.
     pub(super) fn has_request(&self) -> bool {
         self.request.is_some()
     }
 
     /// Returns whether the reply is known to belong to a different request.
-    pub(super) fn is_of_another(&self, request: Option<RequestHash>) -> bool {
+    pub(super) fn is_for_other_request(&self, request: Option<RequestHash>) -> bool {
         self.request
             .zip(request)
-            .is_some_and(|(answered, asked)| answered != asked)
+            .is_some_and(|(answered, received)| answered != received)
     }
 }
 
@@ -35,28 +35,28 @@ impl Kept {
 /// Invariant: the replies are sorted by sequence number, with at most one for each. A deque suits this, because clients
 /// send requests nearly in order and the lowest replies are discarded first.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub(super) struct Replies(VecDeque<Kept>);
+pub(super) struct Replies(VecDeque<CachedReply>);
 
 impl Replies {
-    pub(super) fn get(&self, sequence: Sequence) -> Option<&Kept> {
+    pub(super) fn get(&self, sequence: Sequence) -> Option<&CachedReply> {
         self.0.get(self.find(sequence).ok()?)
     }
 
     #[inline]
     pub(super) fn insert(&mut self, sequence: Sequence, reply: Reply, request: Option<RequestHash>) {
-        let kept = Kept {
+        let cached = CachedReply {
             sequence,
             reply,
             request,
         };
         match self.find(sequence) {
-            Ok(at) => self.0[at] = kept,
-            Err(at) => self.0.insert(at, kept),
+            Ok(at) => self.0[at] = cached,
+            Err(at) => self.0.insert(at, cached),
         }
     }
 
     /// Returns the reply with the lowest sequence number.
-    pub(super) fn first(&self) -> Option<&Kept> {
+    pub(super) fn first(&self) -> Option<&CachedReply> {
         self.0.front()
     }
 
@@ -65,8 +65,8 @@ impl Replies {
     pub(super) fn forget_first(&mut self) {
         self.0.pop_front();
         // Release the excess capacity once the client has caught up.
-        let (left, room) = (self.0.len(), self.0.capacity());
-        if room > SPARE && left < room / 4 {
+        let (left, capacity) = (self.0.len(), self.0.capacity());
+        if capacity > SPARE && left < capacity / 4 {
             self.0.shrink_to(left * 2);
         }
     }
@@ -74,7 +74,7 @@ impl Replies {
     /// Returns the position of a sequence number, or else its insertion point.
     fn find(&self, sequence: Sequence) -> Result<usize, usize> {
         match self.0.back() {
-            Some(last) if last.sequence >= sequence => self.0.binary_search_by_key(&sequence, |kept| kept.sequence),
+            Some(last) if last.sequence >= sequence => self.0.binary_search_by_key(&sequence, |cached| cached.sequence),
             Some(_) | None => Err(self.0.len()),
         }
     }
@@ -85,13 +85,13 @@ impl Replies {
 impl Codec for Replies {
     fn encode(&self, out: &mut Vec<u8>) {
         put_varint(self.0.len() as u64, out);
-        for kept in &self.0 {
-            kept.sequence.encode(out);
-            kept.reply.encode(out);
+        for cached in &self.0 {
+            cached.sequence.encode(out);
+            cached.reply.encode(out);
         }
-        if self.0.iter().any(|kept| kept.request.is_some()) {
-            for kept in &self.0 {
-                kept.request.map(|hash| hash.0).encode(out);
+        if self.0.iter().any(|cached| cached.request.is_some()) {
+            for cached in &self.0 {
+                cached.request.map(|hash| hash.0).encode(out);
             }
         }
     }
@@ -99,15 +99,15 @@ impl Codec for Replies {
     fn decode(reader: &mut Reader<'_>) -> Result<Self, Error> {
         let replies: BTreeMap<Sequence, Reply> = Codec::decode(reader)?;
         let has_hashes = reader.left() > 0;
-        let kept = replies.into_iter().map(|(sequence, reply)| {
+        let cached = replies.into_iter().map(|(sequence, reply)| {
             let request: Option<u64> = if has_hashes { Codec::decode(reader)? } else { None };
-            Ok(Kept {
+            Ok(CachedReply {
                 sequence,
                 reply,
                 request: request.map(RequestHash),
             })
         });
-        kept.collect::<Result<_, _>>().map(Replies)
+        cached.collect::<Result<_, _>>().map(Replies)
     }
 }
 
@@ -145,11 +145,11 @@ mod tests {
                         naive.pop_first();
                     }
                 }
-                let first = replies.first().map(|kept| (&kept.sequence, &kept.reply));
+                let first = replies.first().map(|cached| (&cached.sequence, &cached.reply));
                 prop_assert_eq!(first, naive.first_key_value());
             }
             for sequence in (0..201).map(Sequence) {
-                prop_assert_eq!(replies.get(sequence).map(|kept| &kept.reply), naive.get(&sequence));
+                prop_assert_eq!(replies.get(sequence).map(|cached| &cached.reply), naive.get(&sequence));
             }
             prop_assert_eq!(replies.to_bytes(), naive.to_bytes());
             prop_assert_eq!(Replies::from_bytes(&naive.to_bytes()), Ok(replies));

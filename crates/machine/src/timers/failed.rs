@@ -8,7 +8,7 @@ use bytes::Bytes;
 use super::version::prepend_member;
 use super::{TIMER_TABLE, key_of, parts, row_of};
 use crate::codec::Codec;
-use crate::indexes::all_behind;
+use crate::indexes::prefix_range;
 use crate::json::quoted;
 use crate::machine::{Machine, Stop, World, decode};
 use crate::{Cause, Failure, FailureCode, Feature, ReadValue, StateError, StateRead, TimeMs, limits, record};
@@ -45,7 +45,7 @@ record!(TimerFailure {
 
 impl TimerFailure {
     pub(super) fn new(previous: Option<TimerFailure>, failure: &Failure, time: TimeMs) -> TimerFailure {
-        let panic = if let Failure::Known(cause) = failure
+        let panic = if let Failure::Structured(cause) = failure
             && let Cause::Trapped { why } = &**cause
         {
             why.clone()
@@ -112,7 +112,7 @@ pub(super) fn failed_keys(
     start: &[u8],
     count: usize,
 ) -> Result<Vec<Bytes>, StateError> {
-    let all = all_behind(failure_key(&key_of(application, b"")));
+    let all = prefix_range(failure_key(&key_of(application, b"")));
     // No key is longer, and the store limits the length of a bound.
     let start = [&all.start, &start[..start.len().min(limits::KEY_BYTES_MAX + 1)]].concat();
     let mut keys = Vec::new();

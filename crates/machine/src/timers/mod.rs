@@ -150,7 +150,7 @@ impl Machine {
         let own = key_of(name, b"");
         // This prefix covers the expiry timers of all its tables.
         let of_rows = [&own[..own.len() - 1], b"/"].concat();
-        let deleted = self.delete_timers_behind(&[own, of_rows], count, world)?;
+        let deleted = self.delete_timers_by_prefix(&[own, of_rows], count, world)?;
         if deleted < count {
             self.replace(&retry::sweep_key(name), None, world)?;
             self.forget_holds(name, world)?;
@@ -161,7 +161,7 @@ impl Machine {
     /// Deletes up to `count` timers of any application, excluding row expiries. Returns the number deleted.
     pub(crate) fn forget_timers(&mut self, count: usize, world: &mut World<'_>) -> Result<usize, Stop> {
         let own: Vec<Vec<u8>> = self.catalog.applications.keys().map(|name| key_of(name, b"")).collect();
-        self.delete_timers_behind(&own, count, world)
+        self.delete_timers_by_prefix(&own, count, world)
     }
 
     /// Deletes the application timers that are due.
@@ -186,7 +186,7 @@ impl Machine {
         Ok(())
     }
 
-    fn delete_timers_behind(
+    fn delete_timers_by_prefix(
         &mut self,
         prefixes: &[Vec<u8>],
         count: usize,

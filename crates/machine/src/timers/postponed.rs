@@ -47,8 +47,9 @@ impl Machine {
     /// Returns whether an application's timers cannot run yet. The markers of a purged application are discarded.
     fn must_wait(&self, application: &str) -> bool {
         let catalog = &self.catalog;
-        let is_removed = catalog.applications.contains_key(application) && catalog.in_force(application).is_none();
-        is_removed || catalog.arriving().any(|(name, _)| name == application)
+        let is_removed =
+            catalog.applications.contains_key(application) && catalog.active_version(application).is_none();
+        is_removed || catalog.importing_applications().any(|(name, _)| name == application)
     }
 
     fn resume(&mut self, marker: &[u8], postponed_until: &[u8], world: &mut World<'_>) -> Result<(), Stop> {

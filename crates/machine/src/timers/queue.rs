@@ -118,7 +118,7 @@ impl Machine {
         let mut has_held_rows = false;
         // One call that exhausts its fuel can take a second, so the rest of its application waits for the next entry.
         let mut exhausted = Vec::new();
-        for (place, timer) in timers.iter().enumerate() {
+        for (position, timer) in timers.iter().enumerate() {
             let (application, _) = application_of(&timer.owner);
             if exhausted.contains(&application) {
                 rotation.iter_mut().for_each(|rotation| rotation.put_back(timer));
@@ -129,7 +129,7 @@ impl Machine {
             if is_expiry && self.postpone_if_held(timer, world)? {
                 has_held_rows = true;
             } else {
-                self.run_timer((index, place), timer, world)?;
+                self.run_timer((index, position), timer, world)?;
             }
             if is_expiry {
                 self.keep_expired(timer, world)?;

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use super::failed::TimerFailure;
 use super::queue::Due;
 use super::{TIMER_TABLE, Timer, application_of, due_key, failed_timers_of, has_holds, key_of, parts, row_of};
-use crate::apply::{Author, CommandContext, Origin, Tables, ended};
+use crate::apply::{CommandContext, Origin, Tables, WriteOrigin, command_outcome};
 use crate::entry::RequestView;
 use crate::json::quoted;
 use crate::machine::{Machine, Stop, World};
@@ -35,14 +35,14 @@ impl Machine {
         let is_out_of_reach = match ending {
             Some(table) => self.catalog.keeps_rows(application, table),
             // The source cluster serves the application until its migration completes.
-            None => self.arrives_by(application).is_some(),
+            None => self.importing_change(application).is_some(),
         };
-        if self.catalog.in_force(application).is_none() || is_out_of_reach {
+        if self.catalog.active_version(application).is_none() || is_out_of_reach {
             // Retry until the application is reinstalled, a version declares the table, or the rows are purged.
             return self.postpone(timer, &document, world);
         }
         if let Some(table) = ending {
-            let has_failed = self.end_row(at, application, (table, key), world)?;
+            let has_failed = self.delete_expired_row(at, application, (table, key), world)?;
             if has_failed && self.catalog.has(Feature::HiddenExpiredRows) {
                 // Without its timer, the expired row would be visible again.
                 self.postpone(timer, &document, world)?;
@@ -97,9 +97,11 @@ impl Machine {
             version: read.version,
             payload: read.payload,
         };
-        let outcome = self.run_from(Origin::Timer, at, &request, world)?.kept(&self.catalog);
+        let outcome = self
+            .run_from(Origin::Timer, at, &request, world)?
+            .into_stored(&self.catalog);
         let reply = Reply { index: at.0, outcome };
-        reply.compared(&self.catalog, &mut self.trail);
+        reply.encode_for_digest(&self.catalog, &mut self.trail);
         let outcome = reply.outcome;
         let retry = match &outcome {
             Outcome::Failed(failure) if self.catalog.has(Feature::FailedTimers) => {
@@ -112,13 +114,13 @@ impl Machine {
         if let Outcome::Applied(_) = outcome {
             self.end_hold(application, key, world)?;
         }
-        self.tell_failed((application, read.command, key), &outcome, retry.as_ref(), world);
+        self.report_failure((application, read.command, key), &outcome, retry.as_ref(), world);
         self.commands_run.push((request.to_request(), outcome));
         Ok(())
     }
 
     /// Reports a refusal or a failure in `APP.timers.failed`, because no client waits for a timer's reply.
-    fn tell_failed(
+    fn report_failure(
         &mut self,
         (application, command, key): (&str, &str, &[u8]),
         outcome: &Outcome,
@@ -144,7 +146,7 @@ impl Machine {
     }
 
     /// Deletes an expired row, as a command of the application would. Returns whether the deletion failed.
-    fn end_row(
+    fn delete_expired_row(
         &mut self,
         (index, place): (Index, usize),
         application: &str,
@@ -166,13 +168,17 @@ impl Machine {
         };
         context.index(&mut outcome);
         let (indexing, mut effects) = (context.take_indexing(), context.into_effects());
-        let outcome = ended(outcome, false)?;
+        let outcome = command_outcome(outcome, false)?;
         if let Outcome::Applied(_) = outcome {
             let command = EXPIRE;
-            let author = Author { index, place, command };
-            self.take_effects((&mut effects, indexing), &tables, &author, world.txn)?;
+            let author = WriteOrigin {
+                index,
+                position: place,
+                command,
+            };
+            self.commit_effects((&mut effects, indexing), &tables, &author, world.txn)?;
         }
-        self.tell_failed((application, EXPIRE, key), &outcome, None, world);
+        self.report_failure((application, EXPIRE, key), &outcome, None, world);
         Ok(!matches!(outcome, Outcome::Applied(_)))
     }
 }

@@ -6,9 +6,9 @@ use environment::{Entry, File, FileLock};
 use super::*;
 
 /// The real disk, with the free space set by the test.
-struct Tight(AtomicU64);
+struct LimitedDisk(AtomicU64);
 
-impl Disk for Tight {
+impl Disk for LimitedDisk {
     fn open(&self, path: &Path) -> io::Result<Box<dyn File>> {
         RealDisk.open(path)
     }
@@ -45,11 +45,11 @@ impl Disk for Tight {
 }
 
 /// Returns how a node exits after a fatal error, given the free space at the previous check and now.
-fn ending(before: u64, now: u64) -> Option<Ending> {
+fn ending(before: u64, now: u64) -> Option<ExitReason> {
     let directory = tempfile::tempdir().expect("a directory");
-    let disk = Arc::new(Tight(AtomicU64::new(before)));
+    let disk = Arc::new(LimitedDisk(AtomicU64::new(before)));
     let (condition, mut endings) =
-        Condition::read(disk.clone(), directory.path()).expect("a missing notes file is not an error");
+        Lifecycle::read(disk.clone(), directory.path()).expect("a missing notes file is not an error");
     condition.free_bytes();
     disk.0.store(now, Ordering::Relaxed);
     condition.broken("a write failed".to_owned());
@@ -58,7 +58,7 @@ fn ending(before: u64, now: u64) -> Option<Ending> {
 
 #[test]
 fn full_disk_causes_restart_even_if_freed() {
-    let stops = |ending: Option<Ending>| ending == Some(Ending::Stop("a write failed".to_owned()));
+    let stops = |ending: Option<ExitReason>| ending == Some(ExitReason::Stop("a write failed".to_owned()));
     assert!(stops(ending(u64::MAX, DISK_START_BYTES_MIN)));
     for (before, now) in [
         (u64::MAX, DISK_START_BYTES_MIN - 1),
@@ -66,7 +66,7 @@ fn full_disk_causes_restart_even_if_freed() {
     ] {
         let ending = ending(before, now);
         assert!(
-            matches!(&ending, Some(Ending::Restart(why)) if why.contains("disk is full")),
+            matches!(&ending, Some(ExitReason::Restart(why)) if why.contains("disk is full")),
             "{ending:?}"
         );
     }

@@ -6,17 +6,17 @@ use std::time::Duration;
 
 use environment::{real, timeout};
 use machine::{
-    Commands, Index, Outcome, Overview, PackedRequests, Reply, Request, Status, SubmitError, TOGETHER_COMMANDS_MAX,
+    ATOMIC_BATCH_COMMANDS_MAX, Commands, Index, Outcome, Overview, PackedRequests, Reply, Request, Status, SubmitError,
     Term, TimeMs, limits as log_limits,
 };
 use store::state::{FjallBackend, FjallOptions};
 
-use super::{Admission, Event, Reign, Submission, how_many_fit, pack};
+use super::{Admission, Event, LeaderTerm, Submission, how_many_fit, pack};
 use crate::handle::Handle;
 use crate::limits::{ENTRY_PACK_BYTES, REQUESTS_WAITING_BYTES_MAX, REQUESTS_WAITING_MAX};
 use crate::{Config, Node};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 fn request(payload: usize) -> Request {
     Request {
@@ -29,13 +29,13 @@ fn request(payload: usize) -> Request {
     }
 }
 
-fn of(term: Term) -> Reign {
-    Reign { term, fences: 0 }
+fn of(term: Term) -> LeaderTerm {
+    LeaderTerm { term, fences: 0 }
 }
 
 async fn until(handle: &Handle, met: impl Fn(&Status) -> bool) {
     let environment = real::environment();
-    let waited = timeout(&environment, PATIENCE, async {
+    let waited = timeout(&environment, TIMEOUT, async {
         while !met(&handle.status()) {
             environment.sleep(Duration::from_millis(5)).await;
         }
@@ -78,7 +78,7 @@ async fn start(directory: &Path) -> Node {
     let node = Node::start(config, environment, backend, listener).await.unwrap();
     // The leader is known slightly before it can accept requests in its term.
     until(&node.handle, |status| {
-        status.level.0 > 0 && status.leader == Some(status.node) && node.handle.group.reign().is_some()
+        status.level.0 > 0 && status.leader == Some(status.node) && node.handle.group.leader_term().is_some()
     })
     .await;
     node
@@ -88,7 +88,7 @@ async fn start(directory: &Path) -> Node {
 async fn requests_from_earlier_term_are_rejected() {
     let directory = tempfile::tempdir().unwrap();
     let node = start(directory.path()).await;
-    let first = node.handle.group.reign().unwrap();
+    let first = node.handle.group.leader_term().unwrap();
     let reply = submit_in(&node.handle, first).await.unwrap();
     assert!(
         matches!(reply.outcome, Outcome::Failed(_)),
@@ -98,7 +98,7 @@ async fn requests_from_earlier_term_are_rejected() {
 
     // The node is the leader again, but a request from the earlier term would be ordered after newer requests.
     let node = start(directory.path()).await;
-    let second = node.handle.group.reign().unwrap();
+    let second = node.handle.group.leader_term().unwrap();
     assert!(second > first);
     let last = node.handle.status().last;
     let late = submit_in(&node.handle, first).await;
@@ -147,15 +147,15 @@ fn entry_respects_count_and_size_limits() {
         1,
         "an oversized submission gets its own entry"
     );
-    let together = std::iter::repeat_n((TOGETHER_COMMANDS_MAX, 10), most);
-    assert_eq!(how_many_fit(together), most / TOGETHER_COMMANDS_MAX);
+    let together = std::iter::repeat_n((ATOMIC_BATCH_COMMANDS_MAX, 10), most);
+    assert_eq!(how_many_fit(together), most / ATOMIC_BATCH_COMMANDS_MAX);
 }
 
 #[test]
 fn largest_request_fits_in_an_entry() {
     let request = machine::Request {
         caller: None,
-        claim: Some(machine::Claim {
+        claim: Some(machine::IdempotencyKey {
             session: machine::SessionId(u64::MAX),
             sequence: machine::Sequence(u64::MAX),
             settled: machine::Sequence(u64::MAX),
@@ -209,10 +209,8 @@ fn admission_bounds_queue_and_releases_permits() {
 async fn batched_requests_share_one_entry() {
     let directory = tempfile::tempdir().unwrap();
     let node = start(directory.path()).await;
-    let requests: Vec<Request> = (0..TOGETHER_COMMANDS_MAX).map(request).collect();
-    let groups = requests
-        .chunks(100)
-        .map(|requests| node.handle.submit_together(requests));
+    let requests: Vec<Request> = (0..ATOMIC_BATCH_COMMANDS_MAX).map(request).collect();
+    let groups = requests.chunks(100).map(|requests| node.handle.submit_batch(requests));
     let answers = futures::future::join_all(groups).await;
     for (answer, requests) in answers.into_iter().zip(requests.chunks(100)) {
         let replies = answer.unwrap();

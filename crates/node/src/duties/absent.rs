@@ -13,14 +13,20 @@ use crate::raft::MemberView;
 pub struct Absent(BTreeMap<NodeId, Moment>);
 
 impl Absent {
-    /// Records the members' status at `now`, and returns the members that have been unresponsive for at least `long`.
-    pub fn look(&mut self, members: &[MemberView], me: NodeId, now: Moment, long: Duration) -> BTreeSet<NodeId> {
+    /// Records the members' status at `now`, and returns the members that have been unresponsive for at least `threshold`.
+    pub fn observe(
+        &mut self,
+        members: &[MemberView],
+        me: NodeId,
+        now: Moment,
+        threshold: Duration,
+    ) -> BTreeSet<NodeId> {
         let silent = members.iter().filter(|member| member.node != me && !member.alive);
         let before = std::mem::take(&mut self.0);
         self.0 = silent
             .map(|member| (member.node, before.get(&member.node).copied().unwrap_or(now)))
             .collect();
-        let gone = self.0.iter().filter(|(_, since)| now - **since >= long);
+        let gone = self.0.iter().filter(|(_, since)| now - **since >= threshold);
         gone.map(|(node, _)| *node).collect()
     }
 }
@@ -44,7 +50,7 @@ mod tests {
         );
         let begun = Moment::default();
         let mut absent = Absent::default();
-        let mut look = |members: &[MemberView], after| absent.look(members, NodeId(1), begun + after, ABSENT_AFTER);
+        let mut look = |members: &[MemberView], after| absent.observe(members, NodeId(1), begun + after, ABSENT_AFTER);
         let nearly = ABSENT_AFTER - Duration::from_millis(1);
         assert!(look(&silent, Duration::ZERO).is_empty());
         assert!(look(&silent, nearly).is_empty());

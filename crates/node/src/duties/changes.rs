@@ -3,7 +3,7 @@
 use machine::{Body, ChangeStep, change};
 
 use super::absent::Absent;
-use super::{Due, Duty, Look};
+use super::{Due, Duty, LeaderView};
 use crate::limits::ABSENT_AFTER;
 
 #[derive(Default)]
@@ -12,16 +12,18 @@ pub(super) struct Changes {
 }
 
 impl Duty for Changes {
-    fn next(&mut self, look: &Look<'_>) -> Option<Due> {
-        let down = self.absent.look(look.members, look.node, look.now, ABSENT_AFTER);
-        let (catalog, time) = (look.catalog(), look.facts.time);
+    fn next(&mut self, view: &LeaderView<'_>) -> Option<Due> {
+        let down = self.absent.observe(view.members, view.node, view.now, ABSENT_AFTER);
+        let (catalog, time) = (view.catalog(), view.facts.time);
         // Deadlines are in log time, which advances only when an entry is written.
-        let is_over = |deadline| time < deadline && deadline <= look.log_time;
+        let is_over = |deadline| time < deadline && deadline <= view.log_time;
         if catalog.deadline().is_some_and(is_over) {
             return Some(Due::new(Body::Tick, "advancing log time past a deadline"));
         }
         let running = catalog.upgrades().filter(|(_, change, _)| !change.stage.is_final());
-        let running = running.map(|(id, ..)| id).chain(catalog.securing().map(|(id, ..)| id));
+        let running = running
+            .map(|(id, ..)| id)
+            .chain(catalog.security_change().map(|(id, ..)| id));
         running.into_iter().find_map(|id| {
             if let Some(without) = change::next_without(catalog, id, &down) {
                 let names: Vec<String> = without.nodes.iter().map(|node| catalog.node_name(*node)).collect();

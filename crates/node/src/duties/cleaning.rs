@@ -3,7 +3,7 @@
 use machine::Body;
 use machine::kafka::Cleaning;
 
-use super::{Due, Duty, Look};
+use super::{Due, Duty, LeaderView};
 
 #[derive(Default)]
 pub(super) struct Cleaner {
@@ -12,8 +12,8 @@ pub(super) struct Cleaner {
 }
 
 impl Duty for Cleaner {
-    fn next(&mut self, look: &Look<'_>) -> Option<Due> {
-        let step = look.facts.kafka.cleaning(look.catalog(), look.log_time, &self.last)?;
+    fn next(&mut self, view: &LeaderView<'_>) -> Option<Due> {
+        let step = view.facts.kafka.cleaning(view.catalog(), view.log_time, &self.last)?;
         if let Cleaning::Compact { stream, .. } = &step {
             self.last.clone_from(stream);
         }

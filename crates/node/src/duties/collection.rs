@@ -6,30 +6,30 @@ use std::sync::Arc;
 use environment::Moment;
 use machine::{Body, Catalog, DropModule, NodeId, TimeMs};
 
-use super::{Due, Duty, Look};
+use super::{Due, Duty, LeaderView};
 use crate::limits::COLLECTION_INTERVAL;
 
 #[derive(Default)]
-pub(super) struct Collection {
+pub(super) struct GarbageCollection {
     due: Moment,
     /// The last catalog that had no version to retire, to avoid checking it again.
     settled: Option<Arc<Catalog>>,
 }
 
-impl Duty for Collection {
-    fn next(&mut self, look: &Look<'_>) -> Option<Due> {
-        if look.now < self.due {
+impl Duty for GarbageCollection {
+    fn next(&mut self, view: &LeaderView<'_>) -> Option<Due> {
+        if view.now < self.due {
             return None;
         }
-        self.due = look.now + COLLECTION_INTERVAL;
-        let catalog = look.catalog();
-        is_known_to_all(catalog, look.node).then(|| next(catalog, look.log_time, &mut self.settled))?
+        self.due = view.now + COLLECTION_INTERVAL;
+        let catalog = view.catalog();
+        all_run_leader_version(catalog, view.node).then(|| next(catalog, view.log_time, &mut self.settled))?
     }
 }
 
 /// Returns whether every member runs the same binary version as the leader. These entries are proposed automatically,
 /// and an older binary would park at them.
-fn is_known_to_all(catalog: &Catalog, leader: NodeId) -> bool {
+fn all_run_leader_version(catalog: &Catalog, leader: NodeId) -> bool {
     let binary = |node: &NodeId| catalog.cluster.nodes.get(node).map(|node| node.version());
     let members = catalog.voters.union(&catalog.learners);
     members.into_iter().all(|member| binary(member) == binary(&leader))
@@ -37,9 +37,9 @@ fn is_known_to_all(catalog: &Catalog, leader: NodeId) -> bool {
 
 fn next(catalog: &Arc<Catalog>, time: TimeMs, settled: &mut Option<Arc<Catalog>>) -> Option<Due> {
     if settled.as_ref().is_none_or(|settled| !Arc::ptr_eq(settled, catalog)) {
-        if let Some(asked) = catalog.to_let_go() {
-            let what = format!("retiring version {} of {}", asked.version, asked.application);
-            return Some(Due::new(Body::LetGo(asked), what));
+        if let Some(request) = catalog.next_to_retire() {
+            let what = format!("retiring version {} of {}", request.version, request.application);
+            return Some(Due::new(Body::LetGo(request), what));
         }
         *settled = Some(catalog.clone());
     }
@@ -72,14 +72,14 @@ mod tests {
             voters: [NodeId(1)].into(),
             ..Catalog::default()
         };
-        assert!(is_known_to_all(&catalog, NodeId(1)), "node 2 is not a member");
+        assert!(all_run_leader_version(&catalog, NodeId(1)), "node 2 is not a member");
         catalog.learners = [NodeId(2)].into();
-        assert!(!is_known_to_all(&catalog, NodeId(1)));
+        assert!(!all_run_leader_version(&catalog, NodeId(1)));
         catalog.cluster.nodes.insert(NodeId(2), node(2, "0.2.0"));
-        assert!(is_known_to_all(&catalog, NodeId(1)));
+        assert!(all_run_leader_version(&catalog, NodeId(1)));
         catalog.voters.insert(NodeId(3));
         assert!(
-            !is_known_to_all(&catalog, NodeId(1)),
+            !all_run_leader_version(&catalog, NodeId(1)),
             "the version of node 3 is unknown"
         );
     }

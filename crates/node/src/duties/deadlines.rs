@@ -2,13 +2,13 @@
 
 use machine::{Body, Change, ChangeId, ChangeStep, Migration, Stage, Step, TimeMs};
 
-use super::{Due, Duty, Look};
+use super::{Due, Duty, LeaderView};
 
 pub(super) struct Deadlines;
 
 impl Duty for Deadlines {
-    fn next(&mut self, look: &Look<'_>) -> Option<Due> {
-        let (id, ..) = look.catalog().migrations().find(|one| is_late(*one, look.log_time))?;
+    fn next(&mut self, view: &LeaderView<'_>) -> Option<Due> {
+        let (id, ..) = view.catalog().migrations().find(|one| is_late(*one, view.log_time))?;
         let step = ChangeStep {
             change: id,
             step: Step::Abort,

@@ -2,13 +2,13 @@
 
 use machine::{Body, HandOver, HandoverStep, Serving};
 
-use super::{Due, Duty, Look};
+use super::{Due, Duty, LeaderView};
 
 pub(super) struct Fences;
 
 impl Duty for Fences {
-    fn next(&mut self, look: &Look<'_>) -> Option<Due> {
-        let Serving::Fenced { fence } = &look.catalog().cluster.service.serving else {
+    fn next(&mut self, view: &LeaderView<'_>) -> Option<Due> {
+        let Serving::Fenced { fence } = &view.catalog().cluster.service.serving else {
             return None;
         };
         let lift = || HandOver {
@@ -18,7 +18,7 @@ impl Duty for Fences {
                 fence: Some(fence.index),
             },
         };
-        (fence.until <= look.log_time).then(|| {
+        (fence.until <= view.log_time).then(|| {
             let what = format!(
                 "resuming service: cluster {} did not take over in time",
                 fence.to.name()

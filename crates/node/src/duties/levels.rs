@@ -6,7 +6,7 @@ use environment::Moment;
 use machine::{Body, Level, next_level};
 use tracing::info;
 
-use super::{Due, Duty, Look};
+use super::{Due, Duty, LeaderView};
 use crate::limits::RAISE_LEVEL_AFTER;
 
 /// The next level, and the time at which it became possible. Each level has its own waiting period, because the members
@@ -15,13 +15,13 @@ use crate::limits::RAISE_LEVEL_AFTER;
 pub(super) struct Levels(Option<(Level, Moment)>);
 
 impl Duty for Levels {
-    fn next(&mut self, look: &Look<'_>) -> Option<Due> {
-        let next = next_level(look.catalog(), &BTreeSet::new(), look.facts.time);
+    fn next(&mut self, view: &LeaderView<'_>) -> Option<Due> {
+        let next = next_level(view.catalog(), &BTreeSet::new(), view.facts.time);
         // Every member must be alive and report the level itself, because it may have been downgraded since it
         // registered.
         let is_known = |level: Level| {
-            let mut others = look.members.iter().filter(|member| member.node != look.node);
-            others.all(|member| member.alive && look.levels.get(&member.node) >= Some(&level))
+            let mut others = view.members.iter().filter(|member| member.node != view.node);
+            others.all(|member| member.alive && view.levels.get(&member.node) >= Some(&level))
         };
         let Some(next) = next.filter(|next| next.blockers.is_empty() && is_known(next.level)) else {
             self.0 = None;
@@ -32,8 +32,8 @@ impl Duty for Levels {
             let minutes = RAISE_LEVEL_AFTER.as_secs() / 60;
             info!(level = %next.level, minutes, "every member supports the next level; it will be enabled automatically unless the level is held");
         }
-        let (_, since) = *self.0.get_or_insert((next.level, look.now));
-        let is_due = look.now - since >= RAISE_LEVEL_AFTER;
+        let (_, since) = *self.0.get_or_insert((next.level, view.now));
+        let is_due = view.now - since >= RAISE_LEVEL_AFTER;
         is_due.then(|| {
             Due::new(
                 Body::RaiseLevel(next.level),
@@ -51,7 +51,7 @@ mod tests {
     use machine::{Catalog, Node, NodeId, TimeMs};
 
     use super::*;
-    use crate::published::Facts;
+    use crate::published::AppliedSummary;
     use crate::raft::MemberView;
 
     /// Returns what is due at `now` in a cluster of two nodes at `level`. The leader knows level 3. The other node has
@@ -80,20 +80,20 @@ mod tests {
             matched: None,
             alive: true,
         };
-        let facts = Facts {
+        let facts = AppliedSummary {
             catalog: catalog.into(),
-            ..Facts::default()
+            ..AppliedSummary::default()
         };
-        let look = Look {
+        let view = LeaderView {
             facts: &facts,
             members: &[member(1), member(2)],
-            near: &BTreeSet::new(),
+            caught_up: &BTreeSet::new(),
             levels: &BTreeMap::from([(NodeId(2), Level(reported))]),
             node: NodeId(1),
             now: Moment::default() + now,
             log_time: TimeMs(0),
         };
-        levels.next(&look).map(|due| due.body)
+        levels.next(&view).map(|due| due.body)
     }
 
     #[test]

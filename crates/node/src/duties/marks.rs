@@ -5,9 +5,9 @@ use std::time::Duration;
 use environment::Moment;
 use machine::Body;
 
-use super::{Due, Duty, Look};
+use super::{Due, Duty, LeaderView};
 use crate::executors::scan_interval;
-use crate::limits::COMPARE_AGAIN;
+use crate::limits::COMPARE_RETRY;
 
 pub(super) struct Marks {
     interval: Duration,
@@ -21,16 +21,16 @@ impl Marks {
 }
 
 impl Duty for Marks {
-    fn next(&mut self, look: &Look<'_>) -> Option<Due> {
-        let interval = scan_interval(look.catalog(), self.interval);
-        let due = match look.facts.differing().is_empty() {
+    fn next(&mut self, view: &LeaderView<'_>) -> Option<Due> {
+        let interval = scan_interval(view.catalog(), self.interval);
+        let due = match view.facts.differing().is_empty() {
             true => interval,
-            false => interval.min(COMPARE_AGAIN),
+            false => interval.min(COMPARE_RETRY),
         };
-        if look.now < self.last + due {
+        if view.now < self.last + due {
             return None;
         }
-        self.last = look.now;
+        self.last = view.now;
         Some(Due::new(Body::MarkDigest, "starting a digest comparison"))
     }
 }

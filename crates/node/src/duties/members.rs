@@ -4,10 +4,12 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use machine::{Beside, Body, Catalog, ChangeStep, Feature, NodeId, PlanMembers, Setting, Stage, Step, Way, may_fail};
+use machine::{
+    Body, Catalog, ChangeStep, Feature, MembershipOptions, NodeId, PlanMembers, Setting, Stage, Step, Way, may_fail,
+};
 
 use super::absent::Absent;
-use super::{Due, Duty, Look};
+use super::{Due, Duty, LeaderView};
 use crate::limits::REPLACE_AFTER;
 
 #[derive(Default)]
@@ -17,24 +19,24 @@ pub(super) struct Members {
 }
 
 impl Duty for Members {
-    fn next(&mut self, look: &Look<'_>) -> Option<Due> {
-        let gone = self.absent.look(look.members, look.node, look.now, REPLACE_AFTER);
-        let catalog = look.catalog();
+    fn next(&mut self, view: &LeaderView<'_>) -> Option<Due> {
+        let gone = self.absent.observe(view.members, view.node, view.now, REPLACE_AFTER);
+        let catalog = view.catalog();
         if !catalog.has(Feature::Members) {
             return None;
         }
         let removed_after = Duration::from_secs(catalog.setting(Setting::RemoveDeadSeconds).unwrap_or(0));
-        let dead = self.dead.look(look.members, look.node, look.now, removed_after);
-        let lives = |node: &NodeId| crate::raft::is_alive(look.members, look.node, *node);
-        let here = |node: &NodeId| *node == look.node || lives(node) && look.near.contains(node);
+        let dead = self.dead.observe(view.members, view.node, view.now, removed_after);
+        let lives = |node: &NodeId| crate::raft::is_alive(view.members, view.node, *node);
+        let is_ready = |node: &NodeId| *node == view.node || lives(node) && view.caught_up.contains(node);
         let Some((change, record, roster)) = catalog.members_change() else {
             let autopilot = || without_dead(catalog, &dead).filter(|_| !removed_after.is_zero());
-            return replacement(look, &gone, here).or_else(autopilot);
+            return replacement(view, &gone, is_ready).or_else(autopilot);
         };
         let mut new = roster.after.difference(&catalog.voters);
         // Once the Raft configuration starts to change, writes also require a majority of the new voters.
-        let present = roster.after.iter().filter(|node| here(node)).count();
-        let can = new.all(here) && present * 2 > roster.after.len();
+        let present = roster.after.iter().filter(|node| is_ready(node)).count();
+        let can = new.all(is_ready) && present * 2 > roster.after.len();
         let is_due = record.stage != Stage::Switched && (can || catalog.cluster.members.beside.way == Way::BeforeData);
         is_due.then(|| {
             let reason = String::new();
@@ -70,25 +72,25 @@ fn without_dead(catalog: &Catalog, dead: &BTreeSet<NodeId>) -> Option<Due> {
 
 /// Plans the replacement of a failed member by a node that joined under the same name. A replacement that failed before
 /// it was promoted is removed in favor of the next one.
-fn replacement(look: &Look<'_>, gone: &BTreeSet<NodeId>, here: impl Fn(&NodeId) -> bool) -> Option<Due> {
-    let catalog = look.catalog();
+fn replacement(view: &LeaderView<'_>, gone: &BTreeSet<NodeId>, is_ready: impl Fn(&NodeId) -> bool) -> Option<Due> {
+    let catalog = view.catalog();
     let address = |node: &NodeId| catalog.cluster.nodes.get(node).map(|node| &node.peer_address);
     // If the new node responds at the old node's address, the old node is not merely restarting: there is no reason to wait.
     let is_displaced = |old: &NodeId, new: &NodeId| {
-        address(old) == address(new) && !crate::raft::is_alive(look.members, look.node, *old)
+        address(old) == address(new) && !crate::raft::is_alive(view.members, view.node, *old)
     };
     let lost = |new: &NodeId| {
         let old = catalog.namesake(*new)?;
         (gone.contains(&old) || is_displaced(&old, new)).then_some(old)
     };
-    let mut new = catalog.learners.iter().filter(|new| here(new));
+    let mut new = catalog.learners.iter().filter(|new| is_ready(new));
     let replaced = new.find_map(|new| Some((*new, lost(new)?)));
     let members = catalog
         .voters
         .union(&catalog.learners)
         .copied()
-        .filter(|node| here(node));
-    let followed = members.flat_map(|new| catalog.called_as(new).filter(move |old| *old < new));
+        .filter(|node| is_ready(node));
+    let followed = members.flat_map(|new| catalog.members_with_same_name(new).filter(move |old| *old < new));
     let dropped = followed.filter(|old| gone.contains(old) && catalog.learners.contains(old));
     let dropped: BTreeSet<NodeId> = dropped.collect();
     let what = match replaced {
@@ -108,9 +110,9 @@ fn replacement(look: &Look<'_>, gone: &BTreeSet<NodeId>, here: impl Fn(&NodeId) 
         before: catalog.voters.clone(),
         voters,
         reason: "a new node joined under the same name".to_owned(),
-        beside: Beside {
+        beside: MembershipOptions {
             dropped,
-            ..Beside::default()
+            ..MembershipOptions::default()
         },
         ..PlanMembers::default()
     };
@@ -126,7 +128,7 @@ mod tests {
     use machine::{Catalog, ClusterCatalog, Index, Level, Node, TimeMs};
 
     use super::*;
-    use crate::published::Facts;
+    use crate::published::AppliedSummary;
     use crate::raft::MemberView;
 
     fn catalog() -> Catalog {
@@ -153,10 +155,10 @@ mod tests {
 
     #[test]
     fn same_name_replaces_voter_after_delay() {
-        let facts = Facts {
+        let facts = AppliedSummary {
             applied: Index(1000),
             catalog: catalog().into(),
-            ..Facts::default()
+            ..AppliedSummary::default()
         };
         let mut duty = Members::default();
         let mut due = |third_lives: bool, is_near: bool, after: Duration| {
@@ -167,16 +169,16 @@ mod tests {
                 matched: Some(Index(1000)),
                 alive: node != 3 || third_lives,
             });
-            let look = Look {
+            let view = LeaderView {
                 facts: &facts,
                 members: &members,
-                near: &near,
+                caught_up: &near,
                 levels: &BTreeMap::new(),
                 node: NodeId(1),
                 now: Moment::default() + after,
                 log_time: TimeMs(0),
             };
-            duty.next(&look).map(|due| match due.body {
+            duty.next(&view).map(|due| match due.body {
                 Body::PlanMembers(plan) => plan.voters,
                 other => panic!("{other:?}"),
             })
@@ -195,9 +197,9 @@ mod tests {
     fn same_address_replaces_without_waiting() {
         let mut catalog = catalog();
         catalog.cluster.nodes.get_mut(&NodeId(4)).unwrap().peer_address = "host-3:7071".into();
-        let facts = Facts {
+        let facts = AppliedSummary {
             catalog: catalog.into(),
-            ..Facts::default()
+            ..AppliedSummary::default()
         };
         for old_is_alive in [true, false] {
             let members = [1, 2, 3, 4].map(|node| MemberView {
@@ -206,16 +208,16 @@ mod tests {
                 matched: None,
                 alive: node != 3 || old_is_alive,
             });
-            let look = Look {
+            let view = LeaderView {
                 facts: &facts,
                 members: &members,
-                near: &[NodeId(4)].into(),
+                caught_up: &[NodeId(4)].into(),
                 levels: &BTreeMap::new(),
                 node: NodeId(1),
                 now: Moment::default(),
                 log_time: TimeMs(0),
             };
-            assert_eq!(Members::default().next(&look).is_none(), old_is_alive);
+            assert_eq!(Members::default().next(&view).is_none(), old_is_alive);
         }
     }
 

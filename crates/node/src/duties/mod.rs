@@ -25,20 +25,20 @@ use environment::Moment;
 use machine::{Body, Catalog, Decision, Index, Level, NodeId, TimeMs};
 use tracing::{debug, info, warn};
 
-use crate::executors::Hands;
-use crate::published::Facts;
+use crate::executors::TaskContext;
+use crate::published::AppliedSummary;
 use crate::raft::MemberView;
 
 pub use retention::Retention;
 
 /// The view of the cluster from which a duty decides.
-struct Look<'l> {
+struct LeaderView<'l> {
     /// The state machine's state after the last applied entry.
-    facts: &'l Facts,
+    facts: &'l AppliedSummary,
     /// The members, with their status as seen by this leader.
     members: &'l [MemberView],
     /// Members whose logs have been nearly caught up with the leader's for some time.
-    near: &'l BTreeSet<NodeId>,
+    caught_up: &'l BTreeSet<NodeId>,
     /// The highest level that each member reports supporting.
     levels: &'l BTreeMap<NodeId, Level>,
     /// This node's id.
@@ -49,7 +49,7 @@ struct Look<'l> {
     log_time: TimeMs,
 }
 
-impl Look<'_> {
+impl LeaderView<'_> {
     fn catalog(&self) -> &Arc<Catalog> {
         &self.facts.catalog
     }
@@ -74,7 +74,7 @@ impl Due {
 /// A recurring responsibility of the leader.
 trait Duty: Send {
     /// Returns the next entry that is due, if any. It is called again after each proposed entry.
-    fn next(&mut self, look: &Look<'_>) -> Option<Due>;
+    fn next(&mut self, leader_view: &LeaderView<'_>) -> Option<Due>;
 
     /// Returns the maximum number of entries to propose before moving to the next duty.
     fn entries_max(&self) -> usize {
@@ -83,7 +83,7 @@ trait Duty: Send {
 }
 
 /// Runs the duties for one term of leadership. `started` is when this node started.
-pub async fn run(hands: Hands, started: Moment) {
+pub async fn run(context: TaskContext, started: Moment) {
     let mut duties: [Box<dyn Duty>; 11] = [
         Box::new(fences::Fences),
         Box::new(deadlines::Deadlines),
@@ -92,46 +92,46 @@ pub async fn run(hands: Hands, started: Moment) {
         Box::new(rehearsals::Rehearsals::default()),
         Box::new(levels::Levels::default()),
         Box::new(members::Members::default()),
-        Box::new(collection::Collection::default()),
+        Box::new(collection::GarbageCollection::default()),
         Box::new(cleaning::Cleaner::default()),
         Box::new(retention::Trims::new(
-            hands.retention,
-            hands.streams.clone(),
-            hands.published.clone(),
+            context.retention,
+            context.streams.clone(),
+            context.published.clone(),
         )),
-        Box::new(marks::Marks::new(hands.options.scan_interval, started)),
+        Box::new(marks::Marks::new(context.options.scan_interval, started)),
     ];
     let mut seen = Index::default();
     let mut failed = String::new();
-    while hands.news(&mut seen).await {
-        let (view, now) = (hands.group.view(), hands.environment.clock.now());
-        let near = hands.followers.look(&view.members, &hands.log, view.last, now);
+    while context.wait_for_change(&mut seen).await {
+        let (view, now) = (context.group.view(), context.environment.clock.now());
+        let near = context.followers.observe(&view.members, &context.log, view.last, now);
         for duty in &mut duties {
             for _ in 0..duty.entries_max() {
-                let (facts, members) = (hands.published.facts(), hands.group.view().members);
-                let levels = hands.leader.peers().levels();
-                let look = Look {
+                let (facts, members) = (context.published.facts(), context.group.view().members);
+                let levels = context.leader.peers().levels();
+                let leader_view = LeaderView {
                     facts: &facts,
                     members: &members,
-                    near: &near,
+                    caught_up: &near,
                     levels: &levels,
-                    node: hands.node,
-                    now: hands.environment.clock.now(),
-                    log_time: hands.clocks.log_time(),
+                    node: context.node,
+                    now: context.environment.clock.now(),
+                    log_time: context.clocks.log_time(),
                 };
-                let Some(due) = duty.next(&look) else { break };
-                propose(&hands, due, &mut failed).await;
+                let Some(due) = duty.next(&leader_view) else { break };
+                propose(&context, due, &mut failed).await;
             }
         }
     }
 }
 
-async fn propose(hands: &Hands, Due { body, what }: Due, failed: &mut String) {
+async fn propose(context: &TaskContext, Due { body, what }: Due, failed: &mut String) {
     let is_routine = matches!(
         body,
         Body::Tick | Body::MarkDigest | Body::OpenWindow(_) | Body::CleanTopics(_)
     );
-    match hands.cluster.propose(body).await {
+    match context.cluster.propose(body).await {
         Ok(Decision::Refused { reason, .. }) => info!(what, reason, "leader action was rejected"),
         Ok(_) if is_routine => debug!(what, "leader action completed"),
         Ok(_) => info!(what, "leader action completed"),

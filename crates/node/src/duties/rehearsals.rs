@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use environment::Moment;
 use machine::{Body, ChangeId, Index, OpenWindow, change};
 
-use super::{Due, Duty, Look};
+use super::{Due, Duty, LeaderView};
 use crate::limits::REHEARSAL_WINDOW;
 
 /// For each change, the currently open window and the time at which this leader first saw it.
@@ -13,14 +13,14 @@ use crate::limits::REHEARSAL_WINDOW;
 pub(super) struct Rehearsals(BTreeMap<ChangeId, (Index, Moment)>);
 
 impl Duty for Rehearsals {
-    fn next(&mut self, look: &Look<'_>) -> Option<Due> {
-        let catalog = look.catalog();
+    fn next(&mut self, view: &LeaderView<'_>) -> Option<Due> {
+        let catalog = view.catalog();
         let running = catalog.upgrades().filter(|(_, change, _)| !change.stage.is_final());
-        let next = running.filter_map(|(id, ..)| change::next_window(catalog, id, look.node));
+        let next = running.filter_map(|(id, ..)| change::next_window(catalog, id, view.node));
         let next: Vec<OpenWindow> = next.collect();
         self.0
             .retain(|change, _| next.iter().any(|next| next.change == *change));
-        let due = next.into_iter().find(|next| self.is_due(look, next))?;
+        let due = next.into_iter().find(|next| self.is_due(view, next))?;
         let what = format!("opening a rehearsal window for change {}", due.change);
         Some(Due::new(Body::OpenWindow(due), what))
     }
@@ -28,17 +28,17 @@ impl Duty for Rehearsals {
 
 impl Rehearsals {
     /// Returns whether the previous window has been open long enough for `next` to be opened.
-    fn is_due(&mut self, look: &Look<'_>, next: &OpenWindow) -> bool {
+    fn is_due(&mut self, view: &LeaderView<'_>, next: &OpenWindow) -> bool {
         let known = self.0.get(&next.change).filter(|(window, _)| *window == next.after);
-        let since = known.map_or(look.now, |(_, since)| *since);
+        let since = known.map_or(view.now, |(_, since)| *since);
         self.0.insert(next.change, (next.after, since));
         // If this node was assigned the window before it became leader, its rehearsal delays clients, so open the next
         // window early.
         let rehearses_here = || {
-            let window = look.catalog().rehearsals.get(&next.change)?.windows.get(&next.after)?;
-            Some(window.nodes.contains(&look.node) && !next.nodes.contains(&look.node))
+            let window = view.catalog().rehearsals.get(&next.change)?.windows.get(&next.after)?;
+            Some(window.nodes.contains(&view.node) && !next.nodes.contains(&view.node))
         };
         let is_first = next.after == Index::default();
-        is_first || look.now >= since + REHEARSAL_WINDOW || rehearses_here().unwrap_or(false)
+        is_first || view.now >= since + REHEARSAL_WINDOW || rehearses_here().unwrap_or(false)
     }
 }

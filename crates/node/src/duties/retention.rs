@@ -12,9 +12,9 @@ use machine::kafka::{Config, Topic, is_partition};
 use machine::{Body, Catalog, Offset, Setting, TimeMs, TrimStreams};
 use store::streams::{StreamReader, StreamSpan};
 
-use super::{Due, Duty, Look};
+use super::{Due, Duty, LeaderView};
 use crate::limits::RETENTION_INTERVAL;
-use crate::published::Published;
+use crate::published::AppliedState;
 
 /// See [`start_within`].
 const OVERDUE_MS_MIN: u64 = 60_000;
@@ -32,12 +32,12 @@ pub struct Retention {
 pub(super) struct Trims {
     retention: Retention,
     streams: StreamReader,
-    published: Arc<Published>,
+    published: Arc<AppliedState>,
     due: Moment,
 }
 
 impl Trims {
-    pub fn new(retention: Retention, streams: StreamReader, published: Arc<Published>) -> Trims {
+    pub fn new(retention: Retention, streams: StreamReader, published: Arc<AppliedState>) -> Trims {
         Trims {
             retention,
             streams,
@@ -48,13 +48,13 @@ impl Trims {
 }
 
 impl Duty for Trims {
-    fn next(&mut self, look: &Look<'_>) -> Option<Due> {
-        let retention = self.retention.set_for(look.catalog());
-        if (retention == Retention::default() && look.catalog().topics.is_empty()) || look.now < self.due {
+    fn next(&mut self, view: &LeaderView<'_>) -> Option<Due> {
+        let retention = self.retention.with_settings(view.catalog());
+        if (retention == Retention::default() && view.catalog().topics.is_empty()) || view.now < self.due {
             return None;
         }
-        self.due = look.now + RETENTION_INTERVAL;
-        let (spans, now_ms) = (self.streams.spans(), look.log_time.0);
+        self.due = view.now + RETENTION_INTERVAL;
+        let (spans, now_ms) = (self.streams.spans(), view.log_time.0);
         // Read after the spans, so that the append times cover every record in them. The facts in the leader's view may
         // be older.
         let append_times = self.published.kafka().1.append_times;
@@ -62,7 +62,7 @@ impl Duty for Trims {
         let mut starts: BTreeMap<String, Offset> = of_events
             .filter_map(|(stream, extent)| Some((stream.clone(), retention.start_of(extent, now_ms)?)))
             .collect();
-        for topic in look.catalog().topics.values() {
+        for topic in view.catalog().topics.values() {
             let start = |stream: String| {
                 let extent = spans.get(&stream)?;
                 let near = |time| self.streams.near(&stream, time);
@@ -127,7 +127,7 @@ fn start_within(
 
 impl Retention {
     /// Returns the effective limits. Cluster settings override this node's flags.
-    fn set_for(self, catalog: &Catalog) -> Retention {
+    fn with_settings(self, catalog: &Catalog) -> Retention {
         let hours = catalog
             .setting(Setting::StreamRetainHours)
             .map(|hours| Duration::from_secs(hours.saturating_mul(3600)));
@@ -144,10 +144,10 @@ impl Retention {
     fn start_of(&self, extent: &StreamSpan, now_ms: u64) -> Option<Offset> {
         // Skip segments that are already trimmed. Their files can remain until the next checkpoint.
         let trimmed = extent.segments.partition_point(|segment| segment.base <= extent.start);
-        let kept = &extent.segments[trimmed.saturating_sub(1)..];
-        let mut bytes: u64 = kept.iter().map(|segment| segment.bytes).sum();
+        let retained = &extent.segments[trimmed.saturating_sub(1)..];
+        let mut bytes: u64 = retained.iter().map(|segment| segment.bytes).sum();
         let mut start = extent.start;
-        for pair in kept.windows(2) {
+        for pair in retained.windows(2) {
             let rest = bytes - pair[0].bytes;
             let too_many = self.bytes.is_some_and(|most| rest >= most);
             let too_old = self.age.is_some_and(|age| {
@@ -251,7 +251,7 @@ mod tests {
                 },
                 ..Catalog::default()
             };
-            let set = flags.set_for(&catalog);
+            let set = flags.with_settings(&catalog);
             (set.bytes, set.age.map(|age| age.as_secs()))
         };
         assert_eq!(with(&[]), (Some(5), Some(7200)));

@@ -2,15 +2,15 @@
 
 use machine::{Body, change};
 
-use super::{Due, Duty, Look};
+use super::{Due, Duty, LeaderView};
 
 pub(super) struct Verification;
 
 impl Duty for Verification {
-    fn next(&mut self, look: &Look<'_>) -> Option<Due> {
-        let catalog = look.catalog();
+    fn next(&mut self, view: &LeaderView<'_>) -> Option<Due> {
+        let catalog = view.catalog();
         let running = catalog.upgrades().filter(|(_, change, _)| !change.stage.is_final());
-        let mut next = running.filter_map(|(id, ..)| change::next_verification(catalog, id, look.node, look.log_time));
+        let mut next = running.filter_map(|(id, ..)| change::next_verification(catalog, id, view.node, view.log_time));
         let assign = next.next()?;
         let what = format!("assigning row verification for change {}", assign.change);
         Some(Due::new(Body::AssignVerification(assign), what))

@@ -4,59 +4,59 @@ use environment::timeout;
 use machine::{Body, Catalog, ClusterId, Genesis, Index, Level, NodeId, RegisterNode};
 use tracing::{info, warn};
 
-use super::Hands;
-use crate::limits::{ANNOUNCE_AGAIN, EXECUTOR_INTERVAL};
+use super::TaskContext;
+use crate::limits::{ANNOUNCE_RETRY, EXECUTOR_INTERVAL};
 
-pub async fn run(hands: Hands, register: RegisterNode) {
+pub async fn run(context: TaskContext, register: RegisterNode) {
     let mut seen = Index::default();
     let mut registration = Registration {
         register,
         follows: false,
     };
     loop {
-        if hands.is_stale_leader() {
+        if context.is_stale_leader() {
             // A registration computed from old state could drop a hold on the level, or found the cluster a second time.
-            let replayed = hands.published.applied.until(|| !hands.is_stale_leader());
-            timeout(&hands.environment, EXECUTOR_INTERVAL, replayed).await.ok();
-            if hands.published.applied.is_closed() {
+            let replayed = context.published.applied.until(|| !context.is_stale_leader());
+            timeout(&context.environment, EXECUTOR_INTERVAL, replayed).await.ok();
+            if context.published.applied.is_closed() {
                 return;
             }
             continue;
         }
-        let catalog = hands.published.catalog();
-        let register = registration.as_of(&catalog, hands.node);
-        if is_known(&catalog, &hands, &register) {
+        let catalog = context.published.catalog();
+        let register = registration.as_of(&catalog, context.node);
+        if is_registered(&catalog, &context, &register) {
             // The local state may be stale after a restart. A different binary may have run on this node in the
             // meantime and changed the registration.
-            if hands.cluster.fresh().await.is_ok() {
-                let catalog = hands.published.catalog();
-                if is_known(&catalog, &hands, &registration.as_of(&catalog, hands.node)) {
+            if context.cluster.fresh().await.is_ok() {
+                let catalog = context.published.catalog();
+                if is_registered(&catalog, &context, &registration.as_of(&catalog, context.node)) {
                     return;
                 }
             }
-            if !hands.news(&mut seen).await {
+            if !context.wait_for_change(&mut seen).await {
                 return;
             }
             continue;
         }
-        match step(&hands, &catalog, &register).await {
+        match step(&context, &catalog, &register).await {
             // Wait for the registration to be applied locally. Otherwise a lagging node would fill the log with
             // repeats.
             Ok(true) => drop(
                 timeout(
-                    &hands.environment,
-                    ANNOUNCE_AGAIN,
-                    hands
+                    &context.environment,
+                    ANNOUNCE_RETRY,
+                    context
                         .published
                         .changed
-                        .until(|| is_known(&hands.published.catalog(), &hands, &register)),
+                        .until(|| is_registered(&context.published.catalog(), &context, &register)),
                 )
                 .await,
             ),
             Ok(false) => {}
             Err(error) => warn!(%error, "cannot register this node yet"),
         }
-        if !hands.news(&mut seen).await {
+        if !context.wait_for_change(&mut seen).await {
             return;
         }
     }
@@ -89,8 +89,8 @@ impl Registration {
     }
 }
 
-fn is_known(catalog: &Catalog, hands: &Hands, register: &RegisterNode) -> bool {
-    catalog.cluster.nodes.get(&hands.node).is_some_and(|node| {
+fn is_registered(catalog: &Catalog, context: &TaskContext, register: &RegisterNode) -> bool {
+    catalog.cluster.nodes.get(&context.node).is_some_and(|node| {
         node.nonce == register.nonce
             && node.name == register.name
             && node.peer_address == register.peer_address
@@ -101,19 +101,19 @@ fn is_known(catalog: &Catalog, hands: &Hands, register: &RegisterNode) -> bool {
 }
 
 /// Proposes the genesis entry or the registration. Returns true if an entry was proposed.
-async fn step(hands: &Hands, catalog: &Catalog, register: &RegisterNode) -> Result<bool, String> {
+async fn step(context: &TaskContext, catalog: &Catalog, register: &RegisterNode) -> Result<bool, String> {
     if catalog.cluster.level == Level(0) {
-        if !hands.group.is_leader() {
+        if !context.group.is_leader() {
             return Ok(false);
         }
-        let cluster: ClusterId = hands.cluster.status().cluster;
+        let cluster: ClusterId = context.cluster.status().cluster;
         let founder = register.clone();
         let genesis = Body::Genesis(Genesis {
             cluster,
             level: register.level_max,
             founder,
         });
-        hands
+        context
             .cluster
             .propose(genesis)
             .await
@@ -121,13 +121,13 @@ async fn step(hands: &Hands, catalog: &Catalog, register: &RegisterNode) -> Resu
         info!(cluster = format!("{:x}", cluster.0), "created a new cluster");
         return Ok(true);
     }
-    if hands.group.leader().is_none() {
+    if context.group.leader().is_none() {
         return Ok(false);
     }
     let body = Body::RegisterNode(register.clone());
-    hands
+    context
         .leader
-        .propose(&*hands.cluster, body)
+        .propose(&*context.cluster, body)
         .await
         .map(|_| true)
         .map_err(|error| error.to_string())

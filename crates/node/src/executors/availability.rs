@@ -9,7 +9,7 @@ use environment::{Moment, timeout};
 use machine::{Catalog, Fence, Index};
 use tracing::warn;
 
-use super::Hands;
+use super::TaskContext;
 
 /// Interval between checks.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -29,29 +29,29 @@ enum Finding {
     Unserved(String),
 }
 
-pub async fn run(hands: Hands) {
+pub async fn run(context: TaskContext) {
     let mut seen = Index::default();
-    while hands.cluster.fresh().await.is_err() {
-        if !hands.news(&mut seen).await {
+    while context.cluster.fresh().await.is_err() {
+        if !context.wait_for_change(&mut seen).await {
             return;
         }
     }
     let mut cutover = CutoverTimer::default();
     loop {
-        let catalog = hands.published.catalog();
-        let finding = check(&hands, &catalog).await;
-        let fault = cutover.fault(finding, catalog.cluster.service.fences, hands.environment.clock.now());
+        let catalog = context.published.catalog();
+        let finding = check(&context, &catalog).await;
+        let fault = cutover.fault(finding, catalog.cluster.service.fences, context.environment.clock.now());
         // The other cluster's response may be newer than `catalog`. Catching up first makes such a fault obsolete before it is visible.
-        if fault.is_none() || hands.cluster.fresh().await.is_ok() {
+        if fault.is_none() || context.cluster.fresh().await.is_ok() {
             if let Some(reason) = &fault
-                && hands.published.service_fault(&catalog).is_none()
+                && context.published.service_fault(&catalog).is_none()
             {
                 warn!(reason, "this node is not ready");
             }
-            hands.published.set_service_fault(&catalog, fault);
-            hands.published.started.set(Index(1));
+            context.published.set_service_fault(&catalog, fault);
+            context.published.started.set(Index(1));
         }
-        if !hands.pause(CHECK_INTERVAL).await {
+        if !context.pause(CHECK_INTERVAL).await {
             return;
         }
     }
@@ -81,23 +81,23 @@ impl CutoverTimer {
     }
 }
 
-async fn check(hands: &Hands, catalog: &Catalog) -> Finding {
+async fn check(context: &TaskContext, catalog: &Catalog) -> Finding {
     let service = &catalog.cluster.service;
     match service.successor() {
-        Some(fence) => check_successor(hands, &catalog.cluster.id.name(), fence).await,
+        Some(fence) => check_successor(context, &catalog.cluster.id.name(), fence).await,
         None if service.is_undecided() => Finding::Cutover,
         // An unreachable source does not affect this cluster, so it must not delay startup for long.
-        None => timeout(&hands.environment, CHECK_INTERVAL, check_sources(hands, catalog))
+        None => timeout(&context.environment, CHECK_INTERVAL, check_sources(context, catalog))
             .await
             .unwrap_or(Finding::Served),
     }
 }
 
 /// Follows the path of a forwarded request.
-async fn check_successor(hands: &Hands, own: &str, fence: &Fence) -> Finding {
+async fn check_successor(context: &TaskContext, own: &str, fence: &Fence) -> Finding {
     let mut addresses = fence.addresses.clone();
     for _ in 0..HOPS_MAX {
-        let record = match handover_record(hands, &addresses).await {
+        let record = match handover_record(context, &addresses).await {
             Ok(record) => record,
             // The successor is running, and may accept forwarded requests although it does not show this node its state.
             Err(error) if matches!(error.code(), Code::Unauthenticated | Code::PermissionDenied) => {
@@ -130,14 +130,14 @@ async fn check_successor(hands: &Hands, own: &str, fence: &Fence) -> Finding {
 }
 
 /// Detects a migration source that has handed over to this cluster, although this cluster has no record of a takeover.
-async fn check_sources(hands: &Hands, catalog: &Catalog) -> Finding {
+async fn check_sources(context: &TaskContext, catalog: &Catalog) -> Finding {
     let (own, predecessors) = (catalog.cluster.id.name(), &catalog.cluster.service.predecessors);
     let plans = catalog.migrations().map(|(.., migration)| &migration.plan);
     let plans: Vec<_> = plans
         .filter(|plan| plan.whole && !predecessors.contains(&plan.cluster))
         .collect();
     for plan in plans {
-        if let Ok(record) = handover_record(hands, &plan.from).await
+        if let Ok(record) = handover_record(context, &plan.from).await
             && record.served_by == ServedBy::Another
             && record.other.as_ref() == Some(&own)
         {
@@ -154,8 +154,8 @@ fn not_taken_over(old: &str, new: &str) -> Finding {
     ))
 }
 
-async fn handover_record(hands: &Hands, addresses: &[String]) -> Result<HandoverRecord, Error> {
-    hands.observer_of(addresses).map_err(Error::Invalid)?.handover().await
+async fn handover_record(context: &TaskContext, addresses: &[String]) -> Result<HandoverRecord, Error> {
+    context.observer_of(addresses).map_err(Error::Invalid)?.handover().await
 }
 
 #[cfg(test)]

@@ -4,18 +4,18 @@
 use machine::{Body, Difference, Index, ReportDigest};
 use tracing::warn;
 
-use super::Hands;
+use super::TaskContext;
 
-pub async fn run(hands: Hands) {
+pub async fn run(context: TaskContext) {
     let mut seen = Index::default();
-    while hands.news(&mut seen).await {
-        report(&hands).await;
-        let facts = hands.published.facts();
-        let difference = facts.comparison.difference(hands.node, &facts.catalog.voters);
+    while context.wait_for_change(&mut seen).await {
+        report(&context).await;
+        let facts = context.published.facts();
+        let difference = facts.comparison.difference(context.node, &facts.catalog.voters);
         // Ignore a digest that was reported before a restart or rebuild, because it may not describe the current data.
         let now = |difference: &Difference| facts.marked == Some((difference.mark, difference.own));
         if let Some(difference) = difference.filter(now) {
-            hands.upkeep.condition().diverged(&format!(
+            context.upkeep.condition().diverged(&format!(
                 "this node's digest before entry {} is {}, but a majority of the voters have {}",
                 difference.mark, difference.own, difference.majority
             ));
@@ -25,17 +25,17 @@ pub async fn run(hands: Hands) {
 }
 
 /// Reports this node's digest at the current mark, unless that digest is already recorded.
-async fn report(hands: &Hands) {
-    let facts = hands.published.facts();
+async fn report(context: &TaskContext) {
+    let facts = context.published.facts();
     let Some((mark, digest)) = facts.marked.filter(|(mark, _)| *mark == facts.comparison.mark) else {
         return;
     };
-    if facts.comparison.found.get(&hands.node) == Some(&digest) {
+    if facts.comparison.found.get(&context.node) == Some(&digest) {
         return;
     }
-    let node = hands.node;
+    let node = context.node;
     let body = Body::ReportDigest(ReportDigest { node, mark, digest });
-    if let Err(error) = hands.leader.propose(&*hands.cluster, body).await {
+    if let Err(error) = context.leader.propose(&*context.cluster, body).await {
         warn!(%error, "cannot report this node's digest; retrying");
     }
 }

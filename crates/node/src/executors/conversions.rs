@@ -7,8 +7,8 @@ use std::time::Duration;
 use machine::{Body, Catalog, Decision, Index, limits, next_batch, next_drop, next_fill, next_move};
 use tracing::{info, warn};
 
-use super::Hands;
-use crate::limits::{CONVERSION_SHARE, CONVERSION_STEP, EXECUTOR_INTERVAL, FILLING_SHARE};
+use super::TaskContext;
+use crate::limits::{CONVERSION_PAUSE_FACTOR, CONVERSION_STEP, EXECUTOR_INTERVAL, FILL_PAUSE_FACTOR};
 
 /// The next entry to propose, with its row count and throttling parameters.
 struct Batch {
@@ -17,18 +17,18 @@ struct Batch {
     /// Rate limit in rows per second.
     rate: u64,
     /// Minimum pause before the next batch, as a multiple of this batch's duration.
-    share: u32,
+    pause_factor: u32,
 }
 
-pub async fn run(hands: Hands) {
+pub async fn run(context: TaskContext) {
     let mut seen = Index::default();
-    while hands.news(&mut seen).await {
-        while !hands.published.changed.is_closed() {
-            let Some(next) = next(&hands.published.catalog()) else {
+    while context.wait_for_change(&mut seen).await {
+        while !context.published.changed.is_closed() {
+            let Some(next) = next(&context.published.catalog()) else {
                 break;
             };
-            let pause = propose(&hands, next).await;
-            hands.environment.sleep(pause).await;
+            let pause = propose(&context, next).await;
+            context.environment.sleep(pause).await;
         }
     }
 }
@@ -42,7 +42,7 @@ fn next(catalog: &Catalog) -> Option<Batch> {
 }
 
 /// Returns the number of rows per batch at the given rate.
-fn in_step(rate: u64) -> u64 {
+fn rows_per_batch(rate: u64) -> u64 {
     let rows = u64::try_from(u128::from(rate) * CONVERSION_STEP.as_millis() / 1000).unwrap_or(u64::MAX);
     rows.clamp(1, limits::CONVERT_ROWS_MAX as u64)
 }
@@ -50,24 +50,24 @@ fn in_step(rate: u64) -> u64 {
 fn move_rows(catalog: &Catalog) -> Option<Batch> {
     catalog.moves.keys().find_map(|application| {
         let rate = catalog.moving(application)?.rate;
-        let rows = in_step(rate);
+        let rows = rows_per_batch(rate);
         Some(Batch {
             body: Body::FillTable(next_move(catalog, application, rows)?),
             rows,
             rate,
-            share: FILLING_SHARE,
+            pause_factor: FILL_PAUSE_FACTOR,
         })
     })
 }
 
 fn fill(catalog: &Catalog) -> Option<Batch> {
     catalog.indexes.iter().find_map(|(application, indexes)| {
-        let (rows, rate) = (in_step(indexes.rate), indexes.rate);
+        let (rows, rate) = (rows_per_batch(indexes.rate), indexes.rate);
         Some(Batch {
             body: Body::FillIndex(next_fill(catalog, application, rows)?),
             rows,
             rate,
-            share: FILLING_SHARE,
+            pause_factor: FILL_PAUSE_FACTOR,
         })
     })
 }
@@ -75,12 +75,12 @@ fn fill(catalog: &Catalog) -> Option<Batch> {
 fn convert(catalog: &Catalog) -> Option<Batch> {
     catalog.conversions.iter().find_map(|(application, conversions)| {
         let rate = conversions.values().map(|conversion| conversion.rate).min()?;
-        let rows = in_step(rate);
+        let rows = rows_per_batch(rate);
         Some(Batch {
             body: Body::ConvertRows(next_batch(catalog, application, rows)?),
             rows,
             rate,
-            share: CONVERSION_SHARE,
+            pause_factor: CONVERSION_PAUSE_FACTOR,
         })
     })
 }
@@ -90,22 +90,22 @@ fn drop_index(catalog: &Catalog) -> Option<Batch> {
         body: Body::DropIndex(next_drop(catalog)?),
         rows: limits::PURGE_ROWS_MAX as u64,
         rate: limits::CONVERSION_RATE_DEFAULT,
-        share: CONVERSION_SHARE,
+        pause_factor: CONVERSION_PAUSE_FACTOR,
     })
 }
 
 /// Proposes a batch, and returns how long to pause before the next one. The pause enforces the rate limit, and also
 /// limits this work's fraction of the elapsed time. The work therefore slows down as the cluster gets busier.
-async fn propose(hands: &Hands, batch: Batch) -> Duration {
+async fn propose(context: &TaskContext, batch: Batch) -> Duration {
     let Batch {
         body,
         rows,
         rate,
-        share,
+        pause_factor: share,
     } = batch;
-    let clock = &hands.environment.clock;
+    let clock = &context.environment.clock;
     let begun = clock.now();
-    match hands.cluster.propose(body).await {
+    match context.cluster.propose(body).await {
         Ok(Decision::Refused { reason, .. }) => info!(reason, "a batch of background row processing was rejected"),
         Ok(_) => {}
         Err(error) => {

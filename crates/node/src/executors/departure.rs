@@ -3,18 +3,18 @@
 
 use machine::Index;
 
-use super::Hands;
+use super::TaskContext;
 
-pub async fn run(hands: Hands) {
+pub async fn run(context: TaskContext) {
     let mut seen = Index::default();
-    while hands.news(&mut seen).await {
-        let catalog = hands.published.catalog();
-        let told = match catalog.was_removed(hands.node) {
-            true => Some(catalog.why_removed(hands.node)),
-            false => hands.leader.peers().dismissed(),
+    while context.wait_for_change(&mut seen).await {
+        let catalog = context.published.catalog();
+        let removal = match catalog.was_removed(context.node) {
+            true => Some(catalog.why_removed(context.node)),
+            false => context.leader.peers().dismissed(),
         };
-        if let Some(why) = told {
-            hands.upkeep.condition().removed(&why);
+        if let Some(reason) = removal {
+            context.upkeep.condition().removed(&reason);
             return;
         }
     }

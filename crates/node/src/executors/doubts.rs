@@ -8,44 +8,49 @@ use client::wire::{HandoverRecord, ServedBy, Stage};
 use machine::{Body, ChangeId, ClusterId, HandOver, HandoverStep, Index, Serving};
 use tracing::{info, warn};
 
-use super::Hands;
+use super::TaskContext;
 use super::leader::require_current;
 use crate::limits::TAKEOVER_PAUSE;
 
-pub async fn run(hands: Hands) {
+pub async fn run(context: TaskContext) {
     let mut seen = Index::default();
     // The last logged error for each possible successor.
-    let mut told = BTreeMap::new();
-    while hands.news(&mut seen).await {
-        while !hands.published.changed.is_closed() {
-            let catalog = hands.published.catalog();
-            let Serving::Doubtful { unheard, own, index } = &catalog.cluster.service.serving else {
+    let mut logged = BTreeMap::new();
+    while context.wait_for_change(&mut seen).await {
+        while !context.published.changed.is_closed() {
+            let catalog = context.published.catalog();
+            let Serving::Unresolved {
+                pending: unheard,
+                own,
+                index,
+            } = &catalog.cluster.service.serving
+            else {
                 break;
             };
             for (other, addresses) in unheard {
-                let doubt = Doubt {
+                let doubt = OwnershipCheck {
                     other: *other,
                     own: *own,
                     now: catalog.cluster.id,
                     index: *index,
                 };
-                if let Err(why) = doubt.settle(&hands, addresses).await
-                    && told.get(other) != Some(&why)
+                if let Err(why) = doubt.resolve(&context, addresses).await
+                    && logged.get(other) != Some(&why)
                 {
                     warn!(
                         why,
                         "commands are rejected until the serving cluster is known; retrying"
                     );
-                    told.insert(*other, why);
+                    logged.insert(*other, why);
                 }
             }
-            hands.environment.sleep(TAKEOVER_PAUSE).await;
+            context.environment.sleep(TAKEOVER_PAUSE).await;
         }
     }
 }
 
 /// The open question of whether cluster `other` has taken over from `own`.
-struct Doubt {
+struct OwnershipCheck {
     other: ClusterId,
     own: ClusterId,
     /// This cluster's current id, which differs from `own` after a restore.
@@ -54,48 +59,48 @@ struct Doubt {
     index: Index,
 }
 
-impl Doubt {
+impl OwnershipCheck {
     /// Queries the other cluster, and records the result in the log.
-    async fn settle(&self, hands: &Hands, addresses: &[String]) -> Result<(), String> {
-        let (other, there) = (self.other.name(), hands.other_cluster(addresses).await?);
+    async fn resolve(&self, context: &TaskContext, addresses: &[String]) -> Result<(), String> {
+        let (other, remote) = (self.other.name(), context.other_cluster(addresses).await?);
         // Only a leader with a quorum responds to this request. A stale node might not know that its cluster has taken
         // over.
-        let record = there.handover().await.map_err(|error| error.to_string())?;
+        let record = remote.handover().await.map_err(|error| error.to_string())?;
         if record.cluster != other {
             return Err(format!(
                 "cluster {} responded at the addresses of {other}",
                 record.cluster
             ));
         }
-        let (change, step) = match Answer::of(&record, &self.own.name()) {
-            Answer::Undecided => return Err(format!("cluster {other} is in the middle of a takeover")),
-            Answer::Serves if self.own != self.now => {
+        let (change, step) = match Ownership::of(&record, &self.own.name()) {
+            Ownership::Undecided => return Err(format!("cluster {other} is in the middle of a takeover")),
+            Ownership::Serves if self.own != self.now => {
                 return Err(format!(
                     "cluster {other} has taken over from the cluster whose backup this cluster was restored from"
                 ));
             }
-            Answer::Serves => {
-                let change = self.change(&there, record.index).await?;
+            Ownership::Serves => {
+                let change = self.change(&remote, record.index).await?;
                 (change, HandoverStep::Commit { fence: self.index })
             }
-            Answer::ServesNot => {
+            Ownership::DoesNotServe => {
                 let fence = Some(self.index);
                 (ChangeId(0), HandoverStep::Lift { fence })
             }
         };
         info!(?step, "cluster {other} reported which cluster is serving");
-        let asked = HandOver {
+        let request = HandOver {
             to: self.other,
             change,
             step,
         };
-        let decided = hands.cluster.propose(Body::HandOver(asked)).await;
+        let decided = context.cluster.propose(Body::HandOver(request)).await;
         decided.map(drop).map_err(|error| error.to_string())
     }
 
     /// Returns the change by which the other cluster took over, as of at least index `current` of its log.
-    async fn change(&self, there: &Admin, current: u64) -> Result<ChangeId, String> {
-        let list = there.takeovers().await.map_err(|error| error.to_string())?;
+    async fn change(&self, remote: &Admin, current: u64) -> Result<ChangeId, String> {
+        let list = remote.takeovers().await.map_err(|error| error.to_string())?;
         require_current(list.index, current)?;
         let all = list.takeovers;
         let serves = |stage| matches!(stage, Stage::Switched | Stage::Finalized);
@@ -108,20 +113,20 @@ impl Doubt {
 
 /// The other cluster's role, according to its handover record.
 #[derive(Debug, PartialEq, Eq)]
-enum Answer {
+enum Ownership {
     /// The other cluster serves this cluster's clients, or has handed them over to a third cluster.
     Serves,
-    ServesNot,
+    DoesNotServe,
     Undecided,
 }
 
-impl Answer {
-    fn of(record: &HandoverRecord, own: &String) -> Answer {
+impl Ownership {
+    fn of(record: &HandoverRecord, own: &String) -> Ownership {
         match record.served_by {
-            ServedBy::Undecided => Answer::Undecided,
-            ServedBy::Another if record.other.as_ref() == Some(own) => Answer::ServesNot,
-            ServedBy::Itself | ServedBy::Another if record.predecessors.contains(own) => Answer::Serves,
-            ServedBy::Itself | ServedBy::Another => Answer::ServesNot,
+            ServedBy::Undecided => Ownership::Undecided,
+            ServedBy::Another if record.other.as_ref() == Some(own) => Ownership::DoesNotServe,
+            ServedBy::Itself | ServedBy::Another if record.predecessors.contains(own) => Ownership::Serves,
+            ServedBy::Itself | ServedBy::Another => Ownership::DoesNotServe,
         }
     }
 }
@@ -134,27 +139,27 @@ mod tests {
     #[tokio::test]
     async fn stale_takeover_list_is_rejected() {
         let takeover = r#"{"id":4,"stage":"switched","cluster":"0000000000000007","from":[],"last":""}"#;
-        let there = mock_cluster::serve(move |_| format!(r#"{{"index":8,"takeovers":[{takeover}]}}"#)).await;
-        let doubt = Doubt {
+        let remote = mock_cluster::serve(move |_| format!(r#"{{"index":8,"takeovers":[{takeover}]}}"#)).await;
+        let doubt = OwnershipCheck {
             other: ClusterId(9),
             own: ClusterId(7),
             now: ClusterId(7),
             index: Index(1),
         };
-        assert_eq!(doubt.change(&there, 8).await, Ok(ChangeId(4)));
-        assert!(doubt.change(&there, 9).await.is_err());
+        assert_eq!(doubt.change(&remote, 8).await, Ok(ChangeId(4)));
+        assert!(doubt.change(&remote, 9).await.is_err());
     }
 
     #[test]
     fn successor_serves_unless_it_handed_back() {
         let own = "7".to_owned();
         for (served_by, other, predecessors, answer) in [
-            (ServedBy::Itself, None, vec![], Answer::ServesNot),
-            (ServedBy::Itself, None, vec!["7"], Answer::Serves),
-            (ServedBy::Another, Some("7"), vec!["7"], Answer::ServesNot),
-            (ServedBy::Another, Some("8"), vec!["7"], Answer::Serves),
-            (ServedBy::Another, Some("8"), vec![], Answer::ServesNot),
-            (ServedBy::Undecided, None, vec!["7"], Answer::Undecided),
+            (ServedBy::Itself, None, vec![], Ownership::DoesNotServe),
+            (ServedBy::Itself, None, vec!["7"], Ownership::Serves),
+            (ServedBy::Another, Some("7"), vec!["7"], Ownership::DoesNotServe),
+            (ServedBy::Another, Some("8"), vec!["7"], Ownership::Serves),
+            (ServedBy::Another, Some("8"), vec![], Ownership::DoesNotServe),
+            (ServedBy::Undecided, None, vec!["7"], Ownership::Undecided),
         ] {
             let record = HandoverRecord {
                 index: 1,
@@ -164,7 +169,7 @@ mod tests {
                 addresses: Vec::new(),
                 predecessors: predecessors.into_iter().map(str::to_owned).collect(),
             };
-            assert_eq!(Answer::of(&record, &own), answer, "{record:?}");
+            assert_eq!(Ownership::of(&record, &own), answer, "{record:?}");
         }
     }
 }

@@ -2,21 +2,21 @@
 
 use std::time::Duration;
 
-use super::Hands;
-use crate::fitness::Synced;
+use super::TaskContext;
+use crate::fitness::SyncStats;
 use crate::limits::FITNESS_INTERVAL;
 
-pub async fn run(hands: Hands) {
-    let mut then = Synced::default().look(&hands.log, Duration::ZERO);
+pub async fn run(context: TaskContext) {
+    let mut previous = SyncStats::default().sample(&context.log, Duration::ZERO);
     loop {
-        let begun = hands.environment.clock.now();
-        if !hands.pause(FITNESS_INTERVAL).await {
+        let begun = context.environment.clock.now();
+        if !context.pause(FITNESS_INTERVAL).await {
             return;
         }
-        let passed = hands.environment.clock.now() - begun;
-        let now = then.look(&hands.log, passed);
+        let passed = context.environment.clock.now() - begun;
+        let now = previous.sample(&context.log, passed);
         let late = passed.saturating_sub(FITNESS_INTERVAL);
-        hands.fitness.look(late, (then, now));
-        then = now;
+        context.fitness.observe(late, (previous, now));
+        previous = now;
     }
 }

@@ -7,52 +7,52 @@ use std::time::Duration;
 
 use tracing::info;
 
-use super::Hands;
+use super::TaskContext;
 use crate::peer::frames::{Dismissed, Hello};
 use crate::peer::whereabouts;
 
 /// Interval between discovery attempts while the node cannot reach a majority.
-const INTRODUCTION_INTERVAL: Duration = Duration::from_secs(1);
+const DISCOVERY_INTERVAL: Duration = Duration::from_secs(1);
 /// Number of consecutive checks without a majority before discovery starts.
-const LOOKS_BEFORE: u32 = 3;
+const CHECKS_BEFORE_DISCOVERY: u32 = 3;
 
-pub async fn run(hands: Hands, join: Option<String>) {
+pub async fn run(context: TaskContext, join: Option<String>) {
     let mut alone = 0;
-    while hands.pause(INTRODUCTION_INTERVAL).await {
+    while context.pause(DISCOVERY_INTERVAL).await {
         // Do not test for a known leader: after a restart, the last leader is assumed until another is elected. A node
         // with no entries knows no voters, and only the member that it joined can tell it that it was removed.
-        let is_connected = !hands.published.catalog().voters.is_empty() && hands.clocks.sees_majority();
+        let is_connected = !context.published.catalog().voters.is_empty() && context.clocks.sees_majority();
         alone = if is_connected { 0 } else { alone + 1 };
-        if alone > LOOKS_BEFORE {
-            introduce(&hands, join.as_ref()).await;
+        if alone > CHECKS_BEFORE_DISCOVERY {
+            discover(&context, join.as_ref()).await;
         }
     }
 }
 
 /// Announces this node's address to every member that it can discover.
-async fn introduce(hands: &Hands, join: Option<&String>) {
-    let peers = hands.leader.peers();
+async fn discover(context: &TaskContext, join: Option<&String>) {
+    let peers = context.leader.peers();
     let hello = Hello {
-        peer_address: peers.here().to_owned(),
+        peer_address: peers.own_address().to_owned(),
         level_max: peers.level_max(),
-        ..crate::upkeep::hello(peers.cluster(), hands.node)
+        ..crate::upkeep::hello(peers.cluster(), context.node)
     };
-    let heard = peers.whereabouts().into_values();
+    let heard = peers.address_book().into_values();
     let mut addresses: Vec<String> = join.cloned().into_iter().chain(heard).collect();
-    let mut asked = BTreeSet::from([peers.here().to_owned()]);
+    let mut visited = BTreeSet::from([peers.own_address().to_owned()]);
     while let Some(address) = addresses.pop() {
-        if !asked.insert(address.clone()) {
+        if !visited.insert(address.clone()) {
             continue;
         }
-        let answer = match whereabouts::ask(&hands.environment, &address, &hello).await {
+        let answer = match whereabouts::query(&context.environment, &address, &hello).await {
             Ok(answer) => answer,
             Err(error) => match Dismissed::of(&error) {
-                Some(why) => return hands.upkeep.condition().removed(&why),
+                Some(why) => return context.upkeep.condition().removed(&why),
                 // A member that is down is asked again in the next round.
                 None => continue,
             },
         };
-        if answer.node != hands.node && peers.found(answer.node, &address) {
+        if answer.node != context.node && peers.record_address(answer.node, &address) {
             info!(peer = %answer.node, address, "found a member at a new address");
         }
         addresses.extend(answer.known.into_values());

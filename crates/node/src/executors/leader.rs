@@ -6,7 +6,7 @@
 //! to resume from the log at any await point.
 //!
 //! A deposed leader may not know that it is deposed. Its proposals cannot commit, but another cluster would accept its requests, so
-//! [`Hands::other_cluster`] also confirms leadership with a quorum.
+//! [`TaskContext::other_cluster`] also confirms leadership with a quorum.
 
 use std::future::poll_fn;
 use std::pin::pin;
@@ -15,22 +15,22 @@ use std::task::Poll;
 use client::{Admin, Options};
 use machine::{Index, Term};
 
-use super::Hands;
+use super::TaskContext;
 use crate::limits::MIGRATION_CALL_TIMEOUT;
 
-impl Hands {
+impl TaskContext {
     /// Runs `task` whenever this node is a leader with current state.
-    pub(super) fn spawn_leader_task<F>(&self, name: &'static str, task: impl Fn(Hands) -> F + Send + 'static)
+    pub(super) fn spawn_leader_task<F>(&self, name: &'static str, task: impl Fn(TaskContext) -> F + Send + 'static)
     where
         F: Future<Output = ()> + Send + 'static,
     {
-        let hands = self.clone();
+        let context = self.clone();
         self.environment.spawn(name, async move {
             let mut seen = Index::default();
-            while hands.news(&mut seen).await {
-                match hands.current_term() {
-                    Some(term) => run_while(|| hands.current_term() == Some(term), task(hands.clone())).await,
-                    None => hands.followers.forget(),
+            while context.wait_for_change(&mut seen).await {
+                match context.current_term() {
+                    Some(term) => run_while(|| context.current_term() == Some(term), task(context.clone())).await,
+                    None => context.followers.forget(),
                 }
             }
         });
@@ -38,7 +38,7 @@ impl Hands {
 
     /// Returns the term in which this node leads, if it has applied every entry of earlier terms and is not parked.
     fn current_term(&self) -> Option<Term> {
-        let term = self.group.reign()?;
+        let term = self.group.leader_term()?;
         let facts = self.published.facts();
         (facts.parked.is_none() && self.log.term_at(facts.applied) == Some(term)).then_some(term)
     }
@@ -75,8 +75,8 @@ impl Hands {
     /// An address is invalid.
     pub(super) fn observer_of(&self, addresses: &[String]) -> Result<Admin, String> {
         let options = Options::new(addresses).named("another cluster");
-        let there = Admin::new(self.environment.clone(), options.deadline(MIGRATION_CALL_TIMEOUT));
-        there.map(|there| there.here()).map_err(|error| error.to_string())
+        let remote = Admin::new(self.environment.clone(), options.deadline(MIGRATION_CALL_TIMEOUT));
+        remote.map(|remote| remote.here()).map_err(|error| error.to_string())
     }
 }
 

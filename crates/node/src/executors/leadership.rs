@@ -8,8 +8,8 @@ use machine::codec::Codec;
 use machine::{Feature, Index, NodeId};
 use tracing::{info, warn};
 
-use super::Hands;
-use crate::calls::{Unfit, reaches};
+use super::TaskContext;
+use crate::calls::{TransferReason, reaches};
 use crate::limits::{PEER_CALL_TIMEOUT, REACH_INTERVAL};
 use crate::peer::frames::Kind;
 use crate::raft::Group;
@@ -18,43 +18,43 @@ use crate::raft::Group;
 const PARKED_MAX: Duration = Duration::from_secs(1);
 /// Minimum time as leader before a handover for slowness. If leading itself makes a node slow, leadership would
 /// otherwise rotate continuously.
-const SLOW_REIGN_MIN: Duration = Duration::from_secs(60);
+const SLOW_TENURE_MIN: Duration = Duration::from_secs(60);
 /// Delay between handover attempts.
-const HANDOVER_AGAIN: Duration = Duration::from_secs(10);
+const HANDOVER_RETRY: Duration = Duration::from_secs(10);
 
-pub async fn run(hands: Hands) {
+pub async fn run(context: TaskContext) {
     let mut seen = Index::default();
-    let mut reign: Option<Reign> = None;
-    while hands.news(&mut seen).await {
-        if !hands.group.is_leader() {
-            reign = None;
+    let mut tenure: Option<Tenure> = None;
+    while context.wait_for_change(&mut seen).await {
+        if !context.group.is_leader() {
+            tenure = None;
             continue;
         }
-        let (facts, now) = (hands.published.facts(), hands.environment.clock.now());
-        let reign = reign.get_or_insert(Reign {
+        let (facts, now) = (context.published.facts(), context.environment.clock.now());
+        let tenure = tenure.get_or_insert(Tenure {
             began: now,
-            answered: Index::default(),
+            handled: Index::default(),
             parked_since: None,
             next: now,
-            brought: (now, hands.fitness.brought()),
+            direct_commands: (now, context.fitness.direct_commands()),
         });
-        reign.parked_since = facts.parked.as_ref().map(|_| reign.parked_since.unwrap_or(now));
-        let asked = facts.catalog.cluster.members.asked_to_lead;
+        tenure.parked_since = facts.parked.as_ref().map(|_| tenure.parked_since.unwrap_or(now));
+        let request = facts.catalog.cluster.members.asked_to_lead;
         // Ignore requests from earlier terms, which have already succeeded or failed.
-        let is_new = |index| index > reign.answered && hands.log.term_at(index) == hands.group.reign();
-        if let Some((index, node)) = asked.filter(|(index, _)| is_new(*index)) {
-            reign.answered = index;
-            if node != hands.node {
-                hand_over_to(&hands.environment, &hands.group, hands.node, &[node]).await;
+        let is_new = |index| index > tenure.handled && context.log.term_at(index) == context.group.leader_term();
+        if let Some((index, node)) = request.filter(|(index, _)| is_new(*index)) {
+            tenure.handled = index;
+            if node != context.node {
+                hand_over_to(&context.environment, &context.group, context.node, &[node]).await;
             }
             continue;
         }
-        if now < reign.next {
+        if now < tenure.next {
             continue;
         }
-        let (why, able) = match reign.why_not(&hands, now) {
-            Some((why, asked)) => (why, able(&hands, asked).await.0),
-            None if reign.is_lonely(&hands, now) => match out_of_reach(&hands).await {
+        let (why, able) = match tenure.handover_reason(&context, now) {
+            Some((why, request)) => (why, query_candidates(&context, request).await.0),
+            None if tenure.has_no_direct_clients(&context, now) => match reachable_candidates(&context).await {
                 // This was only a probe, so do not delay a handover for another reason.
                 better if better.is_empty() => continue,
                 better => ("clients cannot reach it", better),
@@ -63,37 +63,37 @@ pub async fn run(hands: Hands) {
         };
         if !able.is_empty() {
             warn!(why, "this node is unfit to lead; transferring leadership");
-            hand_over_to(&hands.environment, &hands.group, hands.node, &able).await;
+            hand_over_to(&context.environment, &context.group, context.node, &able).await;
         }
-        reign.next = hands.environment.clock.now() + HANDOVER_AGAIN;
+        tenure.next = context.environment.clock.now() + HANDOVER_RETRY;
     }
 }
 
 /// State for one period during which this node is the leader.
-struct Reign {
+struct Tenure {
     began: Moment,
     /// Index of the last leadership transfer request that this leader has handled.
-    answered: Index,
+    handled: Index,
     parked_since: Option<Moment>,
     /// Earliest time of the next handover attempt.
     next: Moment,
     /// The time of the last sample, and the number of commands received directly from clients until then.
-    brought: (Moment, u64),
+    direct_commands: (Moment, u64),
 }
 
-impl Reign {
+impl Tenure {
     /// Returns the reason why this node should not lead, if any, and the condition to send to the candidates.
-    fn why_not(&self, hands: &Hands, now: Moment) -> Option<(&'static str, Option<Unfit>)> {
+    fn handover_reason(&self, context: &TaskContext, now: Moment) -> Option<(&'static str, Option<TransferReason>)> {
         let parked = self.parked_since.is_some_and(|since| now - since >= PARKED_MAX);
         match () {
             () if parked => Some(("it is parked", None)),
-            () if hands.published.catalog().is_drained(hands.node) => Some(("it is about to be stopped", None)),
+            () if context.published.catalog().is_drained(context.node) => Some(("it is about to be stopped", None)),
             // Nodes of the first release cannot report whether they have more disk space.
-            () if !hands.published.catalog().has(Feature::Members) => None,
-            () if hands.room.is_short() => Some(("it is low on disk space", None)),
-            () if hands.fitness.is_slow() && now - self.began >= SLOW_REIGN_MIN => {
-                let slowness = hands.fitness.slowness();
-                Some(("it is slow", Some(Unfit::Slow { slowness })))
+            () if !context.published.catalog().has(Feature::Members) => None,
+            () if context.disk_space.is_low() => Some(("it is low on disk space", None)),
+            () if context.fitness.is_slow() && now - self.began >= SLOW_TENURE_MIN => {
+                let slowness = context.fitness.slowness();
+                Some(("it is slow", Some(TransferReason::Slow { slowness })))
             }
             () => None,
         }
@@ -101,27 +101,27 @@ impl Reign {
 
     /// Returns whether no client has sent a command directly to this node recently. Either there are no clients, or
     /// they cannot reach this node.
-    fn is_lonely(&mut self, hands: &Hands, now: Moment) -> bool {
-        let (at, before) = self.brought;
+    fn has_no_direct_clients(&mut self, context: &TaskContext, now: Moment) -> bool {
+        let (at, before) = self.direct_commands;
         if now - at < REACH_INTERVAL {
             return false;
         }
-        self.brought = (now, hands.fitness.brought());
-        self.brought.1 == before && hands.published.catalog().has(Feature::Members)
+        self.direct_commands = (now, context.fitness.direct_commands());
+        self.direct_commands.1 == before && context.published.catalog().has(Feature::Members)
     }
 }
 
 /// If most members cannot connect to this node's client port, returns the candidates whose client ports this node can
 /// reach. Otherwise returns no candidates.
-async fn out_of_reach(hands: &Hands) -> Vec<NodeId> {
-    let (able, reached) = able(hands, Some(Unfit::OutOfReach)).await;
+async fn reachable_candidates(context: &TaskContext) -> Vec<NodeId> {
+    let (able, reached) = query_candidates(context, Some(TransferReason::Unreachable)).await;
     if reached.iter().filter(|reached| !**reached).count() * 2 <= reached.len() {
         return Vec::new();
     }
-    let catalog = hands.published.catalog();
+    let catalog = context.published.catalog();
     let mut better = Vec::new();
     for node in able {
-        if reaches(&hands.environment, &catalog, node).await {
+        if reaches(&context.environment, &catalog, node).await {
             better.push(node);
         }
     }
@@ -131,19 +131,19 @@ async fn out_of_reach(hands: &Hands) -> Vec<NodeId> {
 /// Returns the voters that report that they could lead, given this node's reason for handing over. If the reason is
 /// reachability, also returns whether each of them can reach this node's client port. Nodes of the first release cannot
 /// be queried, and are assumed to be able to lead.
-async fn able(hands: &Hands, why: Option<Unfit>) -> (Vec<NodeId>, Vec<bool>) {
-    let catalog = hands.published.catalog();
-    let members = hands.group.view().members;
+async fn query_candidates(context: &TaskContext, why: Option<TransferReason>) -> (Vec<NodeId>, Vec<bool>) {
+    let catalog = context.published.catalog();
+    let members = context.group.view().members;
     let is_candidate = |member: &&crate::raft::MemberView| {
-        member.voter && member.alive && member.node != hands.node && !catalog.is_drained(member.node)
+        member.voter && member.alive && member.node != context.node && !catalog.is_drained(member.node)
     };
     let (mut able, mut reached) = (Vec::new(), Vec::new());
-    let asked = why.map(|why| why.to_bytes()).unwrap_or_default();
+    let request = why.map(|why| why.to_bytes()).unwrap_or_default();
     for member in members.iter().filter(is_candidate) {
-        let caller = hands.leader.caller(member.node);
+        let caller = context.leader.caller(member.node);
         if !catalog.has(Feature::Members) {
             able.push(member.node);
-        } else if let Ok(answer) = caller.call(Kind::MayLead, asked.clone(), PEER_CALL_TIMEOUT).await {
+        } else if let Ok(answer) = caller.call(Kind::MayLead, request.clone(), PEER_CALL_TIMEOUT).await {
             able.push(member.node);
             reached.extend(bool::from_bytes(&answer).ok());
         }

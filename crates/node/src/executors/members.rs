@@ -8,31 +8,36 @@ use environment::timeout;
 use machine::{Catalog, Feature, Index, NodeId, Roster, Stage, Way};
 use tracing::{info, warn};
 
-use super::Hands;
+use super::TaskContext;
 use super::leadership::hand_over_to;
-use crate::calls::answering;
+use crate::calls::responsive_members;
 use crate::raft::View;
 
 /// Timeout for a membership change, which completes when its entry is applied.
 const MEMBERS_TIMEOUT: Duration = Duration::from_secs(5);
 
-pub async fn run(hands: Hands) {
+pub async fn run(context: TaskContext) {
     let mut seen = Index::default();
-    while hands.news(&mut seen).await {
-        let view = hands.group.view();
-        let now = hands.environment.clock.now();
-        let near = hands.followers.look(&view.members, &hands.log, view.last, now);
+    while context.wait_for_change(&mut seen).await {
+        let view = context.group.view();
+        let now = context.environment.clock.now();
+        let caught_up = context.followers.observe(&view.members, &context.log, view.last, now);
         // A membership change continues in Raft after the timeout, so this task need not wait for it indefinitely.
-        let taken = timeout(&hands.environment, MEMBERS_TIMEOUT, look(&hands, &view, &near)).await;
+        let taken = timeout(
+            &context.environment,
+            MEMBERS_TIMEOUT,
+            reconcile(&context, &view, &caught_up),
+        )
+        .await;
         if taken.is_err() {
             warn!("a membership change is taking a long time; checking again");
         }
     }
 }
 
-async fn look(hands: &Hands, view: &View, near: &BTreeSet<NodeId>) {
-    let catalog = hands.published.catalog();
-    if hands.published.facts().applied < view.members_at {
+async fn reconcile(context: &TaskContext, view: &View, caught_up: &BTreeSet<NodeId>) {
+    let catalog = context.published.catalog();
+    if context.published.facts().applied < view.members_at {
         // The catalog does not reflect the current Raft membership yet. A new leader must first apply the missing
         // entries.
         return;
@@ -40,46 +45,51 @@ async fn look(hands: &Hands, view: &View, near: &BTreeSet<NodeId>) {
     if view.joint {
         // This joint configuration was left by a former leader, because this task completes each of its own changes
         // before starting the next.
-        if let Err(error) = hands.group.settle_members().await {
+        if let Err(error) = context.group.finish_joint_change().await {
             warn!(%error, "cannot finish the membership change yet");
         }
         return;
     }
     // Remove learners whose node never joined and whose plan was aborted.
-    let strangers = view.members.iter().filter(|member| !member.voter);
-    let strangers = strangers.filter(|member| !catalog.cluster.nodes.contains_key(&member.node));
-    let strangers: BTreeSet<NodeId> = strangers.map(|member| member.node).collect();
-    if catalog.has(Feature::Members) && !strangers.is_empty() {
-        if let Err(error) = hands.group.drop_learners(&strangers).await {
+    let orphans = view.members.iter().filter(|member| !member.voter);
+    let orphans = orphans.filter(|member| !catalog.cluster.nodes.contains_key(&member.node));
+    let orphans: BTreeSet<NodeId> = orphans.map(|member| member.node).collect();
+    if catalog.has(Feature::Members) && !orphans.is_empty() {
+        if let Err(error) = context.group.drop_learners(&orphans).await {
             warn!(%error, "cannot remove abandoned learners yet");
         }
         return;
     }
     match catalog.members_change() {
-        Some((_, record, roster)) if record.stage == Stage::Switched => change(hands, view, &catalog, roster).await,
-        change => take_in(hands, view, &catalog, (near, change.is_some())).await,
+        Some((_, record, roster)) if record.stage == Stage::Switched => change(context, view, &catalog, roster).await,
+        change => admit_nodes(context, view, &catalog, (caught_up, change.is_some())).await,
     }
 }
 
 /// Adds a registered node as a learner, or promotes an eligible learner. No learner is promoted while a membership
 /// change is `planned`, because the plan determines the next voters.
-async fn take_in(hands: &Hands, view: &View, catalog: &Catalog, (near, planned): (&BTreeSet<NodeId>, bool)) {
+async fn admit_nodes(
+    context: &TaskContext,
+    view: &View,
+    catalog: &Catalog,
+    (caught_up, planned): (&BTreeSet<NodeId>, bool),
+) {
     for (node, known) in &catalog.cluster.nodes {
         let result = match view.members.iter().find(|member| member.node == *node) {
             None => {
-                let added = hands.group.add_learner(*node, &known.peer_address).await;
+                let added = context.group.add_learner(*node, &known.peer_address).await;
                 added.map(|()| "added a node as a learner")
             }
             Some(member) if member.voter => continue,
             Some(_) => {
-                if planned || !near.contains(node) || !is_promotable(catalog, *node) {
+                if planned || !caught_up.contains(node) || !is_promotable(catalog, *node) {
                     continue;
                 }
                 // The node's notes follow its registration in the log, and a new leader may not have applied them yet.
-                if hands.cluster.fresh().await.is_err() || !is_promotable(&hands.published.catalog(), *node) {
+                if context.cluster.fresh().await.is_err() || !is_promotable(&context.published.catalog(), *node) {
                     return;
                 }
-                let promoted = hands.group.promote(*node).await;
+                let promoted = context.group.promote(*node).await;
                 promoted.map(|()| "promoted a caught-up learner to voter")
             }
         };
@@ -95,23 +105,23 @@ async fn take_in(hands: &Hands, view: &View, catalog: &Catalog, (near, planned):
 /// Returns whether a learner becomes an additional voter. One that has the name of a voter replaces that voter instead.
 fn is_promotable(catalog: &Catalog, node: NodeId) -> bool {
     let replaces = catalog.has(Feature::Members) && catalog.namesake(node).is_some();
-    !replaces && !catalog.member_notes(node).learner
+    !replaces && !catalog.member_attributes(node).learner
 }
 
 /// Changes the Raft configuration to the planned members. A leader that will not be a voter transfers leadership first.
-async fn change(hands: &Hands, view: &View, catalog: &Catalog, roster: &Roster) {
+async fn change(context: &TaskContext, view: &View, catalog: &Catalog, roster: &Roster) {
     let (voters, beside) = (&roster.after, &catalog.cluster.members.beside);
     let is_unknown = |node: &&NodeId| !view.members.iter().any(|member| member.node == **node);
     if let Some(node) = voters.iter().find(is_unknown) {
         // A node that becomes a voter before it has the data may not even be a learner yet.
         let address = catalog.cluster.nodes.get(node).map(|known| known.peer_address.as_str());
-        if let Err(error) = hands.group.add_learner(*node, address.unwrap_or_default()).await {
+        if let Err(error) = context.group.add_learner(*node, address.unwrap_or_default()).await {
             warn!(%node, %error, "cannot add the node as a learner yet");
         }
         return;
     }
     // Once the change starts, writes also require a majority of the new voters, and the change cannot be undone.
-    if (voters & &answering(&hands.group).await).len() * 2 <= voters.len() {
+    if (voters & &responsive_members(&context.group).await).len() * 2 <= voters.len() {
         return;
     }
     let with_vote = |votes: bool| -> BTreeSet<NodeId> {
@@ -125,28 +135,28 @@ async fn change(hands: &Hands, view: &View, catalog: &Catalog, roster: &Roster) 
         return;
     }
     let changed = match () {
-        () if now == *voters => hands.group.drop_learners(&dropped).await,
-        () if !voters.contains(&hands.node) && !voters.is_disjoint(&now) => {
+        () if now == *voters => context.group.drop_learners(&dropped).await,
+        () if !voters.contains(&context.node) && !voters.is_disjoint(&now) => {
             let staying: Vec<NodeId> = voters.iter().copied().collect();
-            hand_over_to(&hands.environment, &hands.group, hands.node, &staying).await;
+            hand_over_to(&context.environment, &context.group, context.node, &staying).await;
             return;
         }
         // Check the difference again, because another node may have been promoted since the plan was made.
         () if beside.way == Way::OneStep && now.symmetric_difference(voters).count() == 1 => {
-            hands.group.set_voters_at_once(voters).await
+            context.group.set_voters_at_once(voters).await
         }
         // None of the new voters is a voter yet, so transfer leadership to one of them during the joint configuration
         // and let it finish the change. If this leader removed itself, the new voters would not hold an election until
         // its lease expired.
         () if voters.is_disjoint(&now) => {
-            let begun = hands.group.begin_voters(voters).await;
+            let begun = context.group.begin_voters(voters).await;
             if begun.is_ok() {
                 let staying: Vec<NodeId> = voters.iter().copied().collect();
-                hand_over_to(&hands.environment, &hands.group, hands.node, &staying).await;
+                hand_over_to(&context.environment, &context.group, context.node, &staying).await;
             }
             begun
         }
-        () => hands.group.set_voters(voters).await,
+        () => context.group.set_voters(voters).await,
     };
     match changed {
         Ok(()) => info!(?voters, "membership changed"),

@@ -38,19 +38,19 @@ use parking_lot::RwLock;
 use store::log::Log;
 use store::streams::StreamReader;
 
-use crate::applier::Held;
+use crate::applier::SharedState;
 use crate::calls::LeaderCalls;
 use crate::clocks::Clocks;
 use crate::duties::{self, Retention};
 use crate::fitness::Fitness;
 use crate::followers::Followers;
 use crate::limits::EXECUTOR_INTERVAL;
-use crate::measures::Measures;
-use crate::node::UpkeepOptions;
-use crate::published::Published;
+use crate::measures::Metrics;
+use crate::node::MaintenanceOptions;
+use crate::published::AppliedState;
 use crate::raft::Group;
-use crate::room::Room;
-use crate::upkeep::Upkeep;
+use crate::room::DiskSpace;
+use crate::upkeep::Maintenance;
 
 pub use leadership::hand_over;
 pub use migrations::Lags;
@@ -58,7 +58,7 @@ pub use upkeep::scan_interval;
 
 /// The dependencies shared by all background tasks.
 #[derive(Clone)]
-pub struct Hands {
+pub struct TaskContext {
     /// Clock, tasks and I/O.
     pub environment: Environment,
     /// This node's id.
@@ -70,21 +70,21 @@ pub struct Hands {
     /// The RPC client for the leader.
     pub leader: LeaderCalls,
     /// The applied state.
-    pub published: Arc<Published>,
+    pub published: Arc<AppliedState>,
     /// The state machine and its tables, from which modules are read.
-    pub held: Arc<RwLock<Held>>,
+    pub shared: Arc<RwLock<SharedState>>,
     /// The applications that this node can run.
     pub registry: Registry,
     /// Snapshots and scrubs.
-    pub upkeep: Upkeep,
+    pub upkeep: Maintenance,
     /// The schedule for snapshots and scrubs.
-    pub options: UpkeepOptions,
+    pub options: MaintenanceOptions,
     /// Total size in bytes of the entries applied since startup.
     pub applied_bytes: Arc<AtomicU64>,
     /// The local log.
     pub log: Log,
     /// Free disk space.
-    pub room: Room,
+    pub disk_space: DiskSpace,
     /// The source of log time.
     pub clocks: Clocks,
     /// A reader for all streams.
@@ -92,7 +92,7 @@ pub struct Hands {
     /// Retention limits for streams, from this node's flags.
     pub retention: Retention,
     /// The node's metrics.
-    pub measures: Arc<Measures>,
+    pub measures: Arc<Metrics>,
     /// Replication progress of the members.
     pub followers: Followers,
     /// Tracks whether this node is fit to lead.
@@ -101,10 +101,10 @@ pub struct Hands {
     pub lags: Arc<Lags>,
 }
 
-impl Hands {
+impl TaskContext {
     /// Starts all background tasks. `join` is the configured peer address of a member, if any. `standing` contains this
     /// node's configured attributes, such as its zone and whether it was named explicitly.
-    pub fn start(&self, register: RegisterNode, join: Option<String>, standing: machine::MemberNotes) {
+    pub fn start(&self, register: RegisterNode, join: Option<String>, standing: machine::MemberAttributes) {
         self.environment
             .spawn("announce", announce::run(self.clone(), register));
         self.environment.spawn("modules", modules::run(self.clone()));
@@ -118,9 +118,10 @@ impl Hands {
         self.environment
             .spawn("snapshots", upkeep::make_snapshots(self.clone()));
         self.environment.spawn("scans", upkeep::scan(self.clone()));
-        self.environment.spawn_worker("room", upkeep::watch_room(self.clone()));
+        self.environment
+            .spawn_worker("room", upkeep::watch_disk_space(self.clone()));
         self.environment.spawn("comparison", comparison::run(self.clone()));
-        self.environment.spawn("notes", upkeep::keep_notes(self.clone()));
+        self.environment.spawn("notes", upkeep::maintain_notes(self.clone()));
         self.environment
             .spawn("introduction", introduction::run(self.clone(), join));
         self.environment.spawn("twins", twins::run(self.clone()));
@@ -136,7 +137,7 @@ impl Hands {
     /// Starts the tasks that decide for the cluster or contact another one. See [`leader`] for when they run.
     fn start_leader_tasks(&self) {
         let started = self.environment.clock.now();
-        self.spawn_leader_task("duties", move |hands| duties::run(hands, started));
+        self.spawn_leader_task("duties", move |context| duties::run(context, started));
         self.spawn_leader_task("timers", timers::run);
         self.spawn_leader_task("members", members::run);
         self.spawn_leader_task("conversions", conversions::run);
@@ -147,16 +148,16 @@ impl Hands {
     }
 
     /// Waits until the applied state changes or `EXECUTOR_INTERVAL` expires. Returns false if the node is stopping.
-    pub async fn news(&self, seen: &mut machine::Index) -> bool {
-        self.news_within(EXECUTOR_INTERVAL, seen).await
+    pub async fn wait_for_change(&self, seen: &mut machine::Index) -> bool {
+        self.wait_for_change_within(EXECUTOR_INTERVAL, seen).await
     }
 
-    /// Like [`Hands::news`], but waits for at most the given duration.
-    pub async fn news_within(&self, while_max: Duration, seen: &mut machine::Index) -> bool {
+    /// Like [`TaskContext::wait_for_change`], but waits for at most the given duration.
+    pub async fn wait_for_change_within(&self, limit: Duration, seen: &mut machine::Index) -> bool {
         let published = self.published.clone();
         let before = *seen;
         let changed = published.changed.until(|| published.changed.get() != before);
-        let sleep = self.environment.sleep(while_max);
+        let sleep = self.environment.sleep(limit);
         futures::pin_mut!(changed, sleep);
         futures::future::select(changed, sleep).await;
         *seen = self.published.changed.get();

@@ -7,13 +7,13 @@ use std::time::Duration;
 use environment::Moment;
 use host::{Registry, transform};
 use machine::{
-    ApplicationVersion, Body, Catalog, ChangeId, Code, Contract, Digest, Index, Machine, Miscast, NodeReady, Readiness,
-    Version,
+    ApplicationVersion, Body, Catalog, ChangeId, Code, Contract, Digest, Index, Machine, NodeReady, Readiness,
+    TransformError, Version,
 };
 use tracing::{info, warn};
 
-use super::Hands;
-use crate::published::Facts;
+use super::TaskContext;
+use crate::published::AppliedSummary;
 
 /// Delay before retrying a version that could not be prepared. The failure may have been local and transient.
 const RETRY_AFTER: Duration = Duration::from_secs(5);
@@ -21,61 +21,73 @@ const RETRY_AFTER: Duration = Duration::from_secs(5);
 /// The result of preparing a version, and the earliest time for a retry.
 struct Prepared {
     readiness: Readiness,
-    again: Moment,
+    retry_at: Moment,
 }
 
 /// Preparation results, keyed by the version's code, application and number, the digest of its contract's programs, and
 /// the version that runs those programs.
-type Found = BTreeMap<Key, Prepared>;
+type PreparedVersions = BTreeMap<Key, Prepared>;
 type Key = (Code, String, u32, Digest, Option<Version>);
 
-pub async fn run(hands: Hands) {
+pub async fn run(context: TaskContext) {
     let mut seen = Index::default();
-    let mut found = Found::new();
+    let mut found = PreparedVersions::new();
     loop {
-        let Facts { applied, catalog, .. } = hands.published.facts();
+        let AppliedSummary { applied, catalog, .. } = context.published.facts();
         for version in catalog.needed() {
             let key = key_of(&catalog, version);
-            if is_due(&hands, version, found.get(&key)) {
-                let readiness = prepare(&hands, &catalog, version.clone()).await;
-                note(&hands, version, key, readiness, &mut found);
+            if is_due(&context, version, found.get(&key)) {
+                let readiness = prepare(&context, &catalog, version.clone()).await;
+                record_result(&context, version, key, readiness, &mut found);
             }
         }
-        hands.published.prepared.set(applied);
-        forget(&hands, &mut found);
+        context.published.prepared.set(applied);
+        free_unused(&context, &mut found);
         // A leader waits until it has applied its own report. During replay, an earlier entry may need this task to compile a module.
-        if !hands.is_stale_leader() {
-            report(&hands, &catalog, &found).await;
+        if !context.is_stale_leader() {
+            report(&context, &catalog, &found).await;
         }
-        if !hands.news(&mut seen).await {
+        if !context.wait_for_change(&mut seen).await {
             return;
         }
     }
 }
 
-fn is_due(hands: &Hands, version: &ApplicationVersion, found: Option<&Prepared>) -> bool {
+fn is_due(context: &TaskContext, version: &ApplicationVersion, found: Option<&Prepared>) -> bool {
     match found {
         None => true,
         Some(prepared)
             if matches!(prepared.readiness, Readiness::Ready { .. })
-                && hands.registry.is_ready(&version.code, &version.manifest) =>
+                && context.registry.is_ready(&version.code, &version.manifest) =>
         {
             false
         }
-        Some(prepared) => hands.environment.clock.now() >= prepared.again,
+        Some(prepared) => context.environment.clock.now() >= prepared.retry_at,
     }
 }
 
-fn note(hands: &Hands, version: &ApplicationVersion, key: Key, readiness: Readiness, found: &mut Found) {
-    let again = hands.environment.clock.now() + RETRY_AFTER;
-    let news = found.get(&key).is_none_or(|before| before.readiness != readiness);
-    if news {
-        tell(version, &readiness);
+fn record_result(
+    context: &TaskContext,
+    version: &ApplicationVersion,
+    key: Key,
+    readiness: Readiness,
+    found: &mut PreparedVersions,
+) {
+    let again = context.environment.clock.now() + RETRY_AFTER;
+    let changed = found.get(&key).is_none_or(|before| before.readiness != readiness);
+    if changed {
+        log_readiness(version, &readiness);
     }
-    found.insert(key, Prepared { readiness, again });
-    if news {
+    found.insert(
+        key,
+        Prepared {
+            readiness,
+            retry_at: again,
+        },
+    );
+    if changed {
         // Wake the applier, which may be parked waiting for this version.
-        hands.published.changed.set(hands.published.changed.get().next());
+        context.published.changed.set(context.published.changed.get().next());
     }
 }
 
@@ -100,21 +112,21 @@ fn contract_of<'c>(catalog: &'c Catalog, version: &ApplicationVersion) -> Option
 
 /// Frees the compiled code of versions that are no longer needed: those that were retired, aborted before they became
 /// active, or removed with their application.
-fn forget(hands: &Hands, found: &mut Found) {
-    let is_idle = |catalog: &Catalog, found: &Found| {
+fn free_unused(context: &TaskContext, found: &mut PreparedVersions) {
+    let is_idle = |catalog: &Catalog, found: &PreparedVersions| {
         let needed: BTreeSet<&Code> = catalog.needed().map(|version| &version.code).collect();
         let idle = found.keys().filter(|(code, ..)| !needed.contains(code));
         idle.cloned().collect::<Vec<Key>>()
     };
-    if is_idle(&hands.published.catalog(), found).is_empty() {
+    if is_idle(&context.published.catalog(), found).is_empty() {
         return;
     }
     // The published catalog can lag, so check the state machine's catalog. Holding the lock blocks apply, so code
     // cannot be freed between an entry's check for it and its call.
-    let held = hands.held.read();
-    for key in is_idle(held.machine.catalog(), found) {
+    let shared = context.shared.read();
+    for key in is_idle(shared.machine.catalog(), found) {
         let (code, application, number, ..) = &key;
-        hands.registry.forget(code);
+        context.registry.forget(code);
         info!(
             application,
             version = number,
@@ -124,7 +136,7 @@ fn forget(hands: &Hands, found: &mut Found) {
     }
 }
 
-fn tell(version: &ApplicationVersion, readiness: &Readiness) {
+fn log_readiness(version: &ApplicationVersion, readiness: &Readiness) {
     let (application, number) = (&version.manifest.application, version.manifest.version);
     match readiness {
         Readiness::Ready { .. } => info!(application, version = %number, "version is ready"),
@@ -135,13 +147,17 @@ fn tell(version: &ApplicationVersion, readiness: &Readiness) {
 }
 
 /// Compiles a version on a worker thread.
-async fn prepare(hands: &Hands, catalog: &Arc<Catalog>, version: ApplicationVersion) -> Readiness {
+async fn prepare(context: &TaskContext, catalog: &Arc<Catalog>, version: ApplicationVersion) -> Readiness {
     let catalog = catalog.clone();
-    let (held, registry, measures) = (hands.held.clone(), hands.registry.clone(), hands.measures.clone());
+    let (shared, registry, measures) = (
+        context.shared.clone(),
+        context.registry.clone(),
+        context.measures.clone(),
+    );
     let compile = move || {
         let module = match &version.code {
             Code::Wasm { module, .. } => {
-                let bytes = Machine::module_bytes(&held.read().state, *module);
+                let bytes = Machine::module_bytes(&shared.read().state, *module);
                 Some(bytes.map_err(|error| error.to_string())?)
             }
             Code::Native => None,
@@ -153,10 +169,10 @@ async fn prepare(hands: &Hands, catalog: &Arc<Catalog>, version: ApplicationVers
         compile_programs(&catalog, &version, &registry)?;
         Ok(Digest(instrumented.0))
     };
-    match hands.upkeep.work("compile", compile).await {
+    match context.upkeep.work("compile", compile).await {
         Ok(instrumented) => Readiness::Ready { instrumented },
         Err(reason) => {
-            hands.measures.compile_failures.increment();
+            context.measures.compile_failures.increment();
             Readiness::Failed { reason }
         }
     }
@@ -178,15 +194,15 @@ fn compile_programs(catalog: &Catalog, version: &ApplicationVersion, registry: &
     };
     for (what, compiled) in transform::compile(runs_them, registry, contract) {
         compiled.map_err(|error| match error {
-            Miscast::Failed(why) => format!("{what} cannot be compiled: {why}"),
-            Miscast::Stop(stop) => format!("{what} could not be checked: {}", stop.reason()),
+            TransformError::Failed(why) => format!("{what} cannot be compiled: {why}"),
+            TransformError::Stop(stop) => format!("{what} could not be checked: {}", stop.reason()),
         })?;
     }
     Ok(())
 }
 
 /// Reports this node's readiness for each running upgrade, unless the log already contains the same report.
-async fn report(hands: &Hands, catalog: &Catalog, found: &Found) {
+async fn report(context: &TaskContext, catalog: &Catalog, found: &PreparedVersions) {
     for (id, change, upgrade) in catalog.upgrades().filter(|(_, change, _)| !change.stage.is_final()) {
         let version = catalog
             .applications
@@ -195,24 +211,24 @@ async fn report(hands: &Hands, catalog: &Catalog, found: &Found) {
         let Some(Prepared { readiness, .. }) = version.and_then(|version| found.get(&key_of(catalog, version))) else {
             continue;
         };
-        let readiness = match hands.published.unfit(id) {
+        let readiness = match context.published.unfit(id) {
             Some(reason) => Readiness::Failed { reason },
             None => readiness.clone(),
         };
-        if change.readiness.get(&hands.node) == Some(&readiness) {
+        if change.readiness.get(&context.node) == Some(&readiness) {
             continue;
         }
-        send_report(hands, id, readiness).await;
+        send_report(context, id, readiness).await;
     }
 }
 
-async fn send_report(hands: &Hands, change: ChangeId, readiness: Readiness) {
+async fn send_report(context: &TaskContext, change: ChangeId, readiness: Readiness) {
     let body = Body::NodeReady(NodeReady {
-        node: hands.node,
+        node: context.node,
         change,
         readiness,
     });
-    if let Err(error) = hands.leader.propose(&*hands.cluster, body).await {
+    if let Err(error) = context.leader.propose(&*context.cluster, body).await {
         warn!(%change, %error, "cannot report readiness; retrying");
     }
 }

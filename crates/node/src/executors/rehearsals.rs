@@ -1,33 +1,33 @@
 //! Reports this node's rehearsal results through the log.
 
-use machine::{Body, Index, Rehearsed};
+use machine::{Body, Index, WindowReport};
 use tracing::debug;
 
-use super::Hands;
+use super::TaskContext;
 
-pub async fn run(hands: Hands) {
+pub async fn run(context: TaskContext) {
     let mut seen = Index::default();
-    let mut unsaid = Vec::new();
-    while hands.news(&mut seen).await {
-        unsaid.extend(hands.published.take_rehearsed());
-        say(&hands, &mut unsaid).await;
+    let mut unreported = Vec::new();
+    while context.wait_for_change(&mut seen).await {
+        unreported.extend(context.published.take_rehearsed());
+        report(&context, &mut unreported).await;
     }
 }
 
 /// Proposes the results whose windows still exist and have no report from this node.
-async fn say(hands: &Hands, unsaid: &mut Vec<Rehearsed>) {
-    let catalog = hands.published.catalog();
-    unsaid.retain(|said| {
+async fn report(context: &TaskContext, unreported: &mut Vec<WindowReport>) {
+    let catalog = context.published.catalog();
+    unreported.retain(|result| {
         let window = catalog
             .rehearsals
-            .get(&said.change)
-            .and_then(|rehearsal| rehearsal.windows.get(&said.window));
-        window.is_some_and(|window| !window.found.contains_key(&hands.node))
+            .get(&result.change)
+            .and_then(|rehearsal| rehearsal.windows.get(&result.window));
+        window.is_some_and(|window| !window.found.contains_key(&context.node))
     });
-    for said in unsaid.iter() {
-        if let Err(error) = hands
+    for result in unreported.iter() {
+        if let Err(error) = context
             .leader
-            .propose(&*hands.cluster, Body::Rehearsed(said.clone()))
+            .propose(&*context.cluster, Body::Rehearsed(result.clone()))
             .await
         {
             debug!(%error, "cannot report rehearsal results; retrying");

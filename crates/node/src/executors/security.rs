@@ -5,45 +5,45 @@ use environment::Moment;
 use machine::{Body, ChangeId, Digest, Index, NodeReady, Readiness, Security, Stage};
 use tracing::warn;
 
-use super::Hands;
-use crate::limits::SECURITY_SAID_AGAIN;
+use super::TaskContext;
+use crate::limits::SECURITY_REPORT_INTERVAL;
 
-pub async fn run(hands: Hands) {
+pub async fn run(context: TaskContext) {
     let mut seen = Index::default();
-    let mut said: Option<(ChangeId, Moment)> = None;
+    let mut last_report: Option<(ChangeId, Moment)> = None;
     let mut enforced = Security::default();
     // The stored settings must not wait for the first entry.
-    enforce(&hands, &hands.published.catalog().cluster.security, &mut enforced);
-    while hands.news(&mut seen).await {
-        let catalog = hands.published.catalog();
-        enforce(&hands, &catalog.cluster.security, &mut enforced);
-        let Some((id, change, securing)) = catalog.securing() else {
+    enforce(&context, &context.published.catalog().cluster.security, &mut enforced);
+    while context.wait_for_change(&mut seen).await {
+        let catalog = context.published.catalog();
+        enforce(&context, &catalog.cluster.security, &mut enforced);
+        let Some((id, change, securing)) = catalog.security_change() else {
             continue;
         };
         let is_asked = matches!(change.stage, Stage::Preparing | Stage::Ready);
-        let now = hands.environment.clock.now();
+        let now = context.environment.clock.now();
         // Rate-limit the reports, because readiness can change each time a client connects or disconnects.
-        let is_early = said.is_some_and(|(last, at)| last == id && now - at < SECURITY_SAID_AGAIN);
+        let is_early = last_report.is_some_and(|(last, at)| last == id && now - at < SECURITY_REPORT_INTERVAL);
         if !is_asked || is_early {
             continue;
         }
-        let against = hands.environment.network.stands_against(&as_network(&securing.after));
-        let readiness = match against {
+        let obstacle = context.environment.network.stands_against(&as_network(&securing.after));
+        let readiness = match obstacle {
             None => Readiness::Ready {
                 instrumented: Digest([0; 32]),
             },
             Some(reason) => Readiness::Failed { reason },
         };
-        if change.readiness.get(&hands.node) == Some(&readiness) {
+        if change.readiness.get(&context.node) == Some(&readiness) {
             continue;
         }
-        said = Some((id, now));
+        last_report = Some((id, now));
         let report = NodeReady {
-            node: hands.node,
+            node: context.node,
             change: id,
             readiness,
         };
-        if let Err(error) = hands.leader.propose(&*hands.cluster, Body::NodeReady(report)).await {
+        if let Err(error) = context.leader.propose(&*context.cluster, Body::NodeReady(report)).await {
             warn!(%error, "cannot report readiness for the TLS change yet");
         }
     }
@@ -51,8 +51,8 @@ pub async fn run(hands: Hands) {
 
 /// Applies the cluster's settings to this node's connections. Warns once per change if the node cannot comply, as when a restored
 /// cluster is started without a certificate.
-fn enforce(hands: &Hands, security: &Security, previous: &mut Security) {
-    let (network, settings) = (&hands.environment.network, as_network(security));
+fn enforce(context: &TaskContext, security: &Security, previous: &mut Security) {
+    let (network, settings) = (&context.environment.network, as_network(security));
     network.secure(&settings);
     if security != previous {
         previous.clone_from(security);

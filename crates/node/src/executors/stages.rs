@@ -5,17 +5,17 @@ use std::collections::BTreeMap;
 use machine::{Catalog, ChangeId, Index, Stage};
 use tracing::info;
 
-use super::Hands;
+use super::TaskContext;
 
-pub async fn run(hands: Hands) {
+pub async fn run(context: TaskContext) {
     let mut seen = Index::default();
-    let mut told = stages(&hands.published.catalog());
-    while hands.news(&mut seen).await {
-        let facts = hands.published.facts();
+    let mut logged = stages(&context.published.catalog());
+    while context.wait_for_change(&mut seen).await {
+        let facts = context.published.facts();
         for (id, change, upgrade) in facts.catalog.upgrades() {
-            if told.get(&id) != Some(&change.stage) {
+            if logged.get(&id) != Some(&change.stage) {
                 info!(
-                    node = %hands.node,
+                    node = %context.node,
                     index = %facts.applied,
                     change = %id,
                     application = upgrade.application,
@@ -25,7 +25,7 @@ pub async fn run(hands: Hands) {
                 );
             }
         }
-        told = stages(&facts.catalog);
+        logged = stages(&facts.catalog);
     }
 }
 

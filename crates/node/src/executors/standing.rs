@@ -1,26 +1,26 @@
 //! Publishes a member's attributes other than its name and addresses. Also clears its drained flag after a restart.
 
 use environment::timeout;
-use machine::{Body, Feature, Index, MemberNote, MemberNotes, NoteMember};
+use machine::{Body, Feature, Index, MemberAttributes, MemberNote, NoteMember};
 use tracing::warn;
 
-use super::Hands;
-use crate::limits::ANNOUNCE_AGAIN;
+use super::TaskContext;
+use crate::limits::ANNOUNCE_RETRY;
 
 /// Runs until the catalog matches `own`, which contains the configured zone, the Kafka address, and whether the node
 /// was named explicitly.
-pub async fn run(hands: Hands, own: MemberNotes) {
+pub async fn run(context: TaskContext, own: MemberAttributes) {
     let mut seen = Index::default();
-    while hands.news(&mut seen).await {
-        let catalog = hands.published.catalog();
-        if !catalog.has(Feature::Members) || !catalog.cluster.nodes.contains_key(&hands.node) {
+    while context.wait_for_change(&mut seen).await {
+        let catalog = context.published.catalog();
+        if !catalog.has(Feature::Members) || !catalog.cluster.nodes.contains_key(&context.node) {
             continue;
         }
         // The local state may be stale after a restart.
-        if hands.cluster.fresh().await.is_err() {
+        if context.cluster.fresh().await.is_err() {
             continue;
         }
-        let notes = hands.published.catalog().member_notes(hands.node);
+        let notes = context.published.catalog().member_attributes(context.node);
         let what = match () {
             () if notes.drained => MemberNote::Drained { is: false },
             () if own.named && !notes.named => MemberNote::Named,
@@ -30,14 +30,17 @@ pub async fn run(hands: Hands, own: MemberNotes) {
             },
             () => return,
         };
-        let note = NoteMember { node: hands.node, what };
-        if let Err(error) = hands.leader.propose(&*hands.cluster, Body::NoteMember(note)).await {
+        let note = NoteMember {
+            node: context.node,
+            what,
+        };
+        if let Err(error) = context.leader.propose(&*context.cluster, Body::NoteMember(note)).await {
             warn!(%error, "cannot publish this node's attributes yet");
         }
-        let noted = hands
+        let noted = context
             .published
             .changed
-            .until(|| hands.published.catalog().member_notes(hands.node) != notes);
-        timeout(&hands.environment, ANNOUNCE_AGAIN, noted).await.ok();
+            .until(|| context.published.catalog().member_attributes(context.node) != notes);
+        timeout(&context.environment, ANNOUNCE_RETRY, noted).await.ok();
     }
 }

@@ -7,39 +7,44 @@ use std::time::Duration;
 use machine::{ClusterId, NodeId};
 use tracing::{error, info};
 
-use super::Hands;
+use super::TaskContext;
 use crate::peer::whereabouts;
 
 /// Interval between probes of members that have been seen at several addresses.
-const TWINS_INTERVAL: Duration = Duration::from_secs(2);
+const PROBE_INTERVAL: Duration = Duration::from_secs(2);
 /// Number of failed probes after which an address is no longer associated with its member.
-const SILENT_MAX: u32 = 3;
+const PROBE_FAILURES_MAX: u32 = 3;
 
-type Silent = BTreeMap<(NodeId, String), u32>;
+type ProbeFailures = BTreeMap<(NodeId, String), u32>;
 
-pub async fn run(hands: Hands) {
-    let mut silent = Silent::new();
-    while hands.pause(TWINS_INTERVAL).await {
-        let places = hands.leader.peers().places();
+pub async fn run(context: TaskContext) {
+    let mut silent = ProbeFailures::new();
+    while context.pause(PROBE_INTERVAL).await {
+        let places = context.leader.peers().ambiguous_addresses();
         silent.retain(|(node, address), _| places.get(node).is_some_and(|places| places.contains(address)));
-        let mut twins = BTreeMap::new();
+        let mut duplicates = BTreeMap::new();
         for (node, addresses) in places {
-            let found = look(&hands, node, addresses, &mut silent).await;
+            let found = probe(&context, node, addresses, &mut silent).await;
             if found.len() > 1 {
-                twins.insert(node, found);
+                duplicates.insert(node, found);
             }
         }
-        tell(&hands, twins);
+        report(&context, duplicates);
     }
 }
 
 /// Probes `addresses`, and returns the advertised address of each process that identifies itself as `node`.
-async fn look(hands: &Hands, node: NodeId, addresses: BTreeSet<String>, silent: &mut Silent) -> BTreeSet<String> {
+async fn probe(
+    context: &TaskContext,
+    node: NodeId,
+    addresses: BTreeSet<String>,
+    silent: &mut ProbeFailures,
+) -> BTreeSet<String> {
     // Connect anonymously, because members treat a closed connection from the leader as a sign that it has failed.
     let hello = crate::upkeep::hello(ClusterId(0), NodeId(0));
     let mut found = BTreeSet::new();
     for address in addresses {
-        let answer = whereabouts::ask(&hands.environment, &address, &hello).await.ok();
+        let answer = whereabouts::query(&context.environment, &address, &hello).await.ok();
         let answer = answer.filter(|answer| answer.node == node);
         // One process may be reachable at two addresses, so identify it by the address that it advertises.
         if let Some(here) = answer.and_then(|mut answer| answer.known.remove(&node)) {
@@ -49,23 +54,23 @@ async fn look(hands: &Hands, node: NodeId, addresses: BTreeSet<String>, silent: 
         }
         let failures = silent.entry((node, address.clone())).or_default();
         *failures += 1;
-        if *failures >= SILENT_MAX {
-            hands.leader.peers().forget(node, &address);
+        if *failures >= PROBE_FAILURES_MAX {
+            context.leader.peers().forget(node, &address);
         }
     }
     found
 }
 
-fn tell(hands: &Hands, twins: BTreeMap<NodeId, BTreeSet<String>>) {
-    let before = hands.published.set_twins(twins.clone());
-    for (node, places) in &twins {
+fn report(context: &TaskContext, duplicates: BTreeMap<NodeId, BTreeSet<String>>) {
+    let before = context.published.set_duplicates(duplicates.clone());
+    for (node, places) in &duplicates {
         if !before.contains_key(node) {
             let places = places.iter().map(String::as_str).collect::<Vec<_>>().join(" and ");
             error!(%node, places, "two processes are running as the same member because its data directory was copied; stop the copy \
                  immediately");
         }
     }
-    for node in before.keys().filter(|node| !twins.contains_key(node)) {
+    for node in before.keys().filter(|node| !duplicates.contains_key(node)) {
         info!(%node, "only one process is running as this member now");
     }
 }

@@ -9,12 +9,12 @@ use environment::timeout;
 use machine::{Catalog, Index, Setting};
 use tracing::{info, warn};
 
-use super::Hands;
-use crate::limits::{LOG_KEEP_BYTES_MIN, SNAPSHOT_LARGE_BYTES, UPKEEP_INTERVAL};
-use crate::snapshots::Trouble;
+use super::TaskContext;
+use crate::limits::{LOG_KEEP_BYTES_MIN, MAINTENANCE_INTERVAL, SNAPSHOT_LARGE_BYTES};
+use crate::snapshots::StorageProblem;
 use crate::upkeep::STOPPING;
 
-impl Hands {
+impl TaskContext {
     /// Sleeps for the given duration. Returns false if the node is stopping.
     pub(super) async fn pause(&self, pause: std::time::Duration) -> bool {
         timeout(&self.environment, pause, self.published.stop.closed())
@@ -25,34 +25,34 @@ impl Hands {
 
 /// Creates a snapshot whenever enough of the log has been applied since the last one, and purges the entries that it
 /// replaces.
-pub async fn make_snapshots(hands: Hands) {
-    let keeper = hands.upkeep.keeper();
+pub async fn make_snapshots(context: TaskContext) {
+    let keeper = context.upkeep.keeper();
     // The newest snapshot that Raft knows about.
     let mut snapshot = keeper.newest().map(|header| header.index).unwrap_or_default();
     let mut snapshot_bytes = keeper.made_bytes();
     // Entries from before the restart count too. Otherwise a node that restarts often would never purge its log.
-    let mut pending_bytes = hands.log.bytes_between(snapshot, hands.published.facts().applied);
-    let mut counted = hands.applied_bytes.load(Ordering::Relaxed);
-    while hands.pause(UPKEEP_INTERVAL).await {
-        let applied = hands.applied_bytes.load(Ordering::Relaxed);
+    let mut pending_bytes = context.log.bytes_between(snapshot, context.published.facts().applied);
+    let mut counted = context.applied_bytes.load(Ordering::Relaxed);
+    while context.pause(MAINTENANCE_INTERVAL).await {
+        let applied = context.applied_bytes.load(Ordering::Relaxed);
         pending_bytes += applied - std::mem::replace(&mut counted, applied);
-        let set = hands.published.catalog().setting(Setting::SnapshotLogBytes);
-        let interval_bytes = log_before_the_next(set.unwrap_or(hands.options.snapshot_log_bytes), snapshot_bytes);
+        let set = context.published.catalog().setting(Setting::SnapshotLogBytes);
+        let interval_bytes = snapshot_interval_bytes(set.unwrap_or(context.options.snapshot_log_bytes), snapshot_bytes);
         // Raft applies the limit in entries itself. It learns of a snapshot asynchronously, hence the check in every round.
-        let purged = hands.log.purged().map(|(purged, _)| purged).unwrap_or_default();
-        let bytes_after = |index| hands.log.bytes_between(index, snapshot);
+        let purged = context.log.purged().map(|(purged, _)| purged).unwrap_or_default();
+        let bytes_after = |index| context.log.bytes_between(index, snapshot);
         if let Some(through) = purge_point(purged..snapshot, interval_bytes, bytes_after) {
-            hands.group.purge(through).await;
+            context.group.purge(through).await;
         }
         if pending_bytes < interval_bytes {
             continue;
         }
-        match hands.upkeep.make().await {
+        match context.upkeep.make().await {
             Ok(header) => {
                 (snapshot, snapshot_bytes, pending_bytes) = (header.index, keeper.made_bytes(), 0);
-                hands.group.snapshot_made().await;
+                context.group.snapshot_made().await;
             }
-            Err(error) if error == STOPPING && hands.published.stop.is_closed() => return,
+            Err(error) if error == STOPPING && context.published.stop.is_closed() => return,
             // The next iteration retries. The cause was already reported where it was detected.
             Err(error) => warn!(error, "cannot create a snapshot; the log is not purged"),
         }
@@ -84,10 +84,10 @@ fn purge_point(retained: Range<Index>, interval_bytes: u64, bytes_after: impl Fn
 /// Returns the number of log bytes after which the next snapshot is due, given the size of the last snapshot. After a
 /// large snapshot, the interval is at least half of its size. A node therefore writes at most twice as many snapshot
 /// bytes as log bytes, regardless of the size of its state.
-fn log_before_the_next(asked_for: u64, last_bytes: u64) -> u64 {
+fn snapshot_interval_bytes(configured: u64, last_bytes: u64) -> u64 {
     match last_bytes {
-        0..SNAPSHOT_LARGE_BYTES => asked_for,
-        large => asked_for.max(large / 2),
+        0..SNAPSHOT_LARGE_BYTES => configured,
+        large => configured.max(large / 2),
     }
 }
 
@@ -97,23 +97,23 @@ pub fn scan_interval(catalog: &Catalog, flag: Duration) -> Duration {
 }
 
 /// Scrubs all data on disk at startup, and then periodically.
-pub async fn scan(hands: Hands) {
+pub async fn scan(context: TaskContext) {
     // A new node has nothing to verify before its first entry.
-    hands.published.applied.reach(Index(1)).await;
+    context.published.applied.reach(Index(1)).await;
     loop {
-        match hands.upkeep.scan().await {
+        match context.upkeep.scan().await {
             Ok(scanned) => {
                 info!(index = %scanned.index, rows = scanned.rows, "integrity check of the data on disk passed")
             }
-            Err(Trouble::Failed(reason)) if reason == STOPPING && hands.published.stop.is_closed() => return,
+            Err(StorageProblem::Failed(reason)) if reason == STOPPING && context.published.stop.is_closed() => return,
             Err(error) => warn!(%error, "integrity check of the data on disk failed"),
         }
-        let scanned = hands.environment.clock.now();
+        let scanned = context.environment.clock.now();
         // Reread the interval each time, because the setting may change.
-        while hands.environment.clock.now() - scanned
-            < scan_interval(&hands.published.catalog(), hands.options.scan_interval)
+        while context.environment.clock.now() - scanned
+            < scan_interval(&context.published.catalog(), context.options.scan_interval)
         {
-            if !hands.pause(UPKEEP_INTERVAL).await {
+            if !context.pause(MAINTENANCE_INTERVAL).await {
                 return;
             }
         }
@@ -121,47 +121,47 @@ pub async fn scan(hands: Hands) {
 }
 
 /// Monitors free disk space, and purges the log when space is low.
-pub async fn watch_room(hands: Hands) {
-    let condition = hands.upkeep.condition().clone();
-    while hands.pause(UPKEEP_INTERVAL).await {
-        hands.room.look(condition.free_bytes());
-        if hands.room.is_short() && hands.upkeep.keep_nothing().await {
+pub async fn watch_disk_space(context: TaskContext) {
+    let condition = context.upkeep.condition().clone();
+    while context.pause(MAINTENANCE_INTERVAL).await {
+        context.disk_space.record(condition.free_bytes());
+        if context.disk_space.is_low() && context.upkeep.release_replay_data().await {
             // Purge explicitly, because Raft may not have purged anything since startup.
-            let newest = hands.upkeep.keeper().newest().map_or(0, |header| header.index.0);
-            let through = newest.saturating_sub(hands.options.log_keep_entries);
-            hands.group.purge(Index(through)).await;
+            let newest = context.upkeep.keeper().newest().map_or(0, |header| header.index.0);
+            let through = newest.saturating_sub(context.options.log_keep_entries);
+            context.group.purge(Index(through)).await;
         }
     }
 }
 
 /// Keeps the members' addresses in the local metadata up to date. Also re-enables voting once this node has recovered
 /// all entries that it had acknowledged.
-pub async fn keep_notes(hands: Hands) {
-    let condition = hands.upkeep.condition().clone();
+pub async fn maintain_notes(context: TaskContext) {
+    let condition = context.upkeep.condition().clone();
     let mut seen = Index::default();
     loop {
-        let catalog = hands.published.catalog();
+        let catalog = context.published.catalog();
         let members = catalog.voters.union(&catalog.learners);
         let peers = members
-            .filter(|id| **id != hands.node)
+            .filter(|id| **id != context.node)
             .filter_map(|id| Some((*id, catalog.cluster.nodes.get(id)?.peer_address.clone())));
         let peers: std::collections::BTreeMap<_, _> = peers.collect();
         // The catalog has no members before the first entry is applied, so keep the stored addresses until then.
         if !peers.is_empty() {
-            condition.meet(hands.node, peers);
+            condition.save_peers(context.node, peers);
         }
         if let Some(from) = condition.votes_from()
-            && hands.log.flushed().is_some_and(|flushed| flushed >= from)
+            && context.log.flushed().is_some_and(|flushed| flushed >= from)
         {
-            match condition.note(|notes| notes.votes_from = None) {
+            match condition.update_notes(|notes| notes.votes_from = None) {
                 Ok(()) => {
                     info!(%from, "this node has recovered all entries that it had acknowledged, and votes again");
-                    hands.group.let_campaign();
+                    context.group.enable_elections();
                 }
                 Err(error) => warn!(error, "cannot write the node's local metadata"),
             }
         }
-        if !hands.news(&mut seen).await {
+        if !context.wait_for_change(&mut seen).await {
             return;
         }
     }
@@ -186,9 +186,12 @@ mod tests {
 
     #[test]
     fn snapshot_interval_grows_with_snapshot_size() {
-        assert_eq!(log_before_the_next(1, SNAPSHOT_LARGE_BYTES - 1), 1);
-        assert_eq!(log_before_the_next(1, SNAPSHOT_LARGE_BYTES), SNAPSHOT_LARGE_BYTES / 2);
-        assert_eq!(log_before_the_next(256 << 20, 3 << 30), 3 << 29);
-        assert_eq!(log_before_the_next(256 << 20, 100 << 20), 256 << 20);
+        assert_eq!(snapshot_interval_bytes(1, SNAPSHOT_LARGE_BYTES - 1), 1);
+        assert_eq!(
+            snapshot_interval_bytes(1, SNAPSHOT_LARGE_BYTES),
+            SNAPSHOT_LARGE_BYTES / 2
+        );
+        assert_eq!(snapshot_interval_bytes(256 << 20, 3 << 30), 3 << 29);
+        assert_eq!(snapshot_interval_bytes(256 << 20, 100 << 20), 256 << 20);
     }
 }

@@ -6,15 +6,15 @@ use client::wire::{MigrationRecord, Stage, TakeoverRecord};
 use machine::{Body, Catalog, ChangeId, Decision, Fence, Index, MigrationTable, PlanMigration, Serving, Subject};
 use tracing::{info, warn};
 
-use super::Hands;
+use super::TaskContext;
 use super::leader::require_current;
 use crate::limits::TAKEOVER_PAUSE;
 
-pub async fn run(hands: Hands) {
+pub async fn run(context: TaskContext) {
     let mut seen = Index::default();
-    let (mut told, mut done) = (String::new(), None);
-    while hands.news(&mut seen).await {
-        let catalog = hands.published.catalog();
+    let (mut logged, mut done) = (String::new(), None);
+    while context.wait_for_change(&mut seen).await {
+        let catalog = context.published.catalog();
         let Serving::HandedOver { fence, index } = &catalog.cluster.service.serving else {
             continue;
         };
@@ -37,14 +37,17 @@ pub async fn run(hands: Hands) {
             done = Some(*index);
             continue;
         }
-        match plan(&hands, &catalog, (fence, *index)).await {
+        match plan(&context, &catalog, (fence, *index)).await {
             Ok(()) => done = Some(*index),
-            Err(why) => {
-                if why != told {
-                    info!(why, "cannot start replicating from the successor cluster yet; retrying");
+            Err(reason) => {
+                if reason != logged {
+                    info!(
+                        reason,
+                        "cannot start replicating from the successor cluster yet; retrying"
+                    );
                 }
-                told = why;
-                hands.environment.sleep(TAKEOVER_PAUSE).await;
+                logged = reason;
+                context.environment.sleep(TAKEOVER_PAUSE).await;
             }
         }
     }
@@ -76,9 +79,9 @@ impl Switch {
     ///
     /// # Errors
     /// The other cluster does not serve yet, cannot be reached, or responded with stale state.
-    async fn fetch(there: &Admin, change: ChangeId) -> Result<Option<Switch>, String> {
-        let current = there.handover().await.map_err(|error| error.to_string())?.index;
-        let list = there.takeovers().await.map_err(|error| error.to_string())?;
+    async fn fetch(successor: &Admin, change: ChangeId) -> Result<Option<Switch>, String> {
+        let current = successor.handover().await.map_err(|error| error.to_string())?.index;
+        let list = successor.takeovers().await.map_err(|error| error.to_string())?;
         require_current(list.index, current)?;
         let takeover = list.takeovers.into_iter().find(|one| one.id == change.0);
         let Some((opened, takeover)) = takeover.and_then(|one| Some((one.switch_index?, one))) else {
@@ -87,7 +90,7 @@ impl Switch {
         if takeover.stage != Stage::Switched {
             return Ok(None);
         }
-        let list = there.migrations().await.map_err(|error| error.to_string())?;
+        let list = successor.migrations().await.map_err(|error| error.to_string())?;
         require_current(list.index, opened)?;
         Ok(Some(Switch {
             takeover,
@@ -98,27 +101,27 @@ impl Switch {
 }
 
 /// Plans a reverse migration for each migration that was part of the takeover.
-async fn plan(hands: &Hands, catalog: &Catalog, (fence, handed_over): (&Fence, Index)) -> Result<(), String> {
-    let there = hands.other_cluster(&fence.addresses).await?;
+async fn plan(context: &TaskContext, catalog: &Catalog, (fence, handed_over): (&Fence, Index)) -> Result<(), String> {
+    let successor = context.other_cluster(&fence.addresses).await?;
     let Some(Switch {
         takeover,
         opened,
         migrations,
-    }) = Switch::fetch(&there, fence.change).await?
+    }) = Switch::fetch(&successor, fence.change).await?
     else {
         return Ok(());
     };
     let own = catalog.cluster.id.name();
     // The migrations that ran up to the fence ended when the successor began to serve.
-    let behind = |one: &&MigrationRecord| one.cluster == own && one.follow && one.ended == Some(opened);
-    let behind = migrations.iter().filter(behind);
-    for one in behind {
-        let mut tables: Vec<MigrationTable> = one.tables.iter().filter_map(back).collect();
+    let completed = |one: &&MigrationRecord| one.cluster == own && one.follow && one.ended == Some(opened);
+    let completed = migrations.iter().filter(completed);
+    for one in completed {
+        let mut tables: Vec<MigrationTable> = one.tables.iter().filter_map(reverse_table).collect();
         // The reverse migration is not complete if data was left behind or a transform cannot be undone. Such data must
         // not be treated as new in the successor.
         let whole = one.whole && tables.len() == one.tables.len() && takeover.left_behind.is_empty();
         // A table that was dropped here during the migration would invalidate the whole plan.
-        if let Some(active) = catalog.in_force(&one.application) {
+        if let Some(active) = catalog.active_version(&one.application) {
             tables.retain(|table| active.manifest.table(&table.to).is_some());
         }
         let plan = PlanMigration {
@@ -136,7 +139,7 @@ async fn plan(hands: &Hands, catalog: &Catalog, (fence, handed_over): (&Fence, I
         if is_planned(catalog, (fence, handed_over), &plan) {
             continue;
         }
-        match hands.cluster.propose(Body::PlanMigration(plan)).await {
+        match context.cluster.propose(Body::PlanMigration(plan)).await {
             Ok(Decision::Refused { reason, .. }) => {
                 warn!(reason, "cannot set up reverse replication for {}", one.application)
             }
@@ -148,7 +151,7 @@ async fn plan(hands: &Hands, catalog: &Catalog, (fence, handed_over): (&Fence, I
 }
 
 /// Returns the reverse mapping of a table, or `None` if its transform cannot be undone.
-fn back(table: &client::wire::MigrationTableRecord) -> Option<MigrationTable> {
+fn reverse_table(table: &client::wire::MigrationTableRecord) -> Option<MigrationTable> {
     let is_undone = table.program.is_some() == table.undo.is_some();
     (is_undone && table.command.is_none()).then(|| MigrationTable {
         from: table.to.clone(),
@@ -166,7 +169,7 @@ mod tests {
 
     /// Fetches from a cluster that responds to `stale_path` from before the switch at index 9.
     async fn fetch(stale_path: &'static str) -> Result<Option<u64>, String> {
-        let there = mock_cluster::serve(move |path| {
+        let successor = mock_cluster::serve(move |path| {
             let index = if path == stale_path { 8 } else { 9 };
             let fields = match path {
                 "/v1/takeovers" => {
@@ -177,7 +180,7 @@ mod tests {
             };
             format!(r#"{{"index":{index},{fields}}}"#)
         });
-        let switch = Switch::fetch(&there.await, ChangeId(4)).await?;
+        let switch = Switch::fetch(&successor.await, ChangeId(4)).await?;
         Ok(switch.map(|switch| switch.opened))
     }
 

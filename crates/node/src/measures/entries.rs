@@ -24,7 +24,7 @@ pub struct EntryTimes {
 impl EntryTimes {
     /// Converts the times to offsets from `received`, for a node with a different clock. `received` and `answered` are
     /// the times at which the command arrived and its reply was ready.
-    pub fn told(&self, received: Moment, answered: Moment) -> StageTimes {
+    pub fn relative_to(&self, received: Moment, answered: Moment) -> StageTimes {
         let microseconds = |time: Duration| u64::try_from(time.as_micros()).unwrap_or(u64::MAX);
         let after = |at: Option<Moment>| Some(microseconds(at? - received));
         if self.applied.is_some_and(|applied| applied < received) {
@@ -86,7 +86,7 @@ impl Entries {
     }
 
     /// Records that an entry reached `stage` at time `at`.
-    pub fn note(&self, index: Index, stage: Stage, at: Moment) {
+    pub fn record(&self, index: Index, stage: Stage, at: Moment) {
         let stamp = &self.slot(index)[stage as usize];
         stamp.index.store(0, Ordering::Release);
         let nanoseconds = u64::try_from(at.0.as_nanos()).unwrap_or(u64::MAX);
@@ -127,8 +127,8 @@ mod tests {
     fn overwritten_times_are_not_misattributed() {
         let entries = Entries::default();
         let at = |milliseconds| Moment(Duration::from_millis(milliseconds));
-        entries.note(Index(7), Stage::Appended, at(3));
-        entries.note(Index(7), Stage::Applied, at(5));
+        entries.record(Index(7), Stage::Appended, at(3));
+        entries.record(Index(7), Stage::Applied, at(5));
         let known = entries.times(Index(7));
         assert_eq!(
             (known.appended, known.applied, known.committed),
@@ -136,7 +136,7 @@ mod tests {
         );
         let later = Index(7 + ENTRY_TIMES as u64);
         assert_eq!(entries.times(later), EntryTimes::default());
-        entries.note(later, Stage::Appended, at(9));
+        entries.record(later, Stage::Appended, at(9));
         assert_eq!(entries.times(Index(7)).appended, None);
         assert_eq!(entries.times(Index(7)).applied, Some(at(5)));
         assert_eq!(entries.times(Index(0)), EntryTimes::default());

@@ -14,14 +14,14 @@ use tracing::{error, info, warn};
 
 pub use entries::{Entries, EntryTimes, Stage};
 pub use page::Observed;
-pub use peers::{PeerMeasures, PeersMeasures};
+pub use peers::{PeerMetrics, PeerMetricsMap};
 pub use watch::{Elections, GroupWatch};
 
-use crate::limits::{APPLY_SLOW, CHECKPOINT_SLOW, OVERLOAD_AGAIN};
-use crate::raft::{Applied, Committed, What};
+use crate::limits::{APPLY_SLOW, CHECKPOINT_SLOW, OVERLOAD_WARNING_INTERVAL};
+use crate::raft::{Applied, Committed, CommittedPayload};
 
 /// All metrics of one node.
-pub struct Measures {
+pub struct Metrics {
     /// The node's id.
     pub node: NodeId,
     /// The clock used for timing.
@@ -29,21 +29,21 @@ pub struct Measures {
     /// Stage timestamps of recent entries.
     pub entries: Entries,
     /// Batching metrics.
-    pub driver: DriverMeasures,
+    pub driver: DriverMetrics,
     /// Counts of rejected or failed requests, by cause.
-    pub refused: RefusedMeasures,
+    pub refused: RejectionMetrics,
     /// Election metrics.
-    pub raft: RaftMeasures,
+    pub raft: RaftMetrics,
     /// Metrics for each peer.
-    pub peers: PeersMeasures,
+    pub peers: PeerMetricsMap,
     /// Apply and checkpoint metrics.
-    pub apply: ApplyMeasures,
+    pub apply: ApplyMetrics,
     /// Time to compile and test-run a module.
     pub compile: Histogram,
     /// Number of failed attempts to prepare a version.
     pub compile_failures: Counter,
     /// Absolute skew between this node's clock and the majority of the voters, in milliseconds.
-    pub clock_off_ms: Gauge,
+    pub clock_skew_ms: Gauge,
     /// Milliseconds by which log time is ahead of the majority's clocks.
     pub log_ahead_ms: Gauge,
     /// Timers and row expiries that were due at the last count.
@@ -51,7 +51,7 @@ pub struct Measures {
 }
 
 /// Metrics for the batching of requests into entries.
-pub struct DriverMeasures {
+pub struct DriverMetrics {
     /// Number of commands per entry.
     pub entry_commands: Histogram,
     /// Entries proposed and not yet applied.
@@ -59,7 +59,7 @@ pub struct DriverMeasures {
 }
 
 /// Counts of rejected or failed requests, by cause.
-pub struct RefusedMeasures {
+pub struct RejectionMetrics {
     pub not_leader: Counter,
     pub outcome_unknown: Counter,
     pub overloaded: Counter,
@@ -71,7 +71,7 @@ pub struct RefusedMeasures {
 
 /// Election metrics.
 #[derive(Default)]
-pub struct RaftMeasures {
+pub struct RaftMetrics {
     /// Number of times that this node saw a new leader.
     pub leader_changes: Counter,
     /// Times at which this node saw a new term begin.
@@ -83,7 +83,7 @@ pub struct RaftMeasures {
 }
 
 /// Apply and checkpoint metrics.
-pub struct ApplyMeasures {
+pub struct ApplyMetrics {
     /// Apply time per entry.
     pub entry: Histogram,
     /// Apply time per command, computed as an equal fraction of its entry's time.
@@ -127,29 +127,29 @@ pub const FAILURES: [FailureCode; 13] = [
     FailureCode::ServedElsewhere,
 ];
 
-impl Measures {
+impl Metrics {
     /// Creates the metrics for `node`, timed with `clock`.
-    pub fn new(node: NodeId, clock: Arc<dyn Clock>) -> Measures {
-        Measures {
+    pub fn new(node: NodeId, clock: Arc<dyn Clock>) -> Metrics {
+        Metrics {
             node,
             clock,
             entries: Entries::default(),
-            driver: DriverMeasures {
+            driver: DriverMetrics {
                 entry_commands: Histogram::counts(),
                 in_flight: Gauge::default(),
             },
-            refused: RefusedMeasures {
+            refused: RejectionMetrics {
                 not_leader: Counter::default(),
                 outcome_unknown: Counter::default(),
                 overloaded: Counter::default(),
                 too_large: Counter::default(),
                 unavailable: Counter::default(),
                 disk_full: Counter::default(),
-                overload: Rarely::every(OVERLOAD_AGAIN),
+                overload: Rarely::every(OVERLOAD_WARNING_INTERVAL),
             },
-            raft: RaftMeasures::default(),
-            peers: PeersMeasures::default(),
-            apply: ApplyMeasures {
+            raft: RaftMetrics::default(),
+            peers: PeerMetricsMap::default(),
+            apply: ApplyMetrics {
                 entry: Histogram::seconds(),
                 command: Histogram::short_seconds(),
                 batch: Histogram::counts(),
@@ -165,7 +165,7 @@ impl Measures {
             },
             compile: Histogram::seconds(),
             compile_failures: Counter::default(),
-            clock_off_ms: Gauge::default(),
+            clock_skew_ms: Gauge::default(),
             log_ahead_ms: Gauge::default(),
             timers_due: Gauge::default(),
         }
@@ -175,13 +175,13 @@ impl Measures {
     pub fn appended(&self, entries: std::ops::RangeInclusive<u64>) {
         let now = self.clock.now();
         for index in entries {
-            self.entries.note(Index(index), Stage::Appended, now);
+            self.entries.record(Index(index), Stage::Appended, now);
         }
     }
 
     /// Records that an entry is committed.
     pub fn committed(&self, index: Index) {
-        self.entries.note(index, Stage::Committed, self.clock.now());
+        self.entries.record(index, Stage::Committed, self.clock.now());
     }
 
     /// Records that an entry whose apply started at `begun` has been applied. Returns the current time, which is the
@@ -192,14 +192,14 @@ impl Measures {
         let took = now - begun;
         if took >= APPLY_SLOW {
             let kind = match &committed.what {
-                What::Machine(payload) => Entry::kind_of(payload).unwrap_or_default(),
-                What::Blank | What::Members(_) => 0,
+                CommittedPayload::Machine(payload) => Entry::kind_of(payload).unwrap_or_default(),
+                CommittedPayload::Blank | CommittedPayload::Members(_) => 0,
             };
             let took_ms = took.as_millis();
             warn!(node = %self.node, %index, kind, took_ms, "an entry was slow to apply and delayed all later entries");
         }
-        self.entries.note(index, Stage::ApplyBegun, begun);
-        self.entries.note(index, Stage::Applied, now);
+        self.entries.record(index, Stage::ApplyBegun, begun);
+        self.entries.record(index, Stage::Applied, now);
         self.apply.entry.time(took);
         if let Applied::Output(Output::Replies(replies)) = applied {
             self.apply.command.time_each(took, replies.len() as u64);

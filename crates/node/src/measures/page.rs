@@ -6,23 +6,23 @@ use machine::{Index, MemberStatus, NodeId, Role};
 use parking_lot::RwLock;
 use store::log::Log;
 
-use super::{EntryTimes, FAILURES, Measures};
-use crate::applier::Held;
+use super::{EntryTimes, FAILURES, Metrics};
+use crate::applier::SharedState;
 use crate::handle::Handle;
 use crate::raft::Queue;
 
 /// Maximum time that a scrape waits for the state lock, which a slow command can hold for a long time.
-const HELD_WAIT: Duration = Duration::from_millis(20);
+const STATE_LOCK_TIMEOUT: Duration = Duration::from_millis(20);
 
 /// A monitoring handle for a node, which exports its metrics and the status of its components.
 pub struct Observed {
-    pub(crate) measures: Arc<Measures>,
+    pub(crate) measures: Arc<Metrics>,
     pub(crate) handle: Arc<Handle>,
     pub(crate) log: Log,
     pub(crate) queue: Queue,
     /// A weak reference, so that a node that restarts within the process can reopen its files while a monitoring handle
     /// for the old node still exists.
-    pub(crate) held: Weak<RwLock<Held>>,
+    pub(crate) shared: Weak<RwLock<SharedState>>,
 }
 
 impl Observed {
@@ -47,7 +47,7 @@ impl Observed {
         self.apply_part(page);
         self.state_part(page);
         self.timers_part(page);
-        self.upkeep_part(page);
+        self.maintenance_part(page);
     }
 
     fn timers_part(&self, page: &mut Page) {
@@ -64,12 +64,12 @@ impl Observed {
         .is(backlog.lag_ms as f64 / 1000.0);
     }
 
-    fn upkeep_part(&self, page: &mut Page) {
+    fn maintenance_part(&self, page: &mut Page) {
         page.gauge(
             "seachange_members_running_twice",
             "Members whose id is used by more than one process.",
         )
-        .is(self.handle.published.twins().len());
+        .is(self.handle.published.duplicates().len());
         let (keeper, counts) = (self.handle.upkeep.keeper(), self.handle.upkeep.counts());
         let newest = keeper.newest().map_or(0, |header| header.index.0);
         page.gauge(
@@ -88,7 +88,7 @@ impl Observed {
             "seachange_disk_short",
             "1 if free disk space is below the reserve, in which case a leader rejects commands.",
         )
-        .is(self.handle.room.is_short());
+        .is(self.handle.disk_space.is_low());
         let mut scans = page.counter(
             "seachange_scans_total",
             "Integrity checks of all data on this node's disk.",
@@ -99,21 +99,21 @@ impl Observed {
     }
 
     fn log_part(&self, page: &mut Page) {
-        let measures = self.log.measures();
+        let metrics = self.log.metrics();
         page.histogram(
             "seachange_log_write_seconds",
             "Time to write one round of entries to the log.",
         )
-        .shows(&[], &measures.write);
+        .shows(&[], &metrics.write);
         page.histogram(
             "seachange_log_fsync_seconds",
             "Time to fdatasync one round of entries in the log.",
         )
-        .shows(&[], &measures.sync);
+        .shows(&[], &metrics.sync);
         page.histogram("seachange_log_round_records", "Entries made durable by one fdatasync.")
-            .shows(&[], &measures.round_records);
+            .shows(&[], &metrics.round_records);
         page.counter("seachange_log_written_bytes_total", "Bytes written to the log.")
-            .is(measures.bytes.get());
+            .is(metrics.bytes.get());
         page.gauge("seachange_log_segments", "Number of log segment files.")
             .is(self.log.segment_count());
         page.gauge("seachange_log_first_index", "First index in the log.")
@@ -177,7 +177,7 @@ impl Observed {
             "seachange_clock_off_seconds",
             "Absolute difference between this node's clock and the majority of the voters' clocks.",
         )
-        .is(self.measures.clock_off_ms.get() as f64 / 1000.0);
+        .is(self.measures.clock_skew_ms.get() as f64 / 1000.0);
         page.gauge(
             "seachange_log_time_ahead_seconds",
             "Time by which log time is ahead of the majority of the voters' clocks.",
@@ -186,7 +186,7 @@ impl Observed {
         let peers = self.measures.peers.all();
         let peers: Vec<_> = peers
             .iter()
-            .map(|(peer, measures)| (peer.to_string(), measures))
+            .map(|(peer, metrics)| (peer.to_string(), metrics))
             .collect();
         let mut append = page.histogram(
             "seachange_peer_append_seconds",
@@ -194,25 +194,25 @@ impl Observed {
         );
         peers
             .iter()
-            .for_each(|(peer, measures)| append.shows(&[("peer", peer)], &measures.append));
+            .for_each(|(peer, metrics)| append.shows(&[("peer", peer)], &metrics.append));
         let mut heartbeat = page.histogram(
             "seachange_peer_heartbeat_seconds",
             "Round-trip time of a heartbeat to a peer, which involves no disk I/O.",
         );
         peers
             .iter()
-            .for_each(|(peer, measures)| heartbeat.shows(&[("peer", peer)], &measures.heartbeat));
+            .for_each(|(peer, metrics)| heartbeat.shows(&[("peer", peer)], &metrics.heartbeat));
         let mut reached = page.gauge("seachange_peer_reached", "1 if the peer is responding to requests.");
         peers
             .iter()
-            .for_each(|(peer, measures)| reached.of(&[("peer", peer)], measures.is_reached()));
+            .for_each(|(peer, metrics)| reached.of(&[("peer", peer)], metrics.is_reached()));
         let mut failures = page.counter(
             "seachange_peer_failures_total",
             "Failed connection attempts, broken connections and request timeouts for a peer.",
         );
         peers
             .iter()
-            .for_each(|(peer, measures)| failures.of(&[("peer", peer)], measures.failures.get()));
+            .for_each(|(peer, metrics)| failures.of(&[("peer", peer)], metrics.failures.get()));
     }
 
     fn driver_part(&self, page: &mut Page) {
@@ -335,9 +335,11 @@ impl Observed {
     /// Writes the state and stream metrics. The state metrics have no samples if the state lock is not available in
     /// time.
     fn state_part(&self, page: &mut Page) {
-        let alive = self.held.upgrade();
-        let held = alive.as_ref().and_then(|held| held.try_read_for(HELD_WAIT));
-        let state = held.as_ref().map(|held| (&held.state, &held.machine));
+        let alive = self.shared.upgrade();
+        let shared = alive
+            .as_ref()
+            .and_then(|shared| shared.try_read_for(STATE_LOCK_TIMEOUT));
+        let state = shared.as_ref().map(|shared| (&shared.state, &shared.machine));
         let cache = state.map(|(state, _)| state.cache_hits_and_misses());
         let mut hits = page.counter(
             "seachange_state_cache_hits_total",
@@ -353,12 +355,12 @@ impl Observed {
             "seachange_state_rows",
             "Approximate number of rows in the store as of the last checkpoint.",
         );
-        state.iter().for_each(|(state, _)| rows.is(state.rows_about()));
+        state.iter().for_each(|(state, _)| rows.is(state.approximate_rows()));
         let mut sessions = page.gauge("seachange_sessions", "Open client sessions.");
         state
             .iter()
             .for_each(|(_, machine)| sessions.is(machine.sessions_open()));
-        drop(held);
+        drop(shared);
         drop(alive);
         let streams = &self.handle.streams;
         page.counter("seachange_stream_written_bytes_total", "Bytes written to streams.")

@@ -12,22 +12,22 @@ use crate::limits::PEER_SILENT;
 
 /// The metrics for all peers, by node id.
 #[derive(Debug, Default)]
-pub struct PeersMeasures(RwLock<BTreeMap<NodeId, Arc<PeerMeasures>>>);
+pub struct PeerMetricsMap(RwLock<BTreeMap<NodeId, Arc<PeerMetrics>>>);
 
-impl PeersMeasures {
+impl PeerMetricsMap {
     /// Returns the metrics for `peer`, creating them if necessary. A new peer's silence is measured from `now`.
-    pub fn of(&self, peer: NodeId, now: Moment) -> Arc<PeerMeasures> {
+    pub fn of(&self, peer: NodeId, now: Moment) -> Arc<PeerMetrics> {
         if let Some(known) = self.0.read().get(&peer) {
             return known.clone();
         }
         let mut all = self.0.write();
         all.entry(peer)
-            .or_insert_with(|| Arc::new(PeerMeasures::new(peer, now)))
+            .or_insert_with(|| Arc::new(PeerMetrics::new(peer, now)))
             .clone()
     }
 
     /// Returns the metrics for every peer that this node has contacted.
-    pub fn all(&self) -> Vec<(NodeId, Arc<PeerMeasures>)> {
+    pub fn all(&self) -> Vec<(NodeId, Arc<PeerMetrics>)> {
         let all = self.0.read();
         all.iter().map(|(peer, measures)| (*peer, measures.clone())).collect()
     }
@@ -35,7 +35,7 @@ impl PeersMeasures {
 
 /// The metrics for one peer.
 #[derive(Debug)]
-pub struct PeerMeasures {
+pub struct PeerMetrics {
     peer: NodeId,
     /// Time from sending entries until the peer confirms that they are durable.
     pub append: Histogram,
@@ -47,9 +47,9 @@ pub struct PeerMeasures {
     heard_ms: AtomicU64,
 }
 
-impl PeerMeasures {
-    fn new(peer: NodeId, now: Moment) -> PeerMeasures {
-        PeerMeasures {
+impl PeerMetrics {
+    fn new(peer: NodeId, now: Moment) -> PeerMetrics {
+        PeerMetrics {
             peer,
             append: Histogram::seconds(),
             heartbeat: Histogram::seconds(),
@@ -100,7 +100,7 @@ mod tests {
 
     #[test]
     fn peer_is_lost_only_after_sustained_silence() {
-        let all = PeersMeasures::default();
+        let all = PeerMetricsMap::default();
         let at = |milliseconds| Moment(Duration::from_millis(milliseconds));
         let peer = all.of(NodeId(2), at(3000));
         peer.failed(at(3060), &"late");

@@ -6,8 +6,8 @@ use machine::{NodeId, Role, Term};
 use parking_lot::Mutex;
 use tracing::{info, warn};
 
-use super::Measures;
-use crate::limits::{ELECTIONS_KEPT, ELECTIONS_MAX};
+use super::Metrics;
+use crate::limits::{ELECTIONS_MAX, ELECTIONS_WINDOW};
 use crate::raft::View;
 
 /// The start times of recent terms. Each term counts as an election, whether or not it produced a leader.
@@ -16,30 +16,30 @@ pub struct Elections(Mutex<VecDeque<Moment>>);
 
 impl Elections {
     /// Records the start of a term.
-    fn note(&self, now: Moment) {
-        let mut kept = self.0.lock();
-        kept.push_back(now);
-        if kept.len() > ELECTIONS_MAX {
-            kept.pop_front();
+    fn record(&self, now: Moment) {
+        let mut times = self.0.lock();
+        times.push_back(now);
+        if times.len() > ELECTIONS_MAX {
+            times.pop_front();
         }
     }
 
-    /// Returns the number of elections within the last `ELECTIONS_KEPT`.
-    pub fn lately(&self, now: Moment) -> u64 {
-        let kept = self.0.lock();
-        kept.iter().filter(|at| now - **at < ELECTIONS_KEPT).count() as u64
+    /// Returns the number of elections within the last `ELECTIONS_WINDOW`.
+    pub fn recent_count(&self, now: Moment) -> u64 {
+        let times = self.0.lock();
+        times.iter().filter(|at| now - **at < ELECTIONS_WINDOW).count() as u64
     }
 }
 
 /// Observes the Raft group after each change, and logs and counts the transitions.
 pub struct GroupWatch {
-    measures: Arc<Measures>,
-    seen: Seen,
+    measures: Arc<Metrics>,
+    seen: GroupState,
 }
 
 /// The group's state at the last observation.
 #[derive(Debug, Default, PartialEq, Eq)]
-struct Seen {
+struct GroupState {
     candidate: bool,
     leader: Option<NodeId>,
     term: Term,
@@ -49,7 +49,7 @@ struct Seen {
 
 /// A change in the group's state.
 #[derive(Debug, PartialEq, Eq)]
-enum News {
+enum Transition {
     Campaign(Term),
     Leads(Term),
     Leader(NodeId, Term),
@@ -59,34 +59,34 @@ enum News {
 
 impl GroupWatch {
     /// Creates a watcher with no previous observation.
-    pub fn new(measures: Arc<Measures>) -> GroupWatch {
+    pub fn new(metrics: Arc<Metrics>) -> GroupWatch {
         GroupWatch {
-            measures,
-            seen: Seen::default(),
+            measures: metrics,
+            seen: GroupState::default(),
         }
     }
 
     /// Logs and counts the transitions since the previous observation.
-    pub fn look(&mut self, view: &View) {
-        let now = Seen::of(view);
+    pub fn observe(&mut self, view: &View) {
+        let now = GroupState::of(view);
         let node = self.measures.node;
         // The term that a node loads at startup does not count as an election.
         if self.seen.term != now.term && self.seen.term != Term(0) {
-            self.measures.raft.elections.note(self.measures.clock.now());
+            self.measures.raft.elections.record(self.measures.clock.now());
         }
-        for news in self.seen.news(&now, node) {
-            match news {
-                News::Campaign(term) => info!(%node, %term, "starting an election"),
-                News::Leads(term) => {
+        for transition in self.seen.transitions(&now, node) {
+            match transition {
+                Transition::Campaign(term) => info!(%node, %term, "starting an election"),
+                Transition::Leads(term) => {
                     self.measures.raft.leader_changes.increment();
                     info!(%node, %term, index = %view.last, "this node is the leader");
                 }
-                News::Leader(leader, term) => {
+                Transition::Leader(leader, term) => {
                     self.measures.raft.leader_changes.increment();
                     info!(%node, %term, %leader, "another node is the leader");
                 }
-                News::NoLeader(term) => warn!(%node, %term, "no leader is known"),
-                News::Members => {
+                Transition::NoLeader(term) => warn!(%node, %term, "no leader is known"),
+                Transition::Members => {
                     let list = |nodes: &BTreeSet<NodeId>| nodes.iter().map(ToString::to_string).collect::<Vec<_>>();
                     let (voters, learners) = (list(&now.voters).join(" "), list(&now.learners).join(" "));
                     info!(%node, voters, learners, "membership changed");
@@ -97,40 +97,40 @@ impl GroupWatch {
     }
 }
 
-impl Seen {
-    fn of(view: &View) -> Seen {
-        let those = |voter: bool| {
+impl GroupState {
+    fn of(view: &View) -> GroupState {
+        let members_with = |voter: bool| {
             let members = view.members.iter().filter(move |member| member.voter == voter);
             members.map(|member| member.node).collect()
         };
-        Seen {
+        GroupState {
             candidate: view.role == Role::Candidate,
             leader: view.leader,
             term: view.term,
-            voters: those(true),
-            learners: those(false),
+            voters: members_with(true),
+            learners: members_with(false),
         }
     }
 
-    fn news(&self, now: &Seen, node: NodeId) -> Vec<News> {
-        let mut news = Vec::new();
+    fn transitions(&self, now: &GroupState, node: NodeId) -> Vec<Transition> {
+        let mut transition = Vec::new();
         if now.candidate && (!self.candidate || now.term != self.term) {
-            news.push(News::Campaign(now.term));
+            transition.push(Transition::Campaign(now.term));
         }
         match (self.leader, now.leader) {
             (before, Some(leader)) if before != Some(leader) || self.term != now.term => {
-                news.push(match leader == node {
-                    true => News::Leads(now.term),
-                    false => News::Leader(leader, now.term),
+                transition.push(match leader == node {
+                    true => Transition::Leads(now.term),
+                    false => Transition::Leader(leader, now.term),
                 });
             }
-            (Some(_), None) => news.push(News::NoLeader(now.term)),
+            (Some(_), None) => transition.push(Transition::NoLeader(now.term)),
             (Some(_) | None, Some(_)) | (None, None) => {}
         }
         if (&self.voters, &self.learners) != (&now.voters, &now.learners) {
-            news.push(News::Members);
+            transition.push(Transition::Members);
         }
-        news
+        transition
     }
 }
 
@@ -138,12 +138,12 @@ impl Seen {
 mod tests {
     use super::*;
 
-    fn seen(leader: Option<u64>, term: u64, candidate: bool) -> Seen {
-        Seen {
+    fn seen(leader: Option<u64>, term: u64, candidate: bool) -> GroupState {
+        GroupState {
             candidate,
             leader: leader.map(NodeId),
             term: Term(term),
-            ..Seen::default()
+            ..GroupState::default()
         }
     }
 
@@ -160,15 +160,18 @@ mod tests {
             seen(Some(1), 3, false),
             seen(Some(1), 5, false),
         ];
-        let told: Vec<Vec<News>> = course.windows(2).map(|pair| pair[0].news(&pair[1], me)).collect();
+        let told: Vec<Vec<Transition>> = course
+            .windows(2)
+            .map(|pair| pair[0].transitions(&pair[1], me))
+            .collect();
         let expected = [
-            vec![News::Leader(NodeId(2), Term(1))],
+            vec![Transition::Leader(NodeId(2), Term(1))],
             vec![],
-            vec![News::NoLeader(Term(1))],
-            vec![News::Campaign(Term(2))],
-            vec![News::Campaign(Term(3))],
-            vec![News::Leads(Term(3))],
-            vec![News::Leads(Term(5))],
+            vec![Transition::NoLeader(Term(1))],
+            vec![Transition::Campaign(Term(2))],
+            vec![Transition::Campaign(Term(3))],
+            vec![Transition::Leads(Term(3))],
+            vec![Transition::Leads(Term(5))],
         ];
         assert_eq!(told, expected);
     }
@@ -177,19 +180,22 @@ mod tests {
     fn elections_are_counted_within_window() {
         let elections = Elections::default();
         for _ in 0..=ELECTIONS_MAX {
-            elections.note(Moment::default());
+            elections.record(Moment::default());
         }
-        let just = Moment::default() + ELECTIONS_KEPT;
-        elections.note(just);
-        assert_eq!(elections.lately(Moment::default()), ELECTIONS_MAX as u64);
-        assert_eq!(elections.lately(just), 1);
+        let just = Moment::default() + ELECTIONS_WINDOW;
+        elections.record(just);
+        assert_eq!(elections.recent_count(Moment::default()), ELECTIONS_MAX as u64);
+        assert_eq!(elections.recent_count(just), 1);
     }
 
     #[test]
     fn membership_change_is_reported() {
-        let mut now = Seen::default();
+        let mut now = GroupState::default();
         now.learners.insert(NodeId(3));
-        assert_eq!(Seen::default().news(&now, NodeId(1)), [News::Members]);
-        assert_eq!(now.news(&now, NodeId(1)), []);
+        assert_eq!(
+            GroupState::default().transitions(&now, NodeId(1)),
+            [Transition::Members]
+        );
+        assert_eq!(now.transitions(&now, NodeId(1)), []);
     }
 }

@@ -20,7 +20,7 @@ use tokio::io::{AsyncWriteExt, BufReader};
 use super::Peers;
 use super::frames::{self, Frame, Kind};
 use crate::limits::{
-    PEER_CALLS_MAX, PEER_CONNECT_AGAIN, PEER_INPUT_BYTES, PEER_RENEWAL, PEER_SILENCE, PEER_SILENCE_MAX,
+    PEER_CALLS_MAX, PEER_CONNECT_RETRY, PEER_INPUT_BYTES, PEER_RENEWAL, PEER_SILENCE, PEER_SILENCE_MAX,
 };
 
 /// An error from a peer call.
@@ -45,13 +45,13 @@ pub enum Error {
 pub struct Caller {
     peers: Peers,
     target: NodeId,
-    otherwise: String,
-    line: Arc<Mutex<Line>>,
+    fallback_address: String,
+    link: Arc<Mutex<Link>>,
 }
 
 /// The connection state for one peer.
 #[derive(Default)]
-struct Line {
+struct Link {
     connection: Option<Connection>,
     /// Calls that are waiting for a connection.
     waiting: Vec<oneshot::Sender<Result<Connection, Failed>>>,
@@ -59,7 +59,7 @@ struct Line {
     attempts: usize,
     attempted: Moment,
     /// Silence timeout for the next connection.
-    patience: Duration,
+    silence_timeout: Duration,
     /// The [`environment::Network::certificate_number`] at the last attempt.
     certificate: u64,
 }
@@ -87,15 +87,15 @@ impl Callers {
     }
 
     /// Returns the client for `target`. It uses the registered address, or the given fallback if there is none.
-    pub fn to(&self, target: NodeId, otherwise: &str) -> Caller {
+    pub fn to(&self, target: NodeId, fallback_address: &str) -> Caller {
         let mut all = self.all.lock();
         let caller = all
             .get(&target)
-            .filter(|caller| caller.otherwise == otherwise || otherwise.is_empty());
+            .filter(|caller| caller.fallback_address == fallback_address || fallback_address.is_empty());
         if let Some(caller) = caller {
             return caller.clone();
         }
-        let caller = Caller::new(self.peers.clone(), target, otherwise.to_owned());
+        let caller = Caller::new(self.peers.clone(), target, fallback_address.to_owned());
         all.insert(target, caller.clone());
         caller
     }
@@ -107,8 +107,8 @@ impl Caller {
         Caller {
             peers,
             target,
-            otherwise,
-            line: Arc::default(),
+            fallback_address: otherwise,
+            link: Arc::default(),
         }
     }
 
@@ -117,23 +117,23 @@ impl Caller {
     /// # Errors
     /// See [`Error`].
     pub async fn call(&self, kind: Kind, body: Vec<u8>, limit: Duration) -> Result<Bytes, Error> {
-        let answer = timeout(self.peers.environment(), limit, self.exchange(kind, body.into())).await;
-        answer.unwrap_or(Err(Error::Slow(limit)))
+        let response = timeout(self.peers.environment(), limit, self.exchange(kind, body.into())).await;
+        response.unwrap_or(Err(Error::Slow(limit)))
     }
 
     async fn exchange(&self, kind: Kind, body: Bytes) -> Result<Bytes, Error> {
         let connection = self.connection().await.map_err(Error::Unreachable)?;
         let refused = || Error::Unreachable(io::ErrorKind::NotConnected.into());
-        let (id, wait) = connection.ask(self.now()).ok_or_else(refused)?;
+        let (id, wait) = connection.register_call(self.now()).ok_or_else(refused)?;
         connection
             .frames
             .send(Frame { kind, id, body })
             .await
             .map_err(|_| refused())?;
-        let answer = wait.await.map_err(|_| Error::Lost)?;
-        match answer.kind {
-            Kind::Answer => Ok(answer.body),
-            _ => Err(Error::Failed(String::from_utf8_lossy(&answer.body).into_owned())),
+        let response = wait.await.map_err(|_| Error::Lost)?;
+        match response.kind {
+            Kind::Answer => Ok(response.body),
+            _ => Err(Error::Failed(String::from_utf8_lossy(&response.body).into_owned())),
         }
     }
 
@@ -143,20 +143,20 @@ impl Caller {
 
     async fn connection(&self) -> io::Result<Connection> {
         let (silent, wait) = {
-            let mut line = self.line.lock();
-            let open = line.connection.clone().filter(Connection::is_open);
-            line.patience = match &open {
+            let mut link = self.link.lock();
+            let open = link.connection.clone().filter(Connection::is_open);
+            link.silence_timeout = match &open {
                 None => PEER_SILENCE,
-                Some(connection) if self.is_outdated(connection, &line) => PEER_SILENCE,
+                Some(connection) if self.is_outdated(connection, &link) => PEER_SILENCE,
                 Some(connection) => match self.is_silent(connection) {
                     None => return Ok(connection.clone()),
-                    Some(patience) => patience,
+                    Some(silence_timeout) => silence_timeout,
                 },
             };
             let (connected, wait) = oneshot::channel();
-            line.waiting.retain(|waiting| !waiting.is_closed());
-            line.waiting.push(connected);
-            self.attempt(&mut line);
+            link.waiting.retain(|waiting| !waiting.is_closed());
+            link.waiting.push(connected);
+            self.attempt(&mut link);
             (open, wait)
         };
         let connected = async {
@@ -176,55 +176,55 @@ impl Caller {
 
     /// Returns whether to reconnect with the current certificate. The peer closes a connection whose certificate it no
     /// longer accepts, which would lose the calls in progress.
-    fn is_outdated(&self, connection: &Connection, line: &Line) -> bool {
+    fn is_outdated(&self, connection: &Connection, link: &Link) -> bool {
         let certificate = self.peers.environment().network.certificate_number();
         connection.certificate != certificate
-            && (line.certificate != certificate || self.now() - line.attempted > PEER_SILENCE_MAX)
+            && (link.certificate != certificate || self.now() - link.attempted > PEER_SILENCE_MAX)
     }
 
     /// If `connection` has been silent for too long, returns the silence timeout for its replacement.
     fn is_silent(&self, connection: &Connection) -> Option<Duration> {
         let waiting = connection.waiting.lock();
         let waiting = waiting.as_ref()?;
-        let silence = self.now() - waiting.unheard?;
-        let too_long = silence > self.peers.environment().pace.stretch(connection.patience);
-        too_long.then(|| match waiting.heard {
+        let silence = self.now() - waiting.silent_since?;
+        let too_long = silence > self.peers.environment().pace.stretch(connection.silence_timeout);
+        too_long.then(|| match waiting.has_response {
             true => PEER_SILENCE,
-            false => (connection.patience * 2).min(PEER_SILENCE_MAX),
+            false => (connection.silence_timeout * 2).min(PEER_SILENCE_MAX),
         })
     }
 
     /// Starts a connection attempt, unless one started very recently.
-    fn attempt(&self, line: &mut Line) {
+    fn attempt(&self, link: &mut Link) {
         let environment = self.peers.environment();
         let now = environment.clock.now();
-        if line.attempts > 0 && now - line.attempted < environment.pace.stretch(PEER_CONNECT_AGAIN) {
+        if link.attempts > 0 && now - link.attempted < environment.pace.stretch(PEER_CONNECT_RETRY) {
             return;
         }
-        line.attempts += 1;
-        line.attempted = now;
-        line.certificate = environment.network.certificate_number();
-        let (caller, certificate) = (self.clone(), line.certificate);
+        link.attempts += 1;
+        link.attempted = now;
+        link.certificate = environment.network.certificate_number();
+        let (caller, certificate) = (self.clone(), link.certificate);
         environment.spawn("peer connect", async move {
-            let connected = caller.peers.connect(caller.target, &caller.otherwise).await;
+            let connected = caller.peers.connect(caller.target, &caller.fallback_address).await;
             caller.attempted(connected, certificate);
         });
     }
 
     fn attempted(&self, connected: io::Result<Box<dyn Stream>>, certificate: u64) {
-        let mut line = self.line.lock();
-        line.attempts -= 1;
+        let mut link = self.link.lock();
+        link.attempts -= 1;
         let outcome = match connected {
             Ok(stream) => {
-                let connection = Connection::start(&self.peers, stream, line.patience, certificate);
-                line.connection = Some(connection.clone());
+                let connection = Connection::start(&self.peers, stream, link.silence_timeout, certificate);
+                link.connection = Some(connection.clone());
                 Ok(connection)
             }
             // Another attempt may still succeed.
-            Err(_) if line.attempts > 0 => return,
+            Err(_) if link.attempts > 0 => return,
             Err(error) => Err((error.kind(), error.to_string())),
         };
-        for waiting in line.waiting.drain(..) {
+        for waiting in link.waiting.drain(..) {
             // The call may have been cancelled.
             waiting.send(outcome.clone()).ok();
         }
@@ -237,8 +237,8 @@ struct Connection {
     /// `None` after the connection has closed.
     waiting: Arc<Mutex<Option<Waiting>>>,
     /// Time without a response after which another connection is tried.
-    patience: Duration,
-    /// See [`Line::certificate`].
+    silence_timeout: Duration,
+    /// See [`Link::certificate`].
     certificate: u64,
 }
 
@@ -248,9 +248,9 @@ struct Waiting {
     callers: BTreeMap<u64, oneshot::Sender<Frame>>,
     next_id: u64,
     /// Time of the first request since the last response.
-    unheard: Option<Moment>,
+    silent_since: Option<Moment>,
     /// Whether any response has arrived on this connection.
-    heard: bool,
+    has_response: bool,
 }
 
 impl Connection {
@@ -262,7 +262,7 @@ impl Connection {
         let connection = Connection {
             frames,
             waiting: waiting.clone(),
-            patience,
+            silence_timeout: patience,
             certificate,
         };
         peers.environment().spawn("peer calls, out", async move {
@@ -281,7 +281,7 @@ impl Connection {
         });
         peers.environment().spawn("peer calls, in", async move {
             while let Ok(Some(frame)) = frames::read(&mut read).await {
-                let caller = waiting.lock().as_mut().and_then(|waiting| waiting.answered(frame.id));
+                let caller = waiting.lock().as_mut().and_then(|waiting| waiting.complete(frame.id));
                 if let Some(caller) = caller {
                     caller.send(frame).ok();
                 }
@@ -298,7 +298,7 @@ impl Connection {
 
     /// Registers a call, and returns its id and the receiver for its response. Returns `None` if too many calls are
     /// pending or the connection is closed.
-    fn ask(&self, now: Moment) -> Option<(u64, oneshot::Receiver<Frame>)> {
+    fn register_call(&self, now: Moment) -> Option<(u64, oneshot::Receiver<Frame>)> {
         let mut waiting = self.waiting.lock();
         let waiting = waiting.as_mut()?;
         if waiting.callers.len() >= PEER_CALLS_MAX {
@@ -308,18 +308,18 @@ impl Connection {
         if waiting.callers.len() >= PEER_CALLS_MAX {
             return None;
         }
-        let (answer, wait) = oneshot::channel();
+        let (response, wait) = oneshot::channel();
         let id = waiting.next_id;
         waiting.next_id += 1;
-        waiting.callers.insert(id, answer);
-        waiting.unheard.get_or_insert(now);
+        waiting.callers.insert(id, response);
+        waiting.silent_since.get_or_insert(now);
         Some((id, wait))
     }
 }
 
 impl Waiting {
-    fn answered(&mut self, id: u64) -> Option<oneshot::Sender<Frame>> {
-        (self.unheard, self.heard) = (None, true);
+    fn complete(&mut self, id: u64) -> Option<oneshot::Sender<Frame>> {
+        (self.silent_since, self.has_response) = (None, true);
         self.callers.remove(&id)
     }
 }

@@ -24,16 +24,16 @@ const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
 /// Occupies the peer port while a starting node calls other nodes.
 #[derive(Clone)]
-pub struct Door {
+pub struct StartupListener {
     environment: Environment,
     mark: String,
     called_itself: Arc<AtomicBool>,
 }
 
-impl Door {
+impl StartupListener {
     /// Creates the listener for the node with the given nonce.
-    pub fn new(environment: &Environment, nonce: u64) -> Door {
-        Door {
+    pub fn new(environment: &Environment, nonce: u64) -> StartupListener {
+        StartupListener {
             environment: environment.clone(),
             mark: format!("starting-{nonce:016x}"),
             called_itself: Arc::default(),
@@ -59,7 +59,7 @@ impl Door {
     }
 
     /// Runs `work`, and rejects all connections to `listener` until it completes.
-    pub async fn meanwhile<T>(&self, listener: &dyn Listener, work: impl Future<Output = T>) -> T {
+    pub async fn reject_during<T>(&self, listener: &dyn Listener, work: impl Future<Output = T>) -> T {
         let refusing = self.refuse_all(listener);
         futures::pin_mut!(work, refusing);
         match select(work, refusing).await {
@@ -69,20 +69,20 @@ impl Door {
     }
 
     async fn refuse_all(&self, listener: &dyn Listener) -> Infallible {
-        let places = Arc::new(Semaphore::new(PEER_CONNECTIONS_MAX));
+        let permits = Arc::new(Semaphore::new(PEER_CONNECTIONS_MAX));
         loop {
-            let place = places.clone().acquire_owned().await;
+            let permit = permits.clone().acquire_owned().await;
             let Ok((stream, _)) = listener.accept().await else {
                 self.environment.sleep(ACCEPT_PAUSE).await;
                 continue;
             };
-            let door = self.clone();
+            let this = self.clone();
             self.environment.spawn("caller refused", async move {
                 // Ignore errors, because the caller will retry.
-                timeout(&door.environment, PEER_HELLO_TIMEOUT, door.refuse_one(stream))
+                timeout(&this.environment, PEER_HELLO_TIMEOUT, this.refuse_one(stream))
                     .await
                     .ok();
-                drop(place);
+                drop(permit);
             });
         }
     }
@@ -109,10 +109,13 @@ mod tests {
         let environment = real::environment();
         let listener = environment.network.bind("127.0.0.1:0").await.expect("a port");
         let address = listener.local_addr().to_string();
-        let (here, other) = (Door::new(&environment, 7), Door::new(&environment, 8));
+        let (here, other) = (
+            StartupListener::new(&environment, 7),
+            StartupListener::new(&environment, 8),
+        );
         for (caller, itself) in [(&other, false), (&here, true)] {
             let hello = caller.hello();
-            let called = here.meanwhile(&*listener, connect(&environment, &address, &hello));
+            let called = here.reject_during(&*listener, connect(&environment, &address, &hello));
             let error = called.await.err().expect("it is refused");
             assert!(error.to_string().contains("serves nobody yet"), "{error}");
             assert_eq!(here.called_itself(), itself);

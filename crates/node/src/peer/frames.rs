@@ -259,7 +259,7 @@ pub async fn read(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Option<Fr
         return Err(invalid(format!("received a frame of unknown kind {}", head[8])));
     };
     let id = u64::from_le_bytes(id);
-    let group = GroupId::at_place((id >> ID_BITS) as u16);
+    let group = GroupId::from_zero_based((id >> ID_BITS) as u16);
     if group != GroupId::FIRST {
         return Err(invalid(format!("received a frame for unknown group {group}")));
     }
@@ -300,7 +300,7 @@ impl Dismissed {
 ///
 /// # Errors
 /// Fails on an I/O error, or with the peer's message if the peer rejects the hello.
-pub async fn greet(stream: &mut Box<dyn Stream>, hello: &Hello) -> io::Result<Welcome> {
+pub async fn handshake(stream: &mut Box<dyn Stream>, hello: &Hello) -> io::Result<Welcome> {
     stream.write_all(MAGIC).await?;
     let body = hello.to_bytes().into();
     write(
@@ -312,22 +312,22 @@ pub async fn greet(stream: &mut Box<dyn Stream>, hello: &Hello) -> io::Result<We
         },
     )
     .await?;
-    let answer = read(stream)
+    let response = read(stream)
         .await?
         .ok_or_else(|| invalid("the peer closed the connection during the handshake".into()))?;
-    if answer.kind == Kind::Dismissal {
-        let why = String::from_utf8_lossy(&answer.body).into_owned();
-        return Err(io::Error::new(io::ErrorKind::PermissionDenied, Dismissed(why)));
+    if response.kind == Kind::Dismissal {
+        let reason = String::from_utf8_lossy(&response.body).into_owned();
+        return Err(io::Error::new(io::ErrorKind::PermissionDenied, Dismissed(reason)));
     }
-    if answer.kind == Kind::Refusal {
-        return Err(invalid(String::from_utf8_lossy(&answer.body).into_owned()));
+    if response.kind == Kind::Refusal {
+        return Err(invalid(String::from_utf8_lossy(&response.body).into_owned()));
     }
-    if answer.kind != Kind::Welcome {
+    if response.kind != Kind::Welcome {
         return Err(invalid(
             "the peer sent an unexpected response during the handshake".into(),
         ));
     }
-    let welcome = Welcome::decode(&mut Reader::new(&answer.body)).map_err(|error| invalid(error.to_string()))?;
+    let welcome = Welcome::decode(&mut Reader::new(&response.body)).map_err(|error| invalid(error.to_string()))?;
     Ok(welcome)
 }
 

@@ -16,12 +16,12 @@ use machine::{ClusterId, Index, LEVEL_MAX, Level, NodeId};
 use parking_lot::Mutex;
 
 use crate::limits::{PEER_CONNECT_TIMEOUT, PEER_HELLO_TIMEOUT};
-use crate::measures::Measures;
-use crate::published::Published;
+use crate::measures::Metrics;
+use crate::published::AppliedState;
 use frames::{Dismissed, Hello};
 
 /// Maximum number of addresses retained for a member that keeps announcing new ones.
-const PLACES_MAX: usize = 8;
+const ADDRESSES_MAX: usize = 8;
 
 /// This node's identity in the peer protocol, and the addresses of its peers.
 #[derive(Clone)]
@@ -29,13 +29,13 @@ pub struct Peers {
     environment: Environment,
     cluster: ClusterId,
     node: NodeId,
-    here: String,
+    address: String,
     /// The highest level that this node's binary supports.
     level_max: Level,
-    published: Arc<Published>,
-    measures: Arc<Measures>,
+    published: Arc<AppliedState>,
+    measures: Arc<Metrics>,
     /// The addresses that each member has announced, most recent last.
-    heard: Arc<Mutex<BTreeMap<NodeId, Vec<String>>>>,
+    announced: Arc<Mutex<BTreeMap<NodeId, Vec<String>>>>,
     /// For each connected member, the highest level that it supports and its number of connections.
     levels: Arc<Mutex<BTreeMap<NodeId, (Level, usize)>>>,
     dismissed: Arc<Mutex<Option<String>>>,
@@ -47,30 +47,30 @@ impl Peers {
         environment: Environment,
         cluster: ClusterId,
         here: String,
-        published: Arc<Published>,
-        measures: Arc<Measures>,
+        published: Arc<AppliedState>,
+        metrics: Arc<Metrics>,
     ) -> Peers {
         Peers {
             environment,
             cluster,
-            node: measures.node,
-            here,
+            node: metrics.node,
+            address: here,
             level_max: LEVEL_MAX,
             published,
-            measures,
-            heard: Arc::default(),
+            measures: metrics,
+            announced: Arc::default(),
             levels: Arc::default(),
             dismissed: Arc::default(),
         }
     }
 
     /// Overrides the highest level that this node reports supporting.
-    pub fn knowing(self, level_max: Level) -> Peers {
+    pub fn with_level_max(self, level_max: Level) -> Peers {
         Peers { level_max, ..self }
     }
 
     /// Returns the reason for the removal of `node`, if it is a former member.
-    pub fn why_removed(&self, node: NodeId) -> Option<String> {
+    pub fn removal_reason(&self, node: NodeId) -> Option<String> {
         let catalog = self.published.catalog();
         catalog.was_removed(node).then(|| catalog.why_removed(node))
     }
@@ -91,7 +91,7 @@ impl Peers {
 
     /// Returns an error message if a certificate with `names` does not match the calling member. A joining node is
     /// checked later, when it sends its name.
-    pub fn is_another(&self, hello: &Hello, names: &[String]) -> Option<String> {
+    pub fn caller_certificate_mismatch(&self, hello: &Hello, names: &[String]) -> Option<String> {
         let catalog = self.published.catalog();
         let known = catalog.cluster.nodes.get(&hello.node);
         let known = known.filter(|_| hello.cluster == self.cluster)?;
@@ -101,12 +101,12 @@ impl Peers {
         } else {
             &hello.peer_address
         };
-        self.is_not_of((&known.name, address), names)
+        self.certificate_mismatch((&known.name, address), names)
     }
 
     /// Returns an error message if a certificate with `names` does not match the given node name and peer address. A
     /// node's certificate must contain the node's name, or else its host and no member's name.
-    pub fn is_not_of(&self, (name, address): (&str, &str), names: &[String]) -> Option<String> {
+    pub fn certificate_mismatch(&self, (name, address): (&str, &str), names: &[String]) -> Option<String> {
         let has = |name: &str| names.iter().any(|known| known.eq_ignore_ascii_case(name));
         let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
         let catalog = self.published.catalog();
@@ -132,8 +132,8 @@ impl Peers {
     }
 
     /// Returns this node's peer address.
-    pub fn here(&self) -> &str {
-        &self.here
+    pub fn own_address(&self) -> &str {
+        &self.address
     }
 
     /// Returns the cluster's id.
@@ -142,7 +142,7 @@ impl Peers {
     }
 
     /// Returns the node's metrics.
-    pub fn measures(&self) -> &Arc<Measures> {
+    pub fn measures(&self) -> &Arc<Metrics> {
         &self.measures
     }
 
@@ -151,28 +151,28 @@ impl Peers {
         &self.environment
     }
 
-    /// Returns the registered peer address of `node`, or `otherwise` if it has none.
-    pub fn address(&self, node: NodeId, otherwise: &str) -> String {
+    /// Returns the registered peer address of `node`, or `fallback` if it has none.
+    pub fn address(&self, node: NodeId, fallback: &str) -> String {
         let catalog = self.published.catalog();
         catalog
             .cluster
             .nodes
             .get(&node)
-            .map_or_else(|| otherwise.to_owned(), |known| known.peer_address.clone())
+            .map_or_else(|| fallback.to_owned(), |known| known.peer_address.clone())
     }
 
     /// Records the address that a member announces in its hello. A member that restarted at a new address cannot
     /// register that address until it is reachable, and its own vote may be needed to commit the registration.
-    pub fn heard(&self, hello: &Hello) {
+    pub fn record_hello(&self, hello: &Hello) {
         let known = self.published.catalog().cluster.nodes.contains_key(&hello.node);
         let fits = (1..=ADDRESS_BYTES_MAX).contains(&hello.peer_address.len());
         if known && fits && hello.cluster == self.cluster {
-            self.found(hello.node, &hello.peer_address);
+            self.record_address(hello.node, &hello.peer_address);
         }
     }
 
     /// Records a new connection from a node, and the level that the node supports.
-    pub fn came(&self, hello: &Hello) {
+    pub fn connected(&self, hello: &Hello) {
         let mut levels = self.levels.lock();
         let (level, connections) = levels.entry(hello.node).or_insert((hello.level_max, 0));
         *level = hello.level_max;
@@ -180,7 +180,7 @@ impl Peers {
     }
 
     /// Records that a connection from `node` has closed.
-    pub fn went(&self, node: NodeId) {
+    pub fn disconnected(&self, node: NodeId) {
         let mut levels = self.levels.lock();
         if let Some((_, connections)) = levels.get_mut(&node) {
             *connections -= 1;
@@ -196,49 +196,49 @@ impl Peers {
     }
 
     /// Records an address of a member. Returns whether it differs from the last known address.
-    pub fn found(&self, node: NodeId, address: &str) -> bool {
+    pub fn record_address(&self, node: NodeId, address: &str) -> bool {
         let registered = self.address(node, "");
-        let mut heard = self.heard.lock();
-        let places = heard.entry(node).or_default();
-        let before = places.last().unwrap_or(&registered);
+        let mut heard = self.announced.lock();
+        let addresses = heard.entry(node).or_default();
+        let before = addresses.last().unwrap_or(&registered);
         let news = before != address;
-        places.retain(|place| place != address);
-        places.push(address.to_owned());
-        if places.len() > PLACES_MAX {
-            places.remove(0);
+        addresses.retain(|place| place != address);
+        addresses.push(address.to_owned());
+        if addresses.len() > ADDRESSES_MAX {
+            addresses.remove(0);
         }
         news
     }
 
     /// Removes an address at which the member did not respond.
     pub fn forget(&self, node: NodeId, address: &str) {
-        if let Some(places) = self.heard.lock().get_mut(&node) {
-            places.retain(|place| place != address);
+        if let Some(addresses) = self.announced.lock().get_mut(&node) {
+            addresses.retain(|place| place != address);
         }
     }
 
     /// Returns the members that have more than one known address. Such a member has either moved or is running as two
     /// processes.
-    pub fn places(&self) -> BTreeMap<NodeId, BTreeSet<String>> {
+    pub fn ambiguous_addresses(&self) -> BTreeMap<NodeId, BTreeSet<String>> {
         let catalog = self.published.catalog();
-        let mut places: BTreeMap<NodeId, BTreeSet<String>> = BTreeMap::new();
-        for (node, heard) in &*self.heard.lock() {
+        let mut addresses: BTreeMap<NodeId, BTreeSet<String>> = BTreeMap::new();
+        for (node, heard) in &*self.announced.lock() {
             let registered = catalog.cluster.nodes.get(node).map(|known| known.peer_address.clone());
             let all = heard.iter().cloned().chain(registered);
-            places.insert(*node, all.filter(|place| !place.is_empty()).collect());
+            addresses.insert(*node, all.filter(|place| !place.is_empty()).collect());
         }
-        places.retain(|_, places| places.len() > 1);
-        places
+        addresses.retain(|_, addresses| addresses.len() > 1);
+        addresses
     }
 
     /// Returns this node's address and the last announced address of each other member.
-    pub fn whereabouts(&self) -> BTreeMap<NodeId, String> {
-        let heard = self.heard.lock();
+    pub fn address_book(&self) -> BTreeMap<NodeId, String> {
+        let heard = self.announced.lock();
         let last = heard
             .iter()
-            .filter_map(|(node, places)| Some((*node, places.last()?.clone())));
+            .filter_map(|(node, addresses)| Some((*node, addresses.last()?.clone())));
         let mut known: BTreeMap<NodeId, String> = last.collect();
-        known.insert(self.node, self.here.clone());
+        known.insert(self.node, self.address.clone());
         known
     }
 
@@ -247,9 +247,13 @@ impl Peers {
     ///
     /// # Errors
     /// Returns the last error if all attempts fail.
-    pub async fn connect(&self, node: NodeId, otherwise: &str) -> io::Result<Box<dyn Stream>> {
-        let registered = self.address(node, otherwise);
-        let heard = self.heard.lock().get(&node).and_then(|places| places.last().cloned());
+    pub async fn connect(&self, node: NodeId, fallback: &str) -> io::Result<Box<dyn Stream>> {
+        let registered = self.address(node, fallback);
+        let heard = self
+            .announced
+            .lock()
+            .get(&node)
+            .and_then(|addresses| addresses.last().cloned());
         match heard.filter(|heard| *heard != registered) {
             None => self.connect_at(node, registered).await,
             Some(heard) => {
@@ -261,7 +265,7 @@ impl Peers {
 
     async fn connect_at(&self, node: NodeId, address: String) -> io::Result<Box<dyn Stream>> {
         let hello = Hello {
-            peer_address: self.here.clone(),
+            peer_address: self.address.clone(),
             level_max: self.level_max,
             ..crate::upkeep::hello(self.cluster, self.node)
         };
@@ -273,7 +277,7 @@ impl Peers {
         })?;
         if welcome.node != node {
             // If all members restarted at new addresses, another member may now have this address.
-            self.found(welcome.node, &address);
+            self.record_address(welcome.node, &address);
             let text = format!("{address} belongs to node {}, not node {node}", welcome.node);
             return Err(io::Error::other(text));
         }
@@ -291,7 +295,7 @@ pub async fn connect(
     let mut stream = timeout(environment, PEER_CONNECT_TIMEOUT, environment.network.connect(address))
         .await
         .map_err(|_| slow("accept the connection"))??;
-    let welcome = timeout(environment, PEER_HELLO_TIMEOUT, frames::greet(&mut stream, hello))
+    let welcome = timeout(environment, PEER_HELLO_TIMEOUT, frames::handshake(&mut stream, hello))
         .await
         .map_err(|_| slow("complete the handshake"))??;
     Ok((stream, welcome))
@@ -302,7 +306,7 @@ mod tests {
     use machine::{Catalog, Node};
 
     use super::*;
-    use crate::published::Facts;
+    use crate::published::AppliedSummary;
 
     #[tokio::test]
     async fn host_certificate_matches_registered_address() {
@@ -317,15 +321,19 @@ mod tests {
         };
         let mut catalog = Catalog::default();
         catalog.cluster.nodes.insert(NodeId(2), member);
-        let published = Arc::new(Published::default());
-        published.publish(Facts {
+        let published = Arc::new(AppliedState::default());
+        published.publish(AppliedSummary {
             catalog: catalog.into(),
-            ..Facts::default()
+            ..AppliedSummary::default()
         });
-        let measures = Arc::new(Measures::new(NodeId(1), environment.clock.clone()));
-        let peers = Peers::new(environment, ClusterId(7), "a.example:7071".into(), published, measures);
+        let metrics = Arc::new(Metrics::new(NodeId(1), environment.clock.clone()));
+        let peers = Peers::new(environment, ClusterId(7), "a.example:7071".into(), published, metrics);
         let hello = crate::upkeep::hello(ClusterId(7), NodeId(2));
-        assert_eq!(peers.is_another(&hello, &["b.example".into()]), None);
-        assert!(peers.is_another(&hello, &["c.example".into()]).is_some());
+        assert_eq!(peers.caller_certificate_mismatch(&hello, &["b.example".into()]), None);
+        assert!(
+            peers
+                .caller_certificate_mismatch(&hello, &["c.example".into()])
+                .is_some()
+        );
     }
 }

@@ -16,17 +16,17 @@ use tracing::{debug, warn};
 
 use super::Peers;
 use super::frames::{self, Frame, Hello, Kind, MAGIC, VERSION_MAX, VERSION_MIN, Welcome};
-use crate::limits::{PEER_CALLS_MAX, PEER_CONNECTIONS_MAX, PEER_HELLO_TIMEOUT, PEER_INPUT_BYTES, PEER_UNGREETED_MAX};
-use crate::published::Published;
+use crate::limits::{PEER_CALLS_MAX, PEER_CONNECTIONS_MAX, PEER_HANDSHAKES_MAX, PEER_HELLO_TIMEOUT, PEER_INPUT_BYTES};
+use crate::published::AppliedState;
 use crate::raft::PeerService;
 
 /// Minimum interval between log messages about failed connections, which any host can cause.
-const TOLD_EVERY: Duration = Duration::from_secs(1);
+const LOG_INTERVAL: Duration = Duration::from_secs(1);
 /// The message for a caller whose certificate is rejected. The details are only logged.
-const NOT_ITS_CERTIFICATE: &str = "this node rejected the caller's certificate: see this node's log for the reason";
+const CERTIFICATE_REJECTED: &str = "this node rejected the caller's certificate: see this node's log for the reason";
 
 /// A caller that has completed the handshake.
-struct Greeted {
+struct ConnectedPeer {
     hello: Hello,
     /// The names in the caller's certificate, if it presented one.
     names: Option<Vec<String>>,
@@ -36,7 +36,7 @@ struct Greeted {
 pub trait Calls: Send + Sync {
     /// Handles a call from the node `caller`. An error means that nothing was done, and its message is sent to the
     /// caller.
-    fn answer(&self, caller: NodeId, kind: Kind, body: Bytes) -> Pending<'_, Result<Vec<u8>, String>>;
+    fn handle_call(&self, caller: NodeId, kind: Kind, body: Bytes) -> Pending<'_, Result<Vec<u8>, String>>;
 }
 
 /// The server for the peer port.
@@ -49,18 +49,21 @@ pub struct Server {
     /// The handler for all other calls.
     pub calls: Arc<dyn Calls>,
     /// The source of the stop signal, which is closed when the node stops.
-    pub stop: Arc<Published>,
+    pub stop: Arc<AppliedState>,
 }
 
 impl Server {
     /// Accepts connections until the node stops.
     pub async fn run(self, listener: Box<dyn Listener>) {
         let environment = self.peers.environment().clone();
-        let places = Arc::new(Semaphore::new(PEER_CONNECTIONS_MAX));
-        let (ungreeted, told) = (HostLimit::new(PEER_UNGREETED_MAX), Arc::new(Rarely::every(TOLD_EVERY)));
+        let permits = Arc::new(Semaphore::new(PEER_CONNECTIONS_MAX));
+        let (handshakes, throttle) = (
+            HostLimit::new(PEER_HANDSHAKES_MAX),
+            Arc::new(Rarely::every(LOG_INTERVAL)),
+        );
         loop {
             // The semaphore is never closed, so a permit becomes available as soon as a connection ends.
-            let Ok(place) = places.clone().acquire_owned().await else {
+            let Ok(place) = permits.clone().acquire_owned().await else {
                 return;
             };
             let accepted = {
@@ -73,14 +76,14 @@ impl Server {
             };
             match accepted {
                 Ok((stream, from)) => {
-                    let (server, told, permit) = (self.clone(), told.clone(), ungreeted.take(from.ip()));
+                    let (server, throttle, permit) = (self.clone(), throttle.clone(), handshakes.take(from.ip()));
                     environment.spawn("peer connection", async move {
                         let (connection, stop) = (server.connection(stream, permit), server.stop.stop.closed());
                         futures::pin_mut!(connection, stop);
                         if let futures::future::Either::Left((Err(error), _)) =
                             futures::future::select(connection, stop).await
                         {
-                            server.tell_ended(from, &error, &told);
+                            server.log_connection_error(from, &error, &throttle);
                         }
                         drop(place);
                     });
@@ -93,48 +96,53 @@ impl Server {
         }
     }
 
-    fn tell_ended(&self, from: SocketAddr, error: &io::Error, told: &Rarely) {
+    fn log_connection_error(&self, from: SocketAddr, error: &io::Error, throttle: &Rarely) {
         if error.kind() == io::ErrorKind::StorageFull {
             // The leader retries continuously, and a full disk is logged where it is detected.
             debug!(%from, %error, "a connection on the peer port ended");
-        } else if let Some(also) = told.happened(self.peers.environment().clock.now()) {
+        } else if let Some(also) = throttle.happened(self.peers.environment().clock.now()) {
             warn!(%from, %error, also_since_the_last_line = also, "a connection on the peer port ended");
         }
     }
 
-    async fn connection(&self, stream: Box<dyn Stream>, ungreeted: Option<HostPermit>) -> io::Result<()> {
-        let ungreeted =
-            ungreeted.ok_or_else(|| invalid("the host has too many connections with incomplete handshakes"))?;
-        let greeted = timeout(self.peers.environment(), PEER_HELLO_TIMEOUT, self.greet(stream)).await;
+    async fn connection(&self, stream: Box<dyn Stream>, handshakes: Option<HostPermit>) -> io::Result<()> {
+        let handshakes =
+            handshakes.ok_or_else(|| invalid("the host has too many connections with incomplete handshakes"))?;
+        let greeted = timeout(
+            self.peers.environment(),
+            PEER_HELLO_TIMEOUT,
+            self.accept_handshake(stream),
+        )
+        .await;
         let (stream, greeted) = greeted.map_err(|_| invalid("the handshake timed out"))??;
-        drop(ungreeted);
+        drop(handshakes);
         let hello = &greeted.hello;
         debug!(node = %hello.node, "a peer is connected");
-        self.peers.heard(hello);
-        self.peers.came(hello);
+        self.peers.record_hello(hello);
+        self.peers.connected(hello);
         let served = self.serve(stream, &greeted).await;
-        self.peers.went(hello.node);
-        self.raft.lost(hello.node, self.peers.environment());
+        self.peers.disconnected(hello.node);
+        self.raft.connection_closed(hello.node, self.peers.environment());
         served
     }
 
-    async fn serve(&self, stream: Box<dyn Stream>, caller: &Greeted) -> io::Result<()> {
+    async fn serve(&self, stream: Box<dyn Stream>, caller: &ConnectedPeer) -> io::Result<()> {
         let (read, write) = tokio::io::split(stream);
         let mut read = BufReader::with_capacity(PEER_INPUT_BYTES, read);
         match frames::read(&mut read).await? {
             Some(first) if first.kind == Kind::AppendStream => self.raft.append_stream(first, read, write).await,
-            Some(first) => self.answer_calls(caller, first, read, write).await,
+            Some(first) => self.serve_calls(caller, first, read, write).await,
             None => Ok(()),
         }
     }
 
-    async fn greet(&self, stream: Box<dyn Stream>) -> io::Result<(Box<dyn Stream>, Greeted)> {
+    async fn accept_handshake(&self, stream: Box<dyn Stream>) -> io::Result<(Box<dyn Stream>, ConnectedPeer)> {
         let (mut stream, names) = self.peers.environment().network.welcome(stream).await?;
         let hello = read_hello(&mut stream).await?;
         if let Some(names) = &names
-            && let Some(refusal) = self.peers.is_another(&hello, names)
+            && let Some(refusal) = self.peers.caller_certificate_mismatch(&hello, names)
         {
-            refuse(&mut stream, Kind::Refusal, NOT_ITS_CERTIFICATE).await?;
+            refuse(&mut stream, Kind::Refusal, CERTIFICATE_REJECTED).await?;
             return Err(invalid(&refusal));
         }
         if let Some((kind, refusal)) = self.refusal(&hello) {
@@ -156,7 +164,7 @@ impl Server {
             },
         )
         .await?;
-        Ok((stream, Greeted { hello, names }))
+        Ok((stream, ConnectedPeer { hello, names }))
     }
 
     fn refusal(&self, hello: &Hello) -> Option<(Kind, String)> {
@@ -169,18 +177,18 @@ impl Server {
             return Some((Kind::Refusal, refusal));
         }
         if hello.cluster == self.peers.cluster()
-            && let Some(why) = self.peers.why_removed(hello.node)
+            && let Some(reason) = self.peers.removal_reason(hello.node)
         {
             // The first release does not support `Kind::Dismissal`.
             let kind = match hello.level_max > Level(1) {
                 true => Kind::Dismissal,
                 false => Kind::Refusal,
             };
-            return Some((kind, why));
+            return Some((kind, reason));
         }
         // A node that is about to join has no cluster yet.
-        let stranger = hello.cluster != ClusterId(0) && hello.cluster != self.peers.cluster();
-        stranger.then(|| {
+        let is_foreign = hello.cluster != ClusterId(0) && hello.cluster != self.peers.cluster();
+        is_foreign.then(|| {
             let refusal = format!(
                 "this node belongs to cluster {:x}, but the caller belongs to cluster {:x}",
                 self.peers.cluster().0,
@@ -191,20 +199,21 @@ impl Server {
     }
 
     /// Returns an error message if a join request uses a name that does not match the caller's certificate.
-    fn joins_as_another(&self, caller: &Greeted, frame: &Frame) -> Option<String> {
+    fn join_certificate_mismatch(&self, caller: &ConnectedPeer, frame: &Frame) -> Option<String> {
         let names = caller.names.as_ref().filter(|_| frame.kind == Kind::Join)?;
-        let asked = RegisterNode::decode(&mut Reader::new(&frame.body)).ok()?;
-        self.peers.is_not_of((&asked.name, &asked.peer_address), names)
+        let request = RegisterNode::decode(&mut Reader::new(&frame.body)).ok()?;
+        self.peers
+            .certificate_mismatch((&request.name, &request.peer_address), names)
     }
 
-    async fn answer_calls(
+    async fn serve_calls(
         &self,
-        greeted: &Greeted,
+        greeted: &ConnectedPeer,
         first: Frame,
         mut read: impl AsyncRead + Unpin,
         mut write: tokio::io::WriteHalf<Box<dyn Stream>>,
     ) -> io::Result<()> {
-        let (answers, mut outgoing) = mpsc::channel::<Frame>(PEER_CALLS_MAX);
+        let (responses, mut outgoing) = mpsc::channel::<Frame>(PEER_CALLS_MAX);
         self.peers.environment().spawn("peer answers", async move {
             let mut out = BytesMut::new();
             while let Some(frame) = outgoing.recv().await {
@@ -219,26 +228,26 @@ impl Server {
             }
             write.shutdown().await.ok();
         });
-        let places = Arc::new(Semaphore::new(PEER_CALLS_MAX));
+        let permits = Arc::new(Semaphore::new(PEER_CALLS_MAX));
         let (caller, mut next) = (greeted.hello.node, Some(first));
         while let Some(frame) = next {
-            if self.peers.why_removed(caller).is_some() {
+            if self.peers.removal_reason(caller).is_some() {
                 // Close the connection. The node learns of its removal in its next handshake.
                 return Ok(());
             }
-            if let Some(why) = self.joins_as_another(greeted, &frame) {
-                let (kind, body) = (Kind::Failed, Bytes::from(NOT_ITS_CERTIFICATE));
-                answers.send(Frame { kind, body, ..frame }).await.ok();
-                return Err(invalid(&why));
+            if let Some(reason) = self.join_certificate_mismatch(greeted, &frame) {
+                let (kind, body) = (Kind::Failed, Bytes::from(CERTIFICATE_REJECTED));
+                responses.send(Frame { kind, body, ..frame }).await.ok();
+                return Err(invalid(&reason));
             }
-            let Ok(place) = places.clone().acquire_owned().await else {
+            let Ok(place) = permits.clone().acquire_owned().await else {
                 return Ok(());
             };
-            let (server, answers) = (self.clone(), answers.clone());
+            let (server, responses) = (self.clone(), responses.clone());
             self.peers.environment().spawn("peer call", async move {
-                let answer = server.answer(caller, frame).await;
+                let response = server.dispatch(caller, frame).await;
                 // The caller may have disconnected.
-                answers.send(answer).await.ok();
+                responses.send(response).await.ok();
                 drop(place);
             });
             next = frames::read(&mut read).await?;
@@ -246,10 +255,10 @@ impl Server {
         Ok(())
     }
 
-    async fn answer(&self, caller: NodeId, frame: Frame) -> Frame {
+    async fn dispatch(&self, caller: NodeId, frame: Frame) -> Frame {
         let answered = match frame.kind {
             Kind::Append | Kind::Vote | Kind::PreVote | Kind::TransferLeader => {
-                self.raft.answer(frame.kind, frame.body).await
+                self.raft.handle_call(frame.kind, frame.body).await
             }
             Kind::ReadIndex
             | Kind::Propose
@@ -268,7 +277,7 @@ impl Server {
             | Kind::Front
             | Kind::WhoLeads
             | Kind::Clock
-            | Kind::Whereabouts => self.calls.answer(caller, frame.kind, frame.body).await,
+            | Kind::Whereabouts => self.calls.handle_call(caller, frame.kind, frame.body).await,
             Kind::Hello
             | Kind::Welcome
             | Kind::Refusal
@@ -316,11 +325,11 @@ pub async fn read_hello(stream: &mut Box<dyn Stream>) -> io::Result<Hello> {
 ///
 /// # Errors
 /// Fails on an I/O error.
-pub(super) async fn refuse(stream: &mut Box<dyn Stream>, kind: Kind, why: &str) -> io::Result<()> {
+pub(super) async fn refuse(stream: &mut Box<dyn Stream>, kind: Kind, reason: &str) -> io::Result<()> {
     let refusal = Frame {
         kind,
         id: 0,
-        body: Bytes::from(why.to_owned()),
+        body: Bytes::from(reason.to_owned()),
     };
     frames::write(stream, &refusal).await
 }

@@ -12,7 +12,7 @@ use crate::limits::PEER_CALL_TIMEOUT;
 
 /// The result of querying a peer address.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Answer {
+pub struct AddressBook {
     /// Id of the node that responded.
     pub node: NodeId,
     /// The node's own address and the addresses that other members have announced to it. It is empty if the node's
@@ -24,23 +24,23 @@ pub struct Answer {
 ///
 /// # Errors
 /// Fails if the connection fails or the node rejects the hello.
-pub async fn ask(environment: &Environment, address: &str, hello: &Hello) -> io::Result<Answer> {
+pub async fn query(environment: &Environment, address: &str, hello: &Hello) -> io::Result<AddressBook> {
     let (mut stream, welcome) = super::connect(environment, address, hello).await?;
-    let question = Frame {
+    let request = Frame {
         kind: Kind::Whereabouts,
         id: 1,
         body: bytes::Bytes::new(),
     };
     let call = async {
-        frames::write(&mut stream, &question).await?;
+        frames::write(&mut stream, &request).await?;
         frames::read(&mut stream).await
     };
-    let answer = timeout(environment, PEER_CALL_TIMEOUT, call).await;
-    let known = match answer {
+    let response = timeout(environment, PEER_CALL_TIMEOUT, call).await;
+    let known = match response {
         Ok(Ok(Some(frame))) if frame.kind == Kind::Answer => BTreeMap::from_bytes(&frame.body).ok(),
         _ => None,
     };
-    Ok(Answer {
+    Ok(AddressBook {
         node: welcome.node,
         known: known.unwrap_or_default(),
     })

@@ -36,7 +36,7 @@ pub fn to_record(entry: Entry) -> Record {
 }
 
 /// Returns whether a record contains a state machine entry.
-pub fn is_machines(record: &Record) -> bool {
+pub fn is_machine_entry(record: &Record) -> bool {
     record.kind == KIND_MACHINE
 }
 
@@ -159,9 +159,9 @@ pub fn decode_append(frame: &Bytes) -> Result<AppendEntriesRequest<Types>, Error
     })
 }
 
-pub fn encode_append_answer(answer: &AppendEntriesResponse<Types>) -> Vec<u8> {
+pub fn encode_append_response(response: &AppendEntriesResponse<Types>) -> Vec<u8> {
     let mut out = Vec::new();
-    match answer {
+    match response {
         AppendEntriesResponse::Success => out.push(1),
         AppendEntriesResponse::PartialSuccess(id) => {
             out.push(2);
@@ -176,9 +176,9 @@ pub fn encode_append_answer(answer: &AppendEntriesResponse<Types>) -> Vec<u8> {
     out
 }
 
-pub fn decode_append_answer(bytes: &[u8]) -> Result<AppendEntriesResponse<Types>, Error> {
+pub fn decode_append_response(bytes: &[u8]) -> Result<AppendEntriesResponse<Types>, Error> {
     let mut reader = Reader::new(bytes);
-    let answer = match reader.byte()? {
+    let response = match reader.byte()? {
         1 => AppendEntriesResponse::Success,
         2 => AppendEntriesResponse::PartialSuccess(take_log_id(&mut reader)?),
         3 => AppendEntriesResponse::Conflict,
@@ -186,7 +186,7 @@ pub fn decode_append_answer(bytes: &[u8]) -> Result<AppendEntriesResponse<Types>
         number => return Err(reader.unknown("append response", u64::from(number))),
     };
     reader.end()?;
-    Ok(answer)
+    Ok(response)
 }
 
 pub fn encode_vote(request: &VoteRequest<Types>) -> Vec<u8> {
@@ -205,15 +205,15 @@ pub fn decode_vote(bytes: &[u8]) -> Result<VoteRequest<Types>, Error> {
     Ok(request)
 }
 
-pub fn encode_vote_answer(answer: &VoteResponse<Types>) -> Vec<u8> {
+pub fn encode_vote_response(response: &VoteResponse<Types>) -> Vec<u8> {
     let mut out = Vec::new();
-    put_vote(&answer.vote, &mut out);
-    answer.vote_granted.encode(&mut out);
-    put_log_id(answer.last_log_id.as_ref(), &mut out);
+    put_vote(&response.vote, &mut out);
+    response.vote_granted.encode(&mut out);
+    put_log_id(response.last_log_id.as_ref(), &mut out);
     out
 }
 
-pub fn decode_vote_answer(bytes: &[u8]) -> Result<VoteResponse<Types>, Error> {
+pub fn decode_vote_response(bytes: &[u8]) -> Result<VoteResponse<Types>, Error> {
     let mut reader = Reader::new(bytes);
     let vote = take_vote(&mut reader)?;
     let granted = Codec::decode(&mut reader)?;
@@ -237,7 +237,7 @@ pub struct Probed {
 }
 
 pub fn probed(response: &[u8]) -> Option<Probed> {
-    let VoteResponse { vote, last_log_id, .. } = decode_vote_answer(response).ok()?;
+    let VoteResponse { vote, last_log_id, .. } = decode_vote_response(response).ok()?;
     Some(Probed {
         term: Term(vote.leader_id.term),
         leader: vote.committed.then_some(NodeId(vote.leader_id.voted_for)),
@@ -267,8 +267,8 @@ pub fn decode_transfer(bytes: &[u8]) -> Result<TransferLeaderRequest<Types>, Err
 /// Decodes the bytes as each kind of Raft message. See [`crate::decoders`].
 pub fn decode_as_each(bytes: &Bytes) {
     let _ = decode_append(bytes);
-    let _ = decode_append_answer(bytes);
+    let _ = decode_append_response(bytes);
     let _ = decode_vote(bytes);
-    let _ = decode_vote_answer(bytes);
+    let _ = decode_vote_response(bytes);
     let _ = decode_transfer(bytes);
 }

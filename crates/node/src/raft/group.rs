@@ -21,16 +21,16 @@ use super::queue::Queue;
 use super::state_machine::StateMachine;
 use super::types::{Applied, Payload, StoredMembership, Types, from_index, to_index, to_log_id};
 use crate::limits::{APPEND_ENTRIES_MAX, ELECTION_MS_MAX, ELECTION_MS_MIN, HEARTBEAT_MS, LOG_PURGE_ENTRIES_MIN};
-use crate::measures::Measures;
+use crate::measures::Metrics;
 use crate::peer::Peers;
 use crate::peer::caller::{Caller, Callers};
 use crate::progress::Progress;
-use crate::retained::Retained;
+use crate::retained::ReplayRetention;
 
 pub(super) type Handle = Raft<Types, StateMachine>;
 
 /// The inputs for starting a [`Group`].
-pub struct Parts {
+pub struct GroupParts {
     /// The addresses of the other members.
     pub peers: Peers,
     /// The local log.
@@ -44,13 +44,13 @@ pub struct Parts {
     /// The log record of the membership as of the checkpoint.
     pub members: Option<Record>,
     /// This node's snapshots, and the part of the log that is retained for replay even if Raft purges it.
-    pub retained: Retained,
+    pub retained: ReplayRetention,
     /// Number of entries retained in the log before the newest snapshot.
     pub log_keep_entries: u64,
     /// Whether this node may start elections.
     pub campaigns: bool,
     /// The node's metrics.
-    pub measures: Arc<Measures>,
+    pub measures: Arc<Metrics>,
 }
 
 /// This node's handle to the Raft group.
@@ -58,7 +58,7 @@ pub struct Parts {
 pub struct Group {
     raft: Handle,
     callers: Callers,
-    measures: Arc<Measures>,
+    measures: Arc<Metrics>,
 }
 
 /// An error from a Raft operation.
@@ -132,7 +132,7 @@ impl Group {
     ///
     /// # Errors
     /// Returns a message that describes what could not be loaded.
-    pub async fn start(parts: Parts) -> Result<Group, String> {
+    pub async fn start(parts: GroupParts) -> Result<Group, String> {
         let config = openraft::Config {
             cluster_name: parts.peers.cluster().to_string(),
             heartbeat_interval: HEARTBEAT_MS,
@@ -180,7 +180,7 @@ impl Group {
         &self.raft
     }
 
-    pub(super) fn measures(&self) -> &Measures {
+    pub(super) fn measures(&self) -> &Metrics {
         &self.measures
     }
 
@@ -190,7 +190,7 @@ impl Group {
     }
 
     /// Initializes the group with this node as its only member. Does nothing if the group already exists.
-    pub async fn found(&self, node: NodeId, address: &str) -> Result<(), String> {
+    pub async fn bootstrap(&self, node: NodeId, address: &str) -> Result<(), String> {
         if self.raft.is_initialized().await.map_err(|error| error.to_string())? {
             return Ok(());
         }
@@ -244,19 +244,19 @@ impl Group {
     ///
     /// # Errors
     /// Fails if Raft has stopped.
-    pub async fn propose_in(&self, reign: Term, payload: Bytes) -> Result<Proposal, GroupError> {
+    pub async fn propose_in(&self, term: Term, payload: Bytes) -> Result<Proposal, GroupError> {
         let (responder, completed) = ProgressResponder::complete_only();
         self.raft
             .write(Payload(payload))
             .responder(responder)
-            .with_leader(reign.0)
+            .with_leader(term.0)
             .await
             .map_err(|error| GroupError::Refused(error.to_string()))?;
         Ok(Proposal(completed))
     }
 
     /// Returns the current term if this node believes that it is the leader.
-    pub fn reign(&self) -> Option<Term> {
+    pub fn leader_term(&self) -> Option<Term> {
         self.raft.as_leader().ok().map(|leader| Term(leader.term()))
     }
 
@@ -406,7 +406,7 @@ impl Group {
     }
 
     /// Enters a joint configuration with `voters`, and leaves it to the next leader to finish. See
-    /// [`Group::settle_members`].
+    /// [`Group::finish_joint_change`].
     ///
     /// # Errors
     /// See [`GroupError`].
@@ -457,7 +457,7 @@ impl Group {
     ///
     /// # Errors
     /// See [`GroupError`].
-    pub async fn settle_members(&self) -> Result<(), GroupError> {
+    pub async fn finish_joint_change(&self) -> Result<(), GroupError> {
         let nothing = ChangeMembers::AddVoterIds(BTreeSet::new());
         self.raft
             .change_membership(nothing, false)
@@ -495,7 +495,7 @@ impl Group {
     }
 
     /// Allows this node to start elections.
-    pub fn let_campaign(&self) {
+    pub fn enable_elections(&self) {
         self.raft.runtime_config().elect(true);
     }
 
@@ -611,5 +611,5 @@ pub fn members_of(record: Record) -> Option<Members> {
 
 /// Returns the encoded state machine entry in `record`, if it contains one.
 pub fn entry_of(record: &Record) -> Option<&[u8]> {
-    codec::is_machines(record).then_some(&record.payload)
+    codec::is_machine_entry(record).then_some(&record.payload)
 }

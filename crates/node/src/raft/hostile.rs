@@ -15,7 +15,7 @@ use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, TransferLeader
 
 /// Returns the maximum memory that a decoder may use. An openraft entry takes a few hundred bytes, and at most 1,024
 /// are preallocated.
-fn may_hold(bytes: usize) -> usize {
+fn allocation_limit(bytes: usize) -> usize {
     (512 << 10) + 256 * bytes
 }
 
@@ -59,14 +59,14 @@ fn answers() -> Vec<Vec<u8>> {
         AppendEntriesResponse::Conflict,
         AppendEntriesResponse::HigherVote(vote()),
     ];
-    answers.iter().map(encode_append_answer).collect()
+    answers.iter().map(encode_append_response).collect()
 }
 
 fn votes() -> Vec<Vec<u8>> {
     let id = to_log_id(Index(299), Term(2));
     vec![
         encode_vote(&VoteRequest::new(vote(), id)),
-        encode_vote_answer(&VoteResponse::new(vote(), id, true)),
+        encode_vote_response(&VoteResponse::new(vote(), id, true)),
         encode_transfer(&TransferLeaderRequest::new(vote(), 3, id)),
     ]
 }
@@ -85,7 +85,7 @@ proptest! {
     fn fuzz_append_request_decoder(bytes in hostile(vec![append()])) {
         let bytes = Bytes::from(bytes);
         let (decoded, peak) = peak_bytes(|| decode_append(&bytes));
-        prop_assert!(peak <= may_hold(bytes.len()), "{peak} for {}", bytes.len());
+        prop_assert!(peak <= allocation_limit(bytes.len()), "{peak} for {}", bytes.len());
         if let Ok(request) = decoded {
             let again = Bytes::from(encode_append(request));
             let twice = decode_append(&again).expect("the encoded value decodes");
@@ -95,10 +95,10 @@ proptest! {
 
     #[test]
     fn fuzz_append_response_decoder(bytes in hostile(answers())) {
-        if let Ok(answer) = decode_append_answer(&bytes) {
-            let again = encode_append_answer(&answer);
-            let twice = decode_append_answer(&again).expect("the encoded value decodes");
-            prop_assert_eq!(encode_append_answer(&twice), again);
+        if let Ok(answer) = decode_append_response(&bytes) {
+            let again = encode_append_response(&answer);
+            let twice = decode_append_response(&again).expect("the encoded value decodes");
+            prop_assert_eq!(encode_append_response(&twice), again);
         }
     }
 
@@ -108,9 +108,9 @@ proptest! {
             let again = encode_vote(&request);
             prop_assert_eq!(encode_vote(&decode_vote(&again).expect("read")), again);
         }
-        if let Ok(answer) = decode_vote_answer(&bytes) {
-            let again = encode_vote_answer(&answer);
-            prop_assert_eq!(encode_vote_answer(&decode_vote_answer(&again).expect("read")), again);
+        if let Ok(answer) = decode_vote_response(&bytes) {
+            let again = encode_vote_response(&answer);
+            prop_assert_eq!(encode_vote_response(&decode_vote_response(&again).expect("read")), again);
         }
         if let Ok(request) = decode_transfer(&bytes) {
             let again = encode_transfer(&request);

@@ -14,9 +14,9 @@ use store::log::{Flushed, Log, Vote as StoredVote};
 use super::codec;
 use super::types::{Entry, LogId, Types, Vote, from_log_id, to_index, to_log_id};
 use crate::limits::{APPEND_BYTES_MAX, LOG_STALL_MAX};
-use crate::measures::Measures;
+use crate::measures::Metrics;
 use crate::progress::Progress;
-use crate::retained::Retained;
+use crate::retained::ReplayRetention;
 
 /// An adapter from [`Log`] to openraft's log storage traits.
 #[derive(Clone)]
@@ -25,19 +25,19 @@ pub struct LogStore {
     /// The highest locally durable index. Nothing beyond it is applied.
     flushed: Arc<Progress>,
     /// Decides which entries are retained when Raft purges the log.
-    retained: Retained,
-    measures: Arc<Measures>,
+    retained: ReplayRetention,
+    measures: Arc<Metrics>,
 }
 
 impl LogStore {
     /// Creates the adapter for an open log.
-    pub fn new(log: Log, flushed: Arc<Progress>, retained: Retained, measures: Arc<Measures>) -> LogStore {
+    pub fn new(log: Log, flushed: Arc<Progress>, retained: ReplayRetention, metrics: Arc<Metrics>) -> LogStore {
         flushed.advance(log.flushed().unwrap_or_default());
         LogStore {
             log,
             flushed,
             retained,
-            measures,
+            measures: metrics,
         }
     }
 
@@ -183,13 +183,13 @@ impl RaftLogStorage<Types> for LogStore {
         I::IntoIter: OptionalSend,
     {
         let records: Vec<_> = entries.into_iter().map(codec::to_record).collect();
-        let (flushed, log, measures) = (self.flushed.clone(), self.log.clone(), self.measures.clone());
+        let (flushed, log, metrics) = (self.flushed.clone(), self.log.clone(), self.measures.clone());
         let ends = records.first().zip(records.last());
         let appended = ends.map(|(first, last)| first.index.0..=last.index.0);
         let done = move |result: io::Result<()>| {
             match &result {
                 Ok(()) => {
-                    appended.into_iter().for_each(|entries| measures.appended(entries));
+                    appended.into_iter().for_each(|entries| metrics.appended(entries));
                     // Ask the log for its flushed index, because these records may have been truncated in the meantime.
                     flushed.set(log.flushed().unwrap_or_default());
                 }

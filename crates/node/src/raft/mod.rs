@@ -21,9 +21,9 @@ mod succession;
 
 pub use codec::{Probed, decode_as_each, probed, term_probe};
 pub use group::{
-    Group, GroupError, MemberView, Members, Parts, Proposal, View, entry_of, is_alive, lone_voter_record,
+    Group, GroupError, GroupParts, MemberView, Members, Proposal, View, entry_of, is_alive, lone_voter_record,
     machine_record, members_of, members_record,
 };
-pub use queue::{Batch, Committed, Queue, Responder, What};
+pub use queue::{Batch, Committed, CommittedPayload, Queue, Responder};
 pub use serve::PeerService;
 pub use types::{Applied, Membership, members};

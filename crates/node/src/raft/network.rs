@@ -28,8 +28,8 @@ use super::codec;
 use super::responses::{Appended, InFlight, Responses};
 use super::types::Types;
 use crate::calls::Offer;
-use crate::limits::{CALL_PATIENCE, PEER_CALL_TIMEOUT, PEER_INPUT_BYTES, SNAPSHOT_OFFER_TIME, SNAPSHOT_POLL};
-use crate::measures::PeerMeasures;
+use crate::limits::{CALL_TIMEOUT_FACTOR, PEER_CALL_TIMEOUT, PEER_INPUT_BYTES, SNAPSHOT_OFFER_TIME, SNAPSHOT_POLL};
+use crate::measures::PeerMetrics;
 use crate::peer::Peers;
 use crate::peer::caller::{self, Caller, Callers};
 use crate::peer::frames::{self, Frame, Kind};
@@ -60,7 +60,7 @@ pub struct Network {
     caller: Caller,
     /// Whether entries are pipelined on a dedicated connection.
     pipelined: bool,
-    measures: Arc<PeerMeasures>,
+    measures: Arc<PeerMetrics>,
 }
 
 impl Network {
@@ -79,13 +79,13 @@ impl Network {
 
     async fn call(&self, rpc: RPCTypes, kind: Kind, body: Vec<u8>, limit: Duration) -> Rpc<bytes::Bytes> {
         // openraft's timeouts are in scaled time, so convert them to real time.
-        let limit = self.peers.environment().pace.stretch(limit * CALL_PATIENCE);
-        let answer = self.caller.call(kind, body, limit).await;
-        match &answer {
+        let limit = self.peers.environment().pace.stretch(limit * CALL_TIMEOUT_FACTOR);
+        let response = self.caller.call(kind, body, limit).await;
+        match &response {
             Ok(_) | Err(caller::Error::Failed(_)) => self.measures.reached(self.now()),
             Err(error) => self.measures.failed(self.now(), error),
         }
-        answer.map_err(|error| match error {
+        response.map_err(|error| match error {
             caller::Error::Unreachable(error) => Unreachable::new(&error).into(),
             caller::Error::Lost | caller::Error::Failed(_) => NetworkError::new(&error).into(),
             caller::Error::Slow(timeout) => {
@@ -145,14 +145,14 @@ impl Network {
 
     /// Sends an empty AppendEntries request with `vote`. Returns `vote`, or the higher vote that the peer knows.
     async fn vote_of_peer(&mut self, vote: VoteOf<Types>) -> Rpc<VoteOf<Types>> {
-        let shown = AppendEntriesRequest {
+        let request = AppendEntriesRequest {
             vote,
             prev_log_id: None,
             entries: Vec::new(),
             leader_commit: None,
         };
         match self
-            .append_entries(shown, RPCOption::new(PEER_CALL_TIMEOUT / CALL_PATIENCE))
+            .append_entries(request, RPCOption::new(PEER_CALL_TIMEOUT / CALL_TIMEOUT_FACTOR))
             .await?
         {
             AppendEntriesResponse::HigherVote(higher) => Ok(higher),
@@ -196,7 +196,7 @@ async fn send_appends(
     write.shutdown().await.ok();
 }
 
-fn garbled(error: &CodecError) -> RPCError<Types> {
+fn decode_error(error: &CodecError) -> RPCError<Types> {
     NetworkError::new(error).into()
 }
 
@@ -210,13 +210,13 @@ impl RaftNetworkV2<Types> for Network {
     ) -> Rpc<AppendEntriesResponse<Types>> {
         let heartbeat = rpc.entries.is_empty().then(|| self.now());
         let body = codec::encode_append(rpc);
-        let answer = self
+        let response = self
             .call(RPCTypes::AppendEntries, Kind::Append, body, option.hard_ttl())
             .await?;
         if let Some(sent_at) = heartbeat {
             self.measures.heartbeat.time(self.now() - sent_at);
         }
-        codec::decode_append_answer(&answer).map_err(|error| garbled(&error))
+        codec::decode_append_response(&response).map_err(|error| decode_error(&error))
     }
 
     fn stream_append<'s, S>(&'s mut self, input: S, option: RPCOption) -> BoxFuture<'s, Rpc<BoxStream<'s, Appended>>>
@@ -231,14 +231,14 @@ impl RaftNetworkV2<Types> for Network {
     }
 
     async fn vote(&mut self, rpc: VoteRequest<Types>, option: RPCOption) -> Rpc<VoteResponse<Types>> {
-        let answer = self
+        let response = self
             .call(RPCTypes::Vote, Kind::Vote, codec::encode_vote(&rpc), option.hard_ttl())
             .await?;
-        codec::decode_vote_answer(&answer).map_err(|error| garbled(&error))
+        codec::decode_vote_response(&response).map_err(|error| decode_error(&error))
     }
 
     async fn pre_vote(&mut self, rpc: VoteRequest<Types>, option: RPCOption) -> Rpc<VoteResponse<Types>> {
-        let answer = self
+        let response = self
             .call(
                 RPCTypes::Vote,
                 Kind::PreVote,
@@ -246,7 +246,7 @@ impl RaftNetworkV2<Types> for Network {
                 option.hard_ttl(),
             )
             .await?;
-        codec::decode_vote_answer(&answer).map_err(|error| garbled(&error))
+        codec::decode_vote_response(&response).map_err(|error| decode_error(&error))
     }
 
     /// Offers a snapshot and polls the peer until it has installed one. The peer downloads the snapshot itself and
@@ -262,7 +262,7 @@ impl RaftNetworkV2<Types> for Network {
         let index = snapshot.snapshot.index;
         let offer = Offer {
             index,
-            from: self.peers.here().to_owned(),
+            from: self.peers.own_address().to_owned(),
         };
         let environment = self.peers.environment().clone();
         // Keep offering the same snapshot for a while, even across the peer's restart. If each offer named a newer
@@ -270,19 +270,19 @@ impl RaftNetworkV2<Types> for Network {
         let until = environment.clock.now() + SNAPSHOT_OFFER_TIME;
         futures::pin_mut!(cancel);
         loop {
-            let asked = self
+            let call = self
                 .caller
                 .call(Kind::SnapshotOffer, offer.to_bytes(), PEER_CALL_TIMEOUT);
-            let answer = {
-                futures::pin_mut!(asked);
-                match futures::future::select(asked, &mut cancel).await {
-                    futures::future::Either::Left((answer, _)) => answer,
+            let response = {
+                futures::pin_mut!(call);
+                match futures::future::select(call, &mut cancel).await {
+                    futures::future::Either::Left((response, _)) => response,
                     futures::future::Either::Right((closed, _)) => return Err(closed.into()),
                 }
             };
-            match answer {
-                Ok(answer) => {
-                    let applied = Index::from_bytes(&answer).map_err(|error| NetworkError::new(&error))?;
+            match response {
+                Ok(response) => {
+                    let applied = Index::from_bytes(&response).map_err(|error| NetworkError::new(&error))?;
                     if applied >= index {
                         return Ok(SnapshotResponse::new(self.vote_of_peer(vote).await?));
                     }
@@ -304,11 +304,11 @@ impl RaftNetworkV2<Types> for Network {
         option: RPCOption,
     ) -> Rpc<TransferLeaderResponse<Types>> {
         let body = codec::encode_transfer(&req);
-        let answer = self
+        let response = self
             .call(RPCTypes::TransferLeader, Kind::TransferLeader, body, option.hard_ttl())
             .await?;
         // 1 means accepted. 0 means that the peer's log or vote has advanced.
-        Ok(match answer.first() {
+        Ok(match response.first() {
             Some(1) => Ok(()),
             Some(_) | None => {
                 let expected = req.last_log_id().copied();
@@ -325,7 +325,7 @@ mod tests {
     use openraft::Snapshot;
 
     use super::*;
-    use crate::measures::Measures;
+    use crate::measures::Metrics;
     use crate::peer::frames::Welcome;
 
     const CLUSTER: ClusterId = ClusterId(7);
@@ -351,8 +351,8 @@ mod tests {
                     Offer::from_bytes(&body).expect("an offer").index.to_bytes(),
                 ),
                 Kind::Append => {
-                    let answer = AppendEntriesResponse::HigherVote(vote);
-                    (Kind::Answer, codec::encode_append_answer(&answer))
+                    let response = AppendEntriesResponse::HigherVote(vote);
+                    (Kind::Answer, codec::encode_append_response(&response))
                 }
                 other => panic!("unexpected request: {other:?}"),
             };
@@ -382,7 +382,7 @@ mod tests {
                 spawner.spawn("connection", answer_calls(stream, new));
             }
         });
-        let measures = Arc::new(Measures::new(NodeId(1), environment.clock.clone()));
+        let measures = Arc::new(Metrics::new(NodeId(1), environment.clock.clone()));
         let peers = Peers::new(environment, CLUSTER, "127.0.0.1:1".into(), Arc::default(), measures);
         let mut network = NetworkFactory(Callers::new(peers))
             .new_client(2, &BasicNode::new(address))

@@ -18,7 +18,7 @@ use store::log::Record;
 use super::codec;
 use super::types::{Applied, Entry, Membership, Payload, Types, from_log_id};
 use crate::limits::{APPLY_QUEUE_BYTES_MAX, APPLY_QUEUE_ENTRIES_MAX};
-use crate::measures::Measures;
+use crate::measures::Metrics;
 
 /// Sends the result of one entry to its proposer. Sending consumes the responder and requires the result, so a reply
 /// cannot precede apply.
@@ -26,7 +26,7 @@ pub struct Responder(Option<ApplyResponder<Types>>);
 
 impl Responder {
     /// Returns a responder for an entry that has no local proposer.
-    pub fn nobody() -> Responder {
+    pub fn none() -> Responder {
         Responder(None)
     }
 
@@ -45,13 +45,13 @@ pub struct Committed {
     /// Term of the entry.
     pub term: Term,
     /// The entry's payload.
-    pub what: What,
+    pub what: CommittedPayload,
     /// The channel to the entry's proposer.
     pub responder: Responder,
 }
 
 /// The payload of a committed entry.
-pub enum What {
+pub enum CommittedPayload {
     /// A blank Raft entry.
     Blank,
     /// An encoded state machine entry.
@@ -64,9 +64,9 @@ impl Committed {
     fn of(entry: Entry, responder: Option<ApplyResponder<Types>>) -> Committed {
         let (index, term) = from_log_id(&entry.log_id);
         let what = match entry.payload {
-            EntryPayload::Blank => What::Blank,
-            EntryPayload::Normal(Payload(bytes)) => What::Machine(bytes),
-            EntryPayload::Membership(membership) => What::Members(membership),
+            EntryPayload::Blank => CommittedPayload::Blank,
+            EntryPayload::Normal(Payload(bytes)) => CommittedPayload::Machine(bytes),
+            EntryPayload::Membership(membership) => CommittedPayload::Members(membership),
         };
         Committed {
             index,
@@ -87,15 +87,15 @@ impl Committed {
     /// Returns the skip decision in this entry, if it skips an earlier entry.
     pub fn skip(&self) -> Option<SkipEntry> {
         match &self.what {
-            What::Machine(payload) => machine::skip_in(payload).filter(|skip| skip.entry < self.index),
-            What::Blank | What::Members(_) => None,
+            CommittedPayload::Machine(payload) => machine::skip_in(payload).filter(|skip| skip.entry < self.index),
+            CommittedPayload::Blank | CommittedPayload::Members(_) => None,
         }
     }
 
     fn bytes(&self) -> usize {
         match &self.what {
-            What::Machine(payload) => payload.len(),
-            What::Blank | What::Members(_) => 0,
+            CommittedPayload::Machine(payload) => payload.len(),
+            CommittedPayload::Blank | CommittedPayload::Members(_) => 0,
         }
     }
 }
@@ -132,19 +132,19 @@ struct Shared {
     skips_known: AtomicBool,
     arrived: Notify,
     closed: AtomicBool,
-    measures: Arc<Measures>,
+    measures: Arc<Metrics>,
 }
 
 impl Queue {
     /// Creates an empty queue.
-    pub fn new(measures: Arc<Measures>) -> Queue {
+    pub fn new(metrics: Arc<Metrics>) -> Queue {
         Queue(Arc::new(Shared {
             waiting: Mutex::default(),
             skips: Mutex::default(),
             skips_known: AtomicBool::new(false),
             arrived: Notify::new(),
             closed: AtomicBool::new(false),
-            measures,
+            measures: metrics,
         }))
     }
 
@@ -238,8 +238,8 @@ mod tests {
         Committed {
             index: Index(index),
             term: Term(1),
-            what: What::Blank,
-            responder: Responder::nobody(),
+            what: CommittedPayload::Blank,
+            responder: Responder::none(),
         }
     }
 
@@ -271,7 +271,7 @@ mod tests {
     #[test]
     fn byte_limit_overflows_into_log_range() {
         let entry = |index| Committed {
-            what: What::Machine(vec![0; 1 << 20].into()),
+            what: CommittedPayload::Machine(vec![0; 1 << 20].into()),
             ..blank(index)
         };
         let most = (APPLY_QUEUE_BYTES_MAX >> 20) as u64;

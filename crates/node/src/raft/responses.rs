@@ -17,7 +17,7 @@ use tokio::io::AsyncRead;
 use super::codec;
 use super::types::{LogId, Types};
 use crate::limits::PEER_APPEND_TIMEOUT;
-use crate::measures::PeerMeasures;
+use crate::measures::PeerMetrics;
 use crate::peer::frames::{self, Kind};
 
 /// The outcome of an append, as openraft expects it.
@@ -56,7 +56,7 @@ pub(super) struct Responses<R> {
     oldest: Option<InFlight>,
     ended: bool,
     environment: Environment,
-    measures: Arc<PeerMeasures>,
+    measures: Arc<PeerMetrics>,
 }
 
 impl<R: AsyncRead + Unpin> Responses<R> {
@@ -64,7 +64,7 @@ impl<R: AsyncRead + Unpin> Responses<R> {
         read: R,
         in_flight: mpsc::UnboundedReceiver<InFlight>,
         environment: Environment,
-        measures: Arc<PeerMeasures>,
+        metrics: Arc<PeerMetrics>,
     ) -> Responses<R> {
         Responses {
             read,
@@ -72,7 +72,7 @@ impl<R: AsyncRead + Unpin> Responses<R> {
             oldest: None,
             ended: false,
             environment,
-            measures,
+            measures: metrics,
         }
     }
 
@@ -109,7 +109,7 @@ impl<R: AsyncRead + Unpin> Responses<R> {
     async fn read_response(&mut self) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
         let frame = timeout(&self.environment, PEER_APPEND_TIMEOUT, frames::read(&mut self.read)).await;
         let error = match frame.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
-            Ok(Some(frame)) if frame.kind == Kind::Answer => match codec::decode_append_answer(&frame.body) {
+            Ok(Some(frame)) if frame.kind == Kind::Answer => match codec::decode_append_response(&frame.body) {
                 Ok(response) => return Ok(response),
                 Err(error) => NetworkError::new(&error),
             },
@@ -141,7 +141,7 @@ mod tests {
     use tokio::io::DuplexStream;
 
     use super::*;
-    use crate::measures::Measures;
+    use crate::measures::Metrics;
     use crate::peer::frames::Frame;
     use crate::raft::types::to_log_id;
 
@@ -165,9 +165,9 @@ mod tests {
                 .is_ok()
             );
         }
-        let measures = Measures::new(NodeId(1), environment.clock.clone());
+        let metrics = Metrics::new(NodeId(1), environment.clock.clone());
         let (leader, follower) = tokio::io::duplex(4096);
-        let peer = measures.peers.of(NodeId(2), sent_at);
+        let peer = metrics.peers.of(NodeId(2), sent_at);
         (Responses::new(leader, in_flight, environment, peer), follower)
     }
 
@@ -175,7 +175,7 @@ mod tests {
         let frame = Frame {
             kind: Kind::Answer,
             id: 0,
-            body: codec::encode_append_answer(&AppendEntriesResponse::PartialSuccess(id(index))).into(),
+            body: codec::encode_append_response(&AppendEntriesResponse::PartialSuccess(id(index))).into(),
         };
         frames::write(follower, &frame).await.expect("the pipe is open");
     }

@@ -20,7 +20,7 @@ use environment::{BoxFuture, Environment, with_current};
 use futures::FutureExt;
 use openraft::{AsyncRuntime, OptionalSend};
 
-use crate::limits::CALL_PATIENCE;
+use crate::limits::CALL_TIMEOUT_FACTOR;
 use channels::{Mpsc, Mutex, Oneshot};
 use instant::Instant;
 use watch::Watch;
@@ -50,9 +50,9 @@ impl fmt::Display for Elapsed {
 }
 
 /// A handle that resolves to the output of a spawned task.
-pub struct Joined<T>(oneshot::Receiver<T>);
+pub struct TaskHandle<T>(oneshot::Receiver<T>);
 
-impl<T> Future for Joined<T> {
+impl<T> Future for TaskHandle<T> {
     type Output = Result<T, TaskLost>;
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
         self.0.poll_unpin(context).map_err(|_| TaskLost)
@@ -60,12 +60,12 @@ impl<T> Future for Joined<T> {
 }
 
 /// A future with a timeout. The future is polled before the timeout is checked.
-pub struct Limited<F> {
+pub struct WithTimeout<F> {
     future: Pin<Box<F>>,
     limit: BoxFuture<'static, ()>,
 }
 
-impl<F: Future> Future for Limited<F> {
+impl<F: Future> Future for WithTimeout<F> {
     type Output = Result<F::Output, Elapsed>;
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
         if let Poll::Ready(output) = self.future.as_mut().poll(context) {
@@ -76,9 +76,9 @@ impl<F: Future> Future for Limited<F> {
 }
 
 /// A random number generator that uses the current environment's source of randomness.
-pub struct Dice;
+pub struct EnvironmentRng;
 
-impl rand::TryRng for Dice {
+impl rand::TryRng for EnvironmentRng {
     type Error = Infallible;
 
     fn try_next_u32(&mut self) -> Result<u32, Infallible> {
@@ -116,14 +116,14 @@ fn sleep_until(environment: &Environment, deadline: Instant) -> BoxFuture<'stati
 
 impl AsyncRuntime for Runtime {
     type JoinError = TaskLost;
-    type JoinHandle<T: OptionalSend + 'static> = Joined<T>;
+    type JoinHandle<T: OptionalSend + 'static> = TaskHandle<T>;
     type Sleep = BoxFuture<'static, ()>;
     type Instant = Instant;
     type TimeoutError = Elapsed;
-    type Timeout<R, T: Future<Output = R> + OptionalSend> = Limited<T>;
-    type ThreadLocalRng = Dice;
+    type Timeout<R, T: Future<Output = R> + OptionalSend> = WithTimeout<T>;
+    type ThreadLocalRng = EnvironmentRng;
 
-    fn spawn<T>(future: T) -> Joined<T::Output>
+    fn spawn<T>(future: T) -> TaskHandle<T::Output>
     where
         T: Future + OptionalSend + 'static,
         T::Output: OptionalSend + 'static,
@@ -135,7 +135,7 @@ impl AsyncRuntime for Runtime {
                 done.send(future.await).ok();
             });
         });
-        Joined(joined)
+        TaskHandle(joined)
     }
 
     fn sleep(duration: Duration) -> Self::Sleep {
@@ -149,16 +149,16 @@ impl AsyncRuntime for Runtime {
         with_current(|environment| sleep_until(environment, deadline))
     }
 
-    fn timeout<R, F: Future<Output = R> + OptionalSend>(duration: Duration, future: F) -> Limited<F> {
-        Limited {
+    fn timeout<R, F: Future<Output = R> + OptionalSend>(duration: Duration, future: F) -> WithTimeout<F> {
+        WithTimeout {
             future: Box::pin(future),
             // openraft uses this timeout only for calls to other members.
-            limit: Self::sleep(duration * CALL_PATIENCE),
+            limit: Self::sleep(duration * CALL_TIMEOUT_FACTOR),
         }
     }
 
-    fn timeout_at<R, F: Future<Output = R> + OptionalSend>(deadline: Instant, future: F) -> Limited<F> {
-        Limited {
+    fn timeout_at<R, F: Future<Output = R> + OptionalSend>(deadline: Instant, future: F) -> WithTimeout<F> {
+        WithTimeout {
             future: Box::pin(future),
             limit: Self::sleep_until(deadline),
         }
@@ -169,8 +169,8 @@ impl AsyncRuntime for Runtime {
         true
     }
 
-    fn thread_rng() -> Dice {
-        Dice
+    fn thread_rng() -> EnvironmentRng {
+        EnvironmentRng
     }
 
     type Mpsc = Mpsc;

@@ -16,9 +16,9 @@ use super::codec;
 use super::group::Group;
 use super::succession::Succession;
 use super::types::{Entry, Payload, Types};
-use crate::condition::Condition;
+use crate::condition::Lifecycle;
 use crate::peer::frames::{self, Frame, Kind};
-use crate::room::{Purpose, Room};
+use crate::room::{DiskSpace, Purpose};
 
 /// Maximum number of append requests per stream that are queued for the local log.
 const APPENDS_WAITING: usize = 64;
@@ -29,31 +29,31 @@ const DISK_FULL: &str = "the disk is full: entries are rejected until space is a
 #[derive(Clone)]
 pub struct PeerService {
     group: Group,
-    condition: Condition,
-    room: Room,
+    lifecycle: Lifecycle,
+    disk_space: DiskSpace,
     succession: Succession,
 }
 
 impl PeerService {
     /// Creates the handler for `group`.
-    pub fn new(group: Group, condition: Condition, room: Room) -> PeerService {
+    pub fn new(group: Group, condition: Lifecycle, room: DiskSpace) -> PeerService {
         let succession = Succession::new(group.clone(), condition.clone());
         PeerService {
             group,
-            condition,
-            room,
+            lifecycle: condition,
+            disk_space: room,
             succession,
         }
     }
 
     /// Handles the end of a connection that `member` had opened.
-    pub fn lost(&self, member: NodeId, environment: &Environment) {
-        self.succession.lost(member, environment);
+    pub fn connection_closed(&self, member: NodeId, environment: &Environment) {
+        self.succession.connection_closed(member, environment);
     }
 
     /// Fails if this node has lost entries that it had acknowledged. It must not vote until it has them again.
     fn may_vote(&self) -> Result<(), String> {
-        match self.condition.votes_from() {
+        match self.lifecycle.votes_from() {
             None => Ok(()),
             Some(from) => Err(format!(
                 "this node was rebuilt and cannot vote until its log contains entry {from}"
@@ -65,24 +65,24 @@ impl PeerService {
     ///
     /// # Errors
     /// Returns a message for the caller. The call had no effect.
-    pub async fn answer(&self, kind: Kind, body: Bytes) -> Result<Vec<u8>, String> {
+    pub async fn handle_call(&self, kind: Kind, body: Bytes) -> Result<Vec<u8>, String> {
         let raft = self.group.handle();
         let text = |error: &dyn std::fmt::Display| error.to_string();
         match kind {
             Kind::Append => {
                 let request = codec::decode_append(&body).map_err(|error| text(&error))?;
-                if !has_room(&self.room, &request) {
+                if !has_disk_space(&self.disk_space, &request) {
                     return Err(DISK_FULL.to_owned());
                 }
                 let answer = raft.append_entries(request).await.map_err(|error| text(&error))?;
-                Ok(codec::encode_append_answer(&answer))
+                Ok(codec::encode_append_response(&answer))
             }
             Kind::Vote | Kind::PreVote => {
                 let request = codec::decode_vote(&body).map_err(|error| text(&error))?;
                 // A term probe is not an election. It is not counted, and a node that may not vote also responds to it.
                 if kind == Kind::PreVote && request.vote.leader_id.term == 0 {
                     let response = raft.pre_vote(request).await.map_err(|error| text(&error))?;
-                    return Ok(codec::encode_vote_answer(&response));
+                    return Ok(codec::encode_vote_response(&response));
                 }
                 self.may_vote()?;
                 let measures = &self.group.measures().raft;
@@ -92,7 +92,7 @@ impl PeerService {
                 };
                 let answer = answer.map_err(|error| text(&error))?;
                 counted[usize::from(answer.vote_granted)].increment();
-                Ok(codec::encode_vote_answer(&answer))
+                Ok(codec::encode_vote_response(&answer))
             }
             Kind::TransferLeader => {
                 self.may_vote()?;
@@ -147,15 +147,15 @@ impl PeerService {
             let next = waiting.recv().await?;
             Some((next, waiting))
         });
-        let mut answers = std::pin::pin!(self.group.handle().stream_append(waiting));
-        let incoming = take_in(first, read, requests, &self.room);
+        let mut responses = std::pin::pin!(self.group.handle().stream_append(waiting));
+        let incoming = receive_appends(first, read, requests, &self.disk_space);
         let outgoing = async {
             let mut out = BytesMut::new();
-            while let Some(answer) = answers.next().await {
-                let answer = answer.map_err(io::Error::other)?;
-                let body = match answer {
-                    Ok(matched) => codec::encode_append_answer(&AppendEntriesResponse::PartialSuccess(matched)),
-                    refused @ Err(_) => codec::encode_append_answer(&refused.into()),
+            while let Some(response) = responses.next().await {
+                let response = response.map_err(io::Error::other)?;
+                let body = match response {
+                    Ok(matched) => codec::encode_append_response(&AppendEntriesResponse::PartialSuccess(matched)),
+                    refused @ Err(_) => codec::encode_append_response(&refused.into()),
                 };
                 frames::put(
                     &Frame {
@@ -182,24 +182,24 @@ impl PeerService {
 }
 
 /// Returns whether this node has enough disk space for an append request. Heartbeats are always accepted.
-fn has_room(room: &Room, request: &AppendEntriesRequest<Types>) -> bool {
+fn has_disk_space(disk_space: &DiskSpace, request: &AppendEntriesRequest<Types>) -> bool {
     let is_relief = |entry: &Entry| match &entry.payload {
-        EntryPayload::Normal(Payload(payload)) => Purpose::in_log(payload) == Purpose::Relief,
+        EntryPayload::Normal(Payload(payload)) => Purpose::in_log(payload) == Purpose::MayUseReserve,
         // Without these entries, there would be no leader to free disk space.
         EntryPayload::Blank | EntryPayload::Membership(_) => true,
     };
     request.entries.is_empty()
-        || room.holds(|| match request.entries.iter().all(is_relief) {
-            true => Purpose::Relief,
-            false => Purpose::Work,
+        || disk_space.can_replicate(|| match request.entries.iter().all(is_relief) {
+            true => Purpose::MayUseReserve,
+            false => Purpose::Normal,
         })
 }
 
-async fn take_in(
+async fn receive_appends(
     first: Frame,
     mut read: impl AsyncRead + Unpin,
     requests: mpsc::Sender<AppendEntriesRequest<Types>>,
-    room: &Room,
+    disk_space: &DiskSpace,
 ) -> io::Result<()> {
     let mut frame = first;
     loop {
@@ -211,7 +211,7 @@ async fn take_in(
         }
         let request = codec::decode_append(&frame.body)
             .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error.to_string()))?;
-        if !has_room(room, &request) {
+        if !has_disk_space(disk_space, &request) {
             return Err(io::Error::new(io::ErrorKind::StorageFull, DISK_FULL));
         }
         if requests.send(request).await.is_err() {

@@ -20,7 +20,7 @@ use super::group::stored_membership;
 use super::queue::Queue;
 use super::types::{LogId, StoredMembership, Types, to_log_id};
 use crate::checkpoint::MembersRow;
-use crate::snapshots::Keeper;
+use crate::snapshots::SnapshotStore;
 
 /// openraft's end of the apply queue.
 pub struct StateMachine {
@@ -28,12 +28,17 @@ pub struct StateMachine {
     /// The last entry in the checkpoint. openraft starts to apply after it.
     applied: Option<LogId>,
     membership: StoredMembership,
-    keeper: Keeper,
+    keeper: SnapshotStore,
 }
 
 impl StateMachine {
     /// Creates a state machine that resumes after `applied`.
-    pub fn new(queue: Queue, applied: Option<LogId>, membership: StoredMembership, keeper: Keeper) -> StateMachine {
+    pub fn new(
+        queue: Queue,
+        applied: Option<LogId>,
+        membership: StoredMembership,
+        keeper: SnapshotStore,
+    ) -> StateMachine {
         StateMachine {
             queue,
             applied,

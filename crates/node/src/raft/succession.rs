@@ -8,7 +8,7 @@ use environment::Environment;
 use machine::NodeId;
 
 use super::group::Group;
-use crate::condition::Condition;
+use crate::condition::Lifecycle;
 use crate::limits::{ELECTION_MS_MAX, SUCCESSION_ATTEMPTS, SUCCESSION_SPREAD_MS};
 
 /// Starts an election early when the leader's process has exited.
@@ -20,35 +20,35 @@ use crate::limits::{ELECTION_MS_MAX, SUCCESSION_ATTEMPTS, SUCCESSION_SPREAD_MS};
 #[derive(Clone)]
 pub(super) struct Succession {
     group: Group,
-    condition: Condition,
+    lifecycle: Lifecycle,
     /// Whether an attempt is in progress. The leader's connections to a node all close together, and only one attempt
     /// should start.
     begun: Arc<AtomicBool>,
 }
 
 impl Succession {
-    pub(super) fn new(group: Group, condition: Condition) -> Succession {
+    pub(super) fn new(group: Group, condition: Lifecycle) -> Succession {
         let begun = Arc::default();
         Succession {
             group,
-            condition,
+            lifecycle: condition,
             begun,
         }
     }
 
     /// Handles the end of a connection that `member` had opened.
-    pub(super) fn lost(&self, member: NodeId, environment: &Environment) {
+    pub(super) fn connection_closed(&self, member: NodeId, environment: &Environment) {
         if self.group.leader() != Some(member) || self.begun.swap(true, Ordering::Relaxed) {
             return;
         }
         let (succession, seeking) = (self.clone(), environment.clone());
         environment.spawn("succession", async move {
-            succession.seek(member, &seeking).await;
+            succession.campaign(member, &seeking).await;
             succession.begun.store(false, Ordering::Relaxed);
         });
     }
 
-    async fn seek(&self, gone: NodeId, environment: &Environment) {
+    async fn campaign(&self, gone: NodeId, environment: &Environment) {
         let lease = Duration::from_millis(ELECTION_MS_MAX);
         environment.sleep(environment.pace.stretch(lease)).await;
         for _ in 0..SUCCESSION_ATTEMPTS {
@@ -56,7 +56,7 @@ impl Succession {
             let pause = Duration::from_millis(environment.chance.next_u64() % SUCCESSION_SPREAD_MS);
             environment.sleep(environment.pace.stretch(pause)).await;
             // A rebuilt node must not vote yet, not even for itself.
-            if self.group.leader() != Some(gone) || self.condition.votes_from().is_some() {
+            if self.group.leader() != Some(gone) || self.lifecycle.votes_from().is_some() {
                 return;
             }
             self.group.elect_if_missed().await;

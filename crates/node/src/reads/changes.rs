@@ -2,16 +2,16 @@
 
 use machine::codec::Codec;
 use machine::{
-    ChangePage, ChangesFrom, Event, Index, Offset, ReadError, RowChange, TableChange, WantedChanges, feed_of,
+    ChangePage, ChangesFrom, ChangesRequest, Event, Index, Offset, ReadError, RowChange, TableChange, feed_of,
 };
 
 use super::Reader;
 
 impl Reader {
     /// Reads changes, starting at an entry index or an event offset.
-    pub(super) fn changes(&self, wanted: &WantedChanges) -> Result<ChangePage, ReadError> {
+    pub(super) fn changes(&self, wanted: &ChangesRequest) -> Result<ChangePage, ReadError> {
         let (application, table) = (&wanted.application, &wanted.table);
-        let catalog = self.held.read().machine.catalog().clone();
+        let catalog = self.shared.read().machine.catalog().clone();
         let Some(feed) = catalog.feed(application, table) else {
             return Err(ReadError::FeedOff { table: table.clone() });
         };
@@ -25,11 +25,11 @@ impl Reader {
             ChangesFrom::Offset(offset) => offset,
             ChangesFrom::End => Offset(u64::MAX),
             ChangesFrom::Entry(index) if index < since => return Err(gone(table)),
-            ChangesFrom::Entry(index) => self.first_of(&stream, table, index)?,
+            ChangesFrom::Entry(index) => self.first_offset_of(&stream, table, index)?,
         };
         let page = match self.streams.read(&stream, from, wanted.bytes_max) {
             Err(store::streams::Error::Trimmed { .. }) => return Err(gone(table)),
-            page => self.of_stream(&stream, page)?,
+            page => self.map_stream_result(&stream, page)?,
         };
         let Some(page) = page else {
             return Ok(ChangePage {
@@ -60,13 +60,13 @@ impl Reader {
 
     /// Returns the offset of the first event whose entry is at or after `index`. It uses a binary search, because
     /// events are in entry order.
-    fn first_of(&self, stream: &str, table: &str, index: Index) -> Result<Offset, ReadError> {
-        let extent = self.of_stream(stream, self.streams.read(stream, Offset(u64::MAX), 1))?;
+    fn first_offset_of(&self, stream: &str, table: &str, index: Index) -> Result<Offset, ReadError> {
+        let extent = self.map_stream_result(stream, self.streams.read(stream, Offset(u64::MAX), 1))?;
         let Some(extent) = extent else {
             return Ok(Offset(0));
         };
         let entry = |offset: u64| -> Result<Option<Index>, ReadError> {
-            let page = self.of_stream(stream, self.streams.read(stream, Offset(offset), 1))?;
+            let page = self.map_stream_result(stream, self.streams.read(stream, Offset(offset), 1))?;
             let event = page.and_then(|page| page.events.into_iter().next());
             event.map(|event| Ok(read(&event.value)?.index)).transpose()
         };

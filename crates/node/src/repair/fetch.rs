@@ -13,10 +13,10 @@ use tracing::info;
 
 use super::bundle::{Bundle, INCOMING};
 use crate::limits::{
-    DISK_START_BYTES_MIN, PEER_CALL_TIMEOUT, SNAPSHOT_MAKE_TIMEOUT, SNAPSHOT_PIECE_BYTES, SNAPSHOT_PIECE_TIMEOUT,
+    DISK_START_BYTES_MIN, PEER_CALL_TIMEOUT, SNAPSHOT_CHUNK_BYTES, SNAPSHOT_CHUNK_TIMEOUT, SNAPSHOT_MAKE_TIMEOUT,
 };
 use crate::peer::frames::{self, Frame, Hello, Kind};
-use crate::snapshots::Piece;
+use crate::snapshots::ChunkRequest;
 
 /// A connection to a node from which a snapshot can be downloaded.
 pub struct Source {
@@ -65,10 +65,10 @@ impl Source {
             frames::read(stream).await
         };
         let answered = timeout(&environment, limit, exchange).await;
-        let answer = answered
+        let response = answered
             .map_err(|_| format!("{} did not respond within {} s", self.address, limit.as_secs()))?
             .map_err(|error| format!("{}: {error}", self.address))?;
-        match answer {
+        match response {
             Some(frame) if frame.kind == Kind::Answer => Ok(frame.body),
             Some(frame) => Err(format!("{}: {}", self.address, String::from_utf8_lossy(&frame.body))),
             None => Err(format!("{} closed the connection", self.address)),
@@ -80,17 +80,17 @@ impl Source {
     /// # Errors
     /// Fails if the call fails, most often because the node is not the leader.
     pub async fn front(&mut self) -> Result<Front, String> {
-        let answer = self.call(Kind::Front, Vec::new(), PEER_CALL_TIMEOUT).await?;
-        Front::from_bytes(&answer).map_err(|error| format!("{}: {error}", self.address))
+        let response = self.call(Kind::Front, Vec::new(), PEER_CALL_TIMEOUT).await?;
+        Front::from_bytes(&response).map_err(|error| format!("{}: {error}", self.address))
     }
 
     /// Returns the peer address of the leader that the other node knows.
     ///
     /// # Errors
     /// Fails if the call fails, most often because the node knows no leader.
-    pub async fn who_leads(&mut self) -> Result<String, String> {
-        let answer = self.call(Kind::WhoLeads, Vec::new(), PEER_CALL_TIMEOUT).await?;
-        String::from_bytes(&answer).map_err(|error| format!("{}: {error}", self.address))
+    pub async fn leader_address(&mut self) -> Result<String, String> {
+        let response = self.call(Kind::WhoLeads, Vec::new(), PEER_CALL_TIMEOUT).await?;
+        String::from_bytes(&response).map_err(|error| format!("{}: {error}", self.address))
     }
 
     /// Downloads a snapshot at index `at_least` or later into the incoming directory of `data`, with the segments that
@@ -111,10 +111,10 @@ impl Source {
     async fn fetch(&mut self, data: &Path, at_least: Index) -> Result<Header, String> {
         let environment = self.environment.clone();
         let disk = &*environment.disk;
-        let answer = self
+        let response = self
             .call(Kind::SnapshotHeader, at_least.to_bytes(), SNAPSHOT_MAKE_TIMEOUT)
             .await?;
-        let header = Header::from_bytes(&answer).map_err(|error| format!("{}: {error}", self.address))?;
+        let header = Header::from_bytes(&response).map_err(|error| format!("{}: {error}", self.address))?;
         if header.index < at_least {
             return Err(format!(
                 "{} has reached only entry {}, but entry {at_least} is needed",
@@ -168,19 +168,19 @@ impl Source {
         let bytes_max = segment.map_or(u64::MAX, |segment| segment.bytes);
         let mut from = 0;
         while from < bytes_max {
-            let piece = Piece {
+            let chunk = ChunkRequest {
                 index,
                 segment: of.clone(),
                 from,
             };
             let bytes = self
-                .call(Kind::SnapshotRead, piece.to_bytes(), SNAPSHOT_PIECE_TIMEOUT)
+                .call(Kind::SnapshotRead, chunk.to_bytes(), SNAPSHOT_CHUNK_TIMEOUT)
                 .await?;
             if bytes.is_empty() {
                 break;
             }
             let wanted = usize::try_from(bytes_max - from).unwrap_or(usize::MAX).min(bytes.len());
-            check_room(&*disk, path)?;
+            check_disk_space(&*disk, path)?;
             file.write_all_at(&bytes[..wanted], from).map_err(text)?;
             from += wanted as u64;
         }
@@ -189,10 +189,10 @@ impl Source {
 }
 
 /// Fails if another chunk would leave too little disk space for the running node's own writes.
-fn check_room(disk: &dyn Disk, path: &Path) -> Result<(), String> {
+fn check_disk_space(disk: &dyn Disk, path: &Path) -> Result<(), String> {
     let directory = path.parent().unwrap_or(path);
     match disk.free_bytes(directory) {
-        Ok(free) if free < DISK_START_BYTES_MIN + SNAPSHOT_PIECE_BYTES as u64 => Err(format!(
+        Ok(free) if free < DISK_START_BYTES_MIN + SNAPSHOT_CHUNK_BYTES as u64 => Err(format!(
             "{}: only {free} bytes are free on the disk, which is not enough for a snapshot",
             path.display()
         )),
@@ -205,7 +205,7 @@ fn check_room(disk: &dyn Disk, path: &Path) -> Result<(), String> {
 ///
 /// # Errors
 /// Fails on an I/O error.
-pub fn settle(disk: &dyn Disk, data: &Path) -> Result<(), String> {
+pub fn sync_incoming(disk: &dyn Disk, data: &Path) -> Result<(), String> {
     let incoming = data.join(INCOMING);
     let synced = durable::sync_tree(disk, &incoming).and_then(|()| disk.sync_dir(data));
     synced.map_err(|error| format!("{}: {error}", incoming.display()))

@@ -14,13 +14,13 @@ use store::streams;
 use tracing::info;
 
 use super::bundle::{Bundle, INCOMING};
-use crate::checkpoint::own_rows;
-use crate::condition::{Condition, rebuild_remedy};
+use crate::checkpoint::node_rows;
+use crate::condition::{Lifecycle, rebuild_remedy};
 use crate::limits::INSTALL_BATCH_BYTES;
 
 /// The handling of the existing log when a snapshot is installed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum LogFate {
+pub enum LogHandling {
     /// Keep the entries after the snapshot, if they continue from it.
     Keep,
     /// Discard the whole log, which cannot be trusted. The vote is for the current leader, so that the node votes for
@@ -32,11 +32,11 @@ pub enum LogFate {
 pub type OpenBackend = dyn Fn(&std::path::Path) -> Result<Arc<dyn Backend>, StateError> + Send + Sync;
 
 /// The dependencies of a snapshot installation.
-pub struct Site<'a> {
+pub struct RepairContext<'a> {
     /// Clock, tasks and I/O.
     pub environment: &'a Environment,
     /// Access to the node's local metadata.
-    pub condition: &'a Condition,
+    pub lifecycle: &'a Lifecycle,
     /// The cluster and node that own the directory.
     pub identity: Identity,
     /// Storage options for the log.
@@ -45,13 +45,13 @@ pub struct Site<'a> {
     pub backend: &'a OpenBackend,
 }
 
-impl Site<'_> {
+impl RepairContext<'_> {
     /// Opens the log.
     ///
     /// # Errors
     /// Returns an error message, which includes advice for the operator if the log is corrupt.
     pub fn open_log(&self) -> Result<log::Opened, String> {
-        let data = self.condition.data();
+        let data = self.lifecycle.data();
         let opened = Log::open(self.environment, &data.join("log"), self.identity, self.log);
         opened.map_err(|error| match error {
             log::Error::Damaged { .. }
@@ -71,23 +71,23 @@ impl Site<'_> {
 ///
 /// # Errors
 /// Returns a message that describes the failure. A failure does not make the existing data any less reliable.
-pub async fn install(site: &Site<'_>, bundle: &Bundle, fate: LogFate) -> Result<Header, String> {
-    let (disk, data) = (&*site.environment.disk, site.condition.data());
+pub async fn install(context: &RepairContext<'_>, bundle: &Bundle, handling: LogHandling) -> Result<Header, String> {
+    let (disk, data) = (&*context.environment.disk, context.lifecycle.data());
     let reader = Reader::open(disk, &bundle.snapshot).map_err(|error| error.to_string())?;
     let header = reader.header().clone();
-    if header.cluster != site.identity.cluster {
+    if header.cluster != context.identity.cluster {
         return Err(format!(
             "the snapshot belongs to cluster {:016x}, but this node belongs to cluster {:016x}",
-            header.cluster.0, site.identity.cluster.0
+            header.cluster.0, context.identity.cluster.0
         ));
     }
     if header.group != GroupId::FIRST {
         return Err(format!("the snapshot belongs to unknown group {}", header.group));
     }
-    if let LogFate::Keep = fate {
+    if let LogHandling::Keep = handling {
         // Check before changing anything. An older snapshot would leave a gap before entries that this node has
         // acknowledged.
-        let purged = purged(site).await?;
+        let purged = purged(context).await?;
         if header.index < purged {
             return Err(format!(
                 "the snapshot is at entry {}, but the log starts after entry {purged}",
@@ -95,16 +95,16 @@ pub async fn install(site: &Site<'_>, bundle: &Bundle, fate: LogFate) -> Result<
             ));
         }
     }
-    let before = site.condition.notes().generation;
+    let before = context.lifecycle.notes().generation;
     let generation = before + 1;
-    let level = load_state(site, reader, generation)?;
+    let level = load_state(context, reader, generation)?;
     // Record the level first, so that an older binary does not mistake the new state for corruption.
     identity::raise(disk, data, level).map_err(|error| error.to_string())?;
-    let snapshots = Snapshots::open(site.environment.disk.clone(), &data.join("snapshots"));
+    let snapshots = Snapshots::open(context.environment.disk.clone(), &data.join("snapshots"));
     let snapshots = snapshots.map_err(|error| error.to_string())?;
-    place_streams(site, &snapshots, bundle, &header)?;
-    continue_log(site, header.index, header.term, fate).await?;
-    site.condition.note(|notes| {
+    place_streams(context, &snapshots, bundle, &header)?;
+    continue_log(context, header.index, header.term, handling).await?;
+    context.lifecycle.update_notes(|notes| {
         notes.generation = generation;
         notes.repair = None;
     })?;
@@ -114,21 +114,21 @@ pub async fn install(site: &Site<'_>, bundle: &Bundle, fate: LogFate) -> Result<
         adopted.map_err(|error| error.to_string())?;
     }
     // The old files are no longer needed. If they cannot be deleted, they only waste disk space.
-    disk.remove_dir_all(&site.condition.state_directory(before)).ok();
+    disk.remove_dir_all(&context.lifecycle.state_directory(before)).ok();
     disk.remove_dir_all(&data.join(INCOMING)).ok();
     info!(index = %header.index, "installed a snapshot");
     Ok(header)
 }
 
 /// Writes the snapshot's rows to a new state generation, and returns the snapshot's level.
-fn load_state(site: &Site<'_>, reader: Reader, generation: u64) -> Result<Level, String> {
-    let disk = &*site.environment.disk;
-    let directory = site.condition.state_directory(generation);
+fn load_state(context: &RepairContext<'_>, reader: Reader, generation: u64) -> Result<Level, String> {
+    let disk = &*context.environment.disk;
+    let directory = context.lifecycle.state_directory(generation);
     if disk.exists(&directory).map_err(|error| error.to_string())? {
         disk.remove_dir_all(&directory).map_err(|error| error.to_string())?;
     }
     let members = reader.header().members.clone();
-    let backend = (site.backend)(&directory).map_err(|error| error.to_string())?;
+    let backend = (context.backend)(&directory).map_err(|error| error.to_string())?;
     let mut batch: Vec<(TableId, Bytes, Option<Row>)> = Vec::new();
     let (mut bytes, mut level) = (0, Level(1));
     let sums = reader
@@ -145,17 +145,22 @@ fn load_state(site: &Site<'_>, reader: Reader, generation: u64) -> Result<Level,
                 .map_err(store::snapshot::Error::from)
         })
         .map_err(|error| error.to_string())?;
-    batch.extend(own_rows(&members, &sums));
+    batch.extend(node_rows(&members, &sums));
     backend.write(batch).map_err(|error| error.to_string())?;
     Ok(level)
 }
 
 /// Replaces the streams with those of the snapshot, keeping the segments that are already in place.
-fn place_streams(site: &Site<'_>, snapshots: &Snapshots, bundle: &Bundle, header: &Header) -> Result<(), String> {
+fn place_streams(
+    context: &RepairContext<'_>,
+    snapshots: &Snapshots,
+    bundle: &Bundle,
+    header: &Header,
+) -> Result<(), String> {
     // This node's own snapshot was made after the segments that it lists were synced.
     let (own, _) = snapshots.newest().map_err(|error| error.to_string())?;
     let synced = own.map(|own| own.streams).unwrap_or_default();
-    let (disk, directory) = (&*site.environment.disk, site.condition.data().join("streams"));
+    let (disk, directory) = (&*context.environment.disk, context.lifecycle.data().join("streams"));
     streams::place(disk, &directory, &header.streams, &bundle.streams, &synced).map_err(|error| error.to_string())
 }
 
@@ -163,20 +168,26 @@ fn place_streams(site: &Site<'_>, snapshots: &Snapshots, bundle: &Bundle, header
 ///
 /// # Errors
 /// Fails if the log cannot be read.
-pub async fn purged(site: &Site<'_>) -> Result<Index, String> {
-    let opened = site.open_log()?;
+pub async fn purged(context: &RepairContext<'_>) -> Result<Index, String> {
+    let opened = context.open_log()?;
     let purged = opened.log.purged().map(|(index, _)| index).unwrap_or_default();
     opened.log.shutdown().await;
     Ok(purged)
 }
 
 /// Adjusts the log so that it continues after the snapshot.
-async fn continue_log(site: &Site<'_>, index: Index, term: Term, fate: LogFate) -> Result<(), String> {
-    if let LogFate::Discard(_) = fate {
-        let directory = site.condition.data().join("log");
-        log::discard_records(&*site.environment.disk, &directory, site.identity).map_err(|error| error.to_string())?;
+async fn continue_log(
+    context: &RepairContext<'_>,
+    index: Index,
+    term: Term,
+    handling: LogHandling,
+) -> Result<(), String> {
+    if let LogHandling::Discard(_) = handling {
+        let directory = context.lifecycle.data().join("log");
+        log::discard_records(&*context.environment.disk, &directory, context.identity)
+            .map_err(|error| error.to_string())?;
     }
-    let log = site.open_log()?.log;
+    let log = context.open_log()?.log;
     if log.term_at(index) != Some(term) {
         // Either the log is shorter than the snapshot, or its entries from that index on were never committed. Earlier
         // entries were acknowledged, so they are removed only by the purge, which records that the snapshot covers
@@ -186,7 +197,7 @@ async fn continue_log(site: &Site<'_>, index: Index, term: Term, fate: LogFate) 
         }
         wait_for(|done| log.purge_through(index, term, done)).await?;
     }
-    if let LogFate::Discard(vote) = fate
+    if let LogHandling::Discard(vote) = handling
         && log.read_vote().is_none_or(|known| known.term < vote.term)
     {
         log.save_vote(vote).map_err(|error| error.to_string())?;
@@ -199,9 +210,9 @@ async fn continue_log(site: &Site<'_>, index: Index, term: Term, fate: LogFate) 
 ///
 /// # Errors
 /// Fails on an I/O error, or if the log has stopped.
-pub async fn wait_for(ask: impl FnOnce(log::Flushed)) -> Result<(), String> {
+pub async fn wait_for(submit: impl FnOnce(log::Flushed)) -> Result<(), String> {
     let (done, waiting) = oneshot::channel();
-    ask(Box::new(move |result| drop(done.send(result))));
+    submit(Box::new(move |result| drop(done.send(result))));
     match waiting.await {
         Ok(result) => result.map_err(|error| error.to_string()),
         Err(_) => Err("the log has stopped".to_owned()),

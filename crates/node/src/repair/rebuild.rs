@@ -9,24 +9,24 @@ use store::streams;
 use tracing::{info, warn};
 
 use super::bundle::{Bundle, INCOMING};
-use super::fetch::{Front, Source, settle};
-use super::install::{LogFate, Site, install, purged};
+use super::fetch::{Front, Source, sync_incoming};
+use super::install::{LogHandling, RepairContext, install, purged};
 use crate::limits::REBUILD_RETRY;
 use crate::peer::frames::Hello;
-use crate::snapshots::Keeper;
+use crate::snapshots::SnapshotStore;
 
 /// Rebuilds the state and the streams, and also the log if `all` is set. Uses this node's own snapshot and log if they
 /// are sufficient. Otherwise, retries the other members until one of them provides a snapshot. This call blocks.
 ///
 /// # Errors
 /// Fails if no other member is known, on an I/O error, or if the log must be kept but cannot be read.
-pub async fn rebuild(site: &Site<'_>, hello: &Hello, reason: &str, all: bool) -> Result<(), String> {
+pub async fn rebuild(context: &RepairContext<'_>, hello: &Hello, reason: &str, all: bool) -> Result<(), String> {
     warn!(reason, "rebuilding this node's data");
-    if !all && from_own(site).await? {
+    if !all && from_local_data(context).await? {
         return Ok(());
     }
-    let mut peers = site.condition.notes().peers;
-    peers.remove(&site.identity.node);
+    let mut peers = context.lifecycle.notes().peers;
+    peers.remove(&context.identity.node);
     if peers.is_empty() {
         return Err(format!(
             "this node's data is damaged ({reason}), its own snapshot and log are not sufficient to rebuild it, \
@@ -34,32 +34,33 @@ pub async fn rebuild(site: &Site<'_>, hello: &Hello, reason: &str, all: bool) ->
                  DIRECTORY --data NEW)"
         ));
     }
-    let mut told = String::new();
+    let mut logged = String::new();
     loop {
         // A retained log must continue from the snapshot. A snapshot from before the start of the log would leave a
         // gap.
-        let kept = match all {
-            false => Some(purged(site).await?),
+        let log_purged_to = match all {
+            false => Some(purged(context).await?),
             true => None,
         };
-        let why = match from_peers(site, hello, &peers, kept).await {
+        let why = match from_peers(context, hello, &peers, log_purged_to).await {
             Ok(()) => return Ok(()),
             Err(why) => why,
         };
-        if why != told {
+        if why != logged {
             warn!(why, "no other member can provide a snapshot yet; retrying");
-            told = why;
+            logged = why;
         }
-        site.environment.sleep(REBUILD_RETRY).await;
+        context.environment.sleep(REBUILD_RETRY).await;
     }
 }
 
 /// Rebuilds from the newest local snapshot and the log after it, or from the complete log. Returns false if neither is
 /// possible.
-async fn from_own(site: &Site<'_>) -> Result<bool, String> {
-    let (disk, data) = (&site.environment.disk, site.condition.data());
-    let purged = purged(site).await?;
-    let keeper = Keeper::open(disk.clone(), data, site.identity.cluster).map_err(|error| error.to_string())?;
+async fn from_local_data(context: &RepairContext<'_>) -> Result<bool, String> {
+    let (disk, data) = (&context.environment.disk, context.lifecycle.data());
+    let purged = purged(context).await?;
+    let keeper =
+        SnapshotStore::open(disk.clone(), data, context.identity.cluster).map_err(|error| error.to_string())?;
     if let Some(header) = keeper.newest().filter(|header| header.index >= purged) {
         let sound = keeper.directory().check(header.index);
         let missing = streams::missing(&**disk, &data.join("streams"), &header.streams);
@@ -70,7 +71,7 @@ async fn from_own(site: &Site<'_>) -> Result<bool, String> {
                     snapshot: keeper.directory().path(header.index),
                     streams: data.join(INCOMING),
                 };
-                install(site, &bundle, LogFate::Keep).await?;
+                install(context, &bundle, LogHandling::Keep).await?;
                 return Ok(true);
             }
             // An I/O error does not mean that the files are corrupt.
@@ -93,48 +94,48 @@ async fn from_own(site: &Site<'_>) -> Result<bool, String> {
     if disk.exists(&streams).map_err(text)? {
         disk.remove_dir_all(&streams).map_err(text)?;
     }
-    let before = site.condition.notes().generation;
-    let fresh = site.condition.state_directory(before + 1);
+    let before = context.lifecycle.notes().generation;
+    let fresh = context.lifecycle.state_directory(before + 1);
     if disk.exists(&fresh).map_err(text)? {
         disk.remove_dir_all(&fresh).map_err(text)?;
     }
     // A partly installed state must not reappear after the local metadata refers to its directory.
     disk.sync_dir(data).map_err(text)?;
-    site.condition.note(|notes| {
+    context.lifecycle.update_notes(|notes| {
         notes.generation = before + 1;
         notes.repair = None;
     })?;
-    disk.remove_dir_all(&site.condition.state_directory(before)).ok();
+    disk.remove_dir_all(&context.lifecycle.state_directory(before)).ok();
     Ok(true)
 }
 
 /// Rebuilds from another member's snapshot. If a purge index is given, the log after that index is kept. Otherwise the
 /// log is discarded.
 async fn from_peers(
-    site: &Site<'_>,
+    context: &RepairContext<'_>,
     hello: &Hello,
     peers: &BTreeMap<NodeId, String>,
-    kept: Option<Index>,
+    log_purged_to: Option<Index>,
 ) -> Result<(), String> {
-    let (fate, at_least) = match kept {
-        Some(purged) => (LogFate::Keep, purged.max(Index(1))),
+    let (handling, at_least) = match log_purged_to {
+        Some(purged) => (LogHandling::Keep, purged.max(Index(1))),
         None => {
-            let front = front(site, hello, peers).await?;
+            let front = front(context, hello, peers).await?;
             // This node may have acknowledged any entry up to the leader's last. It must not vote until it has those
             // entries again.
-            let from = site.condition.votes_from().unwrap_or_default().max(front.last);
-            site.condition.note(|notes| notes.votes_from = Some(from))?;
+            let from = context.lifecycle.votes_from().unwrap_or_default().max(front.last);
+            context.lifecycle.update_notes(|notes| notes.votes_from = Some(from))?;
             let vote = Vote {
                 term: front.term,
                 node: Some(front.leader),
                 committed: true,
             };
-            (LogFate::Discard(vote), Index(1))
+            (LogHandling::Discard(vote), Index(1))
         }
     };
     let mut why = Vec::new();
     for address in peers.values() {
-        match from_peer(site, hello, address, fate, at_least).await {
+        match from_peer(context, hello, address, handling, at_least).await {
             Ok(()) => return Ok(()),
             Err(error) => why.push(error),
         }
@@ -143,35 +144,35 @@ async fn from_peers(
 }
 
 async fn from_peer(
-    site: &Site<'_>,
+    context: &RepairContext<'_>,
     hello: &Hello,
     address: &str,
-    fate: LogFate,
+    handling: LogHandling,
     at_least: Index,
 ) -> Result<(), String> {
-    let mut source = Source::connect(site.environment, address, hello).await?;
-    source.bundle(site.condition.data(), at_least).await?;
-    settle(&*site.environment.disk, site.condition.data())?;
-    let bundle = Bundle::at(&site.condition.data().join(INCOMING));
-    install(site, &bundle, fate).await.map(drop)
+    let mut source = Source::connect(context.environment, address, hello).await?;
+    source.bundle(context.lifecycle.data(), at_least).await?;
+    sync_incoming(&*context.environment.disk, context.lifecycle.data())?;
+    let bundle = Bundle::at(&context.lifecycle.data().join(INCOMING));
+    install(context, &bundle, handling).await.map(drop)
 }
 
 /// Returns the end of the leader's log. Follows the peers' leader hints, because the leader may have joined after this
 /// node last saved the members' addresses.
-async fn front(site: &Site<'_>, hello: &Hello, peers: &BTreeMap<NodeId, String>) -> Result<Front, String> {
+async fn front(context: &RepairContext<'_>, hello: &Hello, peers: &BTreeMap<NodeId, String>) -> Result<Front, String> {
     let mut addresses: Vec<String> = peers.values().cloned().collect();
     let mut why = Vec::new();
     let mut at = 0;
     while let Some(address) = addresses.get(at).cloned() {
         at += 1;
-        let asked = async {
-            let mut source = Source::connect(site.environment, &address, hello).await?;
+        let attempt = async {
+            let mut source = Source::connect(context.environment, &address, hello).await?;
             match source.front().await {
                 Ok(front) => Ok(Ok(front)),
-                Err(error) => Ok(Err((error, source.who_leads().await))),
+                Err(error) => Ok(Err((error, source.leader_address().await))),
             }
         };
-        match asked.await {
+        match attempt.await {
             Ok(Ok(front)) => return Ok(front),
             Ok(Err((error, leader))) => {
                 why.push(error);

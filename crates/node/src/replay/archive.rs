@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use environment::{Disk, Environment, FileLock};
 use host::Registry;
-use machine::{ClusterId, Index, NodeId, Row, Standing, TableId};
+use machine::{CheckpointMeta, ClusterId, Index, NodeId, Row, TableId};
 use store::format::{Copied, Repair, copied, identity};
 use store::limits::LOG_SEGMENT_BYTES_MIN;
 use store::log::{Identity, Log, LogOptions};
@@ -14,9 +14,9 @@ use store::state::{self, Backend, MemoryBackend, State};
 
 use super::player::Skips;
 use super::proof::Witnesses;
-use super::untouched::Untouched;
+use super::untouched::OverlayDisk;
 use super::{Error, Proof, Replay, Source, Witness};
-use crate::condition::Condition;
+use crate::condition::Lifecycle;
 use crate::limits::{APPEND_BYTES_MAX, REPLAY_COPY_BYTES, REPLAY_LOAD_ROWS};
 use crate::raft::Committed;
 use crate::repair::OpenBackend;
@@ -56,7 +56,7 @@ impl Archive {
     ) -> Result<Archive, Error> {
         let real = environment.disk.clone();
         let mut environment = environment.clone();
-        environment.disk = Arc::new(Untouched::new(real.clone()));
+        environment.disk = Arc::new(OverlayDisk::new(real.clone()));
         let copied = copied::read(&*environment.disk, data).map_err(|error| Error::from(error).of(Source::Copy))?;
         let source = match copied {
             Some(_) => Source::Copy,
@@ -65,8 +65,8 @@ impl Archive {
         let opened = Archive::open_as(&environment, data, copied, source);
         let mut archive = opened.map_err(|error| error.of(source))?;
         if let Some(checkpoint) = checkpoint {
-            let (condition, _) = Condition::read(environment.disk.clone(), data)?;
-            archive.witnesses.standing = standing(&*real, &condition, checkpoint, &mut archive.warnings)?;
+            let (lifecycle, _) = Lifecycle::read(environment.disk.clone(), data)?;
+            archive.witnesses.checkpoint = read_checkpoint(&*real, &lifecycle, checkpoint, &mut archive.warnings)?;
         }
         archive.check_end()?;
         Ok(archive)
@@ -76,7 +76,7 @@ impl Archive {
     /// means that the log has lost entries.
     fn check_end(&self) -> Result<(), Error> {
         let last = self.log.last().map(|(last, _)| last).unwrap_or_default();
-        let applied = self.witnesses.standing.as_ref().map(|standing| standing.applied);
+        let applied = self.witnesses.checkpoint.as_ref().map(|standing| standing.applied);
         match applied.filter(|applied| *applied > last) {
             None => Ok(()),
             Some(applied) => Err(Error::damaged(format!(
@@ -94,7 +94,7 @@ impl Archive {
         source: Source,
     ) -> Result<Archive, Error> {
         let disk = environment.disk.clone();
-        let identity = whose(&*disk, data, copied.as_ref())?;
+        let identity = read_identity(&*disk, data, copied.as_ref())?;
         let copied = copied.unwrap_or_default();
         let lock = disk.lock(&data.join("lock")).map_err(|error| match error.kind() {
             std::io::ErrorKind::WouldBlock => Error::InUse(data.to_owned()),
@@ -116,8 +116,8 @@ impl Archive {
             files,
             witnesses: Witnesses {
                 snapshots,
-                standing: None,
-                said: copied.said.iter().map(|said| (said.index, said.digest)).collect(),
+                checkpoint: None,
+                reported: copied.digests.iter().map(|said| (said.index, said.digest)).collect(),
             },
             copied: copied.last,
             source,
@@ -139,7 +139,7 @@ impl Archive {
     /// Returns the last index at which the copied node reported its digest, if it is after `applied`.
     #[must_use]
     pub fn said_behind(&self, applied: Index) -> Option<Index> {
-        let mut said = self.witnesses.said.keys().rev();
+        let mut said = self.witnesses.reported.keys().rev();
         said.next().filter(|said| **said > applied).copied()
     }
 
@@ -167,7 +167,7 @@ impl Archive {
     pub fn committed(&self) -> Index {
         let last = self.log.last().map(|(last, _)| last).unwrap_or_default();
         let noted = self.log.read_committed().map(|(index, _)| index);
-        let applied = self.witnesses.standing.as_ref().map(|standing| standing.applied);
+        let applied = self.witnesses.checkpoint.as_ref().map(|standing| standing.applied);
         let snapshot = self.witnesses.snapshots.keys().next_back().copied();
         let known = [noted, applied, snapshot, Some(self.copied)]
             .into_iter()
@@ -181,10 +181,10 @@ impl Archive {
         let purged = self.log.purged().map(|(purged, _)| purged).unwrap_or_default();
         let nothing = (purged == Index(0)).then_some(Index(0));
         let last = self.committed();
-        let goes_on = |index: &&Index| **index >= purged && **index <= last;
+        let is_usable = |index: &&Index| **index >= purged && **index <= last;
         nothing
             .into_iter()
-            .chain(self.witnesses.snapshots.keys().filter(goes_on).copied())
+            .chain(self.witnesses.snapshots.keys().filter(is_usable).copied())
             .collect()
     }
 
@@ -260,8 +260,8 @@ impl Archive {
     pub fn witnesses(&self) -> usize {
         let Witnesses {
             snapshots,
-            standing,
-            said,
+            checkpoint: standing,
+            reported: said,
         } = &self.witnesses;
         snapshots.len() + usize::from(standing.is_some()) + said.len()
     }
@@ -270,8 +270,8 @@ impl Archive {
 impl Replay {
     /// Verifies that the loaded state matches the digest in the snapshot's header.
     fn prove_start(&self, snapshot: &Path) -> Result<(), Error> {
-        let says_otherwise = |proof: &Proof| proof.witness == Witness::Snapshot && !proof.is_equal();
-        match self.proofs_here().into_iter().find(says_otherwise) {
+        let is_mismatch = |proof: &Proof| proof.witness == Witness::Snapshot && !proof.is_equal();
+        match self.proofs_here().into_iter().find(is_mismatch) {
             Some(proof) => Err(Error::damaged(format!(
                 "the state in the snapshot {} does not match the digest in its header ({} and {})",
                 snapshot.display(),
@@ -315,7 +315,7 @@ pub fn start(
 }
 
 /// Returns the cluster and node that a data directory or a copy belongs to.
-fn whose(disk: &(dyn Disk + 'static), data: &Path, copied: Option<&Copied>) -> Result<Identity, Error> {
+fn read_identity(disk: &(dyn Disk + 'static), data: &Path, copied: Option<&Copied>) -> Result<Identity, Error> {
     if let Some(copied) = copied {
         return Ok(Identity {
             cluster: copied.cluster,
@@ -350,20 +350,20 @@ fn headers(
 }
 
 /// Reads the applied index, digest and stream offsets of the node's last checkpoint.
-fn standing(
+fn read_checkpoint(
     real: &dyn Disk,
-    condition: &Condition,
+    lifecycle: &Lifecycle,
     checkpoint: &Checkpointed<'_>,
     warnings: &mut Vec<String>,
-) -> Result<Option<Standing>, Error> {
-    let notes = condition.notes();
+) -> Result<Option<CheckpointMeta>, Error> {
+    let notes = lifecycle.notes();
     if let Some(Repair::Rebuild { reason } | Repair::RebuildAll { reason }) = notes.repair {
         warnings.push(format!(
             "ignoring the node's checkpoint: it was marked for a rebuild ({reason})"
         ));
         return Ok(None);
     }
-    let directory = condition.state_directory(notes.generation);
+    let directory = lifecycle.state_directory(notes.generation);
     let text = |error: std::io::Error| Error::Unreadable(format!("{}: {error}", directory.display()));
     if !real.exists(&directory).map_err(text)? {
         return Ok(None);
@@ -375,7 +375,7 @@ fn standing(
         state::Error::Damaged { detail, .. } | state::Error::Store { detail, .. } => detail,
         state::Error::Format(error) => error.to_string(),
     });
-    let read = read.and_then(|backend| Standing::of(&*backend.view()).map_err(|error| error.to_string()));
+    let read = read.and_then(|backend| CheckpointMeta::of(&*backend.view()).map_err(|error| error.to_string()));
     // The checkpoint is only one of several references, so the log can be replayed without it.
     Ok(read.unwrap_or_else(|error| {
         let at = directory.display();

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 use environment::{Disk, Environment, File};
 use machine::{ClusterId, Index, NodeId};
-use store::format::Said;
+use store::format::ReportedDigest;
 use store::format::copied::{self, Copied};
 use store::log::{Identity, Log, LogOptions, read_page};
 use store::snapshot::{Reader, Snapshots};
@@ -82,11 +82,11 @@ impl SnapshotCopy {
     ///
     /// # Errors
     /// See [`Error`].
-    pub fn put(&mut self, piece: &[u8]) -> Result<(), Error> {
+    pub fn put(&mut self, chunk: &[u8]) -> Result<(), Error> {
         if let Some(file) = &self.file {
-            file.write_all_at(piece, self.bytes).map_err(failed(&self.directory))?;
+            file.write_all_at(chunk, self.bytes).map_err(failed(&self.directory))?;
         }
-        self.bytes += piece.len() as u64;
+        self.bytes += chunk.len() as u64;
         Ok(())
     }
 
@@ -170,7 +170,7 @@ impl LogCopy {
     ///
     /// # Errors
     /// See [`Error`].
-    pub async fn end(self, last: Index, said: Vec<Said>) -> Result<(), Error> {
+    pub async fn end(self, last: Index, reported: Vec<ReportedDigest>) -> Result<(), Error> {
         // If the log ends at its purge point, it has no entry whose term could be recorded.
         if let Some((_, term)) = self.log.last().filter(|(index, _)| *index == last) {
             let noted = self.log.save_committed(Some((last, term)));
@@ -181,7 +181,7 @@ impl LogCopy {
             cluster: self.identity.cluster,
             node: self.identity.node,
             last,
-            said,
+            digests: reported,
         };
         copied::write(&*self.environment.disk, &self.directory, &copied).map_err(Error::unreadable)
     }

@@ -6,15 +6,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 use host::{Judge, Registry};
 use machine::{
-    ApplicationVersion, Applications, ChangeId, Contract, EVENT_VERSION_FIRST, End, Index, Miscast, Outcome, Schedule,
-    Stop, Trial, bring_down,
+    ApplicationVersion, Applications, ChangeId, Contract, EVENT_VERSION_FIRST, Index, Outcome, Schedule, Stop,
+    TransformError, Trial, TrialResult, apply_downcasts,
 };
 
 use super::tables::{RowDiffers, RowRead};
 use super::{EmittedEvent, Error, EventsDiffer, OutcomesDiffer};
 
 /// Evaluates the differences for one candidate version.
-pub(super) struct Judging {
+pub(super) struct DifferenceChecker {
     judge: Judge,
     /// Runs downcasts.
     converter: host::Host,
@@ -22,10 +22,14 @@ pub(super) struct Judging {
     transform: Option<ApplicationVersion>,
 }
 
-impl Judging {
+impl DifferenceChecker {
     /// Creates a checker for a version with `contract`. `transform` is the version that runs the contract's programs.
-    pub(super) fn of(registry: &Registry, contract: &Contract, transform: Option<&ApplicationVersion>) -> Judging {
-        Judging {
+    pub(super) fn of(
+        registry: &Registry,
+        contract: &Contract,
+        transform: Option<&ApplicationVersion>,
+    ) -> DifferenceChecker {
+        DifferenceChecker {
             judge: Judge::new(registry),
             converter: registry.host(),
             contract: contract.clone(),
@@ -34,8 +38,8 @@ impl Judging {
     }
 
     /// Returns whether a differing outcome is acceptable.
-    pub(super) fn approves_answer(&mut self, differs: &OutcomesDiffer) -> Result<bool, Error> {
-        let end = |outcome: &Outcome| End {
+    pub(super) fn approves_outcome(&mut self, differs: &OutcomesDiffer) -> Result<bool, Error> {
+        let end = |outcome: &Outcome| TrialResult {
             outcome: outcome.clone(),
             ..applied()
         };
@@ -51,11 +55,11 @@ impl Judging {
     pub(super) fn approves_events(&mut self, differs: &EventsDiffer, commands: &BTreeSet<&str>) -> Result<bool, Error> {
         let version = self.contract.events.version_of(&differs.stream);
         for to in (EVENT_VERSION_FIRST..=version).rev() {
-            let Some(brought) = self.brought_down(differs, (version, to))? else {
+            let Some(downcast) = self.downcast_events(differs, (version, to))? else {
                 continue;
             };
             for command in commands {
-                let both = (emitted(&differs.real), emitted(&brought));
+                let both = (emitted(&differs.real), emitted(&downcast));
                 if self.approves(differs.index, command, both)? {
                     return Ok(true);
                 }
@@ -73,7 +77,7 @@ impl Judging {
                 RowRead::Failed(_) => return None,
             };
             let rows = BTreeMap::from([((table.to_owned(), row.key.clone()), document)]);
-            Some(End { rows, ..applied() })
+            Some(TrialResult { rows, ..applied() })
         };
         match (end(&row.real), end(&row.other)) {
             (Some(real), Some(other)) => self.approves(index, "", (real, other)),
@@ -81,7 +85,12 @@ impl Judging {
         }
     }
 
-    fn approves(&mut self, index: Index, command: &str, (real, new): (End, End)) -> Result<bool, Error> {
+    fn approves(
+        &mut self,
+        index: Index,
+        command: &str,
+        (real, new): (TrialResult, TrialResult),
+    ) -> Result<bool, Error> {
         let trial = Trial {
             change: ChangeId(0),
             index,
@@ -98,7 +107,7 @@ impl Judging {
     }
 
     /// Returns the candidate's events downcast to version `to`, or `None` if no downcast succeeds.
-    fn brought_down(
+    fn downcast_events(
         &mut self,
         differs: &EventsDiffer,
         (from, to): (u16, u16),
@@ -110,10 +119,10 @@ impl Judging {
             return Ok(casts.is_empty().then_some(events));
         };
         for event in &mut events {
-            match bring_down(transform, &casts, &event.value, &mut self.converter) {
+            match apply_downcasts(transform, &casts, &event.value, &mut self.converter) {
                 Ok(value) => event.value = value,
-                Err(Miscast::Failed(_)) => return Ok(None),
-                Err(Miscast::Stop(stop)) => return Err(stopped(differs.index, &stop)),
+                Err(TransformError::Failed(_)) => return Ok(None),
+                Err(TransformError::Stop(stop)) => return Err(stopped(differs.index, &stop)),
             }
         }
         self.converter.end_entry();
@@ -121,8 +130,8 @@ impl Judging {
     }
 }
 
-fn applied() -> End {
-    End {
+fn applied() -> TrialResult {
+    TrialResult {
         outcome: Outcome::Applied(Bytes::new()),
         events: Vec::new(),
         rows: BTreeMap::new(),
@@ -130,9 +139,9 @@ fn applied() -> End {
     }
 }
 
-fn emitted(events: &[EmittedEvent]) -> End {
+fn emitted(events: &[EmittedEvent]) -> TrialResult {
     let seen = |event: &EmittedEvent| (event.stream.clone(), event.key.clone(), event.value.clone());
-    End {
+    TrialResult {
         events: events.iter().map(seen).collect(),
         ..applied()
     }

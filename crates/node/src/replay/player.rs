@@ -138,7 +138,7 @@ impl Player {
     /// it would be refused.
     pub fn force(&mut self, candidate: &Candidate) -> Result<Vec<Decision>, Error> {
         let has_programs = candidate.contract.programs().next().is_some();
-        if has_programs && self.machine.catalog().in_force(TRANSFORM).is_none() {
+        if has_programs && self.machine.catalog().active_version(TRANSFORM).is_none() {
             self.force(&Candidate {
                 manifest: transform::manifest(),
                 contract: Contract::default(),

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use machine::{Index, NodeId, Standing, StateDigest};
+use machine::{CheckpointMeta, Index, NodeId, StateDigest};
 use store::snapshot::Header;
 
 /// All sources of production digests, except the reports in the log.
@@ -12,9 +12,9 @@ pub(super) struct Witnesses {
     /// The headers of snapshots.
     pub snapshots: BTreeMap<Index, Header>,
     /// The metadata of the node's last checkpoint.
-    pub standing: Option<Standing>,
+    pub checkpoint: Option<CheckpointMeta>,
     /// The digests that the node reported when it was copied.
-    pub said: BTreeMap<Index, StateDigest>,
+    pub reported: BTreeMap<Index, StateDigest>,
 }
 
 /// The source of a production digest.

@@ -15,7 +15,7 @@ use machine::{
 use store::format::{self, Format, RECORDING};
 use store::state::{Backend, MemoryBackend, State, Write};
 
-use super::judging::Judging;
+use super::judging::DifferenceChecker;
 use super::player::Player;
 use super::tables::{TableCompared, compare_tables};
 use super::what_if::{differing_events, emitted};
@@ -93,19 +93,19 @@ const RECORDING_1: Format = Format { number: 1, ..RECORDING };
 /// The contents of a file of format 2.
 struct WithCallers {
     recording: Recording,
-    callers: Vec<Called>,
+    callers: Vec<RecordedCaller>,
 }
 record!(WithCallers { recording, callers });
 
 /// The caller of one recorded command.
-struct Called {
+struct RecordedCaller {
     /// Zero-based position of the entry in the recording.
     entry: u64,
     /// Zero-based position of the command in the entry.
     place: u64,
     caller: Caller,
 }
-record!(Called { entry, place, caller });
+record!(RecordedCaller { entry, place, caller });
 
 impl Recording {
     /// Starts a recording at the replay's current index.
@@ -156,7 +156,7 @@ impl Recording {
             has_ours |= ours;
             // Recordings do not include sessions.
             let request = request.map(|request| Request { claim: None, ..request });
-            entry.requests.push(request.unwrap_or_else(nothing));
+            entry.requests.push(request.unwrap_or_else(placeholder_request));
             entry.outcomes.push(outcome.clone());
         }
         if has_ours {
@@ -209,12 +209,12 @@ impl Recording {
         Ok(bytes)
     }
 
-    fn callers(&self) -> Vec<Called> {
+    fn callers(&self) -> Vec<RecordedCaller> {
         let entries = (0..).zip(&self.entries);
         let requests = entries.flat_map(|(entry, recorded)| (0..).zip(&recorded.requests).map(move |it| (entry, it)));
         let called = requests.filter_map(|(entry, (place, request))| {
             let caller = Caller::clone(request.caller.as_ref()?);
-            Some(Called { entry, place, caller })
+            Some(RecordedCaller { entry, place, caller })
         });
         called.collect()
     }
@@ -247,7 +247,7 @@ impl Recording {
         };
         let recording = match is_first {
             true => Recording::from_bytes(body),
-            false => WithCallers::from_bytes(body).map(WithCallers::put_together),
+            false => WithCallers::from_bytes(body).map(WithCallers::into_recording),
         };
         let recording = recording.map_err(|error: CodecError| RECORDING.unreadable(path, error.to_string()))?;
         match recording.check() {
@@ -258,9 +258,9 @@ impl Recording {
 }
 
 impl WithCallers {
-    fn put_together(self) -> Recording {
+    fn into_recording(self) -> Recording {
         let mut recording = self.recording;
-        for Called { entry, place, caller } in self.callers {
+        for RecordedCaller { entry, place, caller } in self.callers {
             let at = |number: u64| usize::try_from(number).unwrap_or(usize::MAX);
             let entry = recording.entries.get_mut(at(entry));
             if let Some(request) = entry.and_then(|entry| entry.requests.get_mut(at(place))) {
@@ -316,7 +316,7 @@ fn never_ran(outcome: &Outcome) -> bool {
 
 /// Returns a placeholder for a command that is not recorded. Positions must be preserved, because a command's position
 /// seeds its random numbers.
-fn nothing() -> Request {
+fn placeholder_request() -> Request {
     Request {
         caller: None,
         claim: None,
@@ -330,7 +330,7 @@ fn nothing() -> Request {
 fn of_application(replay: &Replay, name: &str) -> Result<(BTreeMap<String, TableId>, Version), Error> {
     let index = replay.applied();
     let application = replay.catalog().applications.get(name);
-    let in_force = application.and_then(|it| Some((it.tables.clone(), it.in_force?)));
+    let in_force = application.and_then(|it| Some((it.tables.clone(), it.active?)));
     in_force.ok_or_else(|| {
         Error::Unreadable(format!(
             "no version of {name:?} is active at entry {index}: a recording must start after the application was \
@@ -361,7 +361,7 @@ fn rows_of(replay: &Replay, tables: &BTreeMap<String, TableId>) -> Result<Vec<Re
 pub struct Trial<'a> {
     recording: &'a Recording,
     player: Player,
-    judging: Judging,
+    judging: DifferenceChecker,
     next: usize,
 }
 
@@ -395,7 +395,7 @@ impl<'a> Trial<'a> {
         }
         recording.check_shapes(manifest).map_err(refused)?;
         let application = Application {
-            in_force: None,
+            active: None,
             versions: BTreeMap::new(),
             tables: recording.tables.clone(),
             reversible: None,
@@ -417,8 +417,8 @@ impl<'a> Trial<'a> {
         let mut unrestricted = candidate.clone();
         unrestricted.contract.internal.clear();
         player.force(&unrestricted)?;
-        let transform = player.machine.catalog().in_force(TRANSFORM);
-        let judging = Judging::of(registry, &candidate.contract, transform);
+        let transform = player.machine.catalog().active_version(TRANSFORM);
+        let judging = DifferenceChecker::of(registry, &candidate.contract, transform);
         Ok(Trial {
             recording,
             player,
@@ -466,7 +466,7 @@ impl<'a> Trial<'a> {
                     real: real.clone(),
                     other: reply.outcome.clone(),
                 };
-                if !self.judging.approves_answer(&differs)? {
+                if !self.judging.approves_outcome(&differs)? {
                     tried.outcomes.push(differs);
                 }
             }
@@ -546,7 +546,7 @@ mod tests {
         RecordedEntry {
             index: Index(index),
             time: TimeMs(1),
-            requests: vec![nothing()],
+            requests: vec![placeholder_request()],
             outcomes: vec![Outcome::SessionExpired; outcomes],
             events: Vec::new(),
         }

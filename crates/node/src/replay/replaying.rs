@@ -16,7 +16,7 @@ use super::proof::Witnesses;
 use super::{Candidate, Error, Proof, RuleChange, Source, Witness, rules};
 use crate::checkpoint::members_of;
 use crate::limits::APPEND_BYTES_MAX;
-use crate::raft::{Committed, What};
+use crate::raft::{Committed, CommittedPayload};
 
 /// A state machine that replays a log.
 pub struct Replay {
@@ -32,7 +32,7 @@ pub struct Replay {
     marks: BTreeMap<Index, StateDigest>,
     witnesses: Witnesses,
     /// Versions that became active but have not handled a command yet.
-    awaited: BTreeMap<String, Version>,
+    newly_active: BTreeMap<String, Version>,
     /// Removed applications whose rows are partly purged.
     purging: BTreeSet<String>,
     /// The application whose version is forced, and whose upgrades are therefore ignored.
@@ -101,7 +101,7 @@ impl Replay {
             records: VecDeque::new(),
             marks: BTreeMap::new(),
             witnesses,
-            awaited: BTreeMap::new(),
+            newly_active: BTreeMap::new(),
             purging: BTreeSet::new(),
             pinned: None,
         }
@@ -160,12 +160,12 @@ impl Replay {
             proofs: Vec::new(),
         };
         match committed.what {
-            What::Blank => self.player.machine.apply_blank(index),
-            What::Members(membership) => {
+            CommittedPayload::Blank => self.player.machine.apply_blank(index),
+            CommittedPayload::Members(membership) => {
                 let (voters, learners) = members_of(&membership);
                 self.player.machine.apply_members(index, voters, learners);
             }
-            What::Machine(payload) => {
+            CommittedPayload::Machine(payload) => {
                 step.payload = payload;
                 self.apply_payload(&mut step)?;
             }
@@ -194,12 +194,12 @@ impl Replay {
 
     fn apply_payload(&mut self, step: &mut Step) -> Result<(), Error> {
         let index = step.index;
-        let control = match RequestView::is_of(&step.payload) {
+        let control = match RequestView::is_request_entry(&step.payload) {
             true => None,
             // If the entry cannot be decoded, the state machine reports the reason.
             false => Entry::from_bytes(&step.payload).ok(),
         };
-        let instead = control.as_ref().and_then(|entry| self.left_out(entry));
+        let instead = control.as_ref().and_then(|entry| self.substitute(entry));
         let payload = instead.unwrap_or_else(|| step.payload.clone());
         let (output, events) = self.player.apply(index, &payload)?;
         step.events = events;
@@ -209,7 +209,7 @@ impl Replay {
             Output::Replies(replies) => step.replies = replies,
             Output::Decision(_) | Output::Void => {}
         }
-        match control.map(|entry| entry.body.apart().1) {
+        match control.map(|entry| entry.body.split_requester().1) {
             Some(Body::Kafka(_)) if is_answered => self.show_as_requests(step),
             Some(Body::RunTimers(_)) => step.timers = self.player.machine.commands_run().to_vec(),
             Some(Body::MarkDigest) => self.marks.extend(self.player.machine.marked()),
@@ -254,7 +254,7 @@ impl Replay {
     }
 
     /// Returns a tick to apply instead of an entry that would upgrade the application whose version is forced.
-    fn left_out(&self, entry: &Entry) -> Option<Bytes> {
+    fn substitute(&self, entry: &Entry) -> Option<Bytes> {
         let pinned = self.pinned.as_ref()?;
         let plan = match entry.body.bare() {
             Body::PlanApplication(plan) => plan,
@@ -274,7 +274,7 @@ impl Replay {
         self.await_versions(&step.rules);
         // A version that a control entry activated handles commands only from the next entry on.
         let only_then = !in_the_middle && !step.rules.is_empty();
-        if only_then || self.awaited.is_empty() {
+        if only_then || self.newly_active.is_empty() {
             return Ok(());
         }
         let requests = RequestView::all(&step.payload).map_err(|error| stopped(step.index, error))?;
@@ -285,7 +285,7 @@ impl Replay {
             if !is_fresh || (place as u64) < from {
                 continue;
             }
-            if let Some(version) = self.awaited.remove(request.application) {
+            if let Some(version) = self.newly_active.remove(request.application) {
                 step.firsts.push(First {
                     index: step.index,
                     place,
@@ -302,8 +302,8 @@ impl Replay {
     fn await_versions(&mut self, rules: &[RuleChange]) {
         for rule in rules.iter().filter(|rule| rule.is_switch()) {
             match rule.after {
-                Some(after) => drop(self.awaited.insert(rule.application.clone(), after)),
-                None => drop(self.awaited.remove(&rule.application)),
+                Some(after) => drop(self.newly_active.insert(rule.application.clone(), after)),
+                None => drop(self.newly_active.remove(&rule.application)),
             }
         }
     }
@@ -328,13 +328,13 @@ impl Replay {
                 .filter(|(stream, _)| header.streams.contains_key(*stream));
             prove(Witness::Snapshot, header.digest, ends.eq(ours))
         });
-        let standing = self.witnesses.standing.as_ref();
-        let standing = standing
-            .filter(|standing| standing.applied == index)
-            .map(|standing| prove(Witness::Checkpoint, standing.digest, standing.streams == *streams));
-        let said = self.witnesses.said.get(&index);
-        let said = said.map(|digest| prove(Witness::Asked, *digest, true));
-        snapshot.into_iter().chain(standing).chain(said).collect()
+        let checkpoint = self.witnesses.checkpoint.as_ref();
+        let checkpoint = checkpoint
+            .filter(|checkpoint| checkpoint.applied == index)
+            .map(|checkpoint| prove(Witness::Checkpoint, checkpoint.digest, checkpoint.streams == *streams));
+        let reported = self.witnesses.reported.get(&index);
+        let reported = reported.map(|digest| prove(Witness::Asked, *digest, true));
+        snapshot.into_iter().chain(checkpoint).chain(reported).collect()
     }
 
     /// Serves a read as of the last applied entry.
@@ -360,7 +360,7 @@ impl Replay {
         let refusals = self.player.force(candidate)?;
         let manifest = &candidate.manifest;
         self.pinned = Some(manifest.application.clone());
-        self.awaited.insert(manifest.application.clone(), manifest.version);
+        self.newly_active.insert(manifest.application.clone(), manifest.version);
         Ok(refusals)
     }
 }

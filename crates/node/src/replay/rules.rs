@@ -35,18 +35,18 @@ impl RuleChange {
 /// Returns the differences between the catalogs before and after an entry.
 pub(super) fn changed(before: &Catalog, after: &Catalog, index: Index, time: TimeMs) -> Vec<RuleChange> {
     let mut rules = Vec::new();
-    let in_force = |catalog: &Catalog, application: &str| catalog.applications.get(application)?.in_force;
+    let in_force = |catalog: &Catalog, application: &str| catalog.applications.get(application)?.active;
     for (id, change, upgrade) in after.upgrades() {
         let known = before.changes.get(&id).map_or(0, |change| change.history.len());
-        let news = change.history.get(known..).unwrap_or_default();
+        let new_events = change.history.get(known..).unwrap_or_default();
         let reverted = |catalog: &Catalog| catalog.guarded.get(&id).and_then(|guarded| guarded.reverted);
         let place = reverted(after)
             .filter(|_| reverted(before).is_none())
             .map(|at| at.place);
         let versions = [before, after].map(|catalog| in_force(catalog, &upgrade.application));
-        for (at, event) in news.iter().enumerate() {
+        for (at, event) in new_events.iter().enumerate() {
             // An entry can add several events to a change's history. The version switch is attributed to the last one.
-            let last = at + 1 == news.len();
+            let last = at + 1 == new_events.len();
             rules.push(RuleChange {
                 index,
                 time,

@@ -51,18 +51,18 @@ pub enum RowRead {
 type Pairs = BTreeMap<Bytes, (Option<Row>, Option<Row>)>;
 
 /// A predicate that returns whether a row's difference is expected.
-pub(super) type IsMeant<'m> = dyn FnMut(&str, &RowDiffers) -> Result<bool, Error> + 'm;
+pub(super) type IsExpected<'m> = dyn FnMut(&str, &RowDiffers) -> Result<bool, Error> + 'm;
 
 /// Compares the candidate version's tables with the original tables, and returns at most `samples_max` differing rows
 /// per table. Rows with different shapes are compared as the candidate version reads them.
 pub(super) fn compare_tables(
-    tried: &mut Player,
+    candidate: &mut Player,
     application: &str,
     (real, real_tables): (&State, &BTreeMap<String, TableId>),
     samples_max: usize,
-    is_meant: &mut IsMeant<'_>,
+    is_expected: &mut IsExpected<'_>,
 ) -> Result<Vec<TableCompared>, Error> {
-    let catalog = tried.machine.catalog().clone();
+    let catalog = candidate.machine.catalog().clone();
     let Some(tables) = catalog.applications.get(application).map(|it| &it.tables) else {
         return Ok(Vec::new());
     };
@@ -70,17 +70,17 @@ pub(super) fn compare_tables(
     for (table, id) in tables {
         // Look up the original table by name, because the id of a table that only the candidate has may belong to a
         // different table in the original state.
-        let pairs = pairs(real, real_tables.get(table).copied(), &tried.state, *id)?;
+        let pairs = pairs(real, real_tables.get(table).copied(), &candidate.state, *id)?;
         compared.push(compare(
-            tried,
+            candidate,
             (application, table),
             real,
             pairs,
             samples_max,
-            is_meant,
+            is_expected,
         )?);
     }
-    tried.end_reads();
+    candidate.end_reads();
     Ok(compared)
 }
 
@@ -103,12 +103,12 @@ fn pairs(real: &State, real_id: Option<TableId>, other: &State, id: TableId) -> 
 }
 
 fn compare(
-    tried: &mut Player,
+    candidate: &mut Player,
     (application, table): (&str, &str),
     state: &State,
     pairs: Pairs,
     samples_max: usize,
-    is_meant: &mut IsMeant<'_>,
+    is_expected: &mut IsExpected<'_>,
 ) -> Result<TableCompared, Error> {
     let mut compared = TableCompared {
         table: table.to_owned(),
@@ -129,15 +129,15 @@ fn compare(
             key: key.clone(),
         };
         let real = match real {
-            Some(_) if is_reshaped => row_read(tried.read_over(&read, state))?,
-            real => as_it_lies(real),
+            Some(_) if is_reshaped => row_read(candidate.read_over(&read, state))?,
+            real => as_stored(real),
         };
         let other = match other {
-            Some(_) if is_reshaped => row_read(tried.read(&read))?,
-            other => as_it_lies(other),
+            Some(_) if is_reshaped => row_read(candidate.read(&read))?,
+            other => as_stored(other),
         };
         let row = RowDiffers { key, real, other };
-        if row.real == row.other || is_meant(table, &row)? {
+        if row.real == row.other || is_expected(table, &row)? {
             compared.rows_equal += 1;
             continue;
         }
@@ -153,7 +153,7 @@ fn compare(
     Ok(compared)
 }
 
-fn as_it_lies(row: Option<Row>) -> RowRead {
+fn as_stored(row: Option<Row>) -> RowRead {
     row.map_or(RowRead::Absent, |row| RowRead::Document(row.document))
 }
 

@@ -13,14 +13,14 @@ use parking_lot::Mutex;
 
 /// An in-memory overlay on another disk. Clones share the overlay.
 #[derive(Clone)]
-pub struct Untouched {
+pub struct OverlayDisk {
     under: Arc<dyn Disk>,
-    over: Arc<Mutex<Over>>,
+    over: Arc<Mutex<Overlay>>,
 }
 
 /// The changes that are held in memory.
 #[derive(Default)]
-struct Over {
+struct Overlay {
     files: BTreeMap<PathBuf, Bytes>,
     directories: BTreeSet<PathBuf>,
     removed: BTreeSet<PathBuf>,
@@ -29,27 +29,27 @@ struct Over {
 /// The contents of a modified file, shared by all of its handles.
 type Bytes = Arc<Mutex<Vec<u8>>>;
 
-impl Untouched {
+impl OverlayDisk {
     /// Creates an empty overlay on `under`.
-    pub fn new(under: Arc<dyn Disk>) -> Untouched {
-        Untouched {
+    pub fn new(under: Arc<dyn Disk>) -> OverlayDisk {
+        OverlayDisk {
             under,
             over: Arc::default(),
         }
     }
 
-    fn is_removed(over: &Over, path: &Path) -> bool {
+    fn is_removed(over: &Overlay, path: &Path) -> bool {
         path.ancestors().any(|above| over.removed.contains(above))
     }
 }
 
-impl Disk for Untouched {
+impl Disk for OverlayDisk {
     fn open(&self, path: &Path) -> io::Result<Box<dyn File>> {
         let over = self.over.lock();
         if over.files.contains_key(path) {
             return Ok(self.handle(path, None));
         }
-        if Untouched::is_removed(&over, path) {
+        if OverlayDisk::is_removed(&over, path) {
             return Err(io::ErrorKind::NotFound.into());
         }
         drop(over);
@@ -103,14 +103,14 @@ impl Disk for Untouched {
         let over = self.over.lock();
         let is_made = over.directories.contains(path);
         let mut found: BTreeMap<PathBuf, bool> = BTreeMap::new();
-        if !Untouched::is_removed(&over, path) {
+        if !OverlayDisk::is_removed(&over, path) {
             match self.under.list(path) {
                 Ok(entries) => found.extend(entries.into_iter().map(|entry| (entry.path, entry.is_dir))),
                 Err(error) if error.kind() == io::ErrorKind::NotFound && is_made => {}
                 Err(error) => return Err(error),
             }
         }
-        found.retain(|path, _| !Untouched::is_removed(&over, path));
+        found.retain(|path, _| !OverlayDisk::is_removed(&over, path));
         let within = |inner: &&PathBuf| inner.parent() == Some(path);
         found.extend(over.files.keys().filter(within).map(|file| (file.clone(), false)));
         found.extend(over.directories.iter().filter(within).map(|made| (made.clone(), true)));
@@ -123,7 +123,7 @@ impl Disk for Untouched {
         if over.files.contains_key(path) || over.directories.contains(path) {
             return Ok(true);
         }
-        Ok(!Untouched::is_removed(&over, path) && self.under.exists(path)?)
+        Ok(!OverlayDisk::is_removed(&over, path) && self.under.exists(path)?)
     }
 
     fn sync_dir(&self, _path: &Path) -> io::Result<()> {
@@ -139,18 +139,18 @@ impl Disk for Untouched {
         if self.under.exists(path)? {
             self.under.lock(path)
         } else {
-            Ok(Box::new(NobodyElse))
+            Ok(Box::new(NoLock))
         }
     }
 }
 
-struct NobodyElse;
+struct NoLock;
 
-impl FileLock for NobodyElse {}
+impl FileLock for NoLock {}
 
-impl Untouched {
+impl OverlayDisk {
     fn handle(&self, path: &Path, under: Option<Box<dyn File>>) -> Box<dyn File> {
-        Box::new(UntouchedFile {
+        Box::new(OverlayFile {
             disk: self.clone(),
             path: path.to_owned(),
             under,
@@ -163,7 +163,7 @@ impl Untouched {
         if let Some(bytes) = over.files.get(path) {
             return Ok(bytes.clone());
         }
-        if Untouched::is_removed(&over, path) {
+        if OverlayDisk::is_removed(&over, path) {
             return Err(io::ErrorKind::NotFound.into());
         }
         let file = self.under.open(path)?;
@@ -176,20 +176,20 @@ impl Untouched {
     }
 }
 
-struct UntouchedFile {
-    disk: Untouched,
+struct OverlayFile {
+    disk: OverlayDisk,
     path: PathBuf,
     under: Option<Box<dyn File>>,
 }
 
-impl UntouchedFile {
+impl OverlayFile {
     /// Returns the in-memory contents, if the file has been modified.
     fn over(&self) -> Option<Bytes> {
         self.disk.over.lock().files.get(&self.path).cloned()
     }
 }
 
-impl File for UntouchedFile {
+impl File for OverlayFile {
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
         match (self.over(), &self.under) {
             (None, Some(under)) => under.read_at(buffer, offset),
@@ -261,7 +261,7 @@ mod tests {
         std::fs::write(at("kept"), b"0123456789").unwrap();
         std::fs::write(at("gone"), b"x").unwrap();
         let before = files(directory.path());
-        let disk = Untouched::new(Arc::new(RealDisk));
+        let disk = OverlayDisk::new(Arc::new(RealDisk));
         let disk: &dyn Disk = &disk;
 
         let (reader, writer) = (disk.open(&at("kept")).unwrap(), disk.open(&at("kept")).unwrap());
@@ -297,7 +297,7 @@ mod tests {
     fn underlying_lock_is_respected() {
         let directory = tempfile::tempdir().unwrap();
         let (path, real): (_, Arc<dyn Disk>) = (directory.path().join("lock"), Arc::new(RealDisk));
-        let disk = Untouched::new(real.clone());
+        let disk = OverlayDisk::new(real.clone());
         let held = real.lock(&path).unwrap();
         assert!(disk.lock(&path).is_err());
         drop(held);

@@ -169,8 +169,8 @@ pub(super) fn differing_events(
 ) -> Vec<EventsDiffer> {
     let mut streams: BTreeMap<String, [Vec<EmittedEvent>; 2]> = BTreeMap::new();
     let both = real.map(|event| (0, event)).chain(other.map(|event| (1, event)));
-    for (whose, event) in both {
-        streams.entry(event.stream.clone()).or_default()[whose].push(event);
+    for (side, event) in both {
+        streams.entry(event.stream.clone()).or_default()[side].push(event);
     }
     let differing = streams.into_iter().filter(|(_, [real, other])| real != other);
     differing

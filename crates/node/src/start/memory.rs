@@ -14,9 +14,9 @@ use store::format::identity::StoredIdentity;
 use store::log::{Log, Vote};
 use tracing::warn;
 
-use crate::condition::Condition;
-use crate::limits::MEMORY_ASKED_MAX;
-use crate::peer::door::Door;
+use crate::condition::Lifecycle;
+use crate::limits::STALE_COPY_CHECK_TIMEOUT;
+use crate::peer::door::StartupListener;
 use crate::peer::frames::{self, Frame, Kind};
 use crate::repair::Front;
 use crate::{peer, raft};
@@ -51,7 +51,7 @@ pub async fn check(
     listener: &dyn Listener,
     identity: &StoredIdentity,
     (catalog, log): (&Catalog, &Log),
-    condition: &Condition,
+    condition: &Lifecycle,
 ) -> Result<(), String> {
     // The checkpoint can be older than the node's local metadata, and can list no members at all.
     let registered = catalog.cluster.nodes.iter();
@@ -81,7 +81,7 @@ pub async fn check(
                 );
                 // Both are saved before waiting, because the member that detected the copy may be down at the next start.
                 disk.write_whole(&marker, &[]).map_err(disk_error)?;
-                condition.note(|notes| notes.votes_from = Some(held))?;
+                condition.update_notes(|notes| notes.votes_from = Some(held))?;
             }
             if !disk.exists(&marker).map_err(disk_error)? {
                 return Ok::<bool, String>(false);
@@ -96,11 +96,11 @@ pub async fn check(
                      `seachange recover` on an intact member"
                 );
             }
-            environment.sleep(MEMORY_ASKED_MAX).await;
+            environment.sleep(STALE_COPY_CHECK_TIMEOUT).await;
         }
     };
-    let is_copy = Door::new(environment, identity.nonce)
-        .meanwhile(listener, gathering)
+    let is_copy = StartupListener::new(environment, identity.nonce)
+        .reject_during(listener, gathering)
         .await?;
 
     // An installed snapshot can end in a later term than the saved vote.
@@ -118,8 +118,8 @@ pub async fn check(
 
 impl Reports {
     async fn ask_members(&mut self, environment: &Environment, identity: &StoredIdentity, members: &Addresses) {
-        let asked = members.values().map(|address| report(environment, address, identity));
-        for (node, (held, probed)) in members.keys().zip(join_all(asked).await) {
+        let requests = members.values().map(|address| report(environment, address, identity));
+        for (node, (held, probed)) in members.keys().zip(join_all(requests).await) {
             self.held = self.held.max(held.unwrap_or_default());
             let Some(probed) = probed else { continue };
             self.terms.insert(*node, probed.term);
@@ -131,14 +131,14 @@ impl Reports {
 
     /// Returns whether a leader confirmed its term with a quorum. The leader may have joined after the copy was made.
     async fn ask_leader(&mut self, environment: &Environment, identity: &StoredIdentity, members: &Addresses) -> bool {
-        let asked = members.values().map(|address| async move {
+        let requests = members.values().map(|address| async move {
             let leader = call(environment, address, identity, Kind::WhoLeads, Vec::new()).await;
             let leader = leader.and_then(|leader| String::from_bytes(&leader).ok());
             let leader = leader.as_ref().unwrap_or(address);
             let front = call(environment, leader, identity, Kind::Front, Vec::new()).await?;
             Some(Front::from_bytes(&front).ok()?.term)
         });
-        self.confirmed = join_all(asked).await.into_iter().flatten().max();
+        self.confirmed = join_all(requests).await.into_iter().flatten().max();
         self.confirmed.is_some()
     }
 }
@@ -193,7 +193,7 @@ async fn call(
         let response = frames::read(&mut stream).await.ok()??;
         (response.kind == Kind::Answer).then_some(response.body)
     };
-    timeout(environment, MEMORY_ASKED_MAX, exchange).await.ok()?
+    timeout(environment, STALE_COPY_CHECK_TIMEOUT, exchange).await.ok()?
 }
 
 #[cfg(test)]
@@ -289,7 +289,7 @@ mod tests {
             level: Level(level),
         };
         let directory = tempfile::tempdir().expect("a directory");
-        let (condition, _endings) = Condition::read(environment.disk.clone(), directory.path()).expect("its notes");
+        let (condition, _endings) = Lifecycle::read(environment.disk.clone(), directory.path()).expect("its notes");
         let options = LogOptions {
             segment_bytes: 64 << 10,
             ..LogOptions::default()

@@ -13,29 +13,29 @@ use store::state::{self, State};
 use store::streams::{self, Streams};
 use tracing::{info, warn};
 
-use crate::applier::Held;
+use crate::applier::SharedState;
 use crate::checkpoint::{self, Plan};
-use crate::condition::{Condition, Ending, rebuild_remedy, removal, unusable};
+use crate::condition::{ExitReason, Lifecycle, rebuild_remedy, removal, unusable};
 use crate::identity;
 use crate::limits::{DISK_START_BYTES_MIN, REBUILD_RETRY, REBUILDS_MAX};
 use crate::node::{Config, StartError};
 use crate::peer;
 use crate::peer::frames::{Dismissed, Hello};
 use crate::recovery;
-use crate::repair::{Bundle, INCOMING, LogFate, OpenBackend, Site, install, rebuild};
-use crate::retained::Retained;
-use crate::snapshots::{Keeper, Trouble};
+use crate::repair::{Bundle, INCOMING, LogHandling, OpenBackend, RepairContext, install, rebuild};
+use crate::retained::ReplayRetention;
+use crate::snapshots::{SnapshotStore, StorageProblem};
 use crate::start::{memory, private};
 use crate::upkeep::hello;
 
 /// The node's open on-disk stores.
-pub struct Parts {
+pub struct Stores {
     pub log: Log,
     /// The state machine and its tables.
-    pub held: Held,
+    pub held: SharedState,
     pub streams: Streams,
     /// The snapshots, and the data retained for replay.
-    pub retained: Retained,
+    pub retained: ReplayRetention,
 }
 
 /// An open data directory that belongs to this node.
@@ -45,23 +45,23 @@ pub struct Opened {
     /// Whether the node must bootstrap a new cluster.
     pub founding: bool,
     /// The node's lifecycle state and local metadata.
-    pub condition: Condition,
+    pub condition: Lifecycle,
     /// Receives the reason when the node decides to stop or restart itself.
-    pub endings: mpsc::UnboundedReceiver<Ending>,
+    pub endings: mpsc::UnboundedReceiver<ExitReason>,
     /// The stores in the directory.
-    pub parts: Parts,
+    pub parts: Stores,
 }
 
 /// The reason that the stores could not be opened.
-enum Fault {
+enum OpenError {
     /// The state or the streams are corrupt and must be rebuilt.
     Damaged(String),
     /// An error that requires an operator.
     Other(StartError),
 }
 
-fn other(error: impl std::fmt::Display) -> Fault {
-    Fault::Other(StartError::Store(error.to_string()))
+fn other(error: impl std::fmt::Display) -> OpenError {
+    OpenError::Other(StartError::Store(error.to_string()))
 }
 
 /// Locks the data directory for this process, creating the directory if it does not exist.
@@ -95,16 +95,16 @@ pub async fn open(
 ) -> Result<(Box<dyn FileLock>, Opened), StartError> {
     let disk = environment.disk.clone();
     let lock = lock(&*disk, &config.data)?;
-    require_no_copy(config, environment)?;
-    private::close(&*disk, &config.data);
-    wait_for_room(config, environment).await;
+    reject_replay_copy(config, environment)?;
+    private::restrict(&*disk, &config.data);
+    wait_for_disk_space(config, environment).await;
     sync_data_directory(&*disk, &config.data)?;
-    let (identity, founding) = identity::of(config, environment, listener).await?;
-    let read = Condition::read(disk, &config.data);
+    let (identity, founding) = identity::load_or_create(config, environment, listener).await?;
+    let read = Lifecycle::read(disk, &config.data);
     let (condition, endings) = read.map_err(|error| StartError::Store(unusable(&error)))?;
-    let site = Site {
+    let site = RepairContext {
         environment,
-        condition: &condition,
+        lifecycle: &condition,
         identity: Identity {
             cluster: identity.cluster,
             node: identity.node,
@@ -116,21 +116,21 @@ pub async fn open(
     let mut rebuilt = 0;
     let parts = loop {
         repair(&site, &identity).await?;
-        match open_parts(config, &site).await {
+        match open_stores(config, &site).await {
             Ok(parts) => break parts,
-            Err(Fault::Other(error)) => return Err(error),
-            Err(Fault::Damaged(reason)) if rebuilt == REBUILDS_MAX => {
+            Err(OpenError::Other(error)) => return Err(error),
+            Err(OpenError::Damaged(reason)) if rebuilt == REBUILDS_MAX => {
                 return Err(StartError::Store(format!(
                     "{reason}; the data was rebuilt {rebuilt} times and still cannot be read: either this binary \
                          ({}) is older than the one that wrote the data, or the disk is failing",
                     env!("CARGO_PKG_VERSION")
                 )));
             }
-            Err(Fault::Damaged(reason)) => {
+            Err(OpenError::Damaged(reason)) => {
                 rebuilt += 1;
                 let repair = Some(Repair::Rebuild { reason });
                 condition
-                    .note(|notes| notes.repair = repair)
+                    .update_notes(|notes| notes.repair = repair)
                     .map_err(StartError::Store)?;
             }
         }
@@ -139,7 +139,7 @@ pub async fn open(
     let level = parts.held.machine.catalog().cluster.level;
     store::format::identity::raise(&*environment.disk, &config.data, level)
         .map_err(|error| StartError::Store(unusable(&error)))?;
-    if let Err(error) = settle(config, environment, listener, &identity, (&condition, &parts)).await {
+    if let Err(error) = check_before_serving(config, environment, listener, &identity, (&condition, &parts)).await {
         parts.log.shutdown().await;
         return Err(error);
     }
@@ -155,20 +155,20 @@ pub async fn open(
 
 /// Fails if the log is missing. Every node that has an identity also has a log. A node that lost its log has forgotten
 /// its vote and the entries that it acknowledged, so it must not vote again.
-fn require_log(site: &Site<'_>) -> Result<(), StartError> {
-    let directory = site.condition.data().join("log");
-    let there =
+fn require_log(site: &RepairContext<'_>) -> Result<(), StartError> {
+    let directory = site.lifecycle.data().join("log");
+    let exists =
         log::exists(&*site.environment.disk, &directory).map_err(|error| StartError::Store(error.to_string()))?;
     // A pending full rebuild from the other members may already have deleted the log.
-    if there || matches!(site.condition.notes().repair, Some(Repair::RebuildAll { .. })) {
+    if exists || matches!(site.lifecycle.notes().repair, Some(Repair::RebuildAll { .. })) {
         return Ok(());
     }
     Err(lost_log(site))
 }
 
-fn lost_log(site: &Site<'_>) -> StartError {
-    let data = site.condition.data();
-    let remedy = match site.condition.knows_others(site.identity.node) {
+fn lost_log(site: &RepairContext<'_>) -> StartError {
+    let data = site.lifecycle.data();
+    let remedy = match site.lifecycle.knows_others(site.identity.node) {
         true => rebuild_remedy(data),
         false => "restore a backup (seachange restore)".to_owned(),
     };
@@ -183,19 +183,19 @@ fn lost_log(site: &Site<'_>) -> StartError {
 }
 
 /// Runs the checks that must pass before this node serves. Most of them consult the other members.
-async fn settle(
+async fn check_before_serving(
     config: &Config,
     environment: &Environment,
     listener: &dyn Listener,
     identity: &StoredIdentity,
-    (condition, parts): (&Condition, &Parts),
+    (condition, parts): (&Lifecycle, &Stores),
 ) -> Result<(), StartError> {
     require_complete_recovery(config, &parts.log, identity)?;
     let catalog = parts.held.machine.catalog();
     let registered = catalog.cluster.nodes.get(&identity.node);
     let registered = registered.map(|node| node.peer_address.clone());
-    settle_address(config, environment, listener, identity, (condition, registered)).await?;
-    if recovery::is_fresh(&parts.log) {
+    check_and_record_address(config, environment, listener, identity, (condition, registered)).await?;
+    if recovery::ends_with_recovery(&parts.log) {
         return Ok(());
     }
     let checked = memory::check(environment, listener, identity, (catalog, &parts.log), condition).await;
@@ -215,27 +215,27 @@ fn require_complete_recovery(config: &Config, log: &Log, identity: &StoredIdenti
 
 /// Records the node's peer address. If the address has changed, first checks the old one, because this node may be a
 /// copy of a node that is still running.
-async fn settle_address(
+async fn check_and_record_address(
     config: &Config,
     environment: &Environment,
     listener: &dyn Listener,
     identity: &StoredIdentity,
-    (condition, registered): (&Condition, Option<String>),
+    (condition, registered): (&Lifecycle, Option<String>),
 ) -> Result<(), StartError> {
-    let noted = condition.notes().peers.remove(&identity.node);
+    let recorded = condition.notes().peers.remove(&identity.node);
     // Earlier releases recorded only the addresses of the other members.
-    let before = noted.or(registered).filter(|before| !before.is_empty());
+    let before = recorded.or(registered).filter(|before| !before.is_empty());
     if let Some(before) = before.filter(|before| *before != config.peer_address) {
-        identity::require_gone(config, environment, listener, (identity, &before)).await?;
+        identity::require_not_running(config, environment, listener, (identity, &before)).await?;
     }
     let here = config.peer_address.clone();
     condition
-        .note(|notes| drop(notes.peers.insert(identity.node, here)))
+        .update_notes(|notes| drop(notes.peers.insert(identity.node, here)))
         .map_err(StartError::Store)
 }
 
 /// Fails if the data directory is a copy made for replay, which must never be used to serve.
-fn require_no_copy(config: &Config, environment: &Environment) -> Result<(), StartError> {
+fn reject_replay_copy(config: &Config, environment: &Environment) -> Result<(), StartError> {
     let copied = copied::read(&*environment.disk, &config.data).map_err(|error| {
         StartError::Store(format!(
             "{error}: this file marks a copy made for replay, and a node cannot serve from such a copy; give \
@@ -255,12 +255,12 @@ fn require_no_copy(config: &Config, environment: &Environment) -> Result<(), Sta
 }
 
 /// Waits until the disk has the minimum free space. Without it, the node would fail at its first write.
-async fn wait_for_room(config: &Config, environment: &Environment) {
-    let mut told = false;
+async fn wait_for_disk_space(config: &Config, environment: &Environment) {
+    let mut warned = false;
     loop {
         match environment.disk.free_bytes(&config.data) {
             Ok(free) if free < DISK_START_BYTES_MIN => {
-                if !told {
+                if !warned {
                     warn!(
                         free,
                         needed = DISK_START_BYTES_MIN,
@@ -268,7 +268,7 @@ async fn wait_for_room(config: &Config, environment: &Environment) {
                         "the disk is full: waiting for free space before starting this node"
                     );
                 }
-                told = true;
+                warned = true;
             }
             // If the free space cannot be determined, later writes will report a full disk.
             Ok(_) | Err(_) => return,
@@ -278,23 +278,23 @@ async fn wait_for_room(config: &Config, environment: &Environment) {
 }
 
 /// Performs the repair that the local metadata requests. Fails if a member reports that this node was removed.
-async fn repair(site: &Site<'_>, identity: &StoredIdentity) -> Result<(), StartError> {
+async fn repair(site: &RepairContext<'_>, identity: &StoredIdentity) -> Result<(), StartError> {
     let hello = hello(identity.cluster, identity.node);
-    let dismissed = dismissed(site, &hello);
-    let repairing = repair_noted(site, &hello);
+    let dismissed = wait_for_removal(site, &hello);
+    let repairing = run_pending_repair(site, &hello);
     futures::pin_mut!(repairing, dismissed);
     match futures::future::select(repairing, dismissed).await {
         futures::future::Either::Left((done, _)) => done.map_err(StartError::Store),
-        futures::future::Either::Right((why, _)) => Err(StartError::Removed(removal(&why, site.condition.data()))),
+        futures::future::Either::Right((why, _)) => Err(StartError::Removed(removal(&why, site.lifecycle.data()))),
     }
 }
 
 /// Completes when a member reports that this node was removed from the cluster. A removed node can never obtain a
 /// snapshot.
-async fn dismissed(site: &Site<'_>, hello: &Hello) -> String {
+async fn wait_for_removal(site: &RepairContext<'_>, hello: &Hello) -> String {
     loop {
         site.environment.sleep(REBUILD_RETRY).await;
-        for address in site.condition.notes().peers.values() {
+        for address in site.lifecycle.notes().peers.values() {
             let called = peer::connect(site.environment, address, hello).await;
             let why = called.err().and_then(|error| Dismissed::of(&error));
             if let Some(why) = why {
@@ -304,17 +304,17 @@ async fn dismissed(site: &Site<'_>, hello: &Hello) -> String {
     }
 }
 
-async fn repair_noted(site: &Site<'_>, hello: &Hello) -> Result<(), String> {
-    match site.condition.notes().repair {
+async fn run_pending_repair(site: &RepairContext<'_>, hello: &Hello) -> Result<(), String> {
+    match site.lifecycle.notes().repair {
         None => Ok(()),
         Some(Repair::Install) => {
-            let bundle = Bundle::at(&site.condition.data().join(INCOMING));
-            match install(site, &bundle, LogFate::Keep).await {
+            let bundle = Bundle::at(&site.lifecycle.data().join(INCOMING));
+            match install(site, &bundle, LogHandling::Keep).await {
                 Ok(_) => Ok(()),
                 // The existing data is unchanged, and the leader will offer its snapshot again.
                 Err(why) => {
                     warn!(why, "cannot install the received snapshot");
-                    site.condition.note(|notes| notes.repair = None)
+                    site.lifecycle.update_notes(|notes| notes.repair = None)
                 }
             }
         }
@@ -323,7 +323,7 @@ async fn repair_noted(site: &Site<'_>, hello: &Hello) -> Result<(), String> {
     }
 }
 
-async fn open_parts(config: &Config, site: &Site<'_>) -> Result<Parts, Fault> {
+async fn open_stores(config: &Config, site: &RepairContext<'_>) -> Result<Stores, OpenError> {
     let opened = site.open_log().map_err(other)?;
     for warning in opened.warnings {
         warn!("{warning}");
@@ -334,36 +334,36 @@ async fn open_parts(config: &Config, site: &Site<'_>) -> Result<Parts, Fault> {
         Err(fault) => {
             // The log is reopened after the other stores have been repaired.
             log.shutdown().await;
-            if let Fault::Damaged(reason) = &fault {
-                site.condition.tell_damage(reason);
+            if let OpenError::Damaged(reason) = &fault {
+                site.lifecycle.log_data_damage(reason);
             }
             Err(fault)
         }
     }
 }
 
-fn open_rest(config: &Config, site: &Site<'_>, log: &Log) -> Result<Parts, Fault> {
-    let (environment, condition) = (site.environment, site.condition);
+fn open_rest(config: &Config, site: &RepairContext<'_>, log: &Log) -> Result<Stores, OpenError> {
+    let (environment, condition) = (site.environment, site.lifecycle);
     let directory = condition.state_directory(condition.notes().generation);
     let backend = (site.backend)(&directory).map_err(|error| match error {
-        state::Error::Damaged { .. } => Fault::Damaged(error.to_string()),
+        state::Error::Damaged { .. } => OpenError::Damaged(error.to_string()),
         state::Error::Format(error) => other(unusable(&error)),
         state::Error::Store { .. } => other(error),
     })?;
     let state = State::open(backend, config.state);
     let unreadable = |error: StateError| match error {
-        StateError::Damaged(_) => Fault::Damaged(error.to_string()),
+        StateError::Damaged(_) => OpenError::Damaged(error.to_string()),
         StateError::Failed(_) => other(error),
     };
     let machine = Machine::load(&state).map_err(unreadable)?;
     let applied = machine.applied();
     if let Some((purged, _)) = log.purged().filter(|(purged, _)| *purged > applied) {
-        return Err(Fault::Damaged(format!(
+        return Err(OpenError::Damaged(format!(
             "the state is at entry {applied}, but the log begins after entry {purged}: a checkpoint was lost"
         )));
     }
-    if log.last().is_none() && has_held_records(site, log) {
-        return Err(Fault::Other(lost_log(site)));
+    if log.last().is_none() && once_had_entries(site, log) {
+        return Err(OpenError::Other(lost_log(site)));
     }
     // An entry is applied only after it is durable in the log, so the missing entries were acknowledged and then lost.
     let last = log.last().map(|(last, _)| last).unwrap_or_default();
@@ -381,28 +381,28 @@ fn open_rest(config: &Config, site: &Site<'_>, log: &Log) -> Result<Parts, Fault
         machine.stream_starts(),
     )
     .map_err(|error| match error {
-        streams::Error::Damaged { .. } | streams::Error::Short { .. } => Fault::Damaged(error.to_string()),
+        streams::Error::Damaged { .. } | streams::Error::Short { .. } => OpenError::Damaged(error.to_string()),
         // A segment with a corrupt header cannot be distinguished from a file that is not a segment.
-        streams::Error::Format(store::format::Error::Unreadable { .. }) => Fault::Damaged(error.to_string()),
+        streams::Error::Format(store::format::Error::Unreadable { .. }) => OpenError::Damaged(error.to_string()),
         streams::Error::Format(_)
         | streams::Error::Trimmed { .. }
         | streams::Error::Name(_)
         | streams::Error::Order { .. }
         | streams::Error::Disk { .. } => other(error),
     })?;
-    let keeper = Keeper::open(environment.disk.clone(), &config.data, site.identity.cluster).map_err(other)?;
+    let keeper = SnapshotStore::open(environment.disk.clone(), &config.data, site.identity.cluster).map_err(other)?;
     keeper.forget_after(applied).map_err(other)?;
-    let held = Held { machine, state };
+    let held = SharedState { machine, state };
     let helps = |purged| keeper.newest().is_some_and(|newest| newest.index >= purged);
     if log.purged().is_some_and(|(purged, _)| !helps(purged)) {
         first_snapshot(&held, &streams, log, &keeper)?;
     }
     // Retention must be set up before the Raft library purges any entries.
-    let retained = Retained::new(log.clone(), keeper, config.upkeep.replay_keep_bytes);
-    if retained.is_on() {
-        retained.look(held.machine.catalog()).map_err(other)?;
+    let retained = ReplayRetention::new(log.clone(), keeper, config.upkeep.replay_keep_bytes);
+    if retained.is_enabled() {
+        retained.update(held.machine.catalog()).map_err(other)?;
     }
-    Ok(Parts {
+    Ok(Stores {
         log: log.clone(),
         held,
         streams,
@@ -411,20 +411,20 @@ fn open_rest(config: &Config, site: &Site<'_>, log: &Log) -> Result<Parts, Fault
 }
 
 /// Returns whether there is evidence that a log that is now empty once contained entries.
-fn has_held_records(site: &Site<'_>, log: &Log) -> bool {
+fn once_had_entries(site: &RepairContext<'_>, log: &Log) -> bool {
     // The node learns of other members only from the log. A node that has just joined can learn that an entry is
     // committed before it has written that entry, but the founding node cannot.
     let founder = site.identity.node == NodeId(1);
-    site.condition.knows_others(site.identity.node) || founder && log.knew_committed()
+    site.lifecycle.knows_others(site.identity.node) || founder && log.knew_committed()
 }
 
 /// Creates a snapshot of the current state. The Raft library requires that a node with a purged log has a snapshot from
 /// which the log continues.
-fn first_snapshot(held: &Held, streams: &Streams, log: &Log, keeper: &Keeper) -> Result<(), Fault> {
+fn first_snapshot(held: &SharedState, streams: &Streams, log: &Log, keeper: &SnapshotStore) -> Result<(), OpenError> {
     info!("creating a snapshot: the log was purged, and no snapshot covers the purged entries");
     let backend = held.state.backend();
     let members = checkpoint::load_members(&held.state).map_err(|error| match error {
-        StateError::Damaged(_) => Fault::Damaged(error.to_string()),
+        StateError::Damaged(_) => OpenError::Damaged(error.to_string()),
         StateError::Failed(_) => other(error),
     })?;
     let index = held.machine.applied();
@@ -437,7 +437,7 @@ fn first_snapshot(held: &Held, streams: &Streams, log: &Log, keeper: &Keeper) ->
     };
     match keeper.make(&plan, &*backend.view()) {
         Ok(_) => Ok(()),
-        Err(Trouble::Damaged(reason)) => Err(Fault::Damaged(reason)),
-        Err(error @ (Trouble::LogDamaged(_) | Trouble::Failed(_))) => Err(other(error)),
+        Err(StorageProblem::Damaged(reason)) => Err(OpenError::Damaged(reason)),
+        Err(error @ (StorageProblem::LogDamaged(_) | StorageProblem::Failed(_))) => Err(other(error)),
     }
 }

@@ -9,8 +9,8 @@ use tracing::{info, warn};
 
 /// Removes other users' access to a data directory that an earlier release left readable. This happens only once, so
 /// permissions that an operator grants later are preserved.
-pub fn close(disk: &dyn Disk, data: &Path) {
-    match close_all(disk, data) {
+pub fn restrict(disk: &dyn Disk, data: &Path) {
+    match restrict_all(disk, data) {
         Ok(false) => {}
         Ok(true) => info!(
             data = %data.display(),
@@ -25,7 +25,7 @@ pub fn close(disk: &dyn Disk, data: &Path) {
     }
 }
 
-fn close_all(disk: &dyn Disk, data: &Path) -> io::Result<bool> {
+fn restrict_all(disk: &dyn Disk, data: &Path) -> io::Result<bool> {
     // The identity file is restricted last, so its permissions show whether all other files are done.
     let identity = data.join(IDENTITY_FILE);
     if !disk.exists(&identity)? || disk.is_private(&identity)? {
@@ -62,13 +62,13 @@ mod tests {
             set(file, 0o644);
         }
         set(&data, 0o755);
-        close(&RealDisk, &data);
+        restrict(&RealDisk, &data);
         assert_eq!(files.each_ref().map(|file| mode(file)), [0o600; 2]);
         assert_eq!(mode(&data), 0o700);
         // Permissions granted after the first run are intentional.
         set(&data, 0o750);
         set(&files[1], 0o640);
-        close(&RealDisk, &data);
+        restrict(&RealDisk, &data);
         assert_eq!((mode(&data), mode(&files[1])), (0o750, 0o640));
     }
 }

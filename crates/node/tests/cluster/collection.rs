@@ -12,7 +12,7 @@ use machine::{
 use node::replay::Proof;
 
 use crate::replay::{open, proofs, run};
-use crate::world::{Later, Member, World, registry};
+use crate::world::{Member, SkewedClock, World, registry};
 
 /// Returns the transform module, and a copy of it with an extra custom section that has no effect.
 fn modules() -> [Vec<u8>; 2] {
@@ -77,7 +77,7 @@ async fn transformed(member: &Member, consistency: Consistency) -> Bytes {
 async fn retired_version_module_is_deleted_everywhere() {
     let mut world = World::new();
     let later = Arc::new(AtomicU64::new(0));
-    world.environment.clock = Arc::new(Later {
+    world.environment.clock = Arc::new(SkewedClock {
         clock: world.environment.clock.clone(),
         ms: later.clone(),
     });
@@ -87,7 +87,7 @@ async fn retired_version_module_is_deleted_everywhere() {
     upgraded(&world, &[&a, &b, &c], 2, &second).await;
     world
         .until(&a, "the first version's end", |_, catalog| {
-            catalog.is_let_go(TRANSFORM, Version(1))
+            catalog.is_retired(TRANSFORM, Version(1))
         })
         .await;
     let catalog = a.cluster.catalog();
@@ -121,7 +121,7 @@ async fn retired_version_module_is_deleted_everywhere() {
     world.propose(&[&a, &b, &c], Body::ChangeStep(finalize)).await;
     world
         .until(&b, "the first adder's end", |_, catalog| {
-            catalog.is_let_go("adder", Version(1))
+            catalog.is_retired("adder", Version(1))
         })
         .await;
     b.node.shutdown().await;

@@ -8,10 +8,10 @@ use std::time::Duration;
 use environment::{BoxFuture, Listener, Network, Stream, timeout};
 use machine::Role;
 use machine::codec::Codec;
-use node::limits::{PEER_CONNECTIONS_MAX, PEER_UNGREETED_MAX};
+use node::limits::{PEER_CONNECTIONS_MAX, PEER_HANDSHAKES_MAX};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::world::{PATIENCE, World};
+use crate::world::{WAIT_TIMEOUT, World};
 
 /// Returns the peer protocol's magic bytes, followed by the hello of a node that has no cluster yet.
 fn hello() -> Vec<u8> {
@@ -57,7 +57,7 @@ async fn peer_connection_over_limit_waits() {
             "the connection must wait for a free slot"
         );
         drop(held.pop());
-        let greeted = timeout(&world.environment, PATIENCE, read).await;
+        let greeted = timeout(&world.environment, WAIT_TIMEOUT, read).await;
         greeted.expect("a slot becomes free").expect("greeted");
     }
     assert_eq!(welcome[8], 2, "a welcome");
@@ -69,7 +69,7 @@ async fn silent_host_cannot_exhaust_peer_port() {
     let world = World::new();
     let a = world.start("a", &[1], None).await;
     let mut silent = Vec::new();
-    for _ in 0..=PEER_UNGREETED_MAX {
+    for _ in 0..=PEER_HANDSHAKES_MAX {
         silent.push(world.environment.network.connect(&a.peer).await.expect("a connection"));
     }
     for is_greeted in [false, true] {

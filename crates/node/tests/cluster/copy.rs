@@ -6,9 +6,9 @@ use bytes::Bytes;
 use machine::{Cluster, CopyId, CopyListing, Index, ReadError};
 use node::StartError;
 use node::replay::{Archive, Error, LogCopy, Proof, SnapshotCopy, Source, Witness, start};
-use store::format::Said;
+use store::format::ReportedDigest;
 
-use crate::replay::{lived, proofs, run};
+use crate::replay::{node_with_history, proofs, run};
 use crate::snapshots::{eager, purged};
 use crate::world::{World, registry};
 
@@ -51,7 +51,7 @@ pub async fn take(world: &World, cluster: &dyn Cluster, directory: &Path, from: 
             .expect("the entries are retained");
         log.put(&page, listing.last).await.expect("those are the entries");
     }
-    let said = Said {
+    let said = ReportedDigest {
         index: listing.applied,
         digest: listing.digest,
     };
@@ -72,7 +72,7 @@ fn replayed(world: &World, directory: &Path) -> Vec<Proof> {
 #[tokio::test(flavor = "multi_thread")]
 async fn copy_of_running_node_replays_to_same_digest() {
     let world = World::new();
-    let (a, mark) = lived(&world).await;
+    let (a, mark) = node_with_history(&world).await;
     let whole = world.data("whole");
     let listing = take(&world, &*a.cluster, &whole, None).await;
     assert_eq!((listing.first, listing.snapshots.len()), (Index(1), 1));
@@ -112,7 +112,7 @@ async fn copy_of_running_node_replays_to_same_digest() {
             cluster: listing.cluster,
             node: listing.node,
             last: listing.last,
-            said: vec![Said {
+            digests: vec![ReportedDigest {
                 index: listing.applied,
                 digest: Default::default(),
             }],
@@ -131,7 +131,7 @@ async fn copy_of_running_node_replays_to_same_digest() {
 #[tokio::test(flavor = "multi_thread")]
 async fn corrupt_copy_error_names_the_file() {
     let world = World::new();
-    let (a, _) = lived(&world).await;
+    let (a, _) = node_with_history(&world).await;
     let place = world.data("copy");
     let listing = take(&world, &*a.cluster, &place, None).await;
     let later = world.data("later");
@@ -226,7 +226,7 @@ async fn refused(copy: impl Future<Output = Result<LogCopy, Error>>) -> String {
 #[tokio::test(flavor = "multi_thread")]
 async fn malformed_copy_data_is_rejected() {
     let world = World::new();
-    let (a, _) = lived(&world).await;
+    let (a, _) = node_with_history(&world).await;
     let cluster = &*a.cluster;
     let place = |name: &str| world.data(name);
     let (listing, snapshot, start) = begin(&world, cluster, &place("one"), None).await;

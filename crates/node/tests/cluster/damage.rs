@@ -116,7 +116,7 @@ async fn corrupt_log_requires_ordered_rebuild() {
         "{text}"
     );
     assert!(text.contains(&*segment.to_string_lossy()), "{text}");
-    node::order_rebuild(&world.environment.disk, &world.data("c"), "a test").expect("the rebuild is recorded");
+    node::request_rebuild(&world.environment.disk, &world.data("c"), "a test").expect("the rebuild is recorded");
     let c = world.start("c", &[1], None).await;
     world.agree(&[&a, &b, &c]).await;
     assert_eq!(total(&c, Consistency::Linearizable).await.1, "30");
@@ -155,7 +155,7 @@ async fn truncated_log_prevents_start() {
         text.contains("lost its end") && text.contains("seachange rebuild"),
         "{text}"
     );
-    node::order_rebuild(&world.environment.disk, &world.data("c"), "a test").expect("the rebuild is recorded");
+    node::request_rebuild(&world.environment.disk, &world.data("c"), "a test").expect("the rebuild is recorded");
     let c = world.start("c", &[1], None).await;
     world.agree(&[&a, &b, &c]).await;
     for member in [a, b, c] {
@@ -192,7 +192,7 @@ async fn rebuild_from_older_snapshot_catches_up() {
     }
     world.agree(&[&a, &b, &c]).await;
     stop(c).await;
-    node::order_rebuild(&world.environment.disk, &world.data("c"), "a test").expect("the rebuild is recorded");
+    node::request_rebuild(&world.environment.disk, &world.data("c"), "a test").expect("the rebuild is recorded");
     let c = world.start("c", &[1], None).await;
     world.agree(&[&a, &b, &c]).await;
     stop(b).await;
@@ -207,7 +207,7 @@ async fn rebuilt_node_ignores_its_old_digest() {
     let world = World::new();
     let a = world.start("a", &[1], None).await;
     let b = world.start("b", &[1], Some(&a.peer)).await;
-    let c = world.start_liar("c", &a.peer).await;
+    let c = world.start_divergent("c", &a.peer).await;
     world.voters(&a, 3).await;
     let change = world.plan(&[&a, &b, &c], 1).await;
     world.switched(&a, change).await;
@@ -253,7 +253,7 @@ async fn diverged_node_is_detected_and_rebuilt() {
     world.upkeep.scan_interval = std::time::Duration::from_millis(300);
     let a = world.start("a", &[1], None).await;
     let b = world.start("b", &[1], Some(&a.peer)).await;
-    let c = world.start_liar("c", &a.peer).await;
+    let c = world.start_divergent("c", &a.peer).await;
     world.voters(&a, 3).await;
     let change = world.plan(&[&a, &b, &c], 1).await;
     world.switched(&a, change).await;
@@ -273,17 +273,17 @@ async fn diverged_node_is_detected_and_rebuilt() {
 async fn divergence_without_majority_is_reported() {
     let world = World::new();
     let a = world.start("a", &[1], None).await;
-    let b = world.start_liar("b", &a.peer).await;
+    let b = world.start_divergent("b", &a.peer).await;
     world.voters(&a, 2).await;
     let change = world.plan(&[&a, &b], 1).await;
     world.switched(&a, change).await;
     a.cluster.scan_disk().await.expect("a's disk is sound");
-    assert_eq!(a.cluster.status().troubles, Vec::<String>::new());
+    assert_eq!(a.cluster.status().problems, Vec::<String>::new());
     world.add(&[&a, &b], 1).await;
     // This works on any member: a follower asks the leader to append the mark at which digests are compared.
     for member in [&a, &b] {
         member.cluster.scan_disk().await.expect("its disk is sound");
-        let troubles = member.cluster.status().troubles;
+        let troubles = member.cluster.status().problems;
         assert!(
             matches!(&troubles[..], [one] if one.contains("the data of a, b differed") && one.contains("seachange rebuild")),
             "{troubles:?}"

@@ -9,22 +9,22 @@ use futures::StreamExt;
 use host::{NativeApplication, Registry};
 use machine::manifest::CommandSpec;
 use machine::{Body, Code, Consistency, Decision, Manifest, Offset, PlanApplication, Read, ReadValue, Version};
-use node::{Ending, StartError};
+use node::{ExitReason, StartError};
 use sdk::{Application, Command, Context, Refusal, Reply};
 use store::log::LogOptions;
 
-use crate::world::{Adder, Member, PATIENCE, World, manifest, stop};
+use crate::world::{Adder, Member, WAIT_TIMEOUT, World, manifest, stop};
 
 const STREAM: &str = "adder.added";
 /// The number of commands before the snapshot, and also after it.
 const HALF: u64 = 5;
 /// The number of nodes that run concurrently. Each node spends most of its time waiting for its election.
-const TOGETHER: usize = 8;
+const CONCURRENCY: usize = 8;
 
 /// An adder that also emits each addend to a stream.
-struct Teller;
+struct EmittingAdder;
 
-impl Application for Teller {
+impl Application for EmittingAdder {
     fn apply(&self, context: &mut Context<'_>, command: Command<'_>) -> Result<Reply, Refusal> {
         let add: u64 = command.json()?;
         context.emit_unkeyed(STREAM, &add)?;
@@ -33,7 +33,7 @@ impl Application for Teller {
 }
 
 fn registry() -> Registry {
-    Registry::new(vec![NativeApplication::new("adder", Version(1), Teller)])
+    Registry::new(vec![NativeApplication::new("adder", Version(1), EmittingAdder)])
 }
 
 fn with_stream() -> Manifest {
@@ -49,7 +49,7 @@ fn with_stream() -> Manifest {
 
 type Damage = fn(&Path);
 
-const WAYS: [(&str, Damage); 7] = [
+const CORRUPTIONS: [(&str, Damage); 7] = [
     ("empty", |file| fs::write(file, b"").unwrap()),
     ("cut in half", |file| {
         change(file, |bytes| bytes.truncate(bytes.len() / 2))
@@ -129,7 +129,7 @@ async fn filled(world: &World) {
 
 /// Starts the node and follows its restarts. Returns `Ok` if it recovers all its data, or else the message with which
 /// it stops.
-async fn see_through(world: &World, name: &str) -> Result<(), String> {
+async fn run_until_recovered(world: &World, name: &str) -> Result<(), String> {
     let mut started = world.try_start_with(name, registry(), None).await;
     loop {
         let member = match started {
@@ -137,21 +137,21 @@ async fn see_through(world: &World, name: &str) -> Result<(), String> {
             Err(error @ StartError::InUse(_)) => panic!("{name}: {error}"),
             Err(error) => return Err(error.to_string()),
         };
-        let (Err(_), ending) = is_whole(world, &member).await else {
+        let (Err(_), ending) = is_intact(world, &member).await else {
             stop(member).await;
             return Ok(());
         };
         stop(member).await;
         match ending {
-            Some(Ending::Restart(_)) => started = world.try_start_with(name, registry(), None).await,
-            Some(Ending::Stop(reason) | Ending::Removed(reason)) => return Err(reason),
+            Some(ExitReason::Restart(_)) => started = world.try_start_with(name, registry(), None).await,
+            Some(ExitReason::Stop(reason) | ExitReason::Removed(reason)) => return Err(reason),
             None => return Err("the node serves, but its data has changed".to_owned()),
         }
     }
 }
 
 /// Returns whether the node has all its data and passes a scan, and the reason that it stopped, if it did.
-async fn is_whole(world: &World, member: &Member) -> (Result<(), ()>, Option<Ending>) {
+async fn is_intact(world: &World, member: &Member) -> (Result<(), ()>, Option<ExitReason>) {
     let looked = async {
         world
             .until(member, "a leader", |status, _| status.leader.is_some())
@@ -188,7 +188,7 @@ async fn is_whole(world: &World, member: &Member) -> (Result<(), ()>, Option<End
 }
 
 /// A startup error must mention one of these remedies.
-const WAYS_OUT: [&str; 4] = [
+const REMEDIES: [&str; 4] = [
     "seachange rebuild",
     "seachange restore",
     "remove this node's data and let it join again",
@@ -213,14 +213,16 @@ async fn any_file_corruption_recovers_or_reports_remedy() {
     for kind in ["identity", "log", "state", "streams", "snapshots"] {
         assert!(files.iter().any(|file| file.starts_with(kind)), "{kind}: {files:?}");
     }
-    let cases = files.iter().flat_map(|file| WAYS.iter().map(move |way| (file, way)));
+    let cases = files
+        .iter()
+        .flat_map(|file| CORRUPTIONS.iter().map(move |way| (file, way)));
     let seen = futures::stream::iter(cases.enumerate()).map(|(number, (file, (how, damage)))| {
         let (world, whole) = (&world, &whole);
         async move {
             let name = format!("node-{number}");
             copy(whole, &world.data(&name));
             damage(&world.data(&name).join(file));
-            let outcome = timeout(&world.environment, 2 * PATIENCE, see_through(world, &name)).await;
+            let outcome = timeout(&world.environment, 2 * WAIT_TIMEOUT, run_until_recovered(world, &name)).await;
             let outcome = outcome.unwrap_or_else(|_| Err("timed out".to_owned()));
             fs::remove_dir_all(world.data(&name)).ok();
             let what = format!("{}: {how}", file.display());
@@ -231,13 +233,13 @@ async fn any_file_corruption_recovers_or_reports_remedy() {
             match outcome {
                 Ok(()) => None,
                 Err(text) if must_come_back => Some(format!("{what}: did not recover: {text}")),
-                Err(text) if WAYS_OUT.iter().any(|way| text.contains(way)) => None,
+                Err(text) if REMEDIES.iter().any(|way| text.contains(way)) => None,
                 Err(text) => Some(format!("{what}: no remedy in the message: {text}")),
             }
         }
     });
     let wrong: Vec<String> = seen
-        .buffer_unordered(TOGETHER)
+        .buffer_unordered(CONCURRENCY)
         .filter_map(|wrong| async { wrong })
         .collect()
         .await;

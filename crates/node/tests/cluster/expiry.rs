@@ -7,7 +7,7 @@ use host::{NativeApplication, Registry};
 use machine::{Consistency, Read, ReadValue, TimerBacklog, Version};
 use sdk::{Application, Command, Context, Refusal, Reply};
 
-use crate::world::{Later, Member, World, stop};
+use crate::world::{Member, SkewedClock, World, stop};
 
 const HOUR_MS: u64 = 3_600_000;
 
@@ -30,7 +30,7 @@ impl Application for Leases {
 async fn start(rows: u64) -> (World, Member, Arc<AtomicU64>) {
     let (mut world, ms) = (World::new(), Arc::<AtomicU64>::default());
     let clock = world.environment.clock.clone();
-    world.environment.clock = Arc::new(Later { clock, ms: ms.clone() });
+    world.environment.clock = Arc::new(SkewedClock { clock, ms: ms.clone() });
     let registry = Registry::new(vec![NativeApplication::new("adder", Version(1), Leases)]);
     let node = world.try_start_with("a", registry, None).await.expect("it starts");
     let change = world.plan(&[&node], 1).await;

@@ -12,28 +12,28 @@ use machine::{Body, Catalog, ChangeStep, Consistency, Decision, Request, Stage, 
 use node::limits::DISK_START_BYTES_MIN;
 
 use crate::snapshots::{eager, purged};
-use crate::world::{Member, PATIENCE, World, total};
+use crate::world::{Member, WAIT_TIMEOUT, World, total};
 
 /// A wrapper around the real disk that reports the amount of free space that the test sets.
-struct Tight {
+struct LimitedDisk {
     inner: Arc<dyn Disk>,
     free: Arc<AtomicU64>,
     /// The number of times that the free space was queried.
-    asked: Arc<AtomicU64>,
+    queries: Arc<AtomicU64>,
 }
 
 /// Makes the world's disk report `free` bytes. Returns handles to the free space and to the query count.
-fn tighten(world: &mut World, free: u64) -> (Arc<AtomicU64>, Arc<AtomicU64>) {
-    let (free, asked) = (Arc::new(AtomicU64::new(free)), Arc::new(AtomicU64::new(0)));
-    world.environment.disk = Arc::new(Tight {
+fn limit_disk(world: &mut World, free: u64) -> (Arc<AtomicU64>, Arc<AtomicU64>) {
+    let (free, queries) = (Arc::new(AtomicU64::new(free)), Arc::new(AtomicU64::new(0)));
+    world.environment.disk = Arc::new(LimitedDisk {
         inner: world.environment.disk.clone(),
         free: free.clone(),
-        asked: asked.clone(),
+        queries: queries.clone(),
     });
-    (free, asked)
+    (free, queries)
 }
 
-impl Disk for Tight {
+impl Disk for LimitedDisk {
     fn open(&self, path: &Path) -> io::Result<Box<dyn File>> {
         self.inner.open(path)
     }
@@ -62,7 +62,7 @@ impl Disk for Tight {
         self.inner.sync_dir(path)
     }
     fn free_bytes(&self, _path: &Path) -> io::Result<u64> {
-        self.asked.fetch_add(1, Ordering::Relaxed);
+        self.queries.fetch_add(1, Ordering::Relaxed);
         Ok(self.free.load(Ordering::Relaxed))
     }
     fn lock(&self, path: &Path) -> io::Result<Box<dyn FileLock>> {
@@ -83,7 +83,7 @@ fn request() -> Request {
 
 /// Submits commands until the result satisfies `met`.
 async fn until(world: &World, member: &Member, what: &str, met: impl Fn(&Result<(), SubmitError>) -> bool) {
-    let waited = timeout(&world.environment, PATIENCE, async {
+    let waited = timeout(&world.environment, WAIT_TIMEOUT, async {
         loop {
             let answer = member.cluster.submit(request()).await.map(drop);
             if met(&answer) {
@@ -98,7 +98,7 @@ async fn until(world: &World, member: &Member, what: &str, met: impl Fn(&Result<
 #[tokio::test(flavor = "multi_thread")]
 async fn full_disk_rejects_writes_until_space_is_freed() {
     let mut world = World::new();
-    let (free, _) = tighten(&mut world, u64::MAX);
+    let (free, _) = limit_disk(&mut world, u64::MAX);
     let a = world.start("a", &[1], None).await;
     let change = world.plan(&[&a], 1).await;
     world.switched(&a, change).await;
@@ -129,7 +129,7 @@ async fn full_disk_rejects_writes_until_space_is_freed() {
 #[tokio::test(flavor = "multi_thread")]
 async fn change_can_be_aborted_on_full_disks() {
     let mut world = World::new();
-    let (free, asked) = tighten(&mut world, u64::MAX);
+    let (free, queries) = limit_disk(&mut world, u64::MAX);
     let [a, b, c] = world.three_of(&[1]).await;
     let all = [&a, &b, &c];
     // No node can run version 2.
@@ -140,8 +140,8 @@ async fn change_can_be_aborted_on_full_disks() {
     for bytes in [world.upkeep.disk_reserve_bytes - 1, world.upkeep.disk_reserve_bytes / 4] {
         free.store(bytes, Ordering::Relaxed);
         // All nodes poll the free space at the same interval.
-        let before = asked.load(Ordering::Relaxed);
-        while asked.load(Ordering::Relaxed) < before + 9 {
+        let before = queries.load(Ordering::Relaxed);
+        while queries.load(Ordering::Relaxed) < before + 9 {
             world.environment.sleep(Duration::from_millis(20)).await;
         }
     }
@@ -171,7 +171,7 @@ async fn full_follower_catches_up_after_space_is_freed() {
     let mut world = World::new();
     let a = world.start("a", &[1], None).await;
     let b = world.start("b", &[1], Some(&a.peer)).await;
-    let (free, _) = tighten(&mut world, u64::MAX);
+    let (free, _) = limit_disk(&mut world, u64::MAX);
     let c = world.start("c", &[1], Some(&a.peer)).await;
     world.voters(&a, 3).await;
     let change = world.plan(&[&a, &b, &c], 1).await;
@@ -180,7 +180,7 @@ async fn full_follower_catches_up_after_space_is_freed() {
     free.store(1, Ordering::Relaxed);
     // The follower only polls its free space periodically, so append entries until it falls behind.
     let mut sum = 0_u64;
-    let stuck = timeout(&world.environment, PATIENCE, async {
+    let stuck = timeout(&world.environment, WAIT_TIMEOUT, async {
         while c.cluster.status().last.0 + 20 > a.cluster.status().last.0 {
             sum = world.add(&[&a, &b], 1).await.parse().unwrap_or_default();
         }
@@ -197,10 +197,10 @@ async fn full_follower_catches_up_after_space_is_freed() {
 #[tokio::test(flavor = "multi_thread")]
 async fn startup_waits_for_free_space() {
     let mut world = World::new();
-    let (free, asked) = tighten(&mut world, 0);
+    let (free, queries) = limit_disk(&mut world, 0);
     let (start, room) = (world.start("a", &[1], None), async {
         // The node has polled more than once, so it is still waiting.
-        while asked.load(Ordering::Relaxed) < 2 {
+        while queries.load(Ordering::Relaxed) < 2 {
             world.environment.sleep(std::time::Duration::from_millis(10)).await;
         }
         free.store(u64::MAX, Ordering::Relaxed);
@@ -217,14 +217,14 @@ async fn full_follower_defers_snapshot_download() {
     let mut world = eager();
     let a = world.start("a", &[1], None).await;
     let b = world.start("b", &[1], Some(&a.peer)).await;
-    let (free, _) = tighten(&mut world, u64::MAX);
+    let (free, _) = limit_disk(&mut world, u64::MAX);
     let c = world.start("c", &[1], Some(&a.peer)).await;
     world.voters(&a, 3).await;
     let change = world.plan(&[&a, &b, &c], 1).await;
     world.switched(&a, change).await;
     world.agree(&[&a, &b, &c]).await;
     free.store(1, Ordering::Relaxed);
-    let stuck = timeout(&world.environment, PATIENCE, async {
+    let stuck = timeout(&world.environment, WAIT_TIMEOUT, async {
         while c.cluster.status().last.0 + 200 > a.cluster.status().last.0 {
             world.add(&[&a, &b], 1).await;
         }
@@ -240,7 +240,7 @@ async fn full_follower_defers_snapshot_download() {
         let ended = timeout(&world.environment, Duration::from_secs(2), c.node.ended()).await;
         assert!(ended.is_err(), "with {bytes} bytes: {ended:?}");
     }
-    let gone = timeout(&world.environment, PATIENCE, async {
+    let gone = timeout(&world.environment, WAIT_TIMEOUT, async {
         while world.data("c").join("incoming").exists() {
             world.environment.sleep(Duration::from_millis(10)).await;
         }

@@ -6,7 +6,7 @@ use environment::timeout;
 use machine::{ClusterId, Consistency, Level, NodeId};
 use store::format::identity::{self, IDENTITY_FILE, StoredIdentity};
 
-use crate::world::{ITSELF, PATIENCE, World, stop, total};
+use crate::world::{ITSELF, WAIT_TIMEOUT, World, stop, total};
 
 fn remove(data: &Path, parts: &[&str]) {
     for entry in std::fs::read_dir(data).expect("a directory") {
@@ -32,7 +32,7 @@ fn remove_segments(data: &Path) {
     }
 }
 
-async fn refusal(world: &World, name: &str) -> String {
+async fn start_error(world: &World, name: &str) -> String {
     let started = world.try_start(name, &[1], None).await;
     started.err().expect("it does not start").to_string()
 }
@@ -46,12 +46,12 @@ async fn voter_without_log_requires_rebuild() {
         stop(c).await;
         remove(&world.data("c"), parts);
         for _ in 0..2 {
-            let text = refusal(&world, "c").await;
+            let text = start_error(&world, "c").await;
             for says in ["its log is gone", "--join", "seachange rebuild"] {
                 assert!(text.contains(says), "{parts:?}: {text}");
             }
         }
-        node::order_rebuild(&world.environment.disk, &world.data("c"), "a test").expect("the rebuild is recorded");
+        node::request_rebuild(&world.environment.disk, &world.data("c"), "a test").expect("the rebuild is recorded");
         c = world.start("c", &[1], None).await;
         world.agree(&[&a, &b, &c]).await;
         assert_eq!(total(&c, Consistency::Linearizable).await.1, "5");
@@ -60,7 +60,7 @@ async fn voter_without_log_requires_rebuild() {
     stop(c).await;
     remove(&world.data("c"), &["state", "snapshots"]);
     remove_segments(&world.data("c"));
-    let text = refusal(&world, "c").await;
+    let text = start_error(&world, "c").await;
     assert!(text.contains("its log is gone"), "{text}");
     for member in [a, b] {
         stop(member).await;
@@ -74,7 +74,7 @@ async fn derived_data_is_rebuilt_despite_purged_log() {
     world.upkeep.log_keep_entries = 0;
     let [a, b, mut c] = world.three(100).await;
     let log = c.node.log();
-    let purged = timeout(&world.environment, PATIENCE, async {
+    let purged = timeout(&world.environment, WAIT_TIMEOUT, async {
         while log.purged().is_none() {
             world.add(&[&a, &b, &c], 0).await;
         }
@@ -107,13 +107,13 @@ async fn founder_without_data_does_not_bootstrap_again() {
 
     remove(&world.data("a"), &["state"]);
     remove_segments(&world.data("a"));
-    let text = refusal(&world, "a").await;
+    let text = start_error(&world, "a").await;
     assert!(
         text.contains("its log is gone") && text.contains("seachange restore"),
         "{text}"
     );
     remove(&world.data("a"), &["log", "notes", "lock"]);
-    let text = refusal(&world, "a").await;
+    let text = start_error(&world, "a").await;
     assert!(text.contains("its log is gone") && text.contains("--join"), "{text}");
 }
 
@@ -125,7 +125,7 @@ async fn log_without_identity_is_rejected_and_preserved() {
     let file = world.data("a").join(IDENTITY_FILE);
     let bytes = std::fs::read(&file).expect("an identity");
     std::fs::remove_file(&file).expect("it can be removed");
-    let text = refusal(&world, "a").await;
+    let text = start_error(&world, "a").await;
     assert!(
         text.contains("holds a node's log") && text.contains("bring that file back"),
         "{text}"
@@ -139,7 +139,7 @@ async fn interrupted_restore_does_not_start() {
     for left in [node::RESTORE_STAGING, "state"] {
         let world = World::new();
         std::fs::create_dir_all(world.data("a").join(left)).expect("a directory");
-        let text = refusal(&world, "a").await;
+        let text = start_error(&world, "a").await;
         assert!(text.contains("restore"), "{text}");
         assert!(!world.data("a").join(IDENTITY_FILE).exists());
     }
@@ -220,7 +220,7 @@ async fn duplicate_node_is_rejected_or_reported() {
     stop(c).await;
     copy(&world.data("c"), &world.data("copy"));
     let c = world.start("c", &[1], None).await;
-    let text = refusal(&world, "copy").await;
+    let text = start_error(&world, "copy").await;
     assert!(text.contains("runs and answers at") && text.contains(&c.peer), "{text}");
     assert!(
         text.contains("--join") && text.contains("stop it there first"),
@@ -238,14 +238,14 @@ async fn duplicate_node_is_rejected_or_reported() {
         world
             .until(member, "a report", |status, _| {
                 let both = |trouble: &String| trouble.contains(&c.peer) && trouble.contains(&copy.peer);
-                status.troubles.iter().any(both)
+                status.problems.iter().any(both)
             })
             .await;
     }
     stop(copy).await;
     for member in [&a, &b] {
         world
-            .until(member, "the report to clear", |status, _| status.troubles.is_empty())
+            .until(member, "the report to clear", |status, _| status.problems.is_empty())
             .await;
     }
     for member in [a, b, c] {

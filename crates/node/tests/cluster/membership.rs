@@ -6,7 +6,7 @@ use std::time::Duration;
 use environment::timeout;
 use machine::{Body, Catalog, Consistency, Decision, PlanMembers, Role, Status, change};
 
-use crate::world::{PATIENCE, World, stop, total};
+use crate::world::{WAIT_TIMEOUT, World, stop, total};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn joined_nodes_catch_up_and_agree() {
@@ -55,7 +55,7 @@ async fn restarted_node_catches_up() {
     drop(a.cluster);
     assert_eq!(world.add(&[&b, &c], 2).await, "3");
     // The node restarts at a different address, and announces it to the other members.
-    world.moves("a");
+    world.change_address("a");
     let a = world.start("a", &[1], None).await;
     world.agree(&[&a, &b, &c]).await;
     assert_eq!(total(&a, Consistency::Linearizable).await.1, "3");
@@ -80,7 +80,7 @@ async fn node_at_new_address_restores_quorum() {
     stop(c).await;
     assert_eq!(world.add(&[&a, &b], 1).await, "2");
     stop(b).await;
-    world.moves("c");
+    world.change_address("c");
     let c = world.start("c", &[1], None).await;
     assert_ne!(c.peer, left);
     assert_eq!(world.add(&[&a, &c], 1).await, "3");
@@ -182,7 +182,7 @@ async fn garbage_on_peer_port_is_harmless() {
         stream.shutdown().await.expect("it is all");
         let mut answer = Vec::new();
         // The connection must close, either cleanly or with an error.
-        timeout(&world.environment, PATIENCE, stream.read_to_end(&mut answer))
+        timeout(&world.environment, WAIT_TIMEOUT, stream.read_to_end(&mut answer))
             .await
             .expect("the node closes")
             .ok();
@@ -204,7 +204,7 @@ async fn relocated_members_reconnect_through_one_seed() {
     for member in [a, b, c, d, e] {
         stop(member).await;
     }
-    names.iter().for_each(|name| world.moves(name));
+    names.iter().for_each(|name| world.change_address(name));
     // Each node is given the address of only one member. Three of the five must find each other to elect a leader.
     let b = world.start("b", &[1], None).await;
     let mut members = vec![];
@@ -237,7 +237,7 @@ async fn replaced_node_cannot_rejoin() {
         reason: "its disk is gone".into(),
         ..PlanMembers::default()
     };
-    let planned = timeout(&world.environment, PATIENCE, async {
+    let planned = timeout(&world.environment, WAIT_TIMEOUT, async {
         // The leader detects that a member is up or down only after a few heartbeats.
         while let Decision::Refused { code, reason } = world.propose(&members, Body::PlanMembers(plan.clone())).await {
             assert_eq!(code, "members_degrade", "{reason}");

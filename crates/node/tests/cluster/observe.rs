@@ -95,7 +95,7 @@ async fn apply_time_triggers_checkpoint() {
         clock: world.environment.clock.clone(),
         ms: passed.clone(),
     });
-    let lengthy = NativeApplication::new("adder", Version(1), Lengthy(passed));
+    let lengthy = NativeApplication::new("adder", Version(1), SlowAdder(passed));
     let started = world.try_start_with("a", Registry::new(vec![lengthy]), None).await;
     let a = started.expect("the node starts");
     let change = world.plan(&[&a], 1).await;
@@ -121,9 +121,9 @@ async fn apply_time_triggers_checkpoint() {
 }
 
 /// An [`Adder`] that advances the clock by 100 ms for each command.
-struct Lengthy(Arc<AtomicU64>);
+struct SlowAdder(Arc<AtomicU64>);
 
-impl Application for Lengthy {
+impl Application for SlowAdder {
     fn apply(&self, context: &mut Context<'_>, command: Command<'_>) -> Result<Reply, Refusal> {
         self.0.fetch_add(100, Ordering::Relaxed);
         Adder(1).apply(context, command)

@@ -1,25 +1,25 @@
 //! An entry that crashes the server itself must not crash-loop the node.
 
 use machine::{
-    Body, Claim, Consistency, Decision, FailureCode, Index, Outcome, Request, Sequence, SkipEntry, SubmitError,
+    Body, Consistency, Decision, FailureCode, IdempotencyKey, Index, Outcome, Request, Sequence, SkipEntry, SubmitError,
 };
-use node::Ending;
+use node::ExitReason;
 use node::replay::Proof;
 
 use crate::replay::{open, proofs, run};
-use crate::world::{Member, PATIENCE, World, registry, total};
+use crate::world::{Member, WAIT_TIMEOUT, World, registry, total};
 
 async fn stopped(world: &World, member: Member) -> String {
-    let ending = environment::timeout(&world.environment, PATIENCE, member.node.ended()).await;
+    let ending = environment::timeout(&world.environment, WAIT_TIMEOUT, member.node.ended()).await;
     let reason = match ending.expect("the node ends by itself") {
-        Ending::Stop(reason) | Ending::Removed(reason) => reason,
-        Ending::Restart(reason) => panic!("unexpected restart: {reason}"),
+        ExitReason::Stop(reason) | ExitReason::Removed(reason) => reason,
+        ExitReason::Restart(reason) => panic!("unexpected restart: {reason}"),
     };
-    gone(member).await;
+    shut_down(member).await;
     reason
 }
 
-async fn gone(member: Member) {
+async fn shut_down(member: Member) {
     member.node.shutdown().await;
     drop(member.cluster);
 }
@@ -34,7 +34,7 @@ async fn total_at_the_end(world: &World, member: &Member) -> String {
     total(member, Consistency::Linearizable).await.1
 }
 
-fn poison(claim: Option<Claim>) -> Request {
+fn poison(claim: Option<IdempotencyKey>) -> Request {
     Request {
         caller: None,
         claim,
@@ -75,15 +75,15 @@ async fn entry_that_crashes_twice_parks_node() {
     );
     assert!(status.committed > status.applied, "the node keeps replicating");
     assert_eq!(total(&parked, Consistency::Stale).await.1, "1");
-    gone(parked).await;
+    shut_down(parked).await;
 
     // After the fault file is removed and the code is fixed, the node continues and writes no new fault file.
     let note = world.data("a").join("fault");
     std::fs::remove_file(&note).expect("the fault file exists");
-    let mended = world.start("a", &[1], None).await;
-    assert_eq!(total_at_the_end(&world, &mended).await, "667");
+    let fixed = world.start("a", &[1], None).await;
+    assert_eq!(total_at_the_end(&world, &fixed).await, "667");
     assert!(!note.exists());
-    gone(mended).await;
+    shut_down(fixed).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -97,10 +97,10 @@ async fn transient_fault_is_cleared_after_apply() {
     stopped(&world, a).await;
     let note = world.data("a").join("fault");
     assert!(note.exists());
-    let mended = world.start("a", &[1], None).await;
-    assert_eq!(total_at_the_end(&world, &mended).await, "666");
+    let fixed = world.start("a", &[1], None).await;
+    assert_eq!(total_at_the_end(&world, &fixed).await, "666");
     assert!(!note.exists());
-    gone(mended).await;
+    shut_down(fixed).await;
 }
 
 /// Restarts the node after each crash until it parks at the failing entry.
@@ -118,7 +118,7 @@ async fn until_parked(world: &World, name: &str, mut member: Member) -> Member {
         if !stopped {
             return member;
         }
-        gone(member).await;
+        shut_down(member).await;
         member = world.start_poisoned(name, None).await;
     }
 }
@@ -130,7 +130,7 @@ async fn skip(world: &World, members: &[&Member], entry: Index) -> Decision {
         entry,
         reason: "it panics".into(),
     });
-    let decided = environment::timeout(&world.environment, PATIENCE, async {
+    let decided = environment::timeout(&world.environment, WAIT_TIMEOUT, async {
         loop {
             for member in members {
                 match member.cluster.propose(body.clone()).await {
@@ -146,11 +146,11 @@ async fn skip(world: &World, members: &[&Member], entry: Index) -> Decision {
 }
 
 /// Submits the poison command (666) to the leader, and returns its idempotency key.
-async fn submit_poison(world: &World, members: &[&Member]) -> Claim {
+async fn submit_poison(world: &World, members: &[&Member]) -> IdempotencyKey {
     let Decision::SessionOpened { session, .. } = world.propose(members, Body::OpenSession).await else {
         panic!("no session");
     };
-    let claim = Claim {
+    let claim = IdempotencyKey {
         session,
         sequence: Sequence(1),
         settled: Sequence(1),
@@ -216,7 +216,7 @@ async fn poison_entry_is_skipped_everywhere_and_in_replay() {
     assert_eq!(again, decided);
 
     let (applied, digest) = (a.cluster.status().applied, a.cluster.status().digest);
-    futures::join!(gone(a), gone(b), gone(c));
+    futures::join!(shut_down(a), shut_down(b), shut_down(c));
     // Replay also skips the entry, although its code would not crash on it.
     let archive = open(&world, "a").expect("the data directory is unlocked");
     let (replay, steps) = run(archive
@@ -253,7 +253,7 @@ async fn node_that_applied_skipped_entry_is_rebuilt() {
         matches!(&refused, Decision::Refused { code: "skip_refused", reason } if reason.contains("the leader has applied")),
         "{refused:?}"
     );
-    gone(c).await;
+    shut_down(c).await;
 
     let decided = skip(&world, &[&a, &b], entry).await;
     assert!(matches!(decided, Decision::Done { .. }), "{decided:?}");
@@ -266,7 +266,7 @@ async fn node_that_applied_skipped_entry_is_rebuilt() {
     );
     let c = world.catch_up("c", c, &[&a, &b]).await;
     assert_eq!(total(&c, Consistency::Stale).await.1, "2");
-    futures::join!(gone(a), gone(b), gone(c));
+    futures::join!(shut_down(a), shut_down(b), shut_down(c));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -291,5 +291,5 @@ async fn second_poison_entry_is_also_skipped() {
     // Skipping the first entry again succeeds without effect.
     let again = skip(&world, &[&a], first).await;
     assert!(matches!(again, Decision::Done { index } if index < second), "{again:?}");
-    gone(a).await;
+    shut_down(a).await;
 }

@@ -5,12 +5,12 @@ use std::time::Duration;
 use environment::timeout;
 use machine::{Body, Catalog, Decision, Index, MemberNote, NoteMember, Stage, Status};
 
-use crate::world::{Member, PATIENCE, World, stop};
+use crate::world::{Member, WAIT_TIMEOUT, World, stop};
 
 /// Waits until the member's readiness check gives the expected result: success, or a reason that contains the given text.
 async fn await_readiness(world: &World, member: &Member, expected: Result<(), &str>) {
     let mut last = None;
-    let waited = timeout(&world.environment, PATIENCE, async {
+    let waited = timeout(&world.environment, WAIT_TIMEOUT, async {
         loop {
             match (last.insert(member.cluster.readiness().await), expected) {
                 (Ok(()), Ok(())) => return,
@@ -58,7 +58,7 @@ async fn replacement_is_unready_but_learner_is_ready() {
     await_readiness(&world, &learner, Ok(())).await;
     lose(&world, "c", c).await;
     // At a different address, the replacement waits in case the old node returns.
-    world.moves("c");
+    world.change_address("c");
     let c = world.start("c", &[1], Some(&a.peer)).await;
     await_readiness(&world, &c, Err("does not vote yet")).await;
     assert!(!drain(&world, &[&a, &b], &b).await);
@@ -106,11 +106,13 @@ async fn rebuilt_voter_does_not_count_until_it_votes() {
     let [a, b, c] = world.three(1).await;
     let condition = c.node.upkeep().condition().clone();
     condition
-        .note(|notes| notes.votes_from = Some(Index(1_000_000)))
+        .update_notes(|notes| notes.votes_from = Some(Index(1_000_000)))
         .unwrap();
     await_readiness(&world, &c, Err("does not vote until")).await;
     assert!(!drain(&world, &[&a, &b, &c], &b).await);
-    condition.note(|notes| notes.votes_from = Some(Index(1))).unwrap();
+    condition
+        .update_notes(|notes| notes.votes_from = Some(Index(1)))
+        .unwrap();
     await_readiness(&world, &c, Ok(())).await;
     assert!(drain(&world, &[&a, &b, &c], &b).await);
     stop_all([a, b, c]).await;
@@ -137,7 +139,7 @@ async fn readiness_requires_only_the_active_version() {
 async fn nodes_that_differ_are_not_ready() {
     let world = World::new();
     let a = world.start("a", &[1], None).await;
-    let b = world.start_liar("b", &a.peer).await;
+    let b = world.start_divergent("b", &a.peer).await;
     world.voters(&a, 2).await;
     world.switched(&a, world.plan(&[&a, &b], 1).await).await;
     await_readiness(&world, &b, Ok(())).await;

@@ -6,11 +6,11 @@ use std::sync::Arc;
 
 use environment::timeout;
 use machine::{Index, NodeId, Recover};
-use node::{Ending, StartError, Survivor};
+use node::{ExitReason, StartError, Survivor};
 use store::log::{Identity, Log};
 use store::state::{Backend, Error, FjallBackend, FjallOptions};
 
-use crate::world::{PATIENCE, World, stop};
+use crate::world::{WAIT_TIMEOUT, World, stop};
 
 fn backend(directory: &Path) -> Result<Arc<dyn Backend>, Error> {
     Ok(Arc::new(FjallBackend::open(directory, FjallOptions::default())?))
@@ -77,10 +77,10 @@ async fn recovery_from_two_of_five_excludes_lost_nodes() {
     world.voters(&a, 2).await;
     // A lost node returns, and learns that it was removed.
     let c = world.start("c", &[1], None).await;
-    let ended = timeout(&world.environment, PATIENCE, c.node.ended()).await;
+    let ended = timeout(&world.environment, WAIT_TIMEOUT, c.node.ended()).await;
     let ended = ended.expect("it ends");
     assert!(
-        matches!(&ended, Ending::Removed(why) if why.contains("epoch 2")),
+        matches!(&ended, ExitReason::Removed(why) if why.contains("epoch 2")),
         "{ended:?}"
     );
     c.node.shutdown().await;

@@ -15,7 +15,7 @@ use node::replay::{
 };
 use store::state::{Backend, FjallBackend, FjallOptions};
 
-use crate::world::{Adder, Member, PATIENCE, World, manifest, registry};
+use crate::world::{Adder, Member, WAIT_TIMEOUT, World, manifest, registry};
 
 /// Returns the contents of every file under `directory`, by path.
 fn files(directory: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
@@ -58,7 +58,7 @@ pub fn proofs(steps: &[Step]) -> Vec<Proof> {
 
 /// Returns a node with some history, and the index of its mark. The node installs version 1 and adds up to 10, upgrades
 /// to version 2 and reaches 10 + 2 * 5, and then reverts and reaches 21.
-pub async fn lived(world: &World) -> (Member, Index) {
+pub async fn node_with_history(world: &World) -> (Member, Index) {
     let a = world.start("a", &[1, 2], None).await;
     let installed = world.plan(&[&a], 1).await;
     world.switched(&a, installed).await;
@@ -80,7 +80,7 @@ pub async fn lived(world: &World) -> (Member, Index) {
             world.environment.sleep(std::time::Duration::from_millis(10)).await;
         }
     };
-    environment::timeout(&world.environment, PATIENCE, reported)
+    environment::timeout(&world.environment, WAIT_TIMEOUT, reported)
         .await
         .expect("the node reports");
     let revert = machine::ChangeStep {
@@ -96,7 +96,7 @@ pub async fn lived(world: &World) -> (Member, Index) {
 #[tokio::test(flavor = "multi_thread")]
 async fn replay_matches_production_and_writes_nothing() {
     let world = World::new();
-    let (a, mark) = lived(&world).await;
+    let (a, mark) = node_with_history(&world).await;
     assert_eq!(open(&world, "a").err(), Some(Error::InUse(world.data("a"))));
     let (applied, digest) = (a.cluster.status().applied, a.cluster.status().digest);
     a.node.shutdown().await;
@@ -128,7 +128,7 @@ async fn replay_matches_production_and_writes_nothing() {
 #[tokio::test(flavor = "multi_thread")]
 async fn replay_reports_switches_and_first_commands() {
     let world = World::new();
-    let (a, _) = lived(&world).await;
+    let (a, _) = node_with_history(&world).await;
     a.node.shutdown().await;
     drop(a.cluster);
     let archive = open(&world, "a").expect("the data directory is unlocked");
@@ -201,7 +201,7 @@ fn stops(mut replay: Replay) -> (Index, String) {
 #[tokio::test(flavor = "multi_thread")]
 async fn replay_detects_divergent_code() {
     let world = World::new();
-    let (a, _) = lived(&world).await;
+    let (a, _) = node_with_history(&world).await;
     a.node.shutdown().await;
     drop(a.cluster);
     let archive = open(&world, "a").expect("the data directory is unlocked");
@@ -220,7 +220,7 @@ async fn replay_detects_divergent_code() {
 #[tokio::test(flavor = "multi_thread")]
 async fn what_if_replay_compares_another_version() {
     let world = World::new();
-    let (a, _) = lived(&world).await;
+    let (a, _) = node_with_history(&world).await;
     a.node.shutdown().await;
     drop(a.cluster);
     let archive = open(&world, "a").expect("the data directory is unlocked");
@@ -303,7 +303,7 @@ fn trial(recording: &Recording, version: u32) -> (usize, usize, u64) {
 #[tokio::test(flavor = "multi_thread")]
 async fn recording_tests_any_version_offline() {
     let world = World::new();
-    let (a, _) = lived(&world).await;
+    let (a, _) = node_with_history(&world).await;
     a.node.shutdown().await;
     drop(a.cluster);
     let archive = open(&world, "a").expect("the data directory is unlocked");
@@ -426,7 +426,7 @@ async fn replay_reports_automatic_revert() {
 #[tokio::test(flavor = "multi_thread")]
 async fn replay_tolerates_torn_log_tail() {
     let world = World::new();
-    let (a, _) = lived(&world).await;
+    let (a, _) = node_with_history(&world).await;
     a.node.shutdown().await;
     drop(a.cluster);
     let whole = open(&world, "a").expect("the data directory is unlocked").committed();
@@ -458,7 +458,7 @@ async fn replay_tolerates_torn_log_tail() {
 #[tokio::test(flavor = "multi_thread")]
 async fn replay_rejects_truncated_log() {
     let world = World::new();
-    let (a, _) = lived(&world).await;
+    let (a, _) = node_with_history(&world).await;
     a.node.shutdown().await;
     drop(a.cluster);
     let log = world.data("a").join("log");

@@ -8,7 +8,7 @@ use machine::{
     Safeguards, Shape, Stage, Step, TimeMs, change,
 };
 
-use crate::world::{Later, Member, World, manifest};
+use crate::world::{Member, SkewedClock, World, manifest};
 
 async fn planned(world: &World, members: &[&Member], manifest: Manifest, safeguards: Safeguards) -> ChangeId {
     let body = Body::PlanGuarded(PlanGuarded {
@@ -51,7 +51,7 @@ async fn unconfirmed_change_reverts_on_idle_cluster() {
         let in_force = member
             .cluster
             .catalog()
-            .in_force("adder")
+            .active_version("adder")
             .map(|it| it.manifest.version.0);
         assert_eq!(in_force, Some(1));
     }
@@ -140,7 +140,7 @@ async fn leader_clock_skew_does_not_expire_deadline() {
     let ahead = [(); 3].map(|()| Arc::new(AtomicU64::new(0)));
     let mut members = Vec::<Member>::new();
     for (name, ms) in ["a", "b", "c"].into_iter().zip(&ahead) {
-        world.environment.clock = Arc::new(Later {
+        world.environment.clock = Arc::new(SkewedClock {
             clock: clock.clone(),
             ms: ms.clone(),
         });

@@ -18,7 +18,7 @@ pub fn eager() -> World {
 /// entries that it is about to send.
 pub async fn purged(world: &World, member: &Member, index: Index) {
     let log = member.node.log();
-    let waited = environment::timeout(&world.environment, crate::world::PATIENCE, async {
+    let waited = environment::timeout(&world.environment, crate::world::WAIT_TIMEOUT, async {
         while log.purged().is_none_or(|(purged, _)| purged <= index) {
             world.environment.sleep(std::time::Duration::from_millis(10)).await;
         }
@@ -91,7 +91,7 @@ async fn early_and_concurrent_maintenance_requests_complete() {
         upkeep.scan().await.ok();
         upkeep.make().await.ok();
     };
-    let answered = environment::timeout(&world.environment, crate::world::PATIENCE, asked).await;
+    let answered = environment::timeout(&world.environment, crate::world::WAIT_TIMEOUT, asked).await;
     assert!(answered.is_ok(), "the requests must not hang");
     let change = world.plan(&[&a], 1).await;
     world.switched(&a, change).await;
@@ -105,8 +105,8 @@ async fn early_and_concurrent_maintenance_requests_complete() {
 }
 
 /// Waits until the node has a snapshot with an index greater than `index`.
-async fn snapshot_behind(world: &World, member: &Member, index: Index) {
-    let waited = environment::timeout(&world.environment, crate::world::PATIENCE, async {
+async fn wait_for_snapshot_after(world: &World, member: &Member, index: Index) {
+    let waited = environment::timeout(&world.environment, crate::world::WAIT_TIMEOUT, async {
         loop {
             let listing = member.cluster.begin_copy().await.expect("no other copy is in progress");
             member.cluster.end_copy(listing.copy);
@@ -146,7 +146,7 @@ async fn replay_retention_spans_upgrade_within_size_limit() {
             world.add(&[&a], 1).await;
         }
         let last = a.cluster.status().applied;
-        snapshot_behind(&world, &a, Index(last.0 - 10)).await;
+        wait_for_snapshot_after(&world, &a, Index(last.0 - 10)).await;
         if round == 1 {
             world.propose(&[&a], Body::ChangeStep(finalize.clone())).await;
         }
@@ -176,7 +176,7 @@ async fn replay_retention_spans_upgrade_within_size_limit() {
 
     // Retention survives a restart, and ends when the retained data exceeds its limit.
     let a = world.start("a", &[1, 2], None).await;
-    snapshot_behind(&world, &a, switch).await;
+    wait_for_snapshot_after(&world, &a, switch).await;
     assert!(a.node.log().purged().is_none_or(|(purged, _)| purged < switch));
     a.node.shutdown().await;
     drop(a.cluster);
@@ -247,7 +247,7 @@ async fn snapshot_interval_spans_restarts() {
             .newest()
             .is_some_and(|header| header.index >= index)
     };
-    let waited = environment::timeout(&world.environment, crate::world::PATIENCE, async {
+    let waited = environment::timeout(&world.environment, crate::world::WAIT_TIMEOUT, async {
         while !is_made() {
             world.environment.sleep(std::time::Duration::from_millis(10)).await;
         }

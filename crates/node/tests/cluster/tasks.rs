@@ -8,9 +8,9 @@ use std::sync::{Arc, Mutex};
 use environment::{BoxFuture, Tasks, enter, timeout};
 use machine::codec::Codec;
 use machine::{Body, Catalog, Entry, Index, Role, Status};
-use node::Ending;
+use node::ExitReason;
 
-use crate::world::{Member, PATIENCE, World, stop};
+use crate::world::{Member, WAIT_TIMEOUT, World, stop};
 
 /// A task spawner that a test controls.
 struct Controlled {
@@ -91,9 +91,9 @@ async fn raft_panic_stops_the_node() {
     world.voters(&a, 1).await;
     tasks.raft_panics.store(true, Ordering::Relaxed);
     // The request wakes the core.
-    let _ = timeout(&world.environment, PATIENCE, a.cluster.read_index()).await;
-    let ending = timeout(&world.environment, PATIENCE, a.node.ended()).await;
-    assert!(matches!(ending, Ok(Ending::Stop(_))), "{ending:?}");
+    let _ = timeout(&world.environment, WAIT_TIMEOUT, a.cluster.read_index()).await;
+    let ending = timeout(&world.environment, WAIT_TIMEOUT, a.node.ended()).await;
+    assert!(matches!(ending, Ok(ExitReason::Stop(_))), "{ending:?}");
     stop(a).await;
 }
 
@@ -123,7 +123,7 @@ async fn assert_waits_for_replay(task: &'static str, is_its_entry: fn(&Body) -> 
     world.plan(&[&a], 1).await;
     let before = a.cluster.status().applied;
     stop(a).await;
-    world.moves("a");
+    world.change_address("a");
 
     tasks.delay(&["applier", task]);
     let a = world.start("a", &[1], None).await;

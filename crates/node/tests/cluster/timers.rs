@@ -9,9 +9,9 @@ use sdk::{Application, Command, Context, Refusal, Reply};
 use crate::world::{Adder, World, stop, total};
 
 /// An [`Adder`] that schedules another addition whenever it adds 7.
-struct Later;
+struct SchedulingAdder;
 
-impl Application for Later {
+impl Application for SchedulingAdder {
     fn apply(&self, context: &mut Context<'_>, command: Command<'_>) -> Result<Reply, Refusal> {
         if command.payload == b"7" {
             let soon = context.time_ms() + 700;
@@ -24,7 +24,7 @@ impl Application for Later {
 #[tokio::test(flavor = "multi_thread")]
 async fn timer_fires_once_after_leader_change() {
     let world = World::new();
-    let registry = || Registry::new(vec![NativeApplication::new("adder", Version(1), Later)]);
+    let registry = || Registry::new(vec![NativeApplication::new("adder", Version(1), SchedulingAdder)]);
     let a = world.try_start_with("a", registry(), None).await.expect("it starts");
     let address = a.peer.clone();
     let b = world

@@ -58,7 +58,7 @@ async fn learner_joins_without_vote_via_any_member() {
         world.agree(&[&a, &b, &c, &learner]).await;
         let follows = |_: &machine::Status, catalog: &machine::Catalog| catalog.learners.contains(&node);
         world.until(&a, "the learner", follows).await;
-        assert!(a.cluster.catalog().member_notes(node).learner);
+        assert!(a.cluster.catalog().member_attributes(node).learner);
         stop(learner).await;
     }
     world.voters(&a, 3).await;

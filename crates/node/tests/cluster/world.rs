@@ -15,7 +15,7 @@ use machine::{
     Body, Catalog, ChangeId, Cluster, Code, Consistency, Decision, Index, Manifest, Outcome, PlanApplication, Read,
     ReadValue, Request, Shape, Stage, Status, SubmitError, Version,
 };
-use node::{Config, Ending, Node, StartError, UpkeepOptions};
+use node::{Config, ExitReason, MaintenanceOptions, Node, StartError};
 use sdk::{Application, Command, Context, Migration, Refusal, Reply};
 use store::log::LogOptions;
 use store::state::{FjallBackend, FjallOptions};
@@ -57,12 +57,12 @@ pub fn registry(versions: &[u32]) -> Registry {
 }
 
 /// A clock whose wall time is ahead by an adjustable offset.
-pub struct Later {
+pub struct SkewedClock {
     pub clock: Arc<dyn Clock>,
     pub ms: Arc<AtomicU64>,
 }
 
-impl Clock for Later {
+impl Clock for SkewedClock {
     fn now(&self) -> Moment {
         self.clock.now()
     }
@@ -87,7 +87,7 @@ pub struct Member {
 pub struct World {
     pub environment: Environment,
     pub directory: TempDir,
-    pub upkeep: UpkeepOptions,
+    pub upkeep: MaintenanceOptions,
     pub log: LogOptions,
     /// The address on which each node last listened.
     addresses: Mutex<BTreeMap<String, String>>,
@@ -97,7 +97,7 @@ pub struct World {
 pub const ITSELF: &str = "itself";
 
 /// The timeout for all waits. It is generous for busy machines, and a passing test never reaches it.
-pub const PATIENCE: Duration = Duration::from_secs(60);
+pub const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 impl World {
     pub fn new() -> World {
@@ -108,7 +108,7 @@ impl World {
         World {
             environment: real::environment(),
             directory: tempfile::tempdir().expect("a directory"),
-            upkeep: UpkeepOptions::default(),
+            upkeep: MaintenanceOptions::default(),
             log: LogOptions::default(),
             addresses: Mutex::default(),
         }
@@ -128,7 +128,7 @@ impl World {
     }
 
     /// Starts a node whose version 1 computes different results from version 1 on the other nodes.
-    pub async fn start_liar(&self, name: &str, join: &str) -> Member {
+    pub async fn start_divergent(&self, name: &str, join: &str) -> Member {
         let liar = NativeApplication::new("adder", Version(1), Adder(3));
         let started = self.try_start_with(name, Registry::new(vec![liar]), Some(join)).await;
         started.expect("the node starts")
@@ -165,7 +165,7 @@ impl World {
 
     /// Binds `address`, retrying because the previous node may not have released the port yet.
     async fn listen(&self, address: &str) -> Box<dyn environment::Listener> {
-        let bound = timeout(&self.environment, PATIENCE, async {
+        let bound = timeout(&self.environment, WAIT_TIMEOUT, async {
             loop {
                 if let Ok(listener) = self.environment.network.bind(address).await {
                     return listener;
@@ -177,7 +177,7 @@ impl World {
     }
 
     /// Makes the named node use a new address at its next start.
-    pub fn moves(&self, name: &str) {
+    pub fn change_address(&self, name: &str) {
         self.addresses.lock().unwrap().remove(name);
     }
 
@@ -238,10 +238,10 @@ impl World {
 
     /// Waits until the node requests a restart, and restarts it. Returns the new node and the reason.
     pub async fn start_again(&self, name: &str, member: Member) -> (Member, String) {
-        let ending = timeout(&self.environment, PATIENCE, member.node.ended()).await;
+        let ending = timeout(&self.environment, WAIT_TIMEOUT, member.node.ended()).await;
         let reason = match ending.expect("the node requests a restart") {
-            Ending::Restart(reason) => reason,
-            Ending::Stop(reason) | Ending::Removed(reason) => panic!("{name} stopped: {reason}"),
+            ExitReason::Restart(reason) => reason,
+            ExitReason::Stop(reason) | ExitReason::Removed(reason) => panic!("{name} stopped: {reason}"),
         };
         member.node.shutdown().await;
         drop(member.cluster);
@@ -258,8 +258,8 @@ impl World {
                 futures::pin_mut!(ended, agreed);
                 match futures::future::select(ended, agreed).await {
                     futures::future::Either::Right(((), _)) => None,
-                    futures::future::Either::Left((Ending::Restart(reason), _)) => Some(reason),
-                    futures::future::Either::Left((Ending::Stop(reason) | Ending::Removed(reason), _)) => {
+                    futures::future::Either::Left((ExitReason::Restart(reason), _)) => Some(reason),
+                    futures::future::Either::Left((ExitReason::Stop(reason) | ExitReason::Removed(reason), _)) => {
                         panic!("{name} stopped: {reason}")
                     }
                 }
@@ -295,7 +295,7 @@ impl World {
     }
 
     pub async fn until(&self, member: &Member, what: &str, met: impl Fn(&Status, &Catalog) -> bool) {
-        let waited = timeout(&self.environment, PATIENCE, async {
+        let waited = timeout(&self.environment, WAIT_TIMEOUT, async {
             while !met(&member.cluster.status(), &member.cluster.catalog()) {
                 self.environment.sleep(Duration::from_millis(10)).await;
             }
@@ -315,7 +315,7 @@ impl World {
 
     /// Proposes an entry on whichever member is the leader.
     pub async fn propose(&self, members: &[&Member], body: Body) -> Decision {
-        let proposed = timeout(&self.environment, PATIENCE, async {
+        let proposed = timeout(&self.environment, WAIT_TIMEOUT, async {
             loop {
                 for member in members {
                     match member.cluster.propose(body.clone()).await {
@@ -359,7 +359,7 @@ impl World {
             version: 1,
             payload: add.to_string().into(),
         };
-        let added = timeout(&self.environment, PATIENCE, async {
+        let added = timeout(&self.environment, WAIT_TIMEOUT, async {
             loop {
                 for member in members {
                     match member.cluster.submit(request.clone()).await {
@@ -384,7 +384,7 @@ impl World {
             .map(|member| member.cluster.status().committed)
             .max()
             .unwrap_or_default();
-        let agreed = timeout(&self.environment, PATIENCE, async {
+        let agreed = timeout(&self.environment, WAIT_TIMEOUT, async {
             loop {
                 let seen: Vec<_> = members.iter().map(|member| member.cluster.status()).collect();
                 let applied = seen[0].applied;
@@ -405,7 +405,7 @@ impl World {
 /// Opens the state, retrying while tasks of the previous node still hold its lock. A real process would release the
 /// lock on exit. The loop needs no sleep, because Fjall pauses on each attempt.
 fn open_state(clock: &dyn Clock, directory: &Path) -> Result<FjallBackend, store::state::Error> {
-    let deadline = clock.now() + PATIENCE;
+    let deadline = clock.now() + WAIT_TIMEOUT;
     loop {
         match FjallBackend::open(directory, FjallOptions::default()) {
             Err(store::state::Error::Store { detail, .. }) if detail.contains("Locked") && clock.now() < deadline => {}

@@ -58,7 +58,7 @@ impl Load {
             .max(plan.in_flight.div_ceil(IN_FLIGHT_MAX));
         for number in 0..connections {
             let client = Arc::new(client_at(addresses, environment)?);
-            let (say, end) = oneshot::channel();
+            let (done, end) = oneshot::channel();
             // The first connections take the remainder.
             let in_flight = plan.in_flight / connections + u32::from(number < plan.in_flight % connections);
             let sender = Sender {
@@ -70,7 +70,7 @@ impl Load {
                 random: 0x9e37_79b9_7f4a_7c15 ^ (u64::from(number) + 1),
             };
             environment.spawn("bench", async move {
-                let _ = say.send(sender.run(in_flight).await);
+                let _ = done.send(sender.run(in_flight).await);
             });
             load.clients.push(client);
             load.ends.push(end);

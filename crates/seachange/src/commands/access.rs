@@ -10,7 +10,7 @@ use environment::Environment;
 
 use crate::config::home;
 use crate::connection::{ClusterFlags, explain};
-use crate::exit::Stopped;
+use crate::exit::CliError;
 use crate::{output, owner, secret_file};
 
 /// The subcommands of `access`.
@@ -150,13 +150,13 @@ async fn begin(arguments: BeginArguments, environment: &Environment) -> anyhow::
         cluster,
     } = arguments;
     secret_file::check(write.as_deref())?;
-    let secret = secret_in(&data)?;
-    let asked = TokenRequest {
+    let secret = read_owner_secret(&data)?;
+    let body = TokenRequest {
         principal: principal.clone(),
         roles: vec!["admin".to_owned()],
         expires_at_ms: None,
     };
-    let request = HttpRequest::post("/v1/tokens", serde_json::to_vec(&asked)?)
+    let request = HttpRequest::post("/v1/tokens", serde_json::to_vec(&body)?)
         .header("content-type", "application/json")
         .header("authorization", format!("Seachange-Owner {secret}"));
     let admin = cluster.admin(environment)?;
@@ -164,13 +164,13 @@ async fn begin(arguments: BeginArguments, environment: &Environment) -> anyhow::
         .http()
         .send(&request)
         .await
-        .and_then(|answer| answer.json())
+        .and_then(|response| response.json())
         .map_err(|error| match error.code() {
-            Code::PermissionDenied => Stopped::failed(
+            Code::PermissionDenied => CliError::failed(
                 "an administrator already exists, and can create more (seachange token create NAME --role admin)",
                 "If all administrator credentials are lost, see seachange access recover --help",
             )
-            .coded(Code::PermissionDenied.name()),
+            .with_code(Code::PermissionDenied.name()),
             _ => explain(error),
         })?;
     match cluster.json {
@@ -185,20 +185,20 @@ async fn begin(arguments: BeginArguments, environment: &Environment) -> anyhow::
     }
 }
 
-fn secret_in(data: &Path) -> Result<String, Stopped> {
+fn read_owner_secret(data: &Path) -> Result<String, CliError> {
     let path = owner::path(data);
     let read = std::fs::read_to_string(&path).map_err(|error| {
         let what = format!("cannot read {}: {error}", path.display());
         let remedy = "Run this on a member's machine, as the user that runs the node, and specify its data directory with \
              --data.";
-        Stopped::usage(what, remedy)
+        CliError::usage(what, remedy)
     })?;
     Ok(read.trim().to_owned())
 }
 
 async fn recover(arguments: RecoverArguments, environment: &Environment) -> anyhow::Result<()> {
     let RecoverArguments { data, cluster } = arguments;
-    let secret = secret_in(&data)?;
+    let secret = read_owner_secret(&data)?;
     let recovery = cluster
         .admin(environment)?
         .recover_access(&secret)
@@ -230,7 +230,7 @@ async fn require(arguments: RequireArguments, environment: &Environment) -> anyh
             false => output::line("credentials are required from now on"),
         };
     }
-    let refused = refused_by_all(&admin).await?;
+    let refused = collect_denied_requests(&admin).await?;
     let would_be: Vec<&RefusedRecord> = refused.iter().filter(|record| !record.refused).collect();
     if cluster.json {
         return output::json(&would_be);
@@ -248,15 +248,15 @@ async fn require(arguments: RequireArguments, environment: &Environment) -> anyh
 ///
 /// # Errors
 /// Fails if no member responds.
-pub async fn refused_by_all(admin: &Admin) -> anyhow::Result<Vec<RefusedRecord>> {
+pub async fn collect_denied_requests(admin: &Admin) -> anyhow::Result<Vec<RefusedRecord>> {
     let members = admin.members().await.map_err(explain)?;
     let mut all: BTreeMap<(String, String, String, bool), RefusedRecord> = BTreeMap::new();
     for member in members.members {
         let listed = match admin.at(&member.http_address).map_err(explain)?.refused().await {
             Ok(listed) => listed,
-            Err(client::Error::Unavailable(why)) => {
+            Err(client::Error::Unavailable(reason)) => {
                 output::progress(format!(
-                    "{} is not responding, so the requests that it rejected are omitted: {why}",
+                    "{} is not responding, so the requests that it rejected are omitted: {reason}",
                     member.name
                 ));
                 continue;

@@ -5,7 +5,7 @@ use environment::Environment;
 use machine::AUDIT_STREAM;
 use serde::{Deserialize, Serialize};
 
-use super::access::{refused_by_all, table};
+use super::access::{collect_denied_requests, table};
 use crate::connection::{ClusterFlags, explain};
 use crate::output;
 
@@ -33,7 +33,7 @@ pub struct Arguments {
 
 /// An event of the audit stream.
 #[derive(Debug, Serialize, Deserialize)]
-struct Told {
+struct AuditRecord {
     #[serde(default)]
     time_ms: u64,
     index: u64,
@@ -58,7 +58,7 @@ impl Arguments {
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
         let admin = self.cluster.admin(&environment)?;
         if self.refused {
-            let refused = refused_by_all(&admin).await?;
+            let refused = collect_denied_requests(&admin).await?;
             let refused: Vec<_> = refused.into_iter().filter(|record| record.refused).collect();
             return match self.cluster.json {
                 true => output::json(&refused),
@@ -73,35 +73,35 @@ impl Arguments {
     }
 
     fn show(&self, event: &EventRecord) -> anyhow::Result<()> {
-        let mut told: Told = serde_json::from_slice(&event.value)?;
-        told.time_ms = event.time_ms;
+        let mut record: AuditRecord = serde_json::from_slice(&event.value)?;
+        record.time_ms = event.time_ms;
         match self.cluster.json {
-            true => output::json(&told),
-            false => output::line(describe(&told)),
+            true => output::json(&record),
+            false => output::line(describe(&record)),
         }
     }
 }
 
-fn describe(told: &Told) -> String {
-    let Told {
+fn describe(record: &AuditRecord) -> String {
+    let AuditRecord {
         by,
         from,
         what,
         outcome,
         ..
-    } = told;
+    } = record;
     let what = match what.is_empty() {
-        true => told.entry.clone(),
-        false => format!("{} {what}", told.entry),
+        true => record.entry.clone(),
+        false => format!("{} {what}", record.entry),
     };
-    let ended = match &told.code {
+    let ended = match &record.code {
         Some(code) => format!("{outcome} ({code})"),
         None => outcome.clone(),
     };
     let line = format!(
         "{}  {}  {by} from {from}  {what}  {ended}",
-        output::date(told.time_ms),
-        output::grouped(told.index)
+        output::date(record.time_ms),
+        output::grouped(record.index)
     );
     output::one_line(&line).into_owned()
 }

@@ -10,8 +10,8 @@ use store::snapshot::{Reader, SNAPSHOT_FILE, STREAMS_DIRECTORY};
 use store::{durable, streams};
 
 use crate::config::home;
-use crate::connection::{ClusterFlags, Sign, explain};
-use crate::exit::Stopped;
+use crate::connection::{ClusterFlags, Probe, explain};
+use crate::exit::CliError;
 use crate::output::{self, Progress};
 
 /// Flags of `backup`.
@@ -40,7 +40,7 @@ impl Arguments {
     /// Fails if the directory is not empty, the cluster provides no snapshot, the copy is corrupt, or a disk operation
     /// fails.
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
-        let Taken { snapshot, rows } = take(&self.to, &self.cluster, &environment).await?;
+        let Backup { snapshot, rows } = take(&self.to, &self.cluster, &environment).await?;
         let status = self.cluster.admin(&environment)?.status().await.map_err(explain)?;
         if !status.served_at.is_empty() {
             output::progress(format!(
@@ -72,7 +72,7 @@ impl Arguments {
 }
 
 /// A completed backup.
-struct Taken {
+struct Backup {
     snapshot: SnapshotRecord,
     rows: u64,
 }
@@ -81,37 +81,37 @@ struct Taken {
 ///
 /// # Errors
 /// See [`Arguments::run`].
-async fn take(to: &Path, cluster: &ClusterFlags, environment: &Environment) -> anyhow::Result<Taken> {
+async fn take(to: &Path, cluster: &ClusterFlags, environment: &Environment) -> anyhow::Result<Backup> {
     let disk = &*environment.disk;
     if disk.exists(to)? && !disk.list(to)?.is_empty() {
         let remedy = "Specify a new or empty directory.";
-        return Err(Stopped::failed(format!("{} is not empty", to.display()), remedy).into());
+        return Err(CliError::failed(format!("{} is not empty", to.display()), remedy).into());
     }
-    let asking = Progress::new(None, cluster.json);
-    asking.show(0, || "requesting a snapshot".to_owned());
+    let waiting = Progress::new(None, cluster.json);
+    waiting.show(0, || "requesting a snapshot".to_owned());
     let at = cluster.serving(environment).await?;
     let admin = cluster
-        .patient_admin(environment, SNAPSHOT_TIME_MAX)?
+        .admin_with_timeout(environment, SNAPSHOT_TIME_MAX)?
         .at(&at)
         .map_err(explain)?;
-    let made = cluster.while_it_shows(Sign::Follows, &at, environment, admin.snapshot());
+    let made = cluster.with_probe(Probe::HasLeader, &at, environment, admin.snapshot());
     let (address, snapshot) = made.await?;
-    asking.clear();
+    waiting.clear();
     let node = cluster.admin(environment)?.at(address).map_err(explain)?;
     let total: u64 = snapshot.files.iter().map(|file| file.bytes).sum();
     let progress = Progress::new(Some(total), cluster.json);
     let mut copied = 0;
     for file in &snapshot.files {
         copy(disk, to, (&file.name, file.bytes), async |at| {
-            let piece = node
+            let chunk = node
                 .snapshot_piece(snapshot.index, &file.name, at)
                 .await
                 .map_err(explain)?;
-            copied += piece.len() as u64;
+            copied += chunk.len() as u64;
             progress.show(copied, || {
                 format!("copied {} of {} bytes", output::grouped(copied), output::grouped(total))
             });
-            Ok(piece)
+            Ok(chunk)
         })
         .await?;
     }
@@ -120,30 +120,30 @@ async fn take(to: &Path, cluster: &ClusterFlags, environment: &Environment) -> a
     progress.show(copied, || "verifying the copy".to_owned());
     let rows = check(disk, to)?;
     progress.clear();
-    Ok(Taken { snapshot, rows })
+    Ok(Backup { snapshot, rows })
 }
 
-/// Copies one snapshot file with the given name and length. `piece_at` returns the chunk at a byte offset. Syncs the
+/// Copies one snapshot file with the given name and length. `chunk_at` returns the chunk at a byte offset. Syncs the
 /// file, but not its directory.
 pub(super) async fn copy(
     disk: &dyn Disk,
     to: &Path,
     (name, bytes): (&str, u64),
-    mut piece_at: impl AsyncFnMut(u64) -> anyhow::Result<bytes::Bytes>,
+    mut chunk_at: impl AsyncFnMut(u64) -> anyhow::Result<bytes::Bytes>,
 ) -> anyhow::Result<()> {
-    let path = local(to, name)?;
+    let path = local_path(to, name)?;
     let directory = path.parent().unwrap_or(to);
     disk.create_dir_all(directory)?;
     let local = disk.create_new(&path).with_context(|| path.display().to_string())?;
     let mut at = 0;
     while at < bytes {
-        let piece = piece_at(at).await?;
-        if piece.is_empty() {
+        let chunk = chunk_at(at).await?;
+        if chunk.is_empty() {
             let what = format!("{name} ended after {at} of {bytes} bytes");
-            return Err(Stopped::failed(what, "Run the backup again.").into());
+            return Err(CliError::failed(what, "Run the backup again.").into());
         }
-        local.write_all_at(&piece, at)?;
-        at += piece.len() as u64;
+        local.write_all_at(&chunk, at)?;
+        at += chunk.len() as u64;
     }
     local.sync_data()?;
     Ok(())
@@ -151,7 +151,7 @@ pub(super) async fn copy(
 
 /// Returns the local path for a snapshot file. The name comes from the server, so only names that a snapshot can
 /// contain are accepted.
-fn local(to: &Path, name: &str) -> anyhow::Result<PathBuf> {
+fn local_path(to: &Path, name: &str) -> anyhow::Result<PathBuf> {
     let plain = |part: &str| {
         let safe = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
         !part.is_empty() && !part.starts_with('.') && part.bytes().all(safe)
@@ -161,7 +161,7 @@ fn local(to: &Path, name: &str) -> anyhow::Result<PathBuf> {
         [STREAMS_DIRECTORY, stream, segment] if plain(stream) && plain(segment) => {
             Ok(to.join(STREAMS_DIRECTORY).join(stream).join(segment))
         }
-        _ => Err(Stopped::failed(
+        _ => Err(CliError::failed(
             format!("the node listed the file {name:?}, which is not a valid snapshot file name"),
             "",
         )
@@ -177,7 +177,7 @@ fn check(disk: &dyn Disk, to: &Path) -> anyhow::Result<u64> {
     let absent = streams::missing(disk, &to.join(STREAMS_DIRECTORY), &header.streams)?;
     match absent.first() {
         None => Ok(sums.rows),
-        Some((stream, segment)) => Err(Stopped::failed(
+        Some((stream, segment)) => Err(CliError::failed(
             format!(
                 "the copy of stream {stream} from offset {} does not match the node's data",
                 segment.base
@@ -195,9 +195,9 @@ mod tests {
     #[test]
     fn only_snapshot_file_names_become_paths() {
         let to = Path::new("backup");
-        assert_eq!(local(to, "snapshot").unwrap(), to.join("snapshot"));
+        assert_eq!(local_path(to, "snapshot").unwrap(), to.join("snapshot"));
         let segment = "streams/ledger.transfers/00000000000000000000.segment";
-        assert_eq!(local(to, segment).unwrap(), to.join(segment));
+        assert_eq!(local_path(to, segment).unwrap(), to.join(segment));
         for wrong in [
             "",
             "/etc/passwd",
@@ -207,7 +207,7 @@ mod tests {
             "streams/a/.x",
             "streams/a",
         ] {
-            assert!(local(to, wrong).is_err(), "{wrong:?}");
+            assert!(local_path(to, wrong).is_err(), "{wrong:?}");
         }
     }
 }

@@ -61,7 +61,7 @@ impl Command {
                 // The user's credentials do not apply to nodes that the benchmark starts.
                 let environment = match arguments.at.is_empty() {
                     true => environment,
-                    false => credentials.enter(environment)?,
+                    false => credentials.apply_to(environment)?,
                 };
                 unless_interrupted(arguments.run(&environment)).await
             }

@@ -8,7 +8,7 @@ use environment::Environment;
 use serde::Serialize;
 
 use crate::config::home;
-use crate::exit::Stopped;
+use crate::exit::CliError;
 use crate::{output, quantity};
 
 const DAY_HOURS: u64 = 24;
@@ -36,7 +36,7 @@ pub enum Command {
 
 /// The directory in which certificates are created.
 #[derive(Debug, Clone, clap::Args)]
-pub struct Site {
+pub struct CertDirectory {
     /// Directory of the certificates and keys
     #[arg(long, default_value = "./certs", value_name = "DIRECTORY", value_parser = home::path())]
     pub directory: PathBuf,
@@ -52,7 +52,7 @@ pub struct CaArguments {
     #[arg(long, default_value = "3650d", value_parser = quantity::hours, value_name = "TIME")]
     pub expires: u64,
     #[command(flatten)]
-    pub site: Site,
+    pub site: CertDirectory,
 }
 
 /// Flags of `cert create-node` and `cert create-gateway`.
@@ -67,7 +67,7 @@ pub struct NodeArguments {
     #[arg(long, default_value = "365d", value_parser = quantity::hours, value_name = "TIME")]
     pub expires: u64,
     #[command(flatten)]
-    pub site: Site,
+    pub site: CertDirectory,
 }
 
 /// Flags of `cert create-client`.
@@ -82,7 +82,7 @@ pub struct ClientArguments {
     #[arg(long, default_value = "90d", value_parser = quantity::hours, value_name = "TIME")]
     pub expires: u64,
     #[command(flatten)]
-    pub site: Site,
+    pub site: CertDirectory,
 }
 
 /// Flags of `cert show`.
@@ -105,7 +105,7 @@ impl Command {
         let now_ms = environment.clock.wall_ms();
         match self {
             Command::CreateCa(CaArguments { name, expires, site }) => {
-                let made = Authority::make(&name, days(expires)?, now_ms).map_err(refused)?;
+                let made = Authority::make(&name, days(expires)?, now_ms).map_err(usage_error)?;
                 site.write("ca", &made)?;
                 output::line(format!(
                     "distribute {0}/ca.crt to every node and client; keep {0}/ca.key secret, because anyone who \
@@ -128,7 +128,7 @@ impl Command {
                 site,
             }) => {
                 let made = site.authority(now_ms)?.client(&name, &groups, days(expires)?);
-                site.write(&name, &made.map_err(refused)?)?;
+                site.write(&name, &made.map_err(usage_error)?)?;
                 output::line(format!(
                     "seachange status --ca {0}/ca.crt --certificate {0}/{name}.crt",
                     site.directory.display()
@@ -146,13 +146,18 @@ impl NodeArguments {
     fn issue(&self, issue: Issue, now_ms: u64) -> anyhow::Result<String> {
         let NodeArguments { name, site, .. } = self;
         if !machine::manifest::is_name(name) {
-            let why = format!("{name:?} is not a valid node or gateway name: use a-z 0-9 - _, starting with a letter");
-            return Err(Stopped::usage(why, "").into());
+            let message =
+                format!("{name:?} is not a valid node or gateway name: use a-z 0-9 - _, starting with a letter");
+            return Err(CliError::usage(message, "").into());
         }
-        let here = ["localhost", "127.0.0.1", "::1"].map(str::to_owned);
-        let hosts = if self.hosts.is_empty() { &here[..] } else { &self.hosts };
+        let loopback = ["localhost", "127.0.0.1", "::1"].map(str::to_owned);
+        let hosts = if self.hosts.is_empty() {
+            &loopback[..]
+        } else {
+            &self.hosts
+        };
         let made = issue(&site.authority(now_ms)?, name, hosts, days(self.expires)?);
-        site.write(name, &made.map_err(refused)?)?;
+        site.write(name, &made.map_err(usage_error)?)?;
         Ok(format!(
             "--ca {0}/ca.crt --certificate {0}/{name}.crt",
             site.directory.display()
@@ -160,25 +165,25 @@ impl NodeArguments {
     }
 }
 
-impl Site {
-    fn authority(&self, now_ms: u64) -> Result<Authority, Stopped> {
+impl CertDirectory {
+    fn authority(&self, now_ms: u64) -> Result<Authority, CliError> {
         let path = |file: &str| self.directory.join(file);
         if !path("ca.key").exists() {
-            let why = format!("{} does not contain a CA key (ca.key)", self.directory.display());
-            return Err(Stopped::usage(
-                why,
+            let message = format!("{} does not contain a CA key (ca.key)", self.directory.display());
+            return Err(CliError::usage(
+                message,
                 "Create one with seachange cert create-ca, or specify its --directory.",
             ));
         }
-        Authority::open(&path("ca.crt"), &path("ca.key"), now_ms).map_err(refused)
+        Authority::open(&path("ca.crt"), &path("ca.key"), now_ms).map_err(usage_error)
     }
 
     /// Writes a key and a certificate. Existing files are never overwritten, because a lost key cannot be recovered.
     fn write(&self, name: &str, made: &Made) -> anyhow::Result<()> {
         let is_file_name = !name.is_empty() && !name.starts_with('.') && !name.contains(['/', '\\', '\0']);
         if !is_file_name {
-            let why = format!("{name:?} is not a valid file name");
-            return Err(Stopped::usage(why, "Use letters and digits.").into());
+            let message = format!("{name:?} is not a valid file name");
+            return Err(CliError::usage(message, "Use letters and digits.").into());
         }
         std::fs::create_dir_all(&self.directory)?;
         for (ending, text) in [("key", &made.key), ("crt", &made.certificate)] {
@@ -194,28 +199,28 @@ fn create(path: &Path, text: &str) -> anyhow::Result<()> {
     let opened = std::fs::File::options().write(true).create_new(true).open(path);
     let mut file = opened.map_err(|error| {
         let what = format!("cannot create {}: {error}", path.display());
-        Stopped::usage(what, "Move the existing file away, or specify another --directory.")
+        CliError::usage(what, "Move the existing file away, or specify another --directory.")
     })?;
     file.write_all(text.as_bytes())?;
     Ok(crate::durable_file::sync(&file, path)?)
 }
 
-fn refused(error: credentials::Error) -> Stopped {
-    Stopped::usage(error.to_string(), "")
+fn usage_error(error: credentials::Error) -> CliError {
+    CliError::usage(error.to_string(), "")
 }
 
-fn days(hours: u64) -> Result<u32, Stopped> {
+fn days(hours: u64) -> Result<u32, CliError> {
     let days = hours.div_ceil(DAY_HOURS);
     let most = credentials::days_max();
     u32::try_from(days)
         .ok()
         .filter(|days| (1..=most).contains(days))
-        .ok_or_else(|| Stopped::usage(format!("the validity period must be 1 to {most} days, not {days}"), ""))
+        .ok_or_else(|| CliError::usage(format!("the validity period must be 1 to {most} days, not {days}"), ""))
 }
 
 /// A certificate as `cert show --json` prints it.
 #[derive(Serialize)]
-struct Shown<'a> {
+struct CertificateJson<'a> {
     file: String,
     name: &'a str,
     groups: Vec<&'a str>,
@@ -229,9 +234,9 @@ struct Shown<'a> {
 
 fn show(arguments: &ShowArguments, now_ms: u64) -> anyhow::Result<()> {
     for file in &arguments.files {
-        for certificate in Certificate::all_in(file).map_err(refused)? {
+        for certificate in Certificate::all_in(file).map_err(usage_error)? {
             match arguments.json {
-                true => output::json(&shown(file, &certificate))?,
+                true => output::json(&to_json(file, &certificate))?,
                 false => output::line(describe(file, &certificate, now_ms))?,
             }
         }
@@ -239,8 +244,8 @@ fn show(arguments: &ShowArguments, now_ms: u64) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn shown<'a>(file: &Path, certificate: &'a Certificate) -> Shown<'a> {
-    Shown {
+fn to_json<'a>(file: &Path, certificate: &'a Certificate) -> CertificateJson<'a> {
+    CertificateJson {
         file: file.display().to_string(),
         name: &certificate.name,
         groups: certificate.groups.iter().map(String::as_str).collect(),
@@ -265,7 +270,7 @@ fn kind(certificate: &Certificate) -> &'static str {
 fn describe(file: &Path, certificate: &Certificate, now_ms: u64) -> String {
     let left = certificate.expires_ms.saturating_sub(now_ms);
     let until = output::date(certificate.expires_ms);
-    let good = match left / DAY_MS {
+    let validity = match left / DAY_MS {
         _ if now_ms < certificate.begins_ms => format!("not valid before {}", output::date(certificate.begins_ms)),
         _ if left == 0 => format!("EXPIRED on {until}: create a new one"),
         days if days < EXPIRES_SOON_DAYS => format!("expires on {until}, in {days} days: create a new one soon"),
@@ -278,7 +283,7 @@ fn describe(file: &Path, certificate: &Certificate, now_ms: u64) -> String {
             format!("{} ({})", output::one_line(&certificate.name), kind(certificate)),
         ),
         ("issued by", output::one_line(&certificate.issuer).into_owned()),
-        ("", good),
+        ("", validity),
     ];
     if !certificate.hosts.is_empty() {
         rows.push(("hosts", certificate.hosts.join(", ")));

@@ -9,9 +9,9 @@ use client::wire::{
 use environment::Environment;
 
 use crate::connection::{ClusterFlags, explain};
-use crate::exit::{Exit, Stopped};
+use crate::exit::{CliError, Exit};
 use crate::output;
-use crate::watch::{Shown, Watch};
+use crate::watch::{OutputMode, Watch};
 
 /// The subcommands of `change`.
 #[derive(Debug, clap::Subcommand)]
@@ -130,10 +130,10 @@ enum Step {
 async fn without(arguments: WithoutArguments, environment: Environment) -> anyhow::Result<()> {
     let WithoutArguments { change, nodes, cluster } = arguments;
     let names = nodes.join(" and ");
-    let taken = cluster.admin(&environment)?.go_on_without(change, nodes).await;
-    let taken = taken.map_err(explain)?;
+    let result = cluster.admin(&environment)?.go_on_without(change, nodes).await;
+    let result = result.map_err(explain)?;
     match cluster.json {
-        true => output::json(&taken),
+        true => output::json(&result),
         false => output::line(format!("change {change} proceeds without {names}")),
     }
 }
@@ -344,14 +344,14 @@ async fn watch(arguments: ShowArguments, environment: Environment) -> anyhow::Re
     {
         return show_other(&change, arguments.cluster.json);
     }
-    Watch::new(Shown::json_if(arguments.cluster.json), &environment)
+    Watch::new(OutputMode::json_if(arguments.cluster.json), &environment)
         .until(&admin, arguments.change, |change| change.stage.is_final())
         .await?;
     Ok(())
 }
 
 /// Reverts a change, and warns on standard error if that may have restored partial documents which the cluster cannot find.
-async fn revert(admin: &Admin, id: u64, reason: Option<String>) -> Result<StepTaken, Stopped> {
+async fn revert(admin: &Admin, id: u64, reason: Option<String>) -> Result<StepTaken, CliError> {
     let warnings = match admin.change(id).await {
         Ok(change) => splits::warnings(admin, &change).await,
         // Only changes of applications have such a record.
@@ -359,23 +359,23 @@ async fn revert(admin: &Admin, id: u64, reason: Option<String>) -> Result<StepTa
         Err(error) => Err(error),
     };
     // A failed lookup must not prevent an urgent revert.
-    let taken = admin.revert(id, reason).await.map_err(explain);
-    let may_be_reverted = taken
+    let result = admin.revert(id, reason).await.map_err(explain);
+    let may_be_reverted = result
         .as_ref()
         .err()
         .is_none_or(|error| error.exit == Exit::OutcomeUnknown);
     match warnings {
         Ok(warnings) if may_be_reverted => warnings.iter().for_each(output::progress),
-        Err(error) if taken.is_ok() => output::progress(splits::lookup_failed(id, &error)),
+        Err(error) if result.is_ok() => output::progress(splits::lookup_failed(id, &error)),
         Ok(_) | Err(_) => {}
     }
-    taken
+    result
 }
 
 async fn step(arguments: StepArguments, step: Step, environment: Environment) -> anyhow::Result<()> {
     let admin = arguments.cluster.admin(&environment)?;
     let (change, reason) = (arguments.change, arguments.reason);
-    let (taken, done) = match step {
+    let (result, done) = match step {
         Step::Approve => (admin.approve(change, reason).await.map_err(explain)?, "approved"),
         Step::Revert => (revert(&admin, change, reason).await?, "reverted"),
         Step::Finalize => (admin.finalize(change, reason).await.map_err(explain)?, "finalized"),
@@ -383,7 +383,7 @@ async fn step(arguments: StepArguments, step: Step, environment: Environment) ->
         Step::Abort => (admin.abort(change, reason).await.map_err(explain)?, "aborted"),
     };
     if arguments.cluster.json {
-        return output::json(&taken);
+        return output::json(&result);
     }
-    output::line(format!("change {} is {done}, at index {}", taken.change, taken.index))
+    output::line(format!("change {} is {done}, at index {}", result.change, result.index))
 }

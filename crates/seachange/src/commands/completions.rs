@@ -24,6 +24,6 @@ impl Arguments {
         let mut script = Vec::new();
         let mut command = super::Arguments::command();
         clap_complete::generate(self.shell, &mut command, "seachange", &mut script);
-        output::exactly(String::from_utf8_lossy(&script).trim_end())
+        output::unescaped_line(String::from_utf8_lossy(&script).trim_end())
     }
 }

@@ -6,7 +6,7 @@ use client::wire::{CommitRequest, ConsumerRecord};
 use environment::Environment;
 
 use crate::connection::{ClusterFlags, explain};
-use crate::exit::Stopped;
+use crate::exit::CliError;
 use crate::output;
 
 /// The subcommands of `consumer`.
@@ -226,7 +226,7 @@ async fn reset(arguments: ResetArguments, environment: Environment) -> anyhow::R
             let streams = admin.streams().await.map_err(explain)?.streams;
             let Some(stream) = streams.iter().find(|stream| stream.name == named.stream) else {
                 let what = format!("there is no stream {:?}", named.stream);
-                return Err(Stopped::failed(what, "seachange app show APP lists streams.").into());
+                return Err(CliError::failed(what, "seachange app show APP lists streams.").into());
             };
             if target == Target::Start {
                 stream.start

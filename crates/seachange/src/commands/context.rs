@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use crate::connection::address;
 use crate::contexts::{AT, Context, Contexts};
-use crate::exit::Stopped;
+use crate::exit::CliError;
 use crate::output;
 use crate::signing_in::Credentials;
 
@@ -76,15 +76,15 @@ impl Command {
             Command::Add(AddArguments { name, at }) => {
                 if !machine::manifest::is_name(&name) {
                     let what = format!("{name:?} is not a valid context name");
-                    return Err(Stopped::usage(what, "Use a-z 0-9 - _, starting with a letter.").into());
+                    return Err(CliError::usage(what, "Use a-z 0-9 - _, starting with a letter.").into());
                 }
-                let whole = |path: &Option<PathBuf>| path.as_ref().map(std::path::absolute).transpose();
+                let absolute = |path: &Option<PathBuf>| path.as_ref().map(std::path::absolute).transpose();
                 let context = Context {
                     at,
-                    ca: whole(&credentials.authorities)?,
-                    certificate: whole(&credentials.certificate)?,
-                    certificate_key: whole(&credentials.private_key)?,
-                    token_file: whole(&credentials.token_file)?,
+                    ca: absolute(&credentials.authorities)?,
+                    certificate: absolute(&credentials.certificate)?,
+                    certificate_key: absolute(&credentials.private_key)?,
+                    token_file: absolute(&credentials.token_file)?,
                 };
                 all.contexts.insert(name.clone(), context);
                 all.save()?;

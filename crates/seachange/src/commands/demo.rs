@@ -5,7 +5,7 @@ use std::time::Duration;
 use environment::Environment;
 
 use crate::demo::{self, side_by_side, tables};
-use crate::exit::Stopped;
+use crate::exit::CliError;
 use crate::interrupt::{interrupted, unless_interrupted};
 use crate::local_cluster::LocalCluster;
 use crate::output;
@@ -68,7 +68,7 @@ impl Arguments {
                 let accounts = self.accounts;
                 let (report, cluster) =
                     unless_interrupted(demo::run(demo::Plan { length, accounts }, &environment)).await?;
-                self.end(&report, (report.table(), report.wrongs()), [cluster].into())
+                self.end(&report, (report.table(), report.problems()), [cluster].into())
                     .await
             }
             Scene::Tables | Scene::SideBySide => {
@@ -85,7 +85,7 @@ impl Arguments {
                         (report, vec![cluster])
                     }
                 };
-                self.end(&report, (report.table(), report.wrongs()), clusters).await
+                self.end(&report, (report.table(), report.problems()), clusters).await
             }
         }
     }
@@ -93,7 +93,7 @@ impl Arguments {
     async fn end(
         self,
         report: &impl serde::Serialize,
-        (table, wrongs): (String, Vec<String>),
+        (table, problems): (String, Vec<String>),
         clusters: Vec<LocalCluster>,
     ) -> anyhow::Result<()> {
         if self.json {
@@ -102,22 +102,22 @@ impl Arguments {
             output::line(format!("\n{table}"))?;
         }
         if self.keep {
-            say_where(&clusters, self.scene);
+            print_addresses(&clusters, self.scene);
             interrupted().await?;
         }
         for cluster in clusters {
             cluster.stop().await;
         }
-        if wrongs.is_empty() {
+        if problems.is_empty() {
             return Ok(());
         }
         let remedy = "This is a bug in Seachange: please report it, with this output.";
-        Err(Stopped::failed(wrongs.join("; "), remedy).into())
+        Err(CliError::failed(problems.join("; "), remedy).into())
     }
 }
 
 /// Prints the nodes' addresses, and example commands for the first cluster, which is the one that serves.
-fn say_where(clusters: &[LocalCluster], scene: Scene) {
+fn print_addresses(clusters: &[LocalCluster], scene: Scene) {
     output::progress("\nThe nodes keep running until you press Ctrl-C:");
     for node in clusters.iter().flat_map(LocalCluster::nodes) {
         let pid = node.pid().map_or_else(|| "-".into(), |pid| pid.to_string());

@@ -6,8 +6,8 @@ use environment::Environment;
 use serde_json::json;
 
 use crate::connection::{ClusterFlags, explain};
-use crate::doctor::{self, Checked, Finding, Times};
-use crate::exit::Stopped;
+use crate::doctor::{self, Finding, Latency, NodeReport};
+use crate::exit::CliError;
 use crate::log_time;
 use crate::output;
 use crate::quantity::seconds_within;
@@ -48,11 +48,11 @@ impl Arguments {
             return Ok(());
         }
         let what = format!("{} of {} nodes need attention", findings.len(), nodes.len());
-        Err(Stopped::failed(what, "docs/guides/monitoring.md explains what to do for each cause.").into())
+        Err(CliError::failed(what, "docs/guides/monitoring.md explains what to do for each cause.").into())
     }
 }
 
-fn describe(nodes: &[Checked], findings: &[Finding]) -> String {
+fn describe(nodes: &[NodeReport], findings: &[Finding]) -> String {
     let heading = [
         "id",
         "name",
@@ -67,9 +67,9 @@ fn describe(nodes: &[Checked], findings: &[Finding]) -> String {
         "memory",
     ];
     let mut rows = vec![heading.map(str::to_owned).to_vec()];
-    let shown = |times: Option<Times>, part: fn(&Times) -> f64| {
-        let mark = |times: &Times| if times.since_start { "*" } else { "" };
-        let text = |times: Times| format!("{}{}", doctor::time(part(&times)), mark(&times));
+    let shown = |times: Option<Latency>, part: fn(&Latency) -> f64| {
+        let mark = |times: &Latency| if times.since_start { "*" } else { "" };
+        let text = |times: Latency| format!("{}{}", doctor::time(part(&times)), mark(&times));
         times.map_or_else(|| "-".to_owned(), text)
     };
     let p50 = |times| shown(times, |times| times.p50_seconds);
@@ -100,10 +100,10 @@ fn describe(nodes: &[Checked], findings: &[Finding]) -> String {
         findings.iter().map(|finding| finding.text.clone()),
         doctor::remarks(nodes),
     );
-    let said: Vec<String> = found.chain(remarks).collect();
-    let said = match said[..] {
+    let summary: Vec<String> = found.chain(remarks).collect();
+    let summary = match summary[..] {
         [] => "No problems found: no node exceeds a threshold.".to_owned(),
-        [..] => said.join("\n"),
+        [..] => summary.join("\n"),
     };
     let table = output::columns(&rows);
     let note = match table.contains('*') {
@@ -113,5 +113,5 @@ fn describe(nodes: &[Checked], findings: &[Finding]) -> String {
     // Log time that is ahead of the clocks is not attributed to a node, and resolves itself.
     let ahead_ms = nodes.iter().map(|node| node.log_ahead_ms).max().unwrap_or(0);
     let ahead = log_time::ahead(ahead_ms).map_or_else(String::new, |text| format!("{text}\n"));
-    format!("{table}\n{note}\n{ahead}{said}")
+    format!("{table}\n{note}\n{ahead}{summary}")
 }

@@ -5,7 +5,7 @@ use environment::Environment;
 
 use super::status;
 use crate::connection::{ClusterFlags, explain};
-use crate::exit::Stopped;
+use crate::exit::CliError;
 use crate::output;
 
 /// The subcommands of `entry`.
@@ -86,7 +86,7 @@ async fn skip(arguments: SkipArguments, environment: Environment) -> anyhow::Res
         );
         let remedy = "Start the other nodes with that binary. To skip the entry anyway because the leader fails on it, and \
              rebuild that node, add --even-if-applied.";
-        return Err(Stopped::failed(what, remedy).into());
+        return Err(CliError::failed(what, remedy).into());
     }
     let decided = admin.skip_entry(entry, Some(reason)).await.map_err(explain)?;
     if arguments.cluster.json {

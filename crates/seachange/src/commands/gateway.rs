@@ -4,11 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use credentials::{Plaintext, SecureNetwork};
-use edge::{Edge, EdgeOptions, Entrance};
+use edge::{AuthOptions, Edge, EdgeOptions};
 use environment::Environment;
 
 use crate::connection::address;
-use crate::exit::Stopped;
+use crate::exit::CliError;
 use crate::gateway::Gateway;
 use crate::interrupt::interrupted;
 use crate::output;
@@ -46,42 +46,42 @@ impl Arguments {
     /// # Errors
     /// Fails if no cluster responds, or if the address cannot be bound.
     pub async fn run(self, credentials: &Credentials, environment: Environment) -> anyhow::Result<()> {
-        let keeper = credentials.keeper(&environment)?;
-        let speaks = keeper
+        let tls = credentials.load_tls(&environment)?;
+        let serves_tls = tls
             .as_ref()
-            .is_some_and(|keeper| keeper.own().is_some_and(|own| own.is_servers));
+            .is_some_and(|tls| tls.own().is_some_and(|own| own.is_servers));
         let listener = environment.network.bind(&self.http).await;
         let listener = listener.map_err(|error| {
             let what = format!("cannot listen on {}: {error}", self.http);
-            Stopped::failed(what, "Specify another port with --http.")
+            CliError::failed(what, "Specify another port with --http.")
         })?;
         let at = listener.local_addr();
         let is_closed = !at.ip().is_loopback() && !self.insecure_network;
-        if is_closed && !speaks {
+        if is_closed && !serves_tls {
             let what = format!(
                 "{at} is reachable from other machines, and without TLS anyone on the network can read the forwarded \
                  traffic"
             );
             let remedy = "Give the gateway a certificate (seachange cert create-gateway), listen on loopback, or pass \
                      --insecure-network.";
-            return Err(Stopped::usage(what, remedy).into());
+            return Err(CliError::usage(what, remedy).into());
         }
         // The gateway's own requests use its token. Forwarded requests carry only the client's credentials.
         let plaintext = match self.insecure_network {
             true => Plaintext::Accepted,
             false => Plaintext::Refused,
         };
-        let around = |token| SecureNetwork::around(environment.clone(), keeper.clone(), plaintext, token);
+        let around = |token| SecureNetwork::around(environment.clone(), tls.clone(), plaintext, token);
         let gateway = Gateway::find(&self.to, &around(credentials.token()?)).await?;
         let environment = around(None);
         environment.spawn("gateway", gateway.clone().follow());
         let options = EdgeOptions {
             binary: env!("CARGO_PKG_VERSION").to_owned(),
             is_gateway: true,
-            entrance: Entrance {
-                keeper: keeper.clone().filter(|_| speaks),
-                is_closed,
-                ..Entrance::default()
+            auth: AuthOptions {
+                tls: tls.clone().filter(|_| serves_tls),
+                is_strict: is_closed,
+                ..AuthOptions::default()
             },
             ..EdgeOptions::default()
         };

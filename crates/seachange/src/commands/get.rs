@@ -63,14 +63,14 @@ impl Arguments {
             let read = admin.get_blob((&self.app, &self.table), &self.key, field, consistency);
             return output::bytes(&read.await.map_err(explain)?);
         }
-        let answer = admin.get_row(&self.app, &self.table, &self.key, consistency).await;
-        let answer = answer.map_err(explain)?;
+        let response = admin.get_row(&self.app, &self.table, &self.key, consistency).await;
+        let response = response.map_err(explain)?;
         if self.cluster.json {
-            return output::json(&answer);
+            return output::json(&response);
         }
         if self.raw {
-            return output::bytes(&answer.row.document);
+            return output::bytes(&response.row.document);
         }
-        output::line(output::whole_text(&answer.row.document))
+        output::line(output::whole_text(&response.row.document))
     }
 }

@@ -93,9 +93,9 @@ async fn raise(arguments: RaiseArguments, environment: &Environment) -> anyhow::
         without,
         cluster,
     } = arguments;
-    let asked = RaiseRequest { without, dry_run };
+    let request = RaiseRequest { without, dry_run };
     let admin = cluster.admin(environment)?;
-    let decided = admin.raise_level(&asked).await.map_err(explain)?;
+    let decided = admin.raise_level(&request).await.map_err(explain)?;
     match (cluster.json, dry_run) {
         (true, _) => output::json(&decided),
         (false, true) => output::line(format!(

@@ -9,13 +9,13 @@ use client::wire::{AnyChange, Member, MemberList, MemberRequest, MembersRequest,
 use environment::Environment;
 
 use crate::connection::{ClusterFlags, explain};
-use crate::exit::Stopped;
+use crate::exit::CliError;
 use crate::output;
 
 /// The poll interval while waiting for a membership change.
-const LOOK_AGAIN: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The number of polls before the command stops waiting. A new member may need longer to catch up.
-const LOOKS: u32 = 100;
+const POLLS_MAX: u32 = 100;
 
 /// The subcommands of `members`.
 #[derive(Debug, clap::Subcommand)]
@@ -151,12 +151,12 @@ impl Command {
             Command::Add(AddArguments { name, flags }) if flags.join_first => {
                 if address_of(&name).is_none() {
                     let remedy = format!("Specify its peer address: {name}=HOST:PORT.");
-                    return Err(Stopped::usage(format!("{name:?} has no address"), remedy).into());
+                    return Err(CliError::usage(format!("{name:?} has no address"), remedy).into());
                 }
                 let with = |members: Vec<Member>| {
                     let mut voters = ids(members.iter().filter(|member| member.voter));
                     voters.push(name);
-                    Ok(asked(voters))
+                    Ok(voters_request(voters))
                 };
                 change(flags, &environment, with).await
             }
@@ -164,7 +164,7 @@ impl Command {
                 if flags.dry_run || flags.one_step || address_of(&name).is_some() {
                     let remedy = "Start the node, and it becomes a voter once it has caught up. To make it a voter before \
                          that, use --join-first with NAME=HOST:PORT.";
-                    return Err(Stopped::usage(
+                    return Err(CliError::usage(
                         "--dry-run, --one-step and NAME=HOST:PORT require --join-first when adding a member",
                         remedy,
                     )
@@ -176,29 +176,31 @@ impl Command {
                 change(flags, &environment, |members| remove(&members, &member)).await
             }
             Command::Replace(ReplaceArguments { old, new, flags }) => {
-                let new = new.ok_or_else(|| come_first(&old))?;
+                let new = new.ok_or_else(|| missing_replacement(&old))?;
                 change(flags, &environment, |members| replace(&members, &old, &new)).await
             }
             Command::Promote(MemberArguments { member, flags }) => {
                 let with = |members: Vec<Member>| {
                     let mut voters = ids(members.iter().filter(|member| member.voter));
-                    voters.push(one(&members, &member)?.node.to_string());
-                    Ok(asked(voters))
+                    voters.push(find_member(&members, &member)?.node.to_string());
+                    Ok(voters_request(voters))
                 };
                 change(flags, &environment, with).await
             }
             Command::Demote(MemberArguments { member, flags }) => {
                 let without = |members: Vec<Member>| {
-                    let demoted = one(&members, &member)?.node;
+                    let demoted = find_member(&members, &member)?.node;
                     let left = members.iter().filter(|member| member.voter && member.node != demoted);
                     Ok(MembersRequest {
                         demote: vec![demoted.to_string()],
-                        ..asked(ids(left))
+                        ..voters_request(ids(left))
                     })
                 };
                 change(flags, &environment, without).await
             }
-            Command::Set(SetArguments { members, flags }) => change(flags, &environment, |_| Ok(asked(members))).await,
+            Command::Set(SetArguments { members, flags }) => {
+                change(flags, &environment, |_| Ok(voters_request(members))).await
+            }
             Command::Lead(LeadArguments { member, cluster }) => lead(&member, &cluster, &environment).await,
             Command::Drain(DrainArguments { member, end, cluster }) => {
                 drain(&member, !end, &cluster, &environment).await
@@ -207,7 +209,7 @@ impl Command {
     }
 }
 
-fn asked(voters: Vec<String>) -> MembersRequest {
+fn voters_request(voters: Vec<String>) -> MembersRequest {
     MembersRequest {
         voters,
         ..MembersRequest::default()
@@ -219,44 +221,44 @@ fn ids<'m>(members: impl Iterator<Item = &'m Member>) -> Vec<String> {
 }
 
 /// Returns the member with this name or id.
-fn one<'m>(members: &'m [Member], name: &str) -> Result<&'m Member, Stopped> {
+fn find_member<'m>(members: &'m [Member], name: &str) -> Result<&'m Member, CliError> {
     let is_meant = |member: &&Member| member.name == name || member.node.to_string() == name;
     let found: Vec<&Member> = members.iter().filter(is_meant).collect();
     let remedy = "seachange members list shows names and ids";
     match found[..] {
         [one] => Ok(one),
-        [] => Err(Stopped::failed(format!("no member is named {name:?}"), remedy)),
-        _ => Err(Stopped::failed(
+        [] => Err(CliError::failed(format!("no member is named {name:?}"), remedy)),
+        _ => Err(CliError::failed(
             format!("{} members are named {name:?}: specify the id", found.len()),
             remedy,
         )),
     }
 }
 
-fn remove(members: &[Member], name: &str) -> Result<MembersRequest, Stopped> {
-    let gone = one(members, name)?;
+fn remove(members: &[Member], name: &str) -> Result<MembersRequest, CliError> {
+    let gone = find_member(members, name)?;
     let left = members.iter().filter(|member| member.voter && member.node != gone.node);
     Ok(MembersRequest {
         remove: (!gone.voter).then(|| gone.node.to_string()).into_iter().collect(),
-        ..asked(ids(left))
+        ..voters_request(ids(left))
     })
 }
 
-fn replace(members: &[Member], old: &str, new: &str) -> Result<MembersRequest, Stopped> {
-    let gone = one(members, old)?.node;
+fn replace(members: &[Member], old: &str, new: &str) -> Result<MembersRequest, CliError> {
+    let gone = find_member(members, old)?.node;
     let left = members.iter().filter(|member| member.voter && member.node != gone);
     let mut voters = ids(left);
     voters.push(match address_of(new) {
         Some(_) => new.to_owned(),
-        None => match one(members, new)? {
-            comes if comes.voter => {
+        None => match find_member(members, new)? {
+            incoming if incoming.voter => {
                 let remedy = format!("To only remove the old voter, run: seachange members remove {old}.");
-                return Err(Stopped::failed(format!("{new} is already a voter"), remedy));
+                return Err(CliError::failed(format!("{new} is already a voter"), remedy));
             }
-            comes => comes.node.to_string(),
+            incoming => incoming.node.to_string(),
         },
     });
-    Ok(asked(voters))
+    Ok(voters_request(voters))
 }
 
 /// Parses `NAME=HOST:PORT`, which specifies a member that has not started yet.
@@ -264,8 +266,8 @@ fn address_of(voter: &str) -> Option<(&str, &str)> {
     voter.rsplit_once('=')
 }
 
-fn come_first(old: &str) -> Stopped {
-    Stopped::usage(
+fn missing_replacement(old: &str) -> CliError {
+    CliError::usage(
         format!("no replacement for {old:?} was specified"),
         format!(
             "If {old} is lost, start a node with its name in an empty directory: seachange serve --name {old} \
@@ -277,7 +279,7 @@ fn come_first(old: &str) -> Stopped {
 
 async fn list(cluster: &ClusterFlags, environment: &Environment) -> anyhow::Result<()> {
     let admin = cluster.admin(environment)?.here();
-    let list = of_leader(&admin).await?;
+    let list = members_from_leader(&admin).await?;
     if cluster.json {
         return output::json(&list);
     }
@@ -318,7 +320,7 @@ fn remark(member: &Member) -> String {
 
 /// Returns the leader's member list if the leader is reachable, because only the leader knows the others' replication
 /// progress.
-async fn of_leader(admin: &Admin) -> anyhow::Result<MemberList> {
+async fn members_from_leader(admin: &Admin) -> anyhow::Result<MemberList> {
     let list = admin.members().await.map_err(explain)?;
     let Some(leader) = list.members.iter().find(|member| member.leader) else {
         return Ok(list);
@@ -329,15 +331,15 @@ async fn of_leader(admin: &Admin) -> anyhow::Result<MemberList> {
 async fn add(name: &str, cluster: &ClusterFlags, environment: &Environment) -> anyhow::Result<()> {
     let admin = cluster.admin(environment)?.here();
     let list = admin.members().await.map_err(explain)?;
-    let is_there = |list: &MemberList| list.members.iter().any(|member| member.name == name && member.voter);
-    if is_there(&list) {
+    let is_voter = |list: &MemberList| list.members.iter().any(|member| member.name == name && member.voter);
+    if is_voter(&list) {
         let remedy =
             format!("If it is lost, start it in an empty directory: seachange serve --name {name} --join HOST:PORT");
-        return Err(Stopped::failed(format!("a member named {name:?} is already a voter"), remedy).into());
+        return Err(CliError::failed(format!("a member named {name:?} is already a voter"), remedy).into());
     }
     if let Some(learner) = list.members.iter().find(|member| member.name == name && member.learner) {
         let what = format!("{name}, node {}, is a learner", learner.node);
-        return Err(Stopped::failed(what, format!("To make it a voter: seachange members promote {name}.")).into());
+        return Err(CliError::failed(what, format!("To make it a voter: seachange members promote {name}.")).into());
     }
     let to_join = list
         .members
@@ -350,8 +352,8 @@ async fn add(name: &str, cluster: &ClusterFlags, environment: &Environment) -> a
             "on the new machine run: seachange serve --name {name} --join {peer}\nwaiting until it is a voter"
         ))?;
     }
-    while !is_there(&admin.members().await.map_err(explain)?) {
-        environment.sleep(LOOK_AGAIN).await;
+    while !is_voter(&admin.members().await.map_err(explain)?) {
+        environment.sleep(POLL_INTERVAL).await;
     }
     output::line(format!("{name} is a voter"))
 }
@@ -363,15 +365,15 @@ async fn lead(name: &str, cluster: &ClusterFlags, environment: &Environment) -> 
         ..MemberRequest::default()
     };
     admin.note_member(name, &lead).await.map_err(explain)?;
-    for _ in 0..LOOKS {
+    for _ in 0..POLLS_MAX {
         let list = admin.members().await.map_err(explain)?;
-        if one(&list.members, name)?.leader {
+        if find_member(&list.members, name)?.leader {
             return output::line(format!("{name} is the leader"));
         }
-        environment.sleep(LOOK_AGAIN).await;
+        environment.sleep(POLL_INTERVAL).await;
     }
     let what = format!("{name} did not become the leader");
-    Err(Stopped::failed(
+    Err(CliError::failed(
         what,
         "Check with seachange status that it is running and has caught up.",
     )
@@ -393,16 +395,16 @@ async fn drain(name: &str, is: bool, cluster: &ClusterFlags, environment: &Envir
     }
     let before = admin.members().await.map_err(explain)?.members;
     set_drained(true).await?;
-    for _ in 0..LOOKS {
+    for _ in 0..POLLS_MAX {
         let list = admin.members().await.map_err(explain)?;
-        if list.leader.is_some() && !one(&list.members, name)?.leader {
+        if list.leader.is_some() && !find_member(&list.members, name)?.leader {
             return output::line(drained_message(name, &before));
         }
-        environment.sleep(LOOK_AGAIN).await;
+        environment.sleep(POLL_INTERVAL).await;
     }
     set_drained(false).await?;
     let what = format!("cannot drain {name}: no other voter took over as leader, so the drain was cancelled");
-    Err(Stopped::failed(what, "Run seachange status to check the other voters.").into())
+    Err(CliError::failed(what, "Run seachange status to check the other voters.").into())
 }
 
 /// Promises that the member can be stopped only if the leader's release has checked the quorum.
@@ -420,13 +422,13 @@ fn drained_message(name: &str, members: &[Member]) -> String {
 async fn change(
     flags: ChangeFlags,
     environment: &Environment,
-    plan: impl FnOnce(Vec<Member>) -> Result<MembersRequest, Stopped>,
+    plan: impl FnOnce(Vec<Member>) -> Result<MembersRequest, CliError>,
 ) -> anyhow::Result<()> {
     let cluster = &flags.cluster;
     let admin = cluster.admin(environment)?.here();
     let members = admin.members().await.map_err(explain)?.members;
     let before = ids(members.iter().filter(|member| member.voter));
-    let asked = MembersRequest {
+    let request = MembersRequest {
         before: Some(before),
         allow_degraded: flags.allow_degraded,
         one_step: flags.one_step,
@@ -435,13 +437,13 @@ async fn change(
         ..plan(members.clone())?
     };
     if flags.dry_run {
-        let outlook = admin.members_outlook(&asked).await.map_err(explain)?;
+        let outlook = admin.members_outlook(&request).await.map_err(explain)?;
         return outlook::show(&outlook, cluster.json);
     }
-    let id = admin.change_members(&asked).await.map_err(explain)?.change;
+    let id = admin.change_members(&request).await.map_err(explain)?.change;
     // Poll a member that remains, because a removed member never learns that the change has ended.
     let stays = |member: &&Member| {
-        asked
+        request
             .voters
             .iter()
             .any(|name| *name == member.name || *name == member.node.to_string())
@@ -450,21 +452,21 @@ async fn change(
         Some(member) => admin.at(&member.http_address)?,
         None => admin,
     };
-    let change = ended(&admin, environment, id).await?;
+    let change = wait_for_change(&admin, environment, id).await?;
     if change.stage == Stage::Aborted {
         let what = format!("change {id}, {}, was aborted: nothing has changed", change.subject);
-        return Err(Stopped::failed(what, format!("seachange change show {id} shows why.")).into());
+        return Err(CliError::failed(what, format!("seachange change show {id} shows why.")).into());
     }
     if cluster.json {
         return output::json(&change);
     }
-    let goes_on = match change.stage.is_final() {
+    let suffix = match change.stage.is_final() {
         true => String::new(),
         false => format!("; it continues in the background: seachange change show {id}"),
     };
-    output::line(format!("change {id}: {}, {}{goes_on}", change.subject, change.stage))?;
+    output::line(format!("change {id}: {}, {}{suffix}", change.subject, change.stage))?;
     let known = members.iter().find(|member| member.leader).or(members.first());
-    for (name, address) in asked.voters.iter().filter_map(|voter| address_of(voter)) {
+    for (name, address) in request.voters.iter().filter_map(|voter| address_of(voter)) {
         let join = known.map_or("HOST:PORT", |member| &member.peer_address);
         output::line(format!(
             "{name} is a voter, and counts as failed until it has caught up: seachange serve --name {name} \
@@ -475,16 +477,19 @@ async fn change(
 }
 
 /// Waits for a change to end, and returns it. After a timeout, returns its current state.
-async fn ended(admin: &Admin, environment: &Environment, id: u64) -> anyhow::Result<AnyChange> {
-    let mut looks = 0;
+async fn wait_for_change(admin: &Admin, environment: &Environment, id: u64) -> anyhow::Result<AnyChange> {
+    let mut polls = 0;
     loop {
         let changes = admin.all_changes().await.map_err(explain)?.changes;
         let found = changes.into_iter().find(|change| change.id == id);
-        if let Some(change) = found.filter(|change| change.stage.is_final() || looks >= LOOKS) {
+        if let Some(change) = found.filter(|change| change.stage.is_final() || polls >= POLLS_MAX) {
             return Ok(change);
         }
-        anyhow::ensure!(looks <= LOOKS, "change {id} was not found: see seachange change list");
-        looks += 1;
-        environment.sleep(LOOK_AGAIN).await;
+        anyhow::ensure!(
+            polls <= POLLS_MAX,
+            "change {id} was not found: see seachange change list"
+        );
+        polls += 1;
+        environment.sleep(POLL_INTERVAL).await;
     }
 }

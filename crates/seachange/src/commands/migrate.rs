@@ -17,14 +17,14 @@ use environment::Environment;
 
 use self::remote::{EtcdFlags, Remote, RemoteFlags};
 use crate::connection::{ClusterFlags, address, explain};
-use crate::exit::Stopped;
+use crate::exit::CliError;
 use crate::output::{self, Progress};
 use crate::package::install_transform;
 use crate::quantity;
 use crate::signing_in::Credentials;
 
 /// The interval at which a migration's progress is polled.
-const LOOK_PAUSE: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The subcommands of `migrate`.
 #[derive(Debug, clap::Subcommand)]
@@ -55,7 +55,7 @@ pub enum Command {
     Revert(switch::RevertArguments),
     /// Make the takeover permanent, so that it can no longer be reverted
     #[command(after_help = "Example:\n  seachange migrate finalize")]
-    Finalize(switch::BackArguments),
+    Finalize(switch::FinalizeArguments),
     /// Make a cluster serve again after it handed over to a cluster that is now lost
     Reopen(switch::ReopenArguments),
 }
@@ -170,7 +170,7 @@ impl Command {
     /// Fails if a cluster rejects the request or does not respond.
     pub async fn run(self, credentials: &Credentials, environment: Environment) -> anyhow::Result<()> {
         let remote = Remote::new(environment.clone(), credentials, self.remote_flags());
-        let result = self.dispatch(&remote, credentials.enter(environment)?).await;
+        let result = self.dispatch(&remote, credentials.apply_to(environment)?).await;
         result.map_err(|error| remote.advise(error))
     }
 
@@ -211,7 +211,7 @@ impl Command {
                     paused: Some(true),
                     ..MigrationStep::default()
                 };
-                steer(arguments.id, &step, &arguments.cluster, &environment).await
+                control(arguments.id, &step, &arguments.cluster, &environment).await
             }
             Command::Resume(arguments) => {
                 let step = MigrationStep {
@@ -219,7 +219,7 @@ impl Command {
                     rows_per_second: arguments.rows_per_second,
                     skip: arguments.skip,
                 };
-                steer(arguments.id, &step, &arguments.cluster, &environment).await
+                control(arguments.id, &step, &arguments.cluster, &environment).await
             }
             Command::Stop(BothArguments {
                 id,
@@ -227,17 +227,24 @@ impl Command {
                 remote: flags,
             }) => {
                 let admin = cluster.admin(&environment)?.here();
-                let stopped = one(&admin, id).await?;
+                let stopped = find_migration(&admin, id).await?;
                 // An earlier attempt may have stopped it here, and lacked the credentials to notify the other cluster.
                 if stopped.stage != Stage::Aborted || flags.from_token_file.is_none() {
                     admin.abort(id, None).await.map_err(explain)?;
                 }
                 switch::withdraw(&admin, &stopped, remote).await?;
-                show(&one(&admin, id).await?, &cluster)
+                show(&find_migration(&admin, id).await?, &cluster)
             }
             Command::Compare(BothArguments { id, cluster, .. }) => {
                 let admin = cluster.admin(&environment)?.here();
-                compare::run(&admin, &one(&admin, id).await?, &cluster, remote, &environment).await
+                compare::run(
+                    &admin,
+                    &find_migration(&admin, id).await?,
+                    &cluster,
+                    remote,
+                    &environment,
+                )
+                .await
             }
             Command::Export(arguments) => arguments.run(environment).await,
             Command::Switch(arguments) => arguments.run(environment).await,
@@ -254,7 +261,7 @@ impl StartArguments {
     }
 
     /// Rejects flags that do not apply to the kind of source. `None` stands for a cluster.
-    fn check_flags(&self, source: Option<&source::Source>) -> Result<(), Stopped> {
+    fn check_flags(&self, source: Option<&source::Source>) -> Result<(), CliError> {
         let (flag, kind) = if self.estimate && source.is_some() {
             ("--estimate", "a cluster")
         } else if self.remote.from_token_file.is_some() && source.is_some() {
@@ -264,7 +271,7 @@ impl StartArguments {
         } else {
             return Ok(());
         };
-        Err(Stopped::usage(
+        Err(CliError::usage(
             format!("{flag} applies only if --from names {kind}"),
             "Omit the flag.",
         ))
@@ -275,12 +282,12 @@ impl StartArguments {
         let source = source::Source::of(&self.from);
         self.check_flags(source.as_ref())?;
         if self.estimate {
-            let there = remote.estimated_cluster(&self.cluster.at, &self.from).await?;
-            return estimate::run(&there, &self).await;
+            let source_cluster = remote.estimated_cluster(&self.cluster.at, &self.from).await?;
+            return estimate::run(&source_cluster, &self).await;
         }
         if let Some(name) = self.from.iter().find(|one| source.is_none() && !one.contains(':')) {
             let remedy = "Specify another cluster as HOST:PORT, and etcd as etcd://HOST:PORT/PREFIX.";
-            return Err(Stopped::failed(format!("there is no file {name}"), remedy).into());
+            return Err(CliError::failed(format!("there is no file {name}"), remedy).into());
         }
         if self.transform.is_some() {
             install_transform(&admin).await?;
@@ -304,8 +311,8 @@ impl StartArguments {
             }
         };
         let from = self.from.iter().map(|one| address(one)).collect::<Result<_, _>>();
-        let asked = MigrationRequest {
-            from: from.map_err(|why| Stopped::usage(format!("invalid --from: {why}"), ""))?,
+        let request = MigrationRequest {
+            from: from.map_err(|reason| CliError::usage(format!("invalid --from: {reason}"), ""))?,
             application: self.app.clone(),
             tables: self.tables.iter().map(table).collect(),
             follow: self.follow,
@@ -313,68 +320,73 @@ impl StartArguments {
             rows_per_second: self.rows_per_second,
             within_ms: self.within_ms(),
         };
-        let id = admin.plan_migration(&asked).await.map_err(explain)?.change;
+        let id = admin.plan_migration(&request).await.map_err(explain)?.change;
         let progress = Progress::new(None, self.cluster.json);
         let ended = loop {
-            let found = one(&admin, id).await?;
+            let found = find_migration(&admin, id).await?;
             let rows: u64 = found.tables.iter().map(|table| table.read).sum();
             progress.show(0, || format!("{} rows so far", output::grouped(rows)));
             let waits = found.tables.iter().any(|table| table.stuck.is_some()) || found.trouble.is_some();
             if found.stage != Stage::Preparing || waits {
                 break found;
             }
-            environment.sleep(LOOK_PAUSE).await;
+            environment.sleep(POLL_INTERVAL).await;
         };
         progress.clear();
         show(&ended, &self.cluster)?;
         if ended.stage == Stage::Aborted {
             switch::withdraw(&admin, &ended, remote).await?;
         }
-        judge(&ended)
+        check_outcome(&ended)
     }
 }
 
 /// Returns an error if the migration was stopped or cannot make progress.
-fn judge(ended: &MigrationRecord) -> anyhow::Result<()> {
+fn check_outcome(ended: &MigrationRecord) -> anyhow::Result<()> {
     let id = ended.id;
     let stuck = ended.tables.iter().any(|table| table.stuck.is_some());
     if ended.stage == Stage::Aborted {
         let remedy =
             "The copied rows are kept. If you start the migration again, it writes only the rows that have changed.";
-        return Err(Stopped::failed("the migration was stopped before all rows were copied", remedy).into());
+        return Err(CliError::failed("the migration was stopped before all rows were copied", remedy).into());
     }
     match &ended.trouble {
         _ if stuck => {
             let remedy =
                 format!("Fix the problem and run `seachange migrate resume {id}`, or skip the row with --skip.");
-            Err(Stopped::failed("a row cannot be imported, and blocks the following rows", remedy).into())
+            Err(CliError::failed("a row cannot be imported, and blocks the following rows", remedy).into())
         }
-        Some(trouble) => {
+        Some(problem) => {
             let remedy = format!(
                 "The migration keeps retrying: see `seachange migrate show {id}`, or cancel it with `stop {id}`."
             );
-            Err(Stopped::failed(format!("no rows are being copied: {trouble}"), remedy).into())
+            Err(CliError::failed(format!("no rows are being copied: {problem}"), remedy).into())
         }
         None => Ok(()),
     }
 }
 
-async fn one(admin: &Admin, id: u64) -> anyhow::Result<MigrationRecord> {
+async fn find_migration(admin: &Admin, id: u64) -> anyhow::Result<MigrationRecord> {
     let all = admin.migrations().await.map_err(explain)?.migrations;
     Ok(all.into_iter().find(|one| one.id == id).ok_or_else(|| unknown(id))?)
 }
 
-fn unknown(id: u64) -> Stopped {
-    Stopped::failed(
+fn unknown(id: u64) -> CliError {
+    CliError::failed(
         format!("there is no migration {id}"),
         "`seachange migrate show` lists them.",
     )
 }
 
-async fn steer(id: u64, step: &MigrationStep, cluster: &ClusterFlags, environment: &Environment) -> anyhow::Result<()> {
+async fn control(
+    id: u64,
+    step: &MigrationStep,
+    cluster: &ClusterFlags,
+    environment: &Environment,
+) -> anyhow::Result<()> {
     let admin = cluster.admin(environment)?.here();
     admin.steer_migration(id, step).await.map_err(explain)?;
-    show(&one(&admin, id).await?, cluster)
+    show(&find_migration(&admin, id).await?, cluster)
 }
 
 fn show(one: &MigrationRecord, cluster: &ClusterFlags) -> anyhow::Result<()> {
@@ -399,8 +411,8 @@ fn show(one: &MigrationRecord, cluster: &ClusterFlags) -> anyhow::Result<()> {
         "migration {}: {} from {from}, {state}",
         one.id, one.application
     ))?;
-    if let Some(trouble) = &one.trouble {
-        output::line(format!("  {}", output::one_line(trouble)))?;
+    if let Some(problem) = &one.trouble {
+        output::line(format!("  {}", output::one_line(problem)))?;
     }
     one.tables.iter().try_for_each(|table| output::line(describe(table)))?;
     one.streams.iter().try_for_each(|stream| {
@@ -427,10 +439,10 @@ fn describe(table: &MigrationTableRecord) -> String {
     let reached = table.reached.filter(|reached| *reached > 0);
     let reached = reached.map(|index| format!(", as of source entry {index}"));
     let stuck = table.stuck.as_ref();
-    let stuck = stuck.map(|why| {
+    let stuck = stuck.map(|reason| {
         format!(
             "\n    blocked by a row that cannot be imported: {}",
-            output::one_line(why)
+            output::one_line(reason)
         )
     });
     format!(

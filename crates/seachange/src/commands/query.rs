@@ -5,7 +5,7 @@ use environment::Environment;
 
 use super::get::Freshness;
 use crate::connection::{ClusterFlags, explain};
-use crate::exit::Stopped;
+use crate::exit::CliError;
 use crate::output;
 
 /// Flags of `query`.
@@ -35,8 +35,8 @@ impl Arguments {
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
         let admin = self.cluster.admin(&environment)?;
         let consistency = self.freshness.consistency();
-        let asked = admin.query(&self.app, &self.query, self.payload.into_bytes(), consistency);
-        let reply = asked.await.map_err(explain)?;
+        let request = admin.query(&self.app, &self.query, self.payload.into_bytes(), consistency);
+        let reply = request.await.map_err(explain)?;
         if self.cluster.json {
             output::json(&reply)?;
         } else if reply.outcome == QueryOutcome::Answered {
@@ -47,7 +47,7 @@ impl Arguments {
             QueryOutcome::Refused => {
                 let reason = output::text(&reply.answer);
                 let what = format!("{} refused the query: {reason}", self.app);
-                Err(Stopped::failed(what, "").coded("refused").into())
+                Err(CliError::failed(what, "").with_code("refused").into())
             }
         }
     }

@@ -6,7 +6,7 @@ use environment::Environment;
 use serde_json::json;
 
 use crate::config::home;
-use crate::exit::Stopped;
+use crate::exit::CliError;
 use crate::output;
 
 /// Flags of `rebuild`.
@@ -32,8 +32,8 @@ impl Arguments {
     /// # Errors
     /// Fails if the node is running or knows no other member, or if a disk operation fails.
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
-        node::order_rebuild(&environment.disk, &self.data, "an operator asked for it")
-            .map_err(|error| Stopped::failed(error, ""))?;
+        node::request_rebuild(&environment.disk, &self.data, "an operator asked for it")
+            .map_err(|error| CliError::failed(error, ""))?;
         if self.json {
             return output::json(&json!({"data": self.data, "rebuild": true}));
         }

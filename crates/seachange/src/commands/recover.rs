@@ -13,7 +13,7 @@ use environment::Environment;
 use store::state::{Backend, Error as BackendError, FjallBackend, FjallOptions};
 
 use crate::config::home;
-use crate::exit::Stopped;
+use crate::exit::CliError;
 use crate::output;
 pub use plan::Plan;
 pub use survivor::Survivor;
@@ -80,7 +80,7 @@ impl Command {
         match self {
             Command::Collect(CollectArguments { data }) => {
                 let survivor = node::collect(&environment, backend, &data).await;
-                let survivor = survivor.map_err(|error| Stopped::failed(format!("cannot collect: {error}"), ""))?;
+                let survivor = survivor.map_err(|error| CliError::failed(format!("cannot collect: {error}"), ""))?;
                 output::json(&Survivor::from(survivor))
             }
             Command::Plan(PlanArguments {
@@ -95,10 +95,10 @@ impl Command {
             }
             Command::Apply(ApplyArguments { plan, data }) => {
                 let plan: Plan = read(&plan)?;
-                let (last, how) = plan.orders()?;
+                let (last, how) = plan.to_recovery()?;
                 let recovery = node::recover(&environment, backend, &data, last, how).await;
                 let node::Recovery { index, level } =
-                    recovery.map_err(|error| Stopped::failed(format!("nothing was done: {error}"), ""))?;
+                    recovery.map_err(|error| CliError::failed(format!("nothing was done: {error}"), ""))?;
                 if let Some(warning) = warnings::reused_ids(level).filter(|_| plan.may_lose) {
                     output::progress(warning);
                 }
@@ -126,9 +126,9 @@ pub(super) fn backend(directory: &Path) -> Result<Arc<dyn Backend>, BackendError
 fn read<T: serde::de::DeserializeOwned>(path: &Path) -> anyhow::Result<T> {
     let text = std::fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))?;
     let text = text.strip_prefix('\u{feff}').unwrap_or(&text);
-    let refused = |error: serde_json::Error| {
+    let invalid = |error: serde_json::Error| {
         let remedy = "Use files that were written by `recover collect` and `recover plan`.";
-        Stopped::failed(format!("{} is invalid: {error}", path.display()), remedy)
+        CliError::failed(format!("{} is invalid: {error}", path.display()), remedy)
     };
-    Ok(serde_json::from_str(text).map_err(refused)?)
+    Ok(serde_json::from_str(text).map_err(invalid)?)
 }

@@ -21,12 +21,12 @@ use serde_json::json;
 use store::state::{Backend, FjallBackend, FjallOptions};
 
 use crate::config::home;
-use crate::exit::Stopped;
+use crate::exit::CliError;
 use crate::interrupt::unless_interrupted;
 use crate::output;
 pub use compare::Differences;
-use record::Taking;
-use show::Show;
+use record::Recorder;
+use show::Printer;
 
 /// Flags of `replay`.
 #[derive(Debug, clap::Args)]
@@ -144,7 +144,7 @@ struct Tally {
 struct Failed {
     index: Index,
     /// The command's position within the entry.
-    place: usize,
+    position: usize,
     application: String,
     command: String,
     failure: Failure,
@@ -157,7 +157,7 @@ impl Failed {
         let request = requests.get(place);
         Failed {
             index: step.index,
-            place,
+            position: place,
             application: request.map_or_else(String::new, |request| request.application.to_owned()),
             command: request.map_or_else(String::new, |request| request.command.to_owned()),
             failure: failure.clone(),
@@ -166,10 +166,10 @@ impl Failed {
 }
 
 impl Tally {
-    fn note(&mut self, step: &Step) {
+    fn record_step(&mut self, step: &Step) {
         self.entries += 1;
         self.commands += step.replies.len() as u64;
-        for (place, reply) in step.replies.iter().enumerate() {
+        for (position, reply) in step.replies.iter().enumerate() {
             if reply.index != step.index {
                 self.repeated += 1;
                 continue;
@@ -179,17 +179,17 @@ impl Tally {
                 Outcome::Failed(failure) => {
                     self.failed += 1;
                     self.first_failed
-                        .get_or_insert_with(|| Failed::of(step, place, failure));
+                        .get_or_insert_with(|| Failed::of(step, position, failure));
                 }
                 Outcome::Applied(_) | Outcome::SessionExpired => {}
             }
         }
         for proof in &step.proofs {
-            self.prove(*proof);
+            self.record_proof(*proof);
         }
     }
 
-    fn prove(&mut self, proof: Proof) {
+    fn record_proof(&mut self, proof: Proof) {
         if proof.is_equal() {
             self.equal += 1;
         } else {
@@ -212,7 +212,7 @@ impl Arguments {
                 unless_interrupted(self.replay_copy(&address, &environment)).await
             }
             (None, Some(data)) => self.replay(data, &environment),
-            (None, None) => Err(Stopped::usage("specify --data or --from", "").into()),
+            (None, None) => Err(CliError::usage("specify --data or --from", "").into()),
         }
     }
 
@@ -222,23 +222,23 @@ impl Arguments {
         let last = self.at_index.or(self.to_index).map(Index);
         let wanted = (self.from_index.map(Index), last);
         let copied = copying::copy(environment, address, self.keep.as_deref(), wanted, self.json).await?;
-        Show { json: self.json }.copied(address, &copied, self.keep.as_deref())?;
-        let data = copied.place.directory().to_owned();
+        Printer { json: self.json }.copied(address, &copied, self.keep.as_deref())?;
+        let data = copied.directory.directory().to_owned();
         let (done, replayed) = oneshot::channel();
-        let its = environment.clone();
+        let worker_environment = environment.clone();
         environment.spawn_worker("replay", async move {
             // The waiting task may have been interrupted.
-            done.send(self.replay(&data, &its)).ok();
+            done.send(self.replay(&data, &worker_environment)).ok();
         });
         replayed
             .await
-            .unwrap_or_else(|_| Err(Stopped::failed("the replay ended without a result", "").into()))
+            .unwrap_or_else(|_| Err(CliError::failed("the replay ended without a result", "").into()))
     }
 
     /// Replays the data in a directory. Blocks until the replay is complete.
     fn replay(&self, data: &Path, environment: &Environment) -> anyhow::Result<()> {
         let archive = self.open(data, environment)?;
-        let show = Show { json: self.json };
+        let show = Printer { json: self.json };
         for warning in archive.warnings() {
             output::progress(format!("warning: {warning}"));
         }
@@ -247,28 +247,28 @@ impl Arguments {
         let registry = Registry::new(Vec::new());
         let mut replay = archive.replay(&registry, from, to).map_err(|error| explain(&error))?;
         show.begin(&archive, &replay)?;
-        let begun = environment.clock.now();
-        let mut kept = VecDeque::new();
+        let started = environment.clock.now();
+        let mut last_events = VecDeque::new();
         let mut tally = Tally::default();
         if replay.applied() > Index(0) {
             for proof in replay.proofs_here() {
                 // The starting snapshot trivially matches its own digest, so it is not counted.
                 if proof.witness != Witness::Snapshot {
-                    tally.prove(proof);
+                    tally.record_proof(proof);
                 }
                 show.proof(&proof)?;
             }
         }
-        let mut taking = Taking::new(self)?;
-        taking.look(&replay)?;
+        let mut taking = Recorder::new(self)?;
+        taking.start_if_due(&replay)?;
         while let Some(step) = replay.step().map_err(|error| explain(&error))? {
-            tally.note(&step);
+            tally.record_step(&step);
             taking.note(&step, &replay)?;
             show.step(&step, from.unwrap_or_default())?;
-            self.keep_events(step, &mut kept);
+            self.keep_events(step, &mut last_events);
         }
         let not_reached = archive.said_behind(replay.applied());
-        show.end(&tally, &replay, not_reached, seconds(environment, begun))?;
+        show.end(&tally, &replay, not_reached, seconds(environment, started))?;
         if let Some(package) = &self.package {
             // The comparison also checks its final digests against production.
             let proofs = compare::run(self, package, replay, &archive, &show)?;
@@ -278,7 +278,7 @@ impl Arguments {
         } else {
             taking.finish(&replay, environment, self.json)?;
             self.print_table(&mut replay)?;
-            self.print_events(&kept, &replay)?;
+            self.print_events(&last_events, &replay)?;
         }
         conclude(&tally)
     }
@@ -288,17 +288,17 @@ impl Arguments {
         let backwards = |end: &u64| self.from_index.is_some_and(|from| from > *end);
         if ends.iter().flatten().any(backwards) {
             let what = "--from-index is after the last entry to apply";
-            return Err(Stopped::usage(what, "Swap the two indexes.").into());
+            return Err(CliError::usage(what, "Swap the two indexes.").into());
         }
         match (self.at_index, self.to_index, &self.package) {
             (Some(_), Some(_), None) => {
                 let what = "--at-index already specifies the last entry";
-                Err(Stopped::usage(what, "Omit --to-index, or try a version from that entry on with --use.").into())
+                Err(CliError::usage(what, "Omit --to-index, or try a version from that entry on with --use.").into())
             }
             (Some(at), Some(to), Some(_)) if to <= at => {
                 let what = "--to-index must be after --at-index";
                 let remedy = "The version given with --use is active from the entry after --at-index.";
-                Err(Stopped::usage(what, remedy).into())
+                Err(CliError::usage(what, remedy).into())
             }
             _ => Ok(()),
         }
@@ -319,26 +319,26 @@ impl Arguments {
     }
 
     /// Retains the last `--limit` events of the `--events` stream.
-    fn keep_events(&self, step: Step, kept: &mut VecDeque<machine::Event>) {
+    fn keep_events(&self, step: Step, last_events: &mut VecDeque<machine::Event>) {
         let Some(wanted) = &self.events else { return };
         for (_, event) in step.events.into_iter().filter(|(stream, _)| stream == wanted) {
-            if kept.len() == self.limit as usize {
-                kept.pop_front();
+            if last_events.len() == self.limit as usize {
+                last_events.pop_front();
             }
-            kept.push_back(event);
+            last_events.push_back(event);
         }
     }
 
-    fn print_events(&self, kept: &VecDeque<machine::Event>, replay: &Replay) -> anyhow::Result<()> {
-        if let Some(wanted) = self.events.as_ref().filter(|_| kept.is_empty())
+    fn print_events(&self, last_events: &VecDeque<machine::Event>, replay: &Replay) -> anyhow::Result<()> {
+        if let Some(wanted) = self.events.as_ref().filter(|_| last_events.is_empty())
             && !replay.catalog().has_stream(wanted)
         {
             let index = replay.applied();
             return Err(
-                Stopped::failed(format!("no application has a stream {wanted} as of entry {index}"), "").into(),
+                CliError::failed(format!("no application has a stream {wanted} as of entry {index}"), "").into(),
             );
         }
-        for event in kept {
+        for event in last_events {
             let record = EventRecord {
                 offset: event.offset.0,
                 time_ms: event.time.0,
@@ -372,7 +372,7 @@ impl Arguments {
             };
             let value = replay
                 .read(&read)
-                .map_err(|error| Stopped::failed(error.to_string(), ""))?;
+                .map_err(|error| CliError::failed(error.to_string(), ""))?;
             let ReadValue::Pairs { pairs, more } = value else {
                 return Ok(());
             };
@@ -382,7 +382,7 @@ impl Arguments {
             }
             match pairs.last() {
                 Some((last, _)) if more && left > 0 => start = [last, &b"\0"[..]].concat().into(),
-                Some(_) if more => return self.say_more(),
+                Some(_) if more => return self.print_truncation_notice(),
                 Some(_) | None => return Ok(()),
             }
         }
@@ -399,7 +399,7 @@ impl Arguments {
         output::json(&output::JsonObject::of(&json!({ "what": "row" }))?.with("row", &row)?)
     }
 
-    fn say_more(&self) -> anyhow::Result<()> {
+    fn print_truncation_notice(&self) -> anyhow::Result<()> {
         output::progress(format!(
             "Only the first {} rows are shown: raise --limit to see more.",
             self.limit
@@ -409,8 +409,8 @@ impl Arguments {
 }
 
 /// Returns the seconds that have elapsed since the given time.
-fn seconds(environment: &Environment, begun: Moment) -> f64 {
-    (environment.clock.now() - begun).as_secs_f64()
+fn seconds(environment: &Environment, started: Moment) -> f64 {
+    (environment.clock.now() - started).as_secs_f64()
 }
 
 /// Returns an error if any digest differs from production.
@@ -424,11 +424,11 @@ fn conclude(tally: &Tally) -> anyhow::Result<()> {
     let remedy = "Replay the data of another member too. If its digests match, this node's data is wrong, and `seachange \
          rebuild` replaces it. If no member's digests match, the binary or the application differs from the one that \
          ran.";
-    Err(Stopped::failed(what, remedy).coded("replay_differs").into())
+    Err(CliError::failed(what, remedy).with_code("replay_differs").into())
 }
 
 /// Converts a replay error to a CLI error, and adds a remedy unless the message already contains one.
-pub fn explain(error: &Error) -> Stopped {
+pub fn explain(error: &Error) -> CliError {
     let (code, remedy) = match error {
         Error::InUse(_) => ("data_in_use", ""),
         Error::NoNode(_) => ("no_node", ""),
@@ -441,7 +441,7 @@ pub fn explain(error: &Error) -> Stopped {
             "not_committed",
             "Specify an earlier entry, or replay the data of a member that is more up to date.",
         ),
-        Error::Damaged { whose, .. } => ("unreadable", instead(*whose)),
+        Error::Damaged { whose, .. } => ("unreadable", corruption_remedy(*whose)),
         Error::Unreadable(_) => ("unreadable", ""),
         Error::Copy(_) | Error::NotWhole { .. } => ("copy_failed", "Copy the data again, or from another member."),
         Error::CopyDisk(_) => (
@@ -451,11 +451,11 @@ pub fn explain(error: &Error) -> Stopped {
         Error::Stopped { .. } => ("replay_stopped", ""),
         Error::Refused { .. } => ("version_refused", ""),
     };
-    Stopped::failed(error.to_string(), remedy).coded(code)
+    CliError::failed(error.to_string(), remedy).with_code(code)
 }
 
 /// Returns the remedy for corrupt data from the given source.
-fn instead(source: Source) -> &'static str {
+fn corruption_remedy(source: Source) -> &'static str {
     match source {
         Source::Node => {
             "Replay the data of another member, or copy from a running one: seachange replay --from URL. When \
@@ -488,9 +488,9 @@ mod tests {
         }
     }
 
-    fn told(proofs: Vec<Proof>) -> Option<String> {
+    fn conclusion(proofs: Vec<Proof>) -> Option<String> {
         let mut tally = Tally::default();
-        tally.note(&Step {
+        tally.record_step(&Step {
             index: Index(9),
             time: TimeMs(1),
             payload: Bytes::new(),
@@ -506,16 +506,19 @@ mod tests {
 
     #[test]
     fn digest_mismatch_fails_and_names_entry() {
-        assert_eq!(told(vec![]), None);
-        assert_eq!(told(vec![proof(5, 7)]), None);
-        let error = told(vec![proof(5, 7), proof(6, 8), proof(7, 8)]).expect("they differ");
+        assert_eq!(conclusion(vec![]), None);
+        assert_eq!(conclusion(vec![proof(5, 7)]), None);
+        let error = conclusion(vec![proof(5, 7), proof(6, 8), proof(7, 8)]).expect("they differ");
         assert!(
             error.contains("2 of 3 digests differ, the first as of entry 6"),
             "{error}"
         );
         let mut streams = proof(5, 7);
         streams.streams_equal = false;
-        assert!(told(vec![streams]).expect("they differ").contains("streams"), "as well");
+        assert!(
+            conclusion(vec![streams]).expect("they differ").contains("streams"),
+            "as well"
+        );
     }
 
     #[test]

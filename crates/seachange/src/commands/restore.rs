@@ -14,7 +14,7 @@ use serde_json::json;
 use self::staging::Staging;
 use super::recover::{backend, warnings};
 use crate::config::home;
-use crate::exit::Stopped;
+use crate::exit::CliError;
 use crate::{confirmation, output};
 
 /// Flags of `restore`.
@@ -65,11 +65,11 @@ impl Arguments {
             keep_tokens: self.keep_tokens,
             reset_tls: self.reset_tls,
         };
-        let failed = |error| Stopped::failed(format!("cannot restore: {error}"), "");
+        let failed = |error| CliError::failed(format!("cannot restore: {error}"), "");
         let stage = || Staging::create(&*environment.disk, &self.from, &self.data);
         Staging::require_empty(&self.data)?;
         // A node's settings are known only after a temporary copy of it has applied its log.
-        let (staging, from) = if survivor::is_data(&self.from) {
+        let (staging, from) = if survivor::is_data_directory(&self.from) {
             let staging = stage()?;
             let backup = survivor::backup(&environment, &self.from, staging.path()).await?;
             (Some(staging), backup)
@@ -125,8 +125,8 @@ impl Arguments {
         if self.yes || warnings.is_empty() || confirmation::ask("Restore without these security settings?")? {
             return Ok(());
         }
-        Err(Stopped::failed("nothing was restored", "")
-            .coded("not_confirmed")
+        Err(CliError::failed("nothing was restored", "")
+            .with_code("not_confirmed")
             .into())
     }
 }

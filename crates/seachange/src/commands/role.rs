@@ -4,7 +4,7 @@ use client::wire::{AccessCheck, AccessCheckParameters, RoleRecord};
 use environment::Environment;
 
 use crate::connection::{ClusterFlags, explain};
-use crate::exit::{Exit, Stopped};
+use crate::exit::{CliError, Exit};
 use crate::output;
 
 /// Commands of `role`.
@@ -157,21 +157,21 @@ async fn check(arguments: CheckArguments, environment: &Environment) -> anyhow::
         groups,
         cluster,
     } = arguments;
-    let asked = AccessCheckParameters {
+    let request = AccessCheckParameters {
         principal,
         right: right.join(" "),
         groups: (!groups.is_empty()).then(|| groups.join(",")),
     };
-    let answer = cluster
+    let response = cluster
         .admin(environment)?
-        .check_access(&asked)
+        .check_access(&request)
         .await
         .map_err(explain)?;
     if cluster.json {
-        return output::json(&answer);
+        return output::json(&response);
     }
-    let AccessCheckParameters { principal, right, .. } = &asked;
-    match answer {
+    let AccessCheckParameters { principal, right, .. } = &request;
+    match response {
         AccessCheck {
             allowed: true,
             role: Some(role),
@@ -184,10 +184,10 @@ async fn check(arguments: CheckArguments, environment: &Environment) -> anyhow::
             output::line(format!("yes: role {role}{by} grants `{grant}`"))
         }
         _ => {
-            let why = format!("no: none of the roles of {principal} grants `{right}`");
-            Err(Stopped::new(
+            let reason = format!("no: none of the roles of {principal} grants `{right}`");
+            Err(CliError::new(
                 Exit::Failed,
-                why,
+                reason,
                 "Run `seachange role list` to see what each role grants.",
             )
             .into())

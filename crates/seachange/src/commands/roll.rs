@@ -15,16 +15,16 @@ use serde_json::json;
 use super::status;
 use crate::connection::{self, ClusterFlags, explain};
 use crate::doctor::Scrape;
-use crate::exit::Stopped;
+use crate::exit::CliError;
 use crate::interrupt::unless_interrupted;
 use crate::{output, quantity};
 
 /// Poll interval while a node restarts.
-const LOOK_AGAIN: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Number of consecutive health checks that must pass. A node that has just started may detect a problem only when it
 /// applies its first entries.
-const LOOKS: u32 = 4;
+const REQUIRED_HEALTHY_CHECKS: u32 = 4;
 
 /// Flags of `roll`.
 #[derive(Debug, clap::Args)]
@@ -44,7 +44,7 @@ pub struct Arguments {
     #[arg(long)]
     pub dry_run: bool,
     /// Resume the rolling restart begun at TIME; nodes that have started since then are skipped
-    #[arg(long, value_name = "TIME", value_parser = milliseconds_of)]
+    #[arg(long, value_name = "TIME", value_parser = parse_time_ms)]
     pub since: Option<u64>,
     /// Time limit for each node to start serving again, and for the cluster to become healthy
     #[arg(long, value_name = "DURATION", default_value = "5m", value_parser = quantity::seconds)]
@@ -69,10 +69,10 @@ impl Arguments {
             since_ms: self.since.unwrap_or_else(|| environment.clock.wall_ms()),
             admin,
             environment,
-            asked: self,
+            arguments: self,
         };
         let done = unless_interrupted(async {
-            match roll.asked.dry_run {
+            match roll.arguments.dry_run {
                 true => roll.list(status).await,
                 false => roll.run().await,
             }
@@ -80,18 +80,18 @@ impl Arguments {
         done.await.map_err(|error| roll.stopped(&error))
     }
 
-    fn check_outage(&self, status: &Status) -> Result<(), Stopped> {
+    fn check_outage(&self, status: &Status) -> Result<(), CliError> {
         let voters = status.members.iter().filter(|member| member.voter).count();
         if voters > 2 || self.allow_outage {
             return Ok(());
         }
         let what = format!("the cluster has too few voters ({voters}) to accept commands while one of them restarts");
-        Err(Stopped::failed(what, "Add voters first, or pass --allow-outage."))
+        Err(CliError::failed(what, "Add voters first, or pass --allow-outage."))
     }
 }
 
 struct Roll {
-    asked: Arguments,
+    arguments: Arguments,
     admin: Admin,
     environment: Environment,
     since_ms: u64,
@@ -100,15 +100,15 @@ struct Roll {
 impl Roll {
     async fn run(&self) -> anyhow::Result<()> {
         let mut pending = self.pending().await?;
-        self.show(Some(self.since_ms)).await;
+        self.record_start_time(Some(self.since_ms)).await;
         loop {
-            let mut left = self.well().await?.members;
+            let mut left = self.wait_until_healthy().await?.members;
             left.retain(|member| pending.contains(&member.node));
             // The order is recomputed each time, because leadership moves away from a node that stops.
             left.sort_by_key(|member| (member.leader, member.node));
             let Some(member) = left.first() else {
-                self.show(None).await;
-                return self.say(
+                self.record_start_time(None).await;
+                return self.print(
                     "all nodes were restarted, and the cluster is healthy",
                     json!({"done": true}),
                 );
@@ -122,9 +122,9 @@ impl Roll {
     async fn pending(&self) -> anyhow::Result<BTreeSet<u64>> {
         'retry: loop {
             let mut pending = BTreeSet::new();
-            for member in self.well().await?.members {
+            for member in self.wait_until_healthy().await?.members {
                 match self.has_started_since(&member, self.since_ms).await {
-                    Some(true) if self.asked.since.is_some() => {}
+                    Some(true) if self.arguments.since.is_some() => {}
                     Some(_) => drop(pending.insert(member.node)),
                     None => continue 'retry,
                 }
@@ -135,7 +135,7 @@ impl Roll {
 
     /// Records the start time of the rolling restart in the log, for `seachange status`. A cluster at level 1 does not
     /// support this setting.
-    async fn show(&self, since_ms: Option<u64>) {
+    async fn record_start_time(&self, since_ms: Option<u64>) {
         let name = Setting::RollingSince.name();
         if let Err(error) = self.admin.change_setting(name, since_ms).await {
             tracing::debug!(%error, "cannot record the rolling restart for `seachange status`");
@@ -143,36 +143,36 @@ impl Roll {
     }
 
     async fn list(&self, status: Status) -> anyhow::Result<()> {
-        let wrongs = status::wrongs(&self.admin, &self.environment).await?;
+        let problems = status::problems(&self.admin, &self.environment).await?;
         let mut members = status.members;
         members.sort_by_key(|member| (member.leader, member.node));
         for member in &members {
-            if self.asked.since.is_some() && self.has_started_since(member, self.since_ms).await == Some(true) {
+            if self.arguments.since.is_some() && self.has_started_since(member, self.since_ms).await == Some(true) {
                 continue;
             }
             let command = self.command_for(member)?;
             let how = command.as_deref().unwrap_or("restart it manually when prompted");
             let text = format!("{} ({}): {how}", member.name, member.http_address);
-            self.say(
+            self.print(
                 &text,
                 json!({"node": member.node, "name": member.name, "command": command}),
             )?;
         }
-        match wrongs.is_empty() {
+        match problems.is_empty() {
             true => Ok(()),
             false => Err(anyhow::anyhow!(
                 "the rolling restart would not start: {}",
-                wrongs.join("; ")
+                problems.join("; ")
             )),
         }
     }
 
     async fn restart(&self, member: &Member, left: usize) -> anyhow::Result<()> {
         let Member { name, http_address, .. } = member;
-        let asked_ms = self.environment.clock.wall_ms();
+        let requested_ms = self.environment.clock.wall_ms();
         match self.command_for(member)? {
             Some(command) => {
-                self.say(
+                self.print(
                     &format!("restarting {name} ({http_address}); {left} left"),
                     json!({"node": member.node, "name": name, "restarting": true}),
                 )?;
@@ -185,60 +185,60 @@ impl Roll {
                     "the restart command for {name} failed ({status}): {command}"
                 );
             }
-            None => self.say(
+            None => self.print(
                 &format!("restart {name} ({http_address}) now; {left} left"),
                 json!({"node": member.node, "name": name, "waiting": true}),
             )?,
         }
         let deadline = self.deadline();
-        while self.has_started_since(member, asked_ms).await != Some(true) {
+        while self.has_started_since(member, requested_ms).await != Some(true) {
             anyhow::ensure!(
                 self.environment.clock.now() < deadline,
                 "{name} ({http_address}) did not restart within {} s",
-                self.asked.wait
+                self.arguments.wait
             );
-            self.environment.sleep(LOOK_AGAIN).await;
+            self.environment.sleep(POLL_INTERVAL).await;
         }
         Ok(())
     }
 
     /// Waits until the cluster is healthy, and returns its status.
-    async fn well(&self) -> anyhow::Result<Status> {
+    async fn wait_until_healthy(&self) -> anyhow::Result<Status> {
         let deadline = self.deadline();
-        let mut looks = 0;
+        let mut healthy_checks = 0;
         loop {
-            let wrongs = status::wrongs(&self.admin, &self.environment).await;
-            let wrongs = match wrongs {
-                Ok(wrongs) if wrongs.is_empty() && looks == LOOKS => {
+            let problems = status::problems(&self.admin, &self.environment).await;
+            let problems = match problems {
+                Ok(problems) if problems.is_empty() && healthy_checks == REQUIRED_HEALTHY_CHECKS => {
                     return Ok(self.admin.status().await.map_err(explain)?);
                 }
-                Ok(wrongs) if wrongs.is_empty() => {
-                    looks += 1;
-                    self.environment.sleep(LOOK_AGAIN).await;
+                Ok(problems) if problems.is_empty() => {
+                    healthy_checks += 1;
+                    self.environment.sleep(POLL_INTERVAL).await;
                     continue;
                 }
-                Ok(wrongs) => wrongs.join("; "),
+                Ok(problems) => problems.join("; "),
                 Err(error) => format!("{error:#}"),
             };
-            looks = 0;
+            healthy_checks = 0;
             anyhow::ensure!(
                 self.environment.clock.now() < deadline,
-                "the cluster is not healthy: {wrongs}"
+                "the cluster is not healthy: {problems}"
             );
-            self.environment.sleep(LOOK_AGAIN).await;
+            self.environment.sleep(POLL_INTERVAL).await;
         }
     }
 
     fn deadline(&self) -> Moment {
-        self.environment.clock.now() + Duration::from_secs(self.asked.wait)
+        self.environment.clock.now() + Duration::from_secs(self.arguments.wait)
     }
 
     /// Returns whether the member's process started at or after `since_ms`, or `None` if the member does not report its
     /// uptime. Uses the uptime so that the clocks need not agree.
     async fn has_started_since(&self, member: &Member, since_ms: u64) -> Option<bool> {
-        let status = connection::ask_status(&member.http_address, &self.environment).await;
-        let runs_ms = match status.ok()?.process_ms {
-            Some(runs_ms) => runs_ms,
+        let status = connection::fetch_status(&member.http_address, &self.environment).await;
+        let uptime_ms = match status.ok()?.process_ms {
+            Some(uptime_ms) => uptime_ms,
             // Nodes of the first release report their uptime only as a metric.
             None => {
                 let page = connection::metrics_of(&member.http_address, &self.environment).await?;
@@ -246,11 +246,11 @@ impl Roll {
                 (seconds * 1000.0) as u64
             }
         };
-        Some(self.environment.clock.wall_ms().saturating_sub(runs_ms) >= since_ms)
+        Some(self.environment.clock.wall_ms().saturating_sub(uptime_ms) >= since_ms)
     }
 
     fn command_for(&self, member: &Member) -> anyhow::Result<Option<String>> {
-        let Some(command) = &self.asked.restart else {
+        let Some(command) = &self.arguments.restart else {
             return Ok(None);
         };
         let (host, _) = member
@@ -262,30 +262,32 @@ impl Roll {
             ("{name}", &member.name),
             ("{http}", &member.http_address),
         ];
-        let used = values.into_iter().filter(|(place, _)| command.contains(place));
+        let used = values
+            .into_iter()
+            .filter(|(placeholder, _)| command.contains(placeholder));
         let mut filled = command.clone();
-        for (place, value) in used {
+        for (placeholder, value) in used {
             // The value came over the network and is passed to a shell, so only safe characters are allowed.
             let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "._:-[]".contains(letter);
             anyhow::ensure!(
                 !value.starts_with('-') && value.chars().all(is_plain),
-                "node {} reports {value:?} for {place}, which is not safe to use in a shell command",
+                "node {} reports {value:?} for {placeholder}, which is not safe to use in a shell command",
                 member.node
             );
-            filled = filled.replace(place, value);
+            filled = filled.replace(placeholder, value);
         }
         Ok(Some(filled))
     }
 
-    fn say(&self, text: &str, object: serde_json::Value) -> anyhow::Result<()> {
-        match self.asked.cluster.json {
+    fn print(&self, text: &str, object: serde_json::Value) -> anyhow::Result<()> {
+        match self.arguments.cluster.json {
             true => output::json(&object),
             false => output::line(text),
         }
     }
 
     fn stopped(&self, error: &anyhow::Error) -> anyhow::Error {
-        let remedy = match self.asked.dry_run {
+        let remedy = match self.arguments.dry_run {
             true => String::new(),
             false => format!(
                 "Fix the problem, then resume by running the same command with --since {}. To abandon the \
@@ -294,14 +296,14 @@ impl Roll {
                 Setting::RollingSince.name()
             ),
         };
-        Stopped::failed(format!("{error:#}"), remedy).into()
+        CliError::failed(format!("{error:#}"), remedy).into()
     }
 }
 
 /// Parses an RFC 3339 time into milliseconds since the Unix epoch.
-fn milliseconds_of(text: &str) -> Result<u64, String> {
-    let unfit = || format!("{text:?} is not a valid time: use the format 2026-12-23T13:00:00Z");
-    let time = humantime::parse_rfc3339_weak(text).map_err(|_| unfit())?;
-    let since = time.duration_since(UNIX_EPOCH).map_err(|_| unfit())?;
-    u64::try_from(since.as_millis()).map_err(|_| unfit())
+fn parse_time_ms(text: &str) -> Result<u64, String> {
+    let invalid = || format!("{text:?} is not a valid time: use the format 2026-12-23T13:00:00Z");
+    let time = humantime::parse_rfc3339_weak(text).map_err(|_| invalid())?;
+    let since = time.duration_since(UNIX_EPOCH).map_err(|_| invalid())?;
+    u64::try_from(since.as_millis()).map_err(|_| invalid())
 }

@@ -6,7 +6,7 @@ use environment::Environment;
 
 use super::get::Freshness;
 use crate::connection::{ClusterFlags, explain};
-use crate::exit::Stopped;
+use crate::exit::CliError;
 use crate::output;
 
 /// Number of rows requested per page. A node returns fewer if the rows are large.
@@ -79,17 +79,17 @@ impl Arguments {
         };
         loop {
             let page = self.page(&admin, &mut parameters, left).await?;
-            for row in page.rows.iter().filter(|row| self.is_wanted(row)) {
+            for row in page.rows.iter().filter(|row| self.matches_prefix(row)) {
                 self.print(row)?;
             }
             left = left.saturating_sub(page.rows.len() as u64);
-            let last = page.rows.last().filter(|last| page.more && self.is_wanted(last));
+            let last = page.rows.last().filter(|last| page.more && self.matches_prefix(last));
             let Some(last) = last else { return Ok(()) };
             if left == 0 {
-                self.say_more();
+                self.print_truncation_notice();
                 return Ok(());
             }
-            self.go_on_behind(last, &mut parameters)?;
+            self.continue_after(last, &mut parameters)?;
         }
     }
 
@@ -114,7 +114,7 @@ impl Arguments {
                 return Ok(());
             }
             if left == 0 {
-                self.say_more();
+                self.print_truncation_notice();
                 return Ok(());
             }
             parameters.cursor = page.next;
@@ -129,16 +129,16 @@ impl Arguments {
 
     /// Returns whether the row matches `--prefix`. Later pages are requested by key range rather than by prefix, and
     /// the range can include non-UTF-8 keys without the prefix.
-    fn is_wanted(&self, row: &Row) -> bool {
+    fn matches_prefix(&self, row: &Row) -> bool {
         let prefix = self.prefix.as_deref().unwrap_or_default();
         row.key.starts_with(prefix.as_bytes())
     }
 
-    fn go_on_behind(&self, last: &Row, parameters: &mut RowsParameters) -> anyhow::Result<()> {
+    fn continue_after(&self, last: &Row, parameters: &mut RowsParameters) -> anyhow::Result<()> {
         let Ok(key) = std::str::from_utf8(&last.key) else {
             let what = "cannot continue the scan after a key that is not valid UTF-8";
             let remedy = "Narrow the scan with --start and --end so that it fits in one page.";
-            return Err(Stopped::failed(what, remedy).into());
+            return Err(CliError::failed(what, remedy).into());
         };
         let prefix = parameters.prefix.take();
         if self.reverse {
@@ -147,7 +147,7 @@ impl Arguments {
         } else {
             // Appending a zero byte gives the key's immediate successor.
             parameters.start = Some(format!("{key}\0"));
-            parameters.end = parameters.end.take().or(prefix.as_deref().and_then(behind));
+            parameters.end = parameters.end.take().or(prefix.as_deref().and_then(prefix_upper_bound));
         }
         Ok(())
     }
@@ -159,7 +159,7 @@ impl Arguments {
         output::line(format!("{}\t{}", output::text(&row.key), output::text(&row.document)))
     }
 
-    fn say_more(&self) {
+    fn print_truncation_notice(&self) {
         if !self.cluster.json {
             let further = match &self.index {
                 Some(_) => "raise --limit",
@@ -175,7 +175,7 @@ impl Arguments {
 
 /// Returns the smallest string that is greater than every string with this prefix, if one exists. This relies on UTF-8
 /// byte order matching code point order.
-fn behind(prefix: &str) -> Option<String> {
+fn prefix_upper_bound(prefix: &str) -> Option<String> {
     let mut text = prefix.to_owned();
     while let Some(last) = text.pop() {
         let next = (u32::from(last) + 1..=u32::from(char::MAX)).find_map(char::from_u32);
@@ -200,7 +200,7 @@ mod tests {
             ("\u{10ffff}", None),
             ("", None),
         ] {
-            assert_eq!(behind(prefix).as_deref(), end, "{prefix:?}");
+            assert_eq!(prefix_upper_bound(prefix).as_deref(), end, "{prefix:?}");
             assert!(end.is_none_or(|end| end > prefix && !end.starts_with(prefix)));
         }
     }

@@ -18,10 +18,10 @@ use environment::Environment;
 
 use crate::config::home;
 use crate::connection::{ClusterFlags, explain};
-use crate::exit::Stopped;
+use crate::exit::CliError;
 use crate::output;
 use crate::payloads::Format;
-use blobs::Attached;
+use blobs::BlobArgument;
 use selection::Selection;
 
 /// Flags of `send`.
@@ -48,7 +48,7 @@ pub struct Arguments {
     /// Upload a file of up to 16 MiB before the command, and put a reference to it in this payload field; may be
     /// repeated
     #[arg(long, value_name = "FIELD=FILE", conflicts_with_all = ["file", "bytes", "trace"])]
-    pub blob: Vec<Attached>,
+    pub blob: Vec<BlobArgument>,
     /// File of payloads; - reads standard input
     #[arg(long, value_name = "FILE", value_parser = home::path())]
     pub file: Option<PathBuf>,
@@ -125,7 +125,12 @@ impl Arguments {
 
 /// Reads a whole file, or standard input for `-`. Fails if it is larger than `bytes_max`.
 fn read_bytes(path: &Path, bytes_max: usize) -> anyhow::Result<Vec<u8>> {
-    let cannot = |why: String| Stopped::failed(format!("cannot send {}: {why}; nothing was done", path.display()), "");
+    let cannot = |reason: String| {
+        CliError::failed(
+            format!("cannot send {}: {reason}; nothing was done", path.display()),
+            "",
+        )
+    };
     let file: Box<dyn Read> = match path.as_os_str() == "-" {
         true => Box::new(std::io::stdin()),
         false => Box::new(File::open(path).map_err(|error| cannot(error.to_string()))?),
@@ -134,14 +139,14 @@ fn read_bytes(path: &Path, bytes_max: usize) -> anyhow::Result<Vec<u8>> {
     let read = file.take(bytes_max as u64 + 1).read_to_end(&mut bytes);
     match read.map_err(|error| cannot(error.to_string()))? {
         count if count > bytes_max => {
-            let why = format!("it exceeds the limit of {bytes_max} bytes");
-            Err(cannot(why).into())
+            let reason = format!("it exceeds the limit of {bytes_max} bytes");
+            Err(cannot(reason).into())
         }
         _ => Ok(bytes),
     }
 }
 
-fn refused(app: &str, reply: &CommandReply) -> Stopped {
+fn refused(app: &str, reply: &CommandReply) -> CliError {
     let reason = output::text(&reply.reply);
-    Stopped::failed(format!("{app} refused the command, nothing was changed: {reason}"), "").coded("refused")
+    CliError::failed(format!("{app} refused the command, nothing was changed: {reason}"), "").with_code("refused")
 }

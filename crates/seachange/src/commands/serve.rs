@@ -12,13 +12,13 @@ use tokio::signal::unix::{SignalKind, signal};
 use tracing_subscriber::EnvFilter;
 
 use crate::config::{Config, Flags, LogLevels};
-use crate::departed::{self, Found};
-use crate::exit::Stopped;
+use crate::departed::{self, DataState};
+use crate::exit::CliError;
 use crate::output;
 use crate::running::Running;
 
 /// The node logs a warning at startup if its open file limit is below this value.
-const FILES_WANTED_MIN: u64 = 4096;
+const RECOMMENDED_OPEN_FILES: u64 = 4096;
 
 /// Flags of `serve`.
 #[derive(Debug, clap::Args)]
@@ -58,10 +58,10 @@ impl Arguments {
     /// # Errors
     /// The node could not start, or stopped because of a fatal error.
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
-        let config = Config::load(&self.flags).map_err(|error| Stopped::usage(error.to_string(), ""))?;
+        let config = Config::load(&self.flags).map_err(|error| CliError::usage(error.to_string(), ""))?;
         start_log(&config, &environment)?;
         raise_files_max();
-        if let Found::Deleted = look(&config, &environment)? {
+        if let DataState::Deleted = purge_if_removed(&config, &environment)? {
             return Ok(());
         }
         // The handlers are installed before the node starts, so that an early signal is not missed.
@@ -69,7 +69,7 @@ impl Arguments {
         let mut running = select_biased! {
             running = Running::start(config.clone(), environment.clone(), Vec::new()).fuse() => match running {
                 Err(error) if error.removed().is_some() => {
-                    end_for_good(&config, &environment, &error.to_string());
+                    handle_removal(&config, &environment, &error.to_string());
                     return Ok(());
                 }
                 running => running?,
@@ -77,7 +77,7 @@ impl Arguments {
             // The node is not serving yet, so there is nothing to hand over.
             () = stop.notified().fuse() => return Ok(()),
         };
-        self.say_ready(&config, &running, &environment);
+        self.print_ready(&config, &running, &environment);
         let reason = select_biased! {
             reason = running.stopped().fuse() => Some(reason),
             () = stop.notified().fuse() => None,
@@ -107,21 +107,21 @@ impl Arguments {
             tracing::info!("stopping: handing over and draining");
             running.shutdown().await;
             if departed == Ok(true) {
-                end_for_good(&config, &environment, "the node left the cluster");
+                handle_removal(&config, &environment, "the node left the cluster");
             }
             return Ok(());
         };
         if running.was_removed() {
-            end_for_good(&config, &environment, &reason);
+            handle_removal(&config, &environment, &reason);
             return Ok(());
         }
         let remedy = "Fix the cause and restart the node. It resumes where it stopped.";
-        Err(Stopped::failed(format!("node {:?} stopped unexpectedly: {reason}", config.name), remedy).into())
+        Err(CliError::failed(format!("node {:?} stopped unexpectedly: {reason}", config.name), remedy).into())
     }
 
     /// Prints the listening addresses. The write runs on its own thread, so a blocked or closed standard output does
     /// not stop the node.
-    fn say_ready(&self, config: &Config, running: &Running, environment: &Environment) {
+    fn print_ready(&self, config: &Config, running: &Running, environment: &Environment) {
         let ready = Ready {
             name: config.name.clone(),
             http: running.http_address().to_string(),
@@ -137,13 +137,13 @@ impl Arguments {
                 .as_ref()
                 .map(|kafka| format!(", Kafka on {kafka}"))
                 .unwrap_or_default();
-            let said = match json {
+            let printed = match json {
                 true => output::json(&ready),
                 false => output::line(format!(
                     "seachange: node {name:?} serves HTTP on {http}, peers on {peer}{kafka}"
                 )),
             };
-            if let Err(error) = said {
+            if let Err(error) = printed {
                 tracing::warn!(%http, %peer, "cannot write the listening addresses to standard output: {error:#}");
             }
         });
@@ -152,12 +152,12 @@ impl Arguments {
 
 /// Checks whether the data directory belongs to a removed node, and deletes the data if its retention period has
 /// passed.
-fn look(config: &Config, environment: &Environment) -> anyhow::Result<Found> {
+fn purge_if_removed(config: &Config, environment: &Environment) -> anyhow::Result<DataState> {
     let (disk, now_ms) = (&environment.disk, environment.clock.wall_ms());
     let data = config.data.display();
-    let found = departed::look(disk, &config.data, config.keep_removed, now_ms);
+    let found = departed::purge_if_expired(disk, &config.data, config.keep_removed, now_ms);
     let found = found.with_context(|| format!("cannot inspect {data}"))?;
-    if found == Found::Deleted {
+    if found == DataState::Deleted {
         tracing::info!(
             "the node in {data} was removed from its cluster, and its data has been deleted: delete the \
                  directory to join as a new node"
@@ -168,16 +168,16 @@ fn look(config: &Config, environment: &Environment) -> anyhow::Result<Found> {
 
 /// Handles this node's permanent removal. If a retention period is configured, records the time of removal, and deletes
 /// the data at once if the period is zero.
-fn end_for_good(config: &Config, environment: &Environment, reason: &str) {
+fn handle_removal(config: &Config, environment: &Environment, reason: &str) {
     tracing::info!(reason, "this node is no longer a member: exiting");
     let (disk, now_ms) = (&environment.disk, environment.clock.wall_ms());
-    if let Some(kept) = config.keep_removed {
-        let noted = departed::note(disk, &config.data, now_ms).map_err(anyhow::Error::from);
-        let noted = noted.and_then(|()| match kept.is_zero() {
-            true => look(config, environment).map(drop),
+    if let Some(retention) = config.keep_removed {
+        let recorded = departed::mark_removed(disk, &config.data, now_ms).map_err(anyhow::Error::from);
+        let recorded = recorded.and_then(|()| match retention.is_zero() {
+            true => purge_if_removed(config, environment).map(drop),
             false => Ok(()),
         });
-        if let Err(error) = noted {
+        if let Err(error) = recorded {
             tracing::warn!("this node's data must be deleted manually: {error:#}");
         }
     }
@@ -187,9 +187,9 @@ fn end_for_good(config: &Config, environment: &Environment, reason: &str) {
 /// limit is low on many systems.
 fn raise_files_max() {
     match environment::real::raise_files_max() {
-        Ok(files) if files < FILES_WANTED_MIN => tracing::warn!(
+        Ok(files) if files < RECOMMENDED_OPEN_FILES => tracing::warn!(
             files,
-            wanted = FILES_WANTED_MIN,
+            wanted = RECOMMENDED_OPEN_FILES,
             "the open file limit is low, which limits the number of connections (raise it with ulimit -n or \
                  LimitNOFILE)"
         ),
@@ -203,7 +203,7 @@ fn start_log(config: &Config, environment: &Environment) -> anyhow::Result<()> {
     let filter = EnvFilter::try_new(directives).map_err(|error| {
         let remedy =
             "Specify a level (error, warn, info, debug, trace), or levels per component, such as info,node=debug.";
-        Stopped::usage(format!("invalid --log {directives:?}: {error}"), remedy)
+        CliError::usage(format!("invalid --log {directives:?}: {error}"), remedy)
     })?;
     let log = crate::log::start(environment, config.log_json);
     let lines = tracing_subscriber::fmt()

@@ -5,7 +5,7 @@ use environment::Environment;
 use machine::Setting;
 
 use crate::connection::{ClusterFlags, explain};
-use crate::exit::Stopped;
+use crate::exit::CliError;
 use crate::{output, quantity};
 
 /// Commands of `settings`.
@@ -60,23 +60,23 @@ impl Command {
         match self {
             Command::List(ListArguments { cluster }) => list(&cluster, &environment).await,
             Command::Set(SetArguments { name, value, cluster }) => {
-                let name = known(&name)?;
-                let value = read(name, &value).map_err(|why| Stopped::usage(why, ""))?;
+                let name = canonical_name(&name)?;
+                let value = parse_value(name, &value).map_err(|reason| CliError::usage(reason, ""))?;
                 change(&cluster, &environment, name, Some(value)).await
             }
             Command::Unset(UnsetArguments { name, cluster }) => {
-                change(&cluster, &environment, known(&name)?, None).await
+                change(&cluster, &environment, canonical_name(&name)?, None).await
             }
         }
     }
 }
 
 /// Returns the canonical name of a setting. Also accepts underscores, as in the configuration file.
-fn known(name: &str) -> Result<&'static str, Stopped> {
+fn canonical_name(name: &str) -> Result<&'static str, CliError> {
     let setting = Setting::named(&name.replace('_', "-"));
     setting.map(Setting::name).ok_or_else(|| {
         let names = Setting::ALL.map(Setting::name).join(", ");
-        Stopped::usage(
+        CliError::usage(
             format!("{name:?} is not a cluster-wide setting"),
             format!("The cluster-wide settings are: {names}."),
         )
@@ -84,7 +84,7 @@ fn known(name: &str) -> Result<&'static str, Stopped> {
 }
 
 /// Parses a value in the unit that ends the setting's name, like the flag of the same name.
-fn read(name: &str, value: &str) -> Result<u64, String> {
+fn parse_value(name: &str, value: &str) -> Result<u64, String> {
     match name.rsplit('-').next() {
         Some("bytes") => quantity::bytes(value),
         Some("hours") => quantity::hours(value),

@@ -8,7 +8,7 @@ use client::Admin;
 use environment::Environment;
 
 use crate::connection::ClusterFlags;
-use crate::exit::Stopped;
+use crate::exit::CliError;
 use crate::output;
 use view::{MemberView, View};
 
@@ -41,7 +41,9 @@ impl Arguments {
             output::line(text::describe(&view))?;
         }
         if self.check && !view.ok {
-            return Err(Stopped::failed(view.wrongs.join("; "), "").coded("not_well").into());
+            return Err(CliError::failed(view.wrongs.join("; "), "")
+                .with_code("not_well")
+                .into());
         }
         Ok(())
     }
@@ -51,7 +53,7 @@ impl Arguments {
 ///
 /// # Errors
 /// No node responded.
-pub async fn wrongs(admin: &Admin, environment: &Environment) -> anyhow::Result<Vec<String>> {
+pub async fn problems(admin: &Admin, environment: &Environment) -> anyhow::Result<Vec<String>> {
     Ok(View::gather(admin, environment).await?.obstacles())
 }
 

@@ -68,7 +68,7 @@ impl Arguments {
             Some(name) => Some(Bookmark::open(&environment, &admin, &self.stream, name).await?),
             None => None,
         };
-        let from = self.from.or(bookmark.as_ref().and_then(Bookmark::stands));
+        let from = self.from.or(bookmark.as_ref().and_then(Bookmark::committed_offset));
         let events = match from {
             Some(from) => admin.events(&self.stream, from, self.follow),
             None => admin.events_from_start(&self.stream, self.follow),
@@ -141,7 +141,7 @@ impl Arguments {
             };
             left -= 1;
             self.show(&event)?;
-            bookmark.note(event.offset);
+            bookmark.mark_processed(event.offset);
         }
         Ok(())
     }

@@ -12,11 +12,11 @@ use machine::PlanSecurity;
 
 use crate::config::home;
 use crate::connection::{ClusterFlags, explain};
-use crate::exit::{Exit, Stopped};
+use crate::exit::{CliError, Exit};
 use crate::output;
 
 /// Poll interval while waiting for a change.
-const LOOK_AGAIN: Duration = Duration::from_millis(300);
+const POLL_INTERVAL: Duration = Duration::from_millis(300);
 
 /// Commands of `tls`.
 #[derive(Debug, clap::Subcommand)]
@@ -93,26 +93,26 @@ impl Command {
         match self {
             Command::Show(ShowArguments { cluster }) => show(&cluster, &environment).await,
             Command::Require(RequireArguments { dry_run: true, change }) => {
-                look_ahead(&change.cluster, &environment).await
+                dry_run(&change.cluster, &environment).await
             }
-            Command::Require(RequireArguments { change, .. }) => change.ask(&environment, only(true)).await,
-            Command::Relax(change) => change.ask(&environment, only(false)).await,
+            Command::Require(RequireArguments { change, .. }) => change.submit(&environment, only(true)).await,
+            Command::Relax(change) => change.submit(&environment, only(false)).await,
             Command::Trust(AuthorityArguments { file, change }) => {
                 let pem = credentials::read_text(&file)
-                    .map_err(|error| Stopped::usage(error.to_string(), "Specify a CA certificate in PEM format."))?;
-                let asked = TlsRequest {
+                    .map_err(|error| CliError::usage(error.to_string(), "Specify a CA certificate in PEM format."))?;
+                let request = TlsRequest {
                     trust: Some(pem),
                     ..TlsRequest::default()
                 };
-                change.ask(&environment, asked).await
+                change.submit(&environment, request).await
             }
             Command::Distrust(AuthorityArguments { file, change }) => {
-                let found = Certificate::all_in(&file).map_err(|error| Stopped::usage(error.to_string(), ""))?;
-                let asked = TlsRequest {
+                let found = Certificate::all_in(&file).map_err(|error| CliError::usage(error.to_string(), ""))?;
+                let request = TlsRequest {
                     distrust: found.into_iter().next().map(|certificate| certificate.fingerprint),
                     ..TlsRequest::default()
                 };
-                change.ask(&environment, asked).await
+                change.submit(&environment, request).await
             }
         }
     }
@@ -127,11 +127,11 @@ fn only(only: bool) -> TlsRequest {
 
 impl ChangeArguments {
     /// Plans the change, and waits until it takes effect.
-    async fn ask(self, environment: &Environment, asked: TlsRequest) -> anyhow::Result<()> {
+    async fn submit(self, environment: &Environment, request: TlsRequest) -> anyhow::Result<()> {
         let ChangeArguments { finalize, cluster } = self;
         let admin = cluster.admin(environment)?;
-        let asked = TlsRequest { finalize, ..asked };
-        let planned = match admin.plan_tls(&asked).await {
+        let request = TlsRequest { finalize, ..request };
+        let planned = match admin.plan_tls(&request).await {
             // A script may repeat a setting after a restore, which dropped it in 0.2.0.
             Err(client::Error::Problem(problem)) if problem.detail.contains(PlanSecurity::UNCHANGED) => {
                 return if cluster.json {
@@ -153,34 +153,34 @@ impl ChangeArguments {
                 change.id
             )),
             Stage::Finalized => output::line(format!("change {}: {last}", change.id)),
-            _ => Err(Stopped::new(Exit::Failed, format!("change {}: {last}", change.id), "").into()),
+            _ => Err(CliError::new(Exit::Failed, format!("change {}: {last}", change.id), "").into()),
         }
     }
 }
 
 /// Waits until a change takes effect or ends, and prints its blockers in the meantime.
 async fn wait(admin: &Admin, environment: &Environment, id: u64, is_quiet: bool) -> anyhow::Result<AnyChange> {
-    let mut told = BTreeSet::new();
+    let mut reported = BTreeSet::new();
     loop {
         let all = admin.all_changes().await.map_err(explain)?;
         let Some(change) = all.changes.into_iter().find(|change| change.id == id) else {
-            return Err(Stopped::failed(format!("change {id} is no longer retained"), "").into());
+            return Err(CliError::failed(format!("change {id} is no longer retained"), "").into());
         };
         if !matches!(change.stage, Stage::Preparing | Stage::Ready) {
             return Ok(change);
         }
         for blocker in &change.blockers {
             // A blocker without a detail only means that a member has not responded yet, which is not worth printing.
-            if !is_quiet && blocker.what.contains(':') && told.insert(blocker.what.clone()) {
+            if !is_quiet && blocker.what.contains(':') && reported.insert(blocker.what.clone()) {
                 output::progress(format!("change {id} is waiting: {}", blocker.what));
             }
         }
-        environment.sleep(LOOK_AGAIN).await;
+        environment.sleep(POLL_INTERVAL).await;
     }
 }
 
 /// Returns each member's name and TLS status. The status is `None` if the member does not respond.
-async fn ask_members(admin: &Admin) -> anyhow::Result<Vec<(String, Option<TlsInfo>)>> {
+async fn query_members(admin: &Admin) -> anyhow::Result<Vec<(String, Option<TlsInfo>)>> {
     let members = admin.members().await.map_err(explain)?.members;
     let mut all = Vec::new();
     for member in members {
@@ -211,7 +211,7 @@ async fn show(cluster: &ClusterFlags, environment: &Environment) -> anyhow::Resu
         };
         vec![name, hosts, output::one_line(&issuer).into_owned(), expires]
     };
-    let rows = ask_members(&admin).await?.into_iter().map(row);
+    let rows = query_members(&admin).await?.into_iter().map(row);
     output::line(output::columns(
         &std::iter::once(heading).chain(rows).collect::<Vec<_>>(),
     ))?;
@@ -226,9 +226,9 @@ async fn show(cluster: &ClusterFlags, environment: &Environment) -> anyhow::Resu
     output::line(format!("\n{}", output::columns(&rows)))
 }
 
-async fn look_ahead(cluster: &ClusterFlags, environment: &Environment) -> anyhow::Result<()> {
+async fn dry_run(cluster: &ClusterFlags, environment: &Environment) -> anyhow::Result<()> {
     let admin = cluster.admin(environment)?;
-    let against = ask_members(&admin).await?.into_iter().filter_map(|(name, info)| {
+    let blockers = query_members(&admin).await?.into_iter().filter_map(|(name, info)| {
         let Some(info) = info else {
             return Some(format!("{name} did not respond"));
         };
@@ -242,13 +242,13 @@ async fn look_ahead(cluster: &ClusterFlags, environment: &Environment) -> anyhow
         });
         Some(format!("{name}: {}{}", info.against_only?, clients.collect::<String>()))
     });
-    let against: Vec<String> = against.collect();
-    match (cluster.json, against.is_empty()) {
-        (true, _) => output::json(&against),
+    let blockers: Vec<String> = blockers.collect();
+    match (cluster.json, blockers.is_empty()) {
+        (true, _) => output::json(&blockers),
         (false, true) => output::line(
             "all members, and all clients seen in the last minute, are ready for TLS to be required; nothing was \
                  done",
         ),
-        (false, false) => Err(Stopped::new(Exit::Blocked, against.join("\n"), "Nothing was done.").into()),
+        (false, false) => Err(CliError::new(Exit::Blocked, blockers.join("\n"), "Nothing was done.").into()),
     }
 }

@@ -7,7 +7,7 @@ use environment::Environment;
 
 use crate::config::home;
 use crate::connection::{ClusterFlags, explain};
-use crate::exit::Stopped;
+use crate::exit::CliError;
 use crate::{output, quantity, secret_file};
 
 /// Commands of `token`.
@@ -103,21 +103,25 @@ async fn create(arguments: CreateArguments, environment: &Environment) -> anyhow
     let now_ms = environment.clock.wall_ms();
     let expires_at_ms = expires.map(|seconds| now_ms.saturating_add(seconds.saturating_mul(1000)));
     if expires == Some(0) {
-        return Err(Stopped::usage(
+        return Err(CliError::usage(
             "--expires must be greater than zero",
             "Omit --expires, or specify a longer lifetime.",
         )
         .into());
     }
-    let asked = TokenRequest {
+    let request = TokenRequest {
         principal,
         roles,
         expires_at_ms,
     };
-    let made = cluster.admin(environment)?.make_token(&asked).await.map_err(explain)?;
+    let created = cluster
+        .admin(environment)?
+        .make_token(&request)
+        .await
+        .map_err(explain)?;
     match cluster.json {
-        true => output::json(&made),
-        false => secret_file::put(write.as_deref(), &made.token),
+        true => output::json(&created),
+        false => secret_file::put(write.as_deref(), &created.token),
     }
 }
 

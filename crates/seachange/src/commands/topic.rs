@@ -14,18 +14,18 @@ pub enum Command {
     List(ClusterFlags),
     /// Create a topic; records are retained for seven days unless retention.ms is set
     #[command(after_help = "Example:\n  seachange topic create orders --partitions 6 --config cleanup.policy=compact")]
-    Create(Shape),
+    Create(ConfigureArguments),
     /// Add partitions to a topic, or change its configuration
     #[command(after_help = "Example:\n  seachange topic alter orders --config retention.ms=-1")]
-    Alter(Shape),
+    Alter(ConfigureArguments),
     /// Permanently delete a topic with its records and committed offsets
     #[command(after_help = "Example:\n  seachange topic delete orders")]
-    Delete(Named),
+    Delete(TopicArguments),
 }
 
 /// Arguments that identify a topic.
 #[derive(Debug, clap::Args)]
-pub struct Named {
+pub struct TopicArguments {
     /// Topic name
     pub topic: String,
     #[command(flatten)]
@@ -34,7 +34,7 @@ pub struct Named {
 
 /// Flags of `topic create` and `topic alter`.
 #[derive(Debug, clap::Args)]
-pub struct Shape {
+pub struct ConfigureArguments {
     /// Number of partitions [default: 1 for a new topic, otherwise unchanged]
     #[arg(long, value_name = "COUNT")]
     pub partitions: Option<u32>,
@@ -42,7 +42,7 @@ pub struct Shape {
     #[arg(long, value_name = "NAME=VALUE", value_parser = config)]
     pub config: Vec<(String, String)>,
     #[command(flatten)]
-    pub named: Named,
+    pub named: TopicArguments,
 }
 
 fn config(text: &str) -> Result<(String, String), &'static str> {
@@ -52,7 +52,7 @@ fn config(text: &str) -> Result<(String, String), &'static str> {
     Ok((name.trim().to_owned(), value.trim().to_owned()))
 }
 
-impl Shape {
+impl ConfigureArguments {
     fn request(&self) -> TopicRequest {
         TopicRequest {
             partitions: self.partitions,
@@ -61,8 +61,8 @@ impl Shape {
     }
 }
 
-impl Named {
-    fn tell(&self, done: &str, changed: Result<TopicChanged, client::Error>) -> anyhow::Result<()> {
+impl TopicArguments {
+    fn print_result(&self, done: &str, changed: Result<TopicChanged, client::Error>) -> anyhow::Result<()> {
         let changed = changed.map_err(explain)?;
         match self.cluster.json {
             true => output::json(&changed),
@@ -77,18 +77,18 @@ impl Command {
     /// # Errors
     /// The cluster rejected the request or did not respond.
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
-        let admin = |named: &Named| named.cluster.admin(&environment);
+        let admin = |named: &TopicArguments| named.cluster.admin(&environment);
         match &self {
             Command::List(cluster) => list(cluster, &environment).await,
-            Command::Create(shape @ Shape { named, .. }) => named.tell(
+            Command::Create(arguments @ ConfigureArguments { named, .. }) => named.print_result(
                 "created",
-                admin(named)?.create_topic(&named.topic, &shape.request()).await,
+                admin(named)?.create_topic(&named.topic, &arguments.request()).await,
             ),
-            Command::Alter(shape @ Shape { named, .. }) => named.tell(
+            Command::Alter(arguments @ ConfigureArguments { named, .. }) => named.print_result(
                 "changed",
-                admin(named)?.alter_topic(&named.topic, &shape.request()).await,
+                admin(named)?.alter_topic(&named.topic, &arguments.request()).await,
             ),
-            Command::Delete(named) => named.tell("deleted", admin(named)?.delete_topic(&named.topic).await),
+            Command::Delete(named) => named.print_result("deleted", admin(named)?.delete_topic(&named.topic).await),
         }
     }
 }

@@ -5,8 +5,8 @@ use std::time::Duration;
 use client::wire::VerifyRecord;
 use environment::Environment;
 
-use crate::connection::{ClusterFlags, Sign};
-use crate::exit::Stopped;
+use crate::connection::{ClusterFlags, Probe};
+use crate::exit::CliError;
 use crate::output;
 
 /// Flags of `verify`.
@@ -31,22 +31,22 @@ impl Arguments {
     /// # Errors
     /// The check found a problem, or the node did not respond.
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
-        let admin = self.cluster.patient_admin(&environment, VERIFY_TIME_MAX)?;
+        let admin = self.cluster.admin_with_timeout(&environment, VERIFY_TIME_MAX)?;
         let at = self.cluster.at.first().map_or("", String::as_str);
         let verified = self
             .cluster
-            .while_it_shows(Sign::Lives, at, &environment, admin.verify())
+            .with_probe(Probe::Alive, at, &environment, admin.verify())
             .await?;
-        let troubles = verified.troubles.join("; ");
+        let problems = verified.troubles.join("; ");
         if self.cluster.json {
             output::json(&verified)?;
         } else {
-            output::line(told(&verified))?;
+            output::line(describe(&verified))?;
         }
-        match troubles.is_empty() {
+        match problems.is_empty() {
             true => Ok(()),
-            false => Err(Stopped::failed(
-                troubles,
+            false => Err(CliError::failed(
+                problems,
                 "See docs/runbooks/diverged-node.md for how to handle diverged nodes.",
             )
             .into()),
@@ -54,7 +54,7 @@ impl Arguments {
     }
 }
 
-fn told(verified: &VerifyRecord) -> String {
+fn describe(verified: &VerifyRecord) -> String {
     format!(
         "node {} has {} rows as of entry {}, and all data on its disk passed verification",
         verified.name,

@@ -87,17 +87,17 @@ pub struct LimitsFile {
 impl ConfigFile {
     /// Merges the limits from the `[limits]` section and the top level. The section takes precedence.
     pub fn all_limits(&self) -> LimitsFile {
-        let part = &self.limits;
+        let section = &self.limits;
         LimitsFile {
-            log_segment_bytes: part.log_segment_bytes.or(self.log_segment_bytes),
-            cache_bytes: part.cache_bytes.or(self.cache_bytes),
-            snapshot_log_bytes: part.snapshot_log_bytes.or(self.snapshot_log_bytes),
-            log_keep_entries: part.log_keep_entries.or(self.log_keep_entries),
-            replay_keep_bytes: part.replay_keep_bytes.or(self.replay_keep_bytes),
-            scan_seconds: part.scan_seconds.or(self.scan_seconds),
-            disk_reserve_bytes: part.disk_reserve_bytes.or(self.disk_reserve_bytes),
-            stream_retain_bytes: part.stream_retain_bytes.or(self.stream_retain_bytes),
-            stream_retain_hours: part.stream_retain_hours.or(self.stream_retain_hours),
+            log_segment_bytes: section.log_segment_bytes.or(self.log_segment_bytes),
+            cache_bytes: section.cache_bytes.or(self.cache_bytes),
+            snapshot_log_bytes: section.snapshot_log_bytes.or(self.snapshot_log_bytes),
+            log_keep_entries: section.log_keep_entries.or(self.log_keep_entries),
+            replay_keep_bytes: section.replay_keep_bytes.or(self.replay_keep_bytes),
+            scan_seconds: section.scan_seconds.or(self.scan_seconds),
+            disk_reserve_bytes: section.disk_reserve_bytes.or(self.disk_reserve_bytes),
+            stream_retain_bytes: section.stream_retain_bytes.or(self.stream_retain_bytes),
+            stream_retain_hours: section.stream_retain_hours.or(self.stream_retain_hours),
         }
     }
 }

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use credentials::JwtRules;
 
 use super::file::ConfigFile;
-use super::{Error, home, said};
+use super::{Error, flag_or_file, home};
 
 /// The JWT settings as command-line flags.
 #[derive(Debug, Clone, Default, clap::Args)]
@@ -33,9 +33,9 @@ pub(super) fn merge(flags: &JwtFlags, file: &ConfigFile) -> Result<Option<JwtRul
         .find(|path| !path.as_os_str().is_empty())
         .cloned()
         .map(home::expanded);
-    let issuer = said(&flags.jwt_issuer, &file.jwt_issuer);
-    let audience = said(&flags.jwt_audience, &file.jwt_audience);
-    let claim = |flag, file, default: &str| said(flag, file).unwrap_or(default).to_owned();
+    let issuer = flag_or_file(&flags.jwt_issuer, &file.jwt_issuer);
+    let audience = flag_or_file(&flags.jwt_audience, &file.jwt_audience);
+    let claim = |flag, file, default: &str| flag_or_file(flag, file).unwrap_or(default).to_owned();
     match (keys, issuer, audience) {
         (None, None, None) => Ok(None),
         (Some(keys), Some(issuer), Some(audience)) => Ok(Some(JwtRules {

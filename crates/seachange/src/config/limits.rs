@@ -1,7 +1,7 @@
 use std::time::Duration;
 
 use machine::Setting;
-use node::UpkeepOptions;
+use node::MaintenanceOptions;
 
 use super::Error;
 use super::file::LimitsFile;
@@ -92,20 +92,20 @@ impl Limits {
         // A segment must be able to hold one entry of the maximum size.
         in_range("log-segment-bytes", limits.log_segment_bytes, 8 * MIB, 1024 * MIB)?;
         in_range("cache-bytes", limits.cache_bytes, 8 * MIB, 1 << 40)?;
-        as_for_the_cluster(Setting::SnapshotLogBytes, limits.snapshot_log_bytes)?;
+        in_setting_range(Setting::SnapshotLogBytes, limits.snapshot_log_bytes)?;
         in_range("log-keep-entries", limits.log_keep_entries, 0, 1 << 40)?;
         in_range("replay-keep-bytes", limits.replay_keep_bytes, 0, 1 << 40)?;
-        as_for_the_cluster(Setting::ScanSeconds, limits.scan_seconds)?;
+        in_setting_range(Setting::ScanSeconds, limits.scan_seconds)?;
         // The reserve must cover the next log segments and the next checkpoint.
         in_range("disk-reserve-bytes", limits.disk_reserve_bytes, 16 * MIB, 1 << 40)?;
-        as_for_the_cluster(Setting::StreamRetainHours, hours.unwrap_or(0))?;
+        in_setting_range(Setting::StreamRetainHours, hours.unwrap_or(0))?;
         Ok(limits)
     }
 
     /// Returns the options for the node's background maintenance.
     #[must_use]
-    pub fn upkeep(&self) -> UpkeepOptions {
-        UpkeepOptions {
+    pub fn upkeep(&self) -> MaintenanceOptions {
+        MaintenanceOptions {
             snapshot_log_bytes: self.snapshot_log_bytes,
             log_keep_entries: self.log_keep_entries,
             replay_keep_bytes: self.replay_keep_bytes,
@@ -116,7 +116,7 @@ impl Limits {
 }
 
 /// Validates a flag against the range of the cluster-wide setting of the same name.
-fn as_for_the_cluster(setting: Setting, value: u64) -> Result<(), Error> {
+fn in_setting_range(setting: Setting, value: u64) -> Result<(), Error> {
     in_range(setting.name(), value, *setting.range().start(), *setting.range().end())
 }
 

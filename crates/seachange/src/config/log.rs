@@ -1,5 +1,5 @@
 /// Crate names of Seachange's components, which are the log targets.
-const PARTS: [&str; 8] = [
+const COMPONENTS: [&str; 8] = [
     "seachange",
     "node",
     "edge",
@@ -47,7 +47,7 @@ impl LogLevels {
                 }
                 None => match level(part) {
                     Some(level) => all = Some(level),
-                    None if PARTS.contains(&part) || part.contains("::") => directives.push(part.to_owned()),
+                    None if COMPONENTS.contains(&part) || part.contains("::") => directives.push(part.to_owned()),
                     None => unknown.push(part.to_owned()),
                 },
             }
@@ -56,7 +56,7 @@ impl LogLevels {
             Some(level @ ("off" | "error")) => vec![level.to_owned()],
             Some("warn") => vec!["warn".to_owned(), LIBRARIES.to_owned()],
             Some(level @ ("debug" | "trace")) => {
-                let parts = PARTS.map(|part| format!("{part}={level}"));
+                let parts = COMPONENTS.map(|part| format!("{part}={level}"));
                 vec!["info".to_owned(), LIBRARIES.to_owned(), parts.join(",")]
             }
             Some(_) => vec!["info".to_owned(), LIBRARIES.to_owned()],

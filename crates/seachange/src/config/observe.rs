@@ -2,7 +2,7 @@ use edge::Endpoint;
 
 use super::Error;
 use super::file::ConfigFile;
-use super::said;
+use super::flag_or_file;
 use crate::quantity;
 
 /// Settings for tracing and slow-command logging.
@@ -32,7 +32,7 @@ pub struct ObserveFlags {
 
 impl Observe {
     pub(super) fn merge(flags: &ObserveFlags, file: &ConfigFile) -> Result<Observe, Error> {
-        let endpoint = said(&flags.otlp_endpoint, &file.otlp_endpoint);
+        let endpoint = flag_or_file(&flags.otlp_endpoint, &file.otlp_endpoint);
         let slow_command_ms = flags.slow_command_ms.or(file.slow_command_ms).unwrap_or(1000);
         super::limits::in_range("slow-command-ms", slow_command_ms, 1, 3_600_000)?;
         Ok(Observe {

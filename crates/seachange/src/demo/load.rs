@@ -19,14 +19,14 @@ pub trait Script: Send + 'static {
     const APPLICATION: &'static str;
 
     /// Generates the command with the given number.
-    fn next(&mut self, number: usize) -> Asked<Self::Sent>;
+    fn next(&mut self, number: usize) -> NextCommand<Self::Sent>;
 
     /// Stores a command's outcome in its record.
-    fn told(sent: &mut Self::Sent, end: End);
+    fn record_outcome(sent: &mut Self::Sent, end: End);
 }
 
 /// A command to send.
-pub struct Asked<S> {
+pub struct NextCommand<S> {
     /// The record to retain for the command.
     pub sent: S,
     /// The command's name.
@@ -107,14 +107,14 @@ impl<S: Script> Load<S> {
         };
         for script in scripts {
             let client = Arc::new(client_at(addresses, environment)?);
-            let (say, end) = oneshot::channel();
+            let (done, end) = oneshot::channel();
             let sender = Sender {
                 client: client.clone(),
                 shared: shared.clone(),
                 environment: environment.clone(),
             };
             environment.spawn("commands", async move {
-                let _ = say.send(sender.run(script).await);
+                let _ = done.send(sender.run(script).await);
             });
             load.clients.push(client);
             load.ends.push(end);
@@ -154,7 +154,7 @@ impl Sender {
     async fn run<S: Script>(self, mut script: S) -> Vec<S::Sent> {
         let mut all = Vec::new();
         while !self.shared.stop.load(Ordering::Relaxed) {
-            let Asked {
+            let NextCommand {
                 mut sent,
                 command,
                 payload,
@@ -163,7 +163,7 @@ impl Sender {
                 Ok(payload) => self.send(S::APPLICATION, command, payload).await,
                 Err(_) => End::Failed { unknown: false },
             };
-            S::told(&mut sent, end);
+            S::record_outcome(&mut sent, end);
             all.push(sent);
         }
         all

@@ -36,7 +36,7 @@ pub async fn run(plan: Plan, environment: &Environment) -> anyhow::Result<(Repor
     output::progress(format!("setting properties from {} clients", plan.clients));
     let scripts = (0..plan.clients).map(|client| Sets::new(client, plan.resources));
     let load = Load::start(scripts, &old.cluster.addresses(), environment)?;
-    let mut scene = Scene {
+    let mut scene = Scenario {
         environment,
         from: (environment.clock.now(), load.counts()),
         load,
@@ -44,7 +44,7 @@ pub async fn run(plan: Plan, environment: &Environment) -> anyhow::Result<(Repor
     };
     let (mut old, mut new) = (old, new);
     let copied = scene.play(&plan, &mut old, &mut new).await?;
-    let Scene { load, phases, .. } = scene;
+    let Scenario { load, phases, .. } = scene;
     let report = conclude(&plan, load, (&phases, vec![copied]), &new.cluster, environment).await?;
     Ok((report, vec![new.cluster, old.cluster]))
 }
@@ -65,15 +65,15 @@ impl Side {
     }
 
     /// Returns the migrations into this cluster that are in progress.
-    async fn arriving(&self) -> anyhow::Result<Vec<MigrationRecord>> {
+    async fn incoming_migrations(&self) -> anyhow::Result<Vec<MigrationRecord>> {
         let all = self.admin.migrations().await.map_err(explain)?.migrations;
         Ok(all.into_iter().filter(|one| !one.stage.is_final()).collect())
     }
 
     /// Waits until all incoming migrations have caught up and follow live changes. Returns the number of rows written.
-    async fn follows(&self, environment: &Environment) -> anyhow::Result<u64> {
+    async fn wait_until_following(&self, environment: &Environment) -> anyhow::Result<u64> {
         loop {
-            let arriving = self.arriving().await?;
+            let arriving = self.incoming_migrations().await?;
             if !arriving.is_empty() && arriving.iter().all(|one| one.stage == Stage::Ready) {
                 let tables = arriving.iter().flat_map(|one| &one.tables);
                 return Ok(tables.map(|table| table.written).sum());
@@ -84,12 +84,12 @@ impl Side {
 
     /// Makes this cluster take over the clients of `other`.
     async fn take_over(&self, other: &Side, environment: &Environment) -> anyhow::Result<()> {
-        self.follows(environment).await?;
-        let asked = TakeoverRequest {
+        self.wait_until_following(environment).await?;
+        let request = TakeoverRequest {
             from: other.cluster.addresses(),
             ..TakeoverRequest::default()
         };
-        let id = self.admin.take_over(&asked).await.map_err(explain)?.change;
+        let id = self.admin.take_over(&request).await.map_err(explain)?.change;
         loop {
             let all = self.admin.takeovers().await.map_err(explain)?.takeovers;
             match all.into_iter().find(|one| one.id == id) {
@@ -101,7 +101,7 @@ impl Side {
     }
 }
 
-struct Scene<'e> {
+struct Scenario<'e> {
     environment: &'e Environment,
     load: Load<Sets>,
     /// The time and counts at the start of the current phase.
@@ -109,50 +109,50 @@ struct Scene<'e> {
     phases: Vec<Phase>,
 }
 
-impl Scene<'_> {
+impl Scenario<'_> {
     async fn play(&mut self, plan: &Plan, old: &mut Side, new: &mut Side) -> anyhow::Result<MovedReport> {
         let (environment, quiet) = (self.environment, plan.length.div_f64(3.0));
         environment.sleep(quiet).await;
-        self.end("steady state");
+        self.end_phase("steady state");
 
         output::progress("copying the resources to the second cluster");
         let begun = environment.clock.now();
-        let asked = MigrationRequest {
+        let request = MigrationRequest {
             from: old.cluster.addresses(),
             application: "resources".to_owned(),
             follow: true,
             rows_per_second: plan.rows_per_second,
             ..MigrationRequest::default()
         };
-        new.admin.plan_migration(&asked).await.map_err(explain)?;
-        let rows = new.follows(environment).await?;
+        new.admin.plan_migration(&request).await.map_err(explain)?;
+        let rows = new.wait_until_following(environment).await?;
         let took = environment.clock.now() - begun;
-        self.end("rows are copied to the new cluster");
+        self.end_phase("rows are copied to the new cluster");
         kill_leader(&mut new.cluster, environment).await?;
-        self.end("its leader is killed during replication");
+        self.end_phase("its leader is killed during replication");
 
         output::progress("the second cluster takes over");
         new.take_over(old, environment).await?;
         environment.sleep(SETTLE).await;
-        self.end("the new cluster takes over");
+        self.end_phase("the new cluster takes over");
         environment.sleep(quiet).await;
-        self.end("writes are replicated back to the old cluster");
+        self.end_phase("writes are replicated back to the old cluster");
         kill_leader(&mut new.cluster, environment).await?;
-        self.end("its leader is killed during reverse replication");
+        self.end_phase("its leader is killed during reverse replication");
 
         output::progress("the first cluster takes over again");
         old.take_over(new, environment).await?;
         environment.sleep(SETTLE).await;
-        self.end("the old cluster takes over again");
+        self.end_phase("the old cluster takes over again");
         kill_leader(&mut old.cluster, environment).await?;
-        self.end("its leader is killed after the takeover");
+        self.end_phase("its leader is killed after the takeover");
 
         output::progress("the second cluster takes over for the last time");
         new.take_over(old, environment).await?;
         environment.sleep(SETTLE).await;
-        self.end("the new cluster takes over for the last time");
+        self.end_phase("the new cluster takes over for the last time");
         environment.sleep(quiet).await;
-        self.end("steady state");
+        self.end_phase("steady state");
         Ok(MovedReport {
             rows,
             seconds: took.as_secs_f64(),
@@ -161,7 +161,7 @@ impl Scene<'_> {
     }
 
     /// Ends the current phase, labels it with `what`, and starts the next one.
-    fn end(&mut self, what: &'static str) {
+    fn end_phase(&mut self, what: &'static str) {
         let to = (self.environment.clock.now(), self.load.counts());
         let from = std::mem::replace(&mut self.from, to);
         self.phases.push(Phase { what, from, to });

@@ -27,9 +27,9 @@ use sets::Sets;
 use tally::{Expected, Set};
 
 /// Number of resources per `import` command.
-const IMPORTED_AT_ONCE: u32 = 500;
+const IMPORT_BATCH_SIZE: u32 = 500;
 /// Number of concurrent `import` commands.
-const IMPORTS_AT_ONCE: usize = 8;
+const IMPORT_CONCURRENCY: usize = 8;
 /// Interval for polling the progress of the move.
 const POLL: Duration = Duration::from_millis(20);
 
@@ -66,7 +66,7 @@ pub async fn run(plan: Plan, environment: &Environment) -> anyhow::Result<(Repor
     output::progress(format!("setting properties from {} clients", plan.clients));
     let scripts = (0..plan.clients).map(|client| Sets::new(client, plan.resources));
     let load = Load::start(scripts, &addresses, environment)?;
-    let mut scene = Scene {
+    let mut scene = Scenario {
         plan,
         environment,
         from: (environment.clock.now(), load.counts()),
@@ -75,7 +75,7 @@ pub async fn run(plan: Plan, environment: &Environment) -> anyhow::Result<(Repor
         moved: Vec::new(),
     };
     scene.play(&mut cluster, &admin).await?;
-    let Scene {
+    let Scenario {
         load, phases, moved, ..
     } = scene;
     let report = conclude(&plan, load, (&phases, moved), &cluster, environment).await?;
@@ -111,14 +111,14 @@ pub(super) async fn conclude(
         digests_equal: statuses.windows(2).all(|pair| pair[0].digest == pair[1].digest),
         ok: false,
     };
-    report.conclude(look(plan, &sent, cluster, environment).await?);
+    report.conclude(verify_rows(plan, &sent, cluster, environment).await?);
     Ok(report)
 }
 
 pub(super) async fn import(count: u32, addresses: &[String], environment: &Environment) -> anyhow::Result<()> {
     let client = client_at(addresses, environment)?;
-    let imports = (0..count).step_by(IMPORTED_AT_ONCE as usize).map(|first| {
-        let all = (first..count.min(first + IMPORTED_AT_ONCE)).map(|number| Import {
+    let imports = (0..count).step_by(IMPORT_BATCH_SIZE as usize).map(|first| {
+        let all = (first..count.min(first + IMPORT_BATCH_SIZE)).map(|number| Import {
             id: resource_id(number),
             kind: "server",
             properties: BTreeMap::from([("zone", "east".to_owned()), ("number", number.to_string())]),
@@ -135,13 +135,13 @@ pub(super) async fn import(count: u32, addresses: &[String], environment: &Envir
             anyhow::Ok(())
         }
     });
-    let imports = futures::stream::iter(imports).buffer_unordered(IMPORTS_AT_ONCE);
+    let imports = futures::stream::iter(imports).buffer_unordered(IMPORT_CONCURRENCY);
     imports.try_for_each(|()| std::future::ready(Ok(()))).await
 }
 
 /// Reads all rows from the last node through the public API, and compares them with the outcomes that the clients
 /// received.
-async fn look(
+async fn verify_rows(
     plan: &Plan,
     sent: &Sent<Set>,
     cluster: &LocalCluster,
@@ -151,13 +151,13 @@ async fn look(
     let admin = admin_at(&addresses, environment)?;
     let mut expected = Expected::new(plan.resources, &sent.by_client);
     let take = |row: &Row| {
-        expected.see_resource(parse_id(&row.key), &serde_json::from_slice(&row.document)?);
+        expected.check_resource(parse_id(&row.key), &serde_json::from_slice(&row.document)?);
         anyhow::Ok(())
     };
     each_row(&admin, ("resources", "resources"), take).await?;
     let take = |row: &Row| {
         let properties = serde_json::from_slice(&row.document)?;
-        expected.see_properties(parse_id(&row.key), &properties, plan.clients);
+        expected.check_properties(parse_id(&row.key), &properties, plan.clients);
         anyhow::Ok(())
     };
     each_row(&admin, ("resources", "properties"), take).await?;
@@ -186,7 +186,7 @@ impl Phase {
     }
 }
 
-struct Scene<'e> {
+struct Scenario<'e> {
     plan: Plan,
     environment: &'e Environment,
     load: Load<Sets>,
@@ -196,49 +196,49 @@ struct Scene<'e> {
     moved: Vec<MovedReport>,
 }
 
-impl Scene<'_> {
+impl Scenario<'_> {
     async fn play(&mut self, cluster: &mut LocalCluster, admin: &Admin) -> anyhow::Result<()> {
         let quiet = self.plan.length.div_f64(3.0);
         self.environment.sleep(quiet).await;
-        self.end("steady state");
+        self.end_phase("steady state");
 
         output::progress("upgrading to resources 2, which stores properties in a separate table");
-        let asked = self.from.0;
+        let requested = self.from.0;
         let change = self.upgrade(admin).await?;
-        self.end("rows begin to move");
+        self.end_phase("rows begin to move");
         kill_leader(cluster, self.environment).await?;
-        self.end("the leader is killed during the move");
-        let moves = self.moved_by(admin, change, asked).await?;
+        self.end_phase("the leader is killed during the move");
+        let moves = self.wait_for_move(admin, change, requested).await?;
         output::progress(format!("{moves} rows have moved, and resources 2 is active"));
-        self.end("the move completes; version 2 becomes active");
+        self.end_phase("the move completes; version 2 becomes active");
         self.environment.sleep(quiet).await;
-        self.end("writes also go to the old layout");
+        self.end_phase("writes also go to the old layout");
         kill_leader(cluster, self.environment).await?;
-        self.end("the leader is killed while both layouts are written");
+        self.end_phase("the leader is killed while both layouts are written");
 
         output::progress("reverting to resources 1");
         admin.revert(change, None).await.map_err(explain)?;
         self.environment.sleep(SETTLE).await;
-        self.end("revert to version 1");
+        self.end_phase("revert to version 1");
         kill_leader(cluster, self.environment).await?;
-        self.end("the leader is killed after the revert");
+        self.end_phase("the leader is killed after the revert");
 
         output::progress("upgrading again");
-        let asked = self.from.0;
+        let requested = self.from.0;
         let change = self.upgrade(admin).await?;
-        self.moved_by(admin, change, asked).await?;
-        self.end("rows move again; version 2 becomes active");
+        self.wait_for_move(admin, change, requested).await?;
+        self.end_phase("rows move again; version 2 becomes active");
         output::progress("finalizing the upgrade, which deletes the old rows");
         admin.finalize(change, None).await.map_err(explain)?;
         kill_leader(cluster, self.environment).await?;
-        self.end("finalize; the leader is killed while old rows are deleted");
+        self.end_phase("finalize; the leader is killed while old rows are deleted");
         self.environment.sleep(quiet).await;
-        self.end("steady state");
+        self.end_phase("steady state");
         Ok(())
     }
 
     /// Ends the current phase, labels it with `what`, and starts the next one.
-    fn end(&mut self, what: &'static str) {
+    fn end_phase(&mut self, what: &'static str) {
         let to = (self.environment.clock.now(), self.load.counts());
         let from = std::mem::replace(&mut self.from, to);
         self.phases.push(Phase { what, from, to });
@@ -250,11 +250,11 @@ impl Scene<'_> {
         let is_ready = |change: &client::wire::ChangeRecord| change.stage != Stage::Preparing;
         follow(admin, change, self.environment, is_ready).await?;
         if self.plan.rows_per_second.is_some() {
-            let asked = ConversionRequest {
+            let requested = ConversionRequest {
                 paused: None,
                 rows_per_second: self.plan.rows_per_second,
             };
-            admin.steer_conversion("resources", &asked).await.map_err(explain)?;
+            admin.steer_conversion("resources", &requested).await.map_err(explain)?;
         }
         while !self.moves(admin).await?.iter().any(|one| one.looked > 0) {
             self.environment.sleep(POLL).await;
@@ -264,7 +264,7 @@ impl Scene<'_> {
 
     /// Waits until the change's version is active, and then for the settling time. Records the move, and returns the
     /// formatted number of rows moved.
-    async fn moved_by(&mut self, admin: &Admin, change: u64, since: Moment) -> anyhow::Result<String> {
+    async fn wait_for_move(&mut self, admin: &Admin, change: u64, since: Moment) -> anyhow::Result<String> {
         switched(admin, change, self.environment).await?;
         let took = self.environment.clock.now() - since;
         let rows = self.moves(admin).await?.iter().map(|one| one.looked).sum();

@@ -22,13 +22,13 @@ use crate::connection::{admin_at, client_at, explain};
 use crate::local_cluster::LocalCluster;
 use crate::output;
 use crate::package::PlanOptions;
-use crate::watch::{Shown, Watch};
+use crate::watch::{OutputMode, Watch};
 use report::{BalanceSum, Report};
 use timeline::{Rehearsed, Timeline};
 use transfers::Transfers;
 
 /// Number of concurrent `open` commands.
-const OPENED_AT_ONCE: usize = 512;
+const OPEN_CONCURRENCY: usize = 512;
 /// Opening balance of each account, in cents. It is too large for the transfers to exhaust.
 pub const OPENING_BALANCE: i64 = 10_000_000;
 /// Minimum number of commands on which the new version is rehearsed.
@@ -69,7 +69,7 @@ pub async fn run(plan: Plan, environment: &Environment) -> anyhow::Result<(Repor
     let sent = running.stop().await;
 
     output::progress("verifying every transfer against the event stream and the accounts");
-    let found = verify::look(&cluster, CATCH_UP_MAX, environment).await?;
+    let found = verify::read_final_state(&cluster, CATCH_UP_MAX, environment).await?;
     let findings = tally::compare(
         &sent.by_client,
         &found.events,
@@ -132,7 +132,7 @@ async fn converted(admin: &Admin, environment: &Environment) -> anyhow::Result<u
 /// revert, and the position of the command in it.
 async fn try_broken(admin: &Admin, environment: &Environment) -> anyhow::Result<(u64, u64)> {
     let id = ledger::ledger_3()?.plan(admin, &PlanOptions::default()).await?;
-    let change = Watch::new(Shown::Nothing, environment)
+    let change = Watch::new(OutputMode::Nothing, environment)
         .until(admin, id, |change| change.stage == Stage::Reverted)
         .await?;
     let reverted = change
@@ -167,7 +167,7 @@ async fn open_accounts(
         }
     });
     futures::stream::iter(opened)
-        .buffer_unordered(OPENED_AT_ONCE)
+        .buffer_unordered(OPEN_CONCURRENCY)
         .try_collect()
         .await
 }
@@ -186,7 +186,7 @@ async fn timeline(
 
     output::progress("rehearsing ledger 2 on the transfers: it changes the shape of every account, and adds a fee");
     let admin = admin_at(&cluster.addresses(), environment)?;
-    timeline.mark_rehearsal_asked(clock.now(), load.counts());
+    timeline.mark_rehearsal_requested(clock.now(), load.counts());
     let change = plan_rehearsed(&admin).await?;
     let is_ready = |change: &ChangeRecord| change.stage != Stage::Preparing;
     follow(&admin, change, environment, is_ready).await?;
@@ -195,7 +195,7 @@ async fn timeline(
     timeline.mark_rehearsal_over(clock.now(), load.counts());
 
     output::progress("switching to ledger 2 under load");
-    timeline.mark_switch_asked(clock.now(), load.counts());
+    timeline.mark_switch_requested(clock.now(), load.counts());
     timeline.switch_index = switched(&admin, change, environment).await?;
     environment.sleep(SETTLE).await;
     timeline.mark_switch_over(clock.now(), load.counts());
@@ -208,13 +208,13 @@ async fn timeline(
     environment.sleep(length.mul_f64(0.1)).await;
 
     output::progress("finalizing ledger 2, which converts every account to the new shape");
-    timeline.mark_kept(clock.now(), load.counts());
+    timeline.mark_finalizing(clock.now(), load.counts());
     admin.finalize(change, None).await.map_err(explain)?;
     timeline.rows_converted = converted(&admin, environment).await?;
     timeline.mark_converted(clock.now(), load.counts());
 
     output::progress("switching to ledger 3, which is broken and traps on amounts that are a multiple of 13");
-    timeline.mark_broken_asked(clock.now(), load.counts());
+    timeline.mark_broken_requested(clock.now(), load.counts());
     timeline.reverted = try_broken(&admin, environment).await?;
     environment.sleep(SETTLE).await;
     timeline.mark_broken_over(clock.now(), load.counts());

@@ -1,6 +1,6 @@
 use serde::Serialize;
 
-use super::{Checked, Times};
+use super::{Latency, NodeReport};
 
 /// Threshold for `fdatasync` latency, in seconds. Above it, every command is noticeably delayed.
 const FSYNC_P99_MAX: f64 = 0.05;
@@ -17,7 +17,7 @@ const HEARTBEAT_P99_MAX: f64 = 0.05;
 const APPEND_P99_MAX: f64 = 0.25;
 /// Ratio of p99 to p50 above which a link counts as unstable. A link that is consistently slow is merely long, as
 /// between data centres.
-const UNSTEADY: f64 = 3.0;
+const JITTER_RATIO_MAX: f64 = 3.0;
 /// Minimum fraction of the disk that should be free.
 const DISK_FREE_MIN: f64 = 0.1;
 /// Maximum clock skew, in seconds. Log time follows the majority of clocks, so one more skewed clock may leave no
@@ -65,11 +65,11 @@ pub struct Finding {
 
 /// Diagnoses the nodes, in order. Each node has at most one finding: the cause that best explains its other symptoms.
 #[must_use]
-pub fn findings(nodes: &[Checked]) -> Vec<Finding> {
+pub fn findings(nodes: &[NodeReport]) -> Vec<Finding> {
     nodes.iter().filter_map(finding).collect()
 }
 
-fn finding(node: &Checked) -> Option<Finding> {
+fn finding(node: &NodeReport) -> Option<Finding> {
     let (cause, text) = unreachable(node)
         .or_else(|| parked(node))
         .or_else(|| disk_space(node))
@@ -87,9 +87,9 @@ fn finding(node: &Checked) -> Option<Finding> {
     })
 }
 
-type Found = Option<(Cause, String)>;
+type Diagnosis = Option<(Cause, String)>;
 
-fn unreachable(node: &Checked) -> Found {
+fn unreachable(node: &NodeReport) -> Diagnosis {
     let text = match (node.answers, node.reached_by_leader) {
         (false, Some(true)) => format!(
             "does not respond at {}, although the leader can reach it: check the network",
@@ -105,17 +105,17 @@ fn unreachable(node: &Checked) -> Found {
     Some((Cause::Unreachable, text))
 }
 
-fn parked(node: &Checked) -> Found {
+fn parked(node: &NodeReport) -> Diagnosis {
     let reason = node.parked.as_ref()?;
     Some((Cause::Parked, format!("is parked and not applying entries: {reason}")))
 }
 
-fn not_ready(node: &Checked) -> Found {
+fn not_ready(node: &NodeReport) -> Diagnosis {
     let reason = node.not_ready.as_ref()?;
     Some((Cause::NotReady, format!("is not ready: {reason}")))
 }
 
-fn disk_space(node: &Checked) -> Found {
+fn disk_space(node: &NodeReport) -> Diagnosis {
     let (free, total) = (node.disk_free_bytes?, node.disk_total_bytes?);
     (free < total * DISK_FREE_MIN).then(|| {
         let text = format!(
@@ -128,8 +128,8 @@ fn disk_space(node: &Checked) -> Found {
     })
 }
 
-fn fsync(node: &Checked) -> Found {
-    let took = node.fsync?.past(FSYNC_P99_MAX)?;
+fn fsync(node: &NodeReport) -> Diagnosis {
+    let took = node.fsync?.exceeding(FSYNC_P99_MAX)?;
     let text = format!(
         "has a slow disk (fsync): fdatasync takes {took}, more than {}",
         time(FSYNC_P99_MAX)
@@ -137,8 +137,8 @@ fn fsync(node: &Checked) -> Found {
     Some((Cause::Fsync, text))
 }
 
-fn apply(node: &Checked) -> Found {
-    if let Some(took) = node.apply.and_then(|times| times.past(APPLY_P99_MAX)) {
+fn apply(node: &NodeReport) -> Diagnosis {
+    if let Some(took) = node.apply.and_then(|times| times.exceeding(APPLY_P99_MAX)) {
         let text = format!(
             "is slow to apply: an entry takes {took}, more than {}",
             time(APPLY_P99_MAX)
@@ -157,12 +157,12 @@ fn apply(node: &Checked) -> Found {
     Some((Cause::Apply, text))
 }
 
-fn network(node: &Checked) -> Found {
-    let unsteady = |times: &Times| times.p99_seconds > times.p50_seconds * UNSTEADY;
+fn network(node: &NodeReport) -> Diagnosis {
+    let unsteady = |times: &Latency| times.p99_seconds > times.p50_seconds * JITTER_RATIO_MAX;
     if let Some(took) = node
         .heartbeat
         .filter(unsteady)
-        .and_then(|times| times.past(HEARTBEAT_P99_MAX))
+        .and_then(|times| times.exceeding(HEARTBEAT_P99_MAX))
     {
         let text = format!(
             "has a slow link to the leader (network): a heartbeat takes {took}, more than {}",
@@ -170,7 +170,7 @@ fn network(node: &Checked) -> Found {
         );
         return Some((Cause::Network, text));
     }
-    let took = node.append.filter(unsteady)?.past(APPEND_P99_MAX)?;
+    let took = node.append.filter(unsteady)?.exceeding(APPEND_P99_MAX)?;
     let text = format!(
         "receives entries slowly (network): an append takes {took}, more than {}, although its fsync is fast",
         time(APPEND_P99_MAX)
@@ -178,7 +178,7 @@ fn network(node: &Checked) -> Found {
     Some((Cause::Network, text))
 }
 
-fn clock(node: &Checked) -> Found {
+fn clock(node: &NodeReport) -> Diagnosis {
     let off = node.clock_off_seconds.filter(|off| *off > CLOCK_OFF_MAX)?;
     let text = format!(
         "has a clock that differs from most voters' clocks by {}, more than {}: synchronize it",
@@ -191,12 +191,12 @@ fn clock(node: &Checked) -> Found {
 /// Returns notes on latencies that exceed a threshold but did not lead to a finding, for example because the samples
 /// are old or few.
 #[must_use]
-pub fn remarks(nodes: &[Checked]) -> Vec<String> {
+pub fn remarks(nodes: &[NodeReport]) -> Vec<String> {
     let quiet = nodes.iter().filter(|node| finding(node).is_none());
     quiet.flat_map(remarks_of).collect()
 }
 
-fn remarks_of(node: &Checked) -> impl Iterator<Item = String> + '_ {
+fn remarks_of(node: &NodeReport) -> impl Iterator<Item = String> + '_ {
     let shown = [
         ("fsync", node.fsync, FSYNC_P99_MAX),
         ("apply", node.apply, APPLY_P99_MAX),
@@ -204,7 +204,7 @@ fn remarks_of(node: &Checked) -> impl Iterator<Item = String> + '_ {
         ("append", node.append, APPEND_P99_MAX),
     ];
     shown.into_iter().filter_map(|(what, times, threshold)| {
-        let Times {
+        let Latency {
             p99_seconds,
             count,
             since_start,
@@ -224,7 +224,7 @@ fn remarks_of(node: &Checked) -> impl Iterator<Item = String> + '_ {
 }
 
 /// Reports frequent elections only for the leader, because all members see about the same number.
-fn elections(node: &Checked) -> Found {
+fn elections(node: &NodeReport) -> Diagnosis {
     (node.leads && node.elections > ELECTIONS_MAX).then(|| {
         let text = format!(
             "is the leader after {} elections in the last ten minutes, more than {ELECTIONS_MAX}: the network \
@@ -259,8 +259,8 @@ pub fn bytes(bytes: f64) -> String {
 mod tests {
     use super::*;
 
-    fn times(p99_seconds: f64) -> Option<Times> {
-        Some(Times {
+    fn times(p99_seconds: f64) -> Option<Latency> {
+        Some(Latency {
             p50_seconds: 0.001,
             p99_seconds,
             count: 100.0,
@@ -268,8 +268,8 @@ mod tests {
         })
     }
 
-    fn healthy() -> Checked {
-        Checked {
+    fn healthy() -> NodeReport {
+        NodeReport {
             node: 3,
             name: "c".into(),
             http: "127.0.0.1:7074".into(),
@@ -282,11 +282,11 @@ mod tests {
             reached_by_leader: Some(true),
             disk_free_bytes: Some(5e9),
             disk_total_bytes: Some(1e10),
-            ..Checked::default()
+            ..NodeReport::default()
         }
     }
 
-    fn found(change: impl FnOnce(&mut Checked)) -> Option<(Cause, String)> {
+    fn found(change: impl FnOnce(&mut NodeReport)) -> Option<(Cause, String)> {
         let mut node = healthy();
         change(&mut node);
         findings(&[node]).pop().map(|finding| (finding.cause, finding.text))
@@ -307,7 +307,7 @@ mod tests {
             text,
             "node c (3) is slow for its disk (fsync): fdatasync takes 123.0 ms, more than 50.0 ms"
         );
-        let cause_of = |change: fn(&mut Checked)| found(change).unwrap().0;
+        let cause_of = |change: fn(&mut NodeReport)| found(change).unwrap().0;
         assert_eq!(cause_of(|node| node.apply_lag_entries = Some(5000.0)), Cause::Apply);
         assert_eq!(cause_of(|node| node.apply = times(0.2)), Cause::Apply);
         assert_eq!(cause_of(|node| node.apply_stood_seconds = Some(2.0)), Cause::Apply);
@@ -320,7 +320,7 @@ mod tests {
         assert_eq!(cause_of(|node| node.parked = Some("why".into())), Cause::Parked);
         assert_eq!(cause_of(|node| node.disk_free_bytes = Some(1e8)), Cause::DiskSpace);
         assert_eq!(cause_of(|node| node.clock_off_seconds = Some(3600.0)), Cause::Clock);
-        let elected = |node: &mut Checked| (node.leads, node.elections) = (true, ELECTIONS_MAX + 1);
+        let elected = |node: &mut NodeReport| (node.leads, node.elections) = (true, ELECTIONS_MAX + 1);
         assert_eq!(cause_of(elected), Cause::Elections);
     }
 
@@ -336,10 +336,10 @@ mod tests {
             "appends are slow because the disk is"
         );
         let gone = found(|node| {
-            *node = Checked {
+            *node = NodeReport {
                 node: 3,
                 name: "c".into(),
-                ..Checked::default()
+                ..NodeReport::default()
             }
         });
         assert_eq!(gone.unwrap().0, Cause::Unreachable);
@@ -347,17 +347,17 @@ mod tests {
 
     #[test]
     fn few_or_old_samples_cause_no_finding() {
-        let few = |node: &mut Checked| node.fsync = times(0.2).map(|times| Times { count: 5.0, ..times });
+        let few = |node: &mut NodeReport| node.fsync = times(0.2).map(|times| Latency { count: 5.0, ..times });
         assert_eq!(found(few), None, "one of five was slow");
-        let old = |node: &mut Checked| {
-            node.fsync = times(0.2).map(|times| Times {
+        let old = |node: &mut NodeReport| {
+            node.fsync = times(0.2).map(|times| Latency {
                 since_start: true,
                 ..times
             });
         };
         assert_eq!(found(old), None, "nothing happened since");
-        let slow = |node: &mut Checked| {
-            node.fsync = times(0.2).map(|times| Times {
+        let slow = |node: &mut NodeReport| {
+            node.fsync = times(0.2).map(|times| Latency {
                 p50_seconds: 0.1,
                 count: 5.0,
                 ..times
@@ -369,7 +369,7 @@ mod tests {
     #[test]
     fn distant_node_gets_remark_but_no_finding() {
         let mut node = healthy();
-        node.heartbeat = times(0.09).map(|times| Times {
+        node.heartbeat = times(0.09).map(|times| Latency {
             p50_seconds: 0.08,
             ..times
         });
@@ -382,7 +382,7 @@ mod tests {
     fn very_slow_apply_is_always_reported() {
         for (count, since_start, is_found) in [(100.0, true, true), (5.0, false, true), (5.0, true, false)] {
             let mut node = healthy();
-            node.apply = times(4.4).map(|times| Times {
+            node.apply = times(4.4).map(|times| Latency {
                 count,
                 since_start,
                 ..times

@@ -68,16 +68,16 @@ impl LocalNode {
             let program = self.program.display();
             format!("cannot start {program}")
         })?;
-        let (say, heard) = oneshot::channel();
+        let (sender, receiver) = oneshot::channel();
         if let Some(stdout) = child.stdout.take() {
             environment.spawn_worker("first line of a node", async move {
                 let mut line = String::new();
                 let read = BufReader::new(stdout).read_line(&mut line);
-                let _ = say.send(read.map(|_| line));
+                let _ = sender.send(read.map(|_| line));
             });
         }
         self.process = Some(child);
-        let first_line = match environment::timeout(environment, super::START_MAX, heard).await {
+        let first_line = match environment::timeout(environment, super::START_MAX, receiver).await {
             Ok(Ok(line)) => line?,
             Ok(Err(_)) => String::new(),
             Err(environment::TimedOut) => {
@@ -206,14 +206,14 @@ impl LocalNode {
     }
 
     /// Closes the node's standard input, which makes it drain and exit.
-    pub(super) fn ask_to_stop(&mut self) {
+    pub(super) fn request_stop(&mut self) {
         if let Some(process) = &mut self.process {
             drop(process.stdin.take());
         }
     }
 
     /// Waits for the node to exit, and returns its exit status. Kills the node if it does not exit in time.
-    pub(super) async fn wait_for_end(&mut self, environment: &Environment) -> anyhow::Result<ExitStatus> {
+    pub(super) async fn wait_for_exit(&mut self, environment: &Environment) -> anyhow::Result<ExitStatus> {
         let deadline = environment.clock.now() + STOP_MAX;
         while let Some(process) = &mut self.process {
             if let Some(status) = process.try_wait()? {

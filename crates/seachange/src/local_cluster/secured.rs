@@ -37,7 +37,7 @@ pub fn certify(directory: &Path, nodes: usize, environment: Environment) -> anyh
         authorities: files.authorities,
         ..Files::default()
     };
-    let keeper = Keeper::open(&environment, trusts)?;
-    let environment = SecureNetwork::around(environment, Some(keeper), Plaintext::Refused, None);
+    let reloader = Keeper::open(&environment, trusts)?;
+    let environment = SecureNetwork::around(environment, Some(reloader), Plaintext::Refused, None);
     Ok((flags.into(), environment))
 }

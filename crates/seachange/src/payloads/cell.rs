@@ -15,9 +15,9 @@ pub struct Types(BTreeMap<String, Kinds>);
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub(super) struct Kinds {
     text: bool,
-    whole: bool,
+    integer: bool,
     number: bool,
-    truth: bool,
+    boolean: bool,
     null: bool,
     /// An object or an array.
     nested: bool,
@@ -29,10 +29,10 @@ impl Types {
     pub fn of_schema(schema: &Value) -> Types {
         let mut types = Types::default();
         let mut left = PARTS_MAX;
-        each_part(schema, schema, (&mut left, 0), &mut |part, left| {
+        visit_subschemas(schema, schema, (&mut left, 0), &mut |part, left| {
             for (name, field) in part["properties"].as_object().into_iter().flatten() {
                 let kinds = types.0.entry(name.clone()).or_default();
-                each_part(schema, field, (left, 0), &mut |part, _| kinds.add(part));
+                visit_subschemas(schema, field, (left, 0), &mut |part, _| kinds.add(part));
             }
         });
         types
@@ -40,7 +40,7 @@ impl Types {
 
     /// Returns the JSON-quoted names of the fields that have the type `number` but not `integer`.
     pub(super) fn floats(&self) -> BTreeSet<Vec<u8>> {
-        let floats = self.0.iter().filter(|(_, kinds)| kinds.number && !kinds.whole);
+        let floats = self.0.iter().filter(|(_, kinds)| kinds.number && !kinds.integer);
         floats
             .map(|(name, _)| Value::from(name.as_str()).to_string().into_bytes())
             .collect()
@@ -55,9 +55,9 @@ impl Kinds {
     /// The type of a column that is always kept as a string.
     pub(super) const TEXT: Kinds = Kinds {
         text: true,
-        whole: false,
+        integer: false,
         number: false,
-        truth: false,
+        boolean: false,
         null: false,
         nested: false,
     };
@@ -67,9 +67,9 @@ impl Kinds {
         let several = schema["type"].as_array().into_iter().flatten();
         several.chain([&schema["type"]]).for_each(|name| match name.as_str() {
             Some("string") => self.text = true,
-            Some("integer") => self.whole = true,
+            Some("integer") => self.integer = true,
             Some("number") => self.number = true,
-            Some("boolean") => self.truth = true,
+            Some("boolean") => self.boolean = true,
             Some("null") => self.null = true,
             Some("object" | "array") => self.nested = true,
             Some(_) | None => {}
@@ -82,7 +82,7 @@ impl Kinds {
     /// string, which the application can then reject.
     pub(super) fn read(self, cell: &str) -> Option<String> {
         let text = || Some(Value::from(cell).to_string());
-        let is_open = self == Kinds::default();
+        let is_untyped = self == Kinds::default();
         if cell.is_empty() {
             return match self.text && !self.null {
                 true => text(),
@@ -93,15 +93,15 @@ impl Kinds {
             return text();
         }
         let cell = cell.trim();
-        if (is_open || self.truth)
-            && let Some(truth) = truth(cell)
+        if (is_untyped || self.boolean)
+            && let Some(truth) = parse_bool(cell)
         {
             return Some(truth.to_string());
         }
-        if is_open || self.whole || self.number {
-            let number = match self.number && !self.whole {
+        if is_untyped || self.integer || self.number {
+            let number = match self.number && !self.integer {
                 true => number(cell),
-                false => number(cell).map(without_noughts),
+                false => number(cell).map(strip_zero_fraction),
             };
             if let Some(number) = number {
                 return Some(number.to_owned());
@@ -115,7 +115,7 @@ impl Kinds {
 }
 
 /// Calls `visit` for a schema and every subschema that it is composed of, passing the remaining visit budget.
-fn each_part(
+fn visit_subschemas(
     root: &Value,
     schema: &Value,
     (left, depth): (&mut usize, usize),
@@ -125,23 +125,23 @@ fn each_part(
         return;
     }
     *left -= 1;
-    if let Some(target) = referred(root, schema) {
-        each_part(root, target, (&mut *left, depth + 1), visit);
+    if let Some(target) = resolve_ref(root, schema) {
+        visit_subschemas(root, target, (&mut *left, depth + 1), visit);
     }
     for part in ["allOf", "anyOf", "oneOf"] {
         for part in schema[part].as_array().into_iter().flatten() {
-            each_part(root, part, (&mut *left, depth + 1), visit);
+            visit_subschemas(root, part, (&mut *left, depth + 1), visit);
         }
     }
     visit(schema, left);
 }
 
-fn referred<'a>(root: &'a Value, schema: &Value) -> Option<&'a Value> {
+fn resolve_ref<'a>(root: &'a Value, schema: &Value) -> Option<&'a Value> {
     root.pointer(schema["$ref"].as_str()?.strip_prefix('#')?)
 }
 
 /// Parses a boolean as written by JSON, pandas and spreadsheets.
-fn truth(cell: &str) -> Option<bool> {
+fn parse_bool(cell: &str) -> Option<bool> {
     match cell {
         "true" | "True" | "TRUE" => Some(true),
         "false" | "False" | "FALSE" => Some(false),
@@ -158,10 +158,10 @@ fn number(cell: &str) -> Option<&str> {
 }
 
 /// Strips an all-zero fraction. pandas writes the integers of a column with missing values as `66.0`.
-fn without_noughts(number: &str) -> &str {
+fn strip_zero_fraction(number: &str) -> &str {
     match number.split_once('.') {
-        Some(("-0", noughts)) if noughts.bytes().all(|byte| byte == b'0') => "0",
-        Some((whole, noughts)) if noughts.bytes().all(|byte| byte == b'0') => whole,
+        Some(("-0", zeros)) if zeros.bytes().all(|byte| byte == b'0') => "0",
+        Some((whole, zeros)) if zeros.bytes().all(|byte| byte == b'0') => whole,
         Some(_) | None => number,
     }
 }

@@ -47,7 +47,7 @@ impl Values {
                 return match self.stage {
                     Stage::Begin | Stage::End | Stage::Bare => Ok(None),
                     Stage::Element { .. } | Stage::Comma => {
-                        Err(self.wrong("the file ends inside the array: it may be truncated"))
+                        Err(self.error("the file ends inside the array: it may be truncated"))
                     }
                 };
             };
@@ -56,13 +56,13 @@ impl Values {
                 (Stage::Begin, b'[') => Stage::Element { may_end: true },
                 (Stage::Element { may_end: true } | Stage::Comma, b']') => Stage::End,
                 (Stage::Comma, b',') => Stage::Element { may_end: false },
-                (Stage::Comma, _) => return Err(self.wrong("expected a comma or the end of the array before it")),
-                (Stage::End, _) => return Err(self.wrong("unexpected data after the end of the array")),
+                (Stage::Comma, _) => return Err(self.error("expected a comma or the end of the array before it")),
+                (Stage::End, _) => return Err(self.error("unexpected data after the end of the array")),
                 (Stage::Begin | Stage::Bare, _) => return self.value(Stage::Bare).map(Some),
                 (Stage::Element { .. }, _) => return self.value(Stage::Comma).map(Some),
             };
             self.stage = next;
-            self.pass(byte);
+            self.advance(byte);
         }
     }
 
@@ -77,7 +77,7 @@ impl Values {
                     // The error's position refers to the minified value, so it would mislead the user.
                     let what = error.split(" at line ").next().unwrap_or(&error);
                     self.line = from_line;
-                    return Err(self.wrong(what));
+                    return Err(self.error(what));
                 }
                 Ok(whole_numbers(value, &self.floats))
             }
@@ -85,7 +85,10 @@ impl Values {
         self.stage = next;
         self.count += 1;
         let place = self.count;
-        Ok(Payload { place, content })
+        Ok(Payload {
+            position: place,
+            content,
+        })
     }
 
     /// Reads the next value, without whitespace between tokens. Stops storing bytes once the value exceeds the maximum
@@ -109,7 +112,7 @@ impl Values {
                         is_last = depth == 0;
                     }
                     b' ' | b'\t' | b'\r' | b'\n' => {
-                        self.pass(byte);
+                        self.advance(byte);
                         continue;
                     }
                     _ => {}
@@ -118,13 +121,13 @@ impl Values {
             if value.len() <= COMMAND_BYTES_MAX {
                 value.push(byte);
             }
-            self.pass(byte);
+            self.advance(byte);
             if is_last {
                 return Ok(value);
             }
         }
         match depth > 0 || in_string {
-            true => Err(self.wrong("the file ends inside the value: it may be truncated")),
+            true => Err(self.error("the file ends inside the value: it may be truncated")),
             false => Ok(value),
         }
     }
@@ -139,12 +142,12 @@ impl Values {
         }
     }
 
-    fn pass(&mut self, byte: u8) {
+    fn advance(&mut self, byte: u8) {
         self.source.consume(1);
         self.line += u64::from(byte == b'\n');
     }
 
-    fn wrong(&self, what: &str) -> Unreadable {
+    fn error(&self, what: &str) -> Unreadable {
         let what = format!(
             "value {}, on line {}, cannot be read: {what}",
             self.count + 1,

@@ -23,7 +23,7 @@ impl Lines {
         }
     }
 
-    pub(super) fn as_they_are(source: Source) -> Lines {
+    pub(super) fn raw(source: Source) -> Lines {
         Lines {
             source,
             line: 0,
@@ -59,7 +59,10 @@ impl Lines {
                 })
             };
             let place = self.line;
-            return Ok(Some(Payload { place, content }));
+            return Ok(Some(Payload {
+                position: place,
+                content,
+            }));
         }
     }
 }

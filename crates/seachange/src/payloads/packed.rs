@@ -12,7 +12,7 @@ const GZIP: &[u8] = b"\x1f\x8b";
 const ZSTD: &[u8] = b"\x28\xb5\x2f\xfd";
 
 /// Unsupported file types, each as its magic bytes, a description and a remedy.
-const REFUSED: [(&[u8], &str, &str); 8] = [
+const UNSUPPORTED: [(&[u8], &str, &str); 8] = [
     (
         b"PK\x03\x04",
         "a spreadsheet (such as .xlsx) or another zip archive",
@@ -48,29 +48,29 @@ const REFUSED: [(&[u8], &str, &str); 8] = [
 ];
 
 /// Returns a reader of the decompressed file, and a description of the compression to append to the format's name.
-pub(super) fn unpack(file: Bytes) -> Result<(Bytes, &'static str), Unreadable> {
-    let (head, file) = look(file)?;
-    let (unpacked, packing): (Bytes, _) = if head.starts_with(GZIP) {
+pub(super) fn decompress(file: Bytes) -> Result<(Bytes, &'static str), Unreadable> {
+    let (head, file) = peek_magic(file)?;
+    let (decompressed, compression): (Bytes, _) = if head.starts_with(GZIP) {
         let gzip = MultiGzDecoder::new(BufReader::new(file));
-        (Box::new(Named(gzip, "gzip")), ", gzipped")
+        (Box::new(NamedDecoder(gzip, "gzip")), ", gzipped")
     } else if head.starts_with(ZSTD) {
         let frames = Frames {
             file: BufReader::new(file),
             decoder: FrameDecoder::new(),
             is_open: false,
         };
-        (Box::new(Named(frames, "zstd")), ", compressed with zstd")
+        (Box::new(NamedDecoder(frames, "zstd")), ", compressed with zstd")
     } else {
-        refuse(&head)?;
+        reject_unsupported(&head)?;
         return Ok((file, ""));
     };
-    let (head, unpacked) = look(unpacked)?;
-    refuse(&head)?;
-    Ok((unpacked, packing))
+    let (head, decompressed) = peek_magic(decompressed)?;
+    reject_unsupported(&head)?;
+    Ok((decompressed, compression))
 }
 
-fn refuse(head: &[u8]) -> Result<(), Unreadable> {
-    match REFUSED.iter().find(|(begin, ..)| head.starts_with(begin)) {
+fn reject_unsupported(head: &[u8]) -> Result<(), Unreadable> {
+    match UNSUPPORTED.iter().find(|(begin, ..)| head.starts_with(begin)) {
         Some((_, what, remedy)) => Err(Unreadable::new(format!("it is {what}"), *remedy)),
         None => Ok(()),
     }
@@ -78,11 +78,11 @@ fn refuse(head: &[u8]) -> Result<(), Unreadable> {
 
 /// Reads just enough bytes to identify the file type, because standard input may block. Returns those bytes, and a
 /// reader of the whole file.
-fn look(mut file: Bytes) -> Result<(Vec<u8>, Bytes), Unreadable> {
+fn peek_magic(mut file: Bytes) -> Result<(Vec<u8>, Bytes), Unreadable> {
     let mut head = Vec::new();
-    let begins = REFUSED.iter().map(|(begin, ..)| *begin).chain([GZIP, ZSTD]);
-    let begins: Vec<&[u8]> = begins.collect();
-    while begins
+    let magics = UNSUPPORTED.iter().map(|(begin, ..)| *begin).chain([GZIP, ZSTD]);
+    let magics: Vec<&[u8]> = magics.collect();
+    while magics
         .iter()
         .any(|begin| begin.len() > head.len() && begin.starts_with(&head))
     {
@@ -96,9 +96,9 @@ fn look(mut file: Bytes) -> Result<(Vec<u8>, Bytes), Unreadable> {
 }
 
 /// A decompressor whose errors name the compression format.
-struct Named<R>(R, &'static str);
+struct NamedDecoder<R>(R, &'static str);
 
-impl<R: Read> Read for Named<R> {
+impl<R: Read> Read for NamedDecoder<R> {
     fn read(&mut self, out: &mut [u8]) -> std::io::Result<usize> {
         self.0.read(out).map_err(|error| match error.kind() {
             std::io::ErrorKind::Interrupted => error,

@@ -7,7 +7,7 @@ use csv::{ErrorKind, Position, StringRecord};
 use serde_json::Value;
 
 use super::cell::Kinds;
-use super::{Expected, Payload, Source, Unreadable, too_large};
+use super::{Payload, ReadOptions, Source, Unreadable, too_large};
 
 /// Maximum number of bytes to read for one row. It exceeds the command size limit because the CSV reader reads ahead.
 const ROW_BYTES_MAX: usize = 2 * COMMAND_BYTES_MAX;
@@ -30,7 +30,7 @@ struct Bounded {
     source: Source,
     left: Arc<AtomicUsize>,
     /// Whether the last byte was a carriage return.
-    has_returned: bool,
+    after_cr: bool,
 }
 
 impl Read for Bounded {
@@ -43,30 +43,30 @@ impl Read for Bounded {
         let most = out.len().min(left);
         loop {
             let read = self.source.read(&mut out[..most])?;
-            let mut kept = 0;
+            let mut written = 0;
             for at in 0..read {
                 let byte = out[at];
-                let is_second = std::mem::replace(&mut self.has_returned, byte == b'\r') && byte == b'\n';
+                let is_second = std::mem::replace(&mut self.after_cr, byte == b'\r') && byte == b'\n';
                 if !is_second {
-                    out[kept] = if byte == b'\r' { b'\n' } else { byte };
-                    kept += 1;
+                    out[written] = if byte == b'\r' { b'\n' } else { byte };
+                    written += 1;
                 }
             }
-            if kept > 0 || read == 0 {
-                self.left.store(left - kept, Ordering::Relaxed);
-                return Ok(kept);
+            if written > 0 || read == 0 {
+                self.left.store(left - written, Ordering::Relaxed);
+                return Ok(written);
             }
         }
     }
 }
 
 impl Table {
-    pub(super) fn new(source: Source, delimiter: u8, expected: &Expected) -> Result<Table, Unreadable> {
+    pub(super) fn new(source: Source, delimiter: u8, expected: &ReadOptions) -> Result<Table, Unreadable> {
         let left = Arc::new(AtomicUsize::new(ROW_BYTES_MAX));
         let bounded = Bounded {
             source,
             left: left.clone(),
-            has_returned: false,
+            after_cr: false,
         };
         let mut rows = csv::ReaderBuilder::new().delimiter(delimiter).from_reader(bounded);
         let header = rows.headers().map_err(|error| unreadable(error, 1))?;
@@ -114,7 +114,10 @@ impl Table {
                 _ => return Err(unreadable(error, next)),
             },
         };
-        Ok(Some(Payload { place, content }))
+        Ok(Some(Payload {
+            position: place,
+            content,
+        }))
     }
 
     fn object(&self, row: &StringRecord) -> Result<Vec<u8>, String> {
@@ -163,7 +166,7 @@ mod tests {
     use super::*;
 
     fn read(text: &str) -> (String, Vec<String>) {
-        read_as(text.as_bytes(), &Expected::default()).unwrap()
+        read_as(text.as_bytes(), &ReadOptions::default()).unwrap()
     }
 
     #[test]
@@ -190,9 +193,9 @@ mod tests {
 
     #[test]
     fn text_columns_stay_strings() {
-        let expected = Expected {
+        let expected = ReadOptions {
             text: vec!["zip".into()],
-            ..Expected::default()
+            ..ReadOptions::default()
         };
         let rows = read_as(b"zip,n\n10115,1\n", &expected).unwrap().1;
         assert_eq!(rows, [r#"2 {"zip":"10115","n":1}"#]);
@@ -203,14 +206,14 @@ mod tests {
     #[test]
     fn table_errors_include_location() {
         let open = format!("a,b\n1,2\n\"{}", "x,y\n".repeat(ROW_BYTES_MAX / 2));
-        let error = read_as(open.as_bytes(), &Expected::default()).unwrap_err();
+        let error = read_as(open.as_bytes(), &ReadOptions::default()).unwrap_err();
         assert!(
             error.what.contains("quotation mark") && error.what.contains("line 3"),
             "{error}"
         );
-        let twice = read_as(b"a,a\n1,2\n", &Expected::default()).unwrap_err();
+        let twice = read_as(b"a,a\n1,2\n", &ReadOptions::default()).unwrap_err();
         assert!(twice.what.contains("two columns \"a\""), "{twice}");
-        let latin = read_as(b"a,b\n1,2\nM\xfcller,3\n", &Expected::default()).unwrap_err();
+        let latin = read_as(b"a,b\n1,2\nM\xfcller,3\n", &ReadOptions::default()).unwrap_err();
         assert!(latin.what.contains("line 3"), "{latin}");
     }
 }

@@ -5,9 +5,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use super::Unreadable;
 
 /// Number of bytes read at a time.
-const PIECE: usize = 64 << 10;
+const CHUNK_BYTES: usize = 64 << 10;
 /// The UTF-8 byte order mark.
-const MARK: &[u8] = b"\xef\xbb\xbf";
+const BOM: &[u8] = b"\xef\xbb\xbf";
 
 /// A reader that validates UTF-8 and strips a byte order mark. It fails with an [`Unreadable`] at the first invalid or
 /// zero byte.
@@ -17,9 +17,9 @@ pub(super) struct Text<R> {
     ///
     /// Invariant: `given <= good <= piece.len()`. The bytes before `good` are valid text. The rest is an incomplete
     /// character or invalid data.
-    piece: Vec<u8>,
-    given: usize,
-    good: usize,
+    buffer: Vec<u8>,
+    consumed: usize,
+    valid: usize,
     has_begun: bool,
     /// Number of newlines in the validated text.
     lines: u64,
@@ -31,9 +31,9 @@ impl<R: Read> Text<R> {
     pub(super) fn new(from: R, bytes: Arc<AtomicU64>) -> Text<R> {
         Text {
             from,
-            piece: Vec::new(),
-            given: 0,
-            good: 0,
+            buffer: Vec::new(),
+            consumed: 0,
+            valid: 0,
             has_begun: false,
             lines: 0,
             bytes,
@@ -42,31 +42,31 @@ impl<R: Read> Text<R> {
 
     /// Reads and validates the next chunk. At the end of the input, no valid bytes remain.
     fn fill(&mut self) -> std::io::Result<()> {
-        self.piece.drain(..self.good);
-        (self.given, self.good) = (0, 0);
+        self.buffer.drain(..self.valid);
+        (self.consumed, self.valid) = (0, 0);
         loop {
-            let before = self.piece.len();
-            self.piece.resize(before + PIECE, 0);
-            let read = self.from.read(&mut self.piece[before..]);
-            self.piece.truncate(before + *read.as_ref().unwrap_or(&0));
+            let before = self.buffer.len();
+            self.buffer.resize(before + CHUNK_BYTES, 0);
+            let read = self.from.read(&mut self.buffer[before..]);
+            self.buffer.truncate(before + *read.as_ref().unwrap_or(&0));
             let is_end = match read {
                 Ok(count) => count == 0,
                 Err(error) if error.kind() == std::io::ErrorKind::Interrupted => continue,
                 Err(error) => return Err(error),
             };
             self.bytes
-                .fetch_add((self.piece.len() - before) as u64, Ordering::Relaxed);
+                .fetch_add((self.buffer.len() - before) as u64, Ordering::Relaxed);
             if !self.has_begun {
-                if !is_end && self.piece.len() < MARK.len() && MARK.starts_with(&self.piece) {
+                if !is_end && self.buffer.len() < BOM.len() && BOM.starts_with(&self.buffer) {
                     continue;
                 }
                 self.has_begun = true;
-                if self.piece.starts_with(MARK) {
-                    self.piece.drain(..MARK.len());
+                if self.buffer.starts_with(BOM) {
+                    self.buffer.drain(..BOM.len());
                 }
             }
             self.check(is_end)?;
-            if self.good > 0 || is_end {
+            if self.valid > 0 || is_end {
                 return Ok(());
             }
         }
@@ -74,35 +74,35 @@ impl<R: Read> Text<R> {
 
     /// Determines how much of the buffer is valid text.
     fn check(&mut self, is_end: bool) -> std::io::Result<()> {
-        let (mut good, mut is_bad) = match std::str::from_utf8(&self.piece) {
-            Ok(_) => (self.piece.len(), false),
+        let (mut good, mut is_bad) = match std::str::from_utf8(&self.buffer) {
+            Ok(_) => (self.buffer.len(), false),
             Err(error) => (error.valid_up_to(), error.error_len().is_some() || is_end),
         };
-        if let Some(nought) = memchr::memchr(0, &self.piece[..good]) {
-            (good, is_bad) = (nought, true);
+        if let Some(zero) = memchr::memchr(0, &self.buffer[..good]) {
+            (good, is_bad) = (zero, true);
         }
         if is_bad && good == 0 {
-            return Err(no_text(self.piece[0], self.lines + 1).into());
+            return Err(invalid_text(self.buffer[0], self.lines + 1).into());
         }
-        self.lines += memchr::memchr_iter(b'\n', &self.piece[..good]).count() as u64;
-        self.good = good;
+        self.lines += memchr::memchr_iter(b'\n', &self.buffer[..good]).count() as u64;
+        self.valid = good;
         Ok(())
     }
 }
 
 impl<R: Read> Read for Text<R> {
     fn read(&mut self, out: &mut [u8]) -> std::io::Result<usize> {
-        if self.given == self.good {
+        if self.consumed == self.valid {
             self.fill()?;
         }
-        let count = out.len().min(self.good - self.given);
-        out[..count].copy_from_slice(&self.piece[self.given..self.given + count]);
-        self.given += count;
+        let count = out.len().min(self.valid - self.consumed);
+        out[..count].copy_from_slice(&self.buffer[self.consumed..self.consumed + count]);
+        self.consumed += count;
         Ok(count)
     }
 }
 
-fn no_text(byte: u8, line: u64) -> Unreadable {
+fn invalid_text(byte: u8, line: u64) -> Unreadable {
     match byte {
         0 => Unreadable::new(
             format!("line {line} contains a zero byte: the file is binary, or text in UTF-16"),
@@ -142,8 +142,8 @@ mod tests {
     #[test]
     fn split_characters_and_valid_prefix_are_returned() {
         assert_eq!(read("\u{feff}zwölf €\n".as_bytes()), ("zwölf €\n".into(), None));
-        assert_eq!(read(b"\xef"), (String::new(), Some(no_text(0xef, 1).what)));
-        assert_eq!(read(b"a\nb\xfcc"), ("a\nb".into(), Some(no_text(0xfc, 2).what)));
-        assert_eq!(read(b"a\nb\0"), ("a\nb".into(), Some(no_text(0, 2).what)));
+        assert_eq!(read(b"\xef"), (String::new(), Some(invalid_text(0xef, 1).what)));
+        assert_eq!(read(b"a\nb\xfcc"), ("a\nb".into(), Some(invalid_text(0xfc, 2).what)));
+        assert_eq!(read(b"a\nb\0"), ("a\nb".into(), Some(invalid_text(0, 2).what)));
     }
 }

@@ -25,14 +25,14 @@ pub(super) fn whole_numbers(json: Vec<u8>, floats: &BTreeSet<Vec<u8>>) -> Vec<u8
             b'}' | b']' => depth = depth.saturating_sub(1),
             b':' if depth == 1 => field = string.clone(),
             b'.' if depth != 1 || !floats.contains(&json[field.clone()]) => {
-                let noughts = json[at + 1..].iter().take_while(|byte| **byte == b'0').count();
-                let behind = json.get(at + 1 + noughts);
-                if noughts > 0 && !behind.is_some_and(|byte| matches!(byte, b'0'..=b'9' | b'e' | b'E')) {
+                let zeros = json[at + 1..].iter().take_while(|byte| **byte == b'0').count();
+                let after = json.get(at + 1 + zeros);
+                if zeros > 0 && !after.is_some_and(|byte| matches!(byte, b'0'..=b'9' | b'e' | b'E')) {
                     if out.ends_with(b"-0") {
                         out.truncate(out.len() - 2);
                         out.push(b'0');
                     }
-                    at += 1 + noughts;
+                    at += 1 + zeros;
                     continue;
                 }
             }

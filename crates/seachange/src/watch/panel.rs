@@ -1,10 +1,10 @@
 use client::wire::{ChangeRecord, RehearsalRecord, Stage};
 
 use crate::output;
-use crate::style::Mark;
+use crate::style::Highlight;
 
 /// Colours a piece of text.
-pub(super) type Paint = fn(&str, Mark) -> String;
+pub(super) type Paint = fn(&str, Highlight) -> String;
 
 /// Width of a progress bar, in characters.
 const BAR_CELLS: usize = 20;
@@ -22,13 +22,13 @@ pub(super) fn lines(record: &ChangeRecord, now_ms: u64, paint: Paint) -> Vec<Str
         lines.extend(record.rehearsal.as_ref().map(rehearsed));
     }
     for blocker in &record.blockers {
-        lines.push(format!("  waits  {}", paint(&blocker.what, Mark::Notable)));
+        lines.push(format!("  waits  {}", paint(&blocker.what, Highlight::Notable)));
     }
     if let Some(by) = record.confirm_by_ms.filter(|_| record.stage == Stage::Switched) {
         let left = output::time_left(by, now_ms).to_string();
         lines.push(format!(
             "  reverts automatically in {}, unless confirmed: seachange change confirm {}",
-            paint(&left, Mark::Notable),
+            paint(&left, Highlight::Notable),
             record.id
         ));
     }
@@ -54,7 +54,7 @@ pub(super) fn lines(record: &ChangeRecord, now_ms: u64, paint: Paint) -> Vec<Str
 fn stages(stage: Stage, paint: Paint) -> String {
     let all = [Stage::Preparing, Stage::Ready, Stage::Switched, Stage::Finalized];
     let shown = all.map(|one| match one == stage {
-        true => paint(&format!("[{one}]"), Mark::Good),
+        true => paint(&format!("[{one}]"), Highlight::Good),
         false => one.to_string(),
     });
     format!("  {}", shown.join(" > "))
@@ -91,8 +91,8 @@ fn bar(done: u64, total: u64) -> String {
 fn rehearsed(rehearsal: &RehearsalRecord) -> String {
     let commands = rehearsal.asked.commands.map(|wanted| (rehearsal.commands, wanted));
     let time = rehearsal.asked.for_ms.map(|wanted| (rehearsal.lasted_ms, wanted));
-    let behind = |(done, wanted): &(u64, u64)| done.saturating_mul(1000).checked_div(*wanted).unwrap_or(1000);
-    let (done, wanted) = commands.into_iter().chain(time).min_by_key(behind).unwrap_or((1, 1));
+    let permille = |(done, wanted): &(u64, u64)| done.saturating_mul(1000).checked_div(*wanted).unwrap_or(1000);
+    let (done, wanted) = commands.into_iter().chain(time).min_by_key(permille).unwrap_or((1, 1));
     let nodes = match rehearsal.nodes.is_empty() {
         true => String::new(),
         false => format!(" on {}", rehearsal.nodes.join(", ")),
@@ -112,7 +112,7 @@ mod tests {
 
     use super::*;
 
-    fn plain(text: &str, _: Mark) -> String {
+    fn plain(text: &str, _: Highlight) -> String {
         text.to_owned()
     }
 

@@ -7,7 +7,7 @@ use environment::Environment;
 use serde_json::Value;
 
 use crate::binary::{CommandLine, cluster, program, run};
-use crate::served::{Served, json_of};
+use crate::served::{NodeProcess, json_of};
 
 /// Returns the part of a digest that covers the rows.
 fn rows_of(digest: &Value) -> String {
@@ -65,9 +65,9 @@ async fn backup_under_load_restores_same_digest() {
     let again = line.run(&directories.iter().map(String::as_str).collect::<Vec<_>>());
     assert!(again.code == 1 && again.err.contains("is not empty"), "{again:?}");
 
-    let first = Served::start(&restored, "r1", None);
-    let second = Served::start(&place.path().join("second"), "r2", first.ready["peer"].as_str());
-    let status = |node: &Served| json_of(&node.run(&["status", "--json"]));
+    let first = NodeProcess::start(&restored, "r1", None);
+    let second = NodeProcess::start(&place.path().join("second"), "r2", first.ready["peer"].as_str());
+    let status = |node: &NodeProcess| json_of(&node.run(&["status", "--json"]));
     let members = |status: &Value| status["members"].as_array().cloned().unwrap_or_default();
     until(&environment, "two voters with the same applied index", || {
         let members = members(&status(&first));

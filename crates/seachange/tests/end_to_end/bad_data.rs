@@ -5,9 +5,9 @@ use std::process::Command;
 
 use seachange::local_cluster::LocalCluster;
 
-use crate::binary::{CommandLine, Given, cluster, program, run};
+use crate::binary::{CommandLine, CommandOutput, cluster, program, run};
 
-fn serve(data: &Path, more: &[&str]) -> Given {
+fn serve(data: &Path, more: &[&str]) -> CommandOutput {
     run(Command::new(program())
         .args(["serve", "--http", "127.0.0.1:0", "--peer", "127.0.0.1:0", "--data"])
         .arg(data)

@@ -16,24 +16,24 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use crate::binary::{CommandLine, cluster, program, run};
 
 /// Time limit for a node to respond or to close the connection.
-const PATIENCE: Duration = Duration::from_secs(20);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A single-node cluster with one account, and the digest of its rows before any bad input was sent.
-pub struct Unharmed {
+pub struct BadInputFixture {
     pub cluster: LocalCluster,
     pub environment: Environment,
     pub line: CommandLine,
     rows: String,
 }
 
-impl Unharmed {
-    pub async fn new() -> Unharmed {
+impl BadInputFixture {
+    pub async fn new() -> BadInputFixture {
         let (cluster, environment) = cluster(1).await;
         let line = CommandLine::of(&cluster);
         line.install("ledger-1");
         line.ok(&["send", "ledger", "open", r#"{"id":"ada","owner":"Ada","balance":1000}"#]);
         let rows = rows(&line);
-        Unharmed {
+        BadInputFixture {
             cluster,
             environment,
             line,
@@ -52,11 +52,11 @@ impl Unharmed {
     /// Checks that the node still has the same rows, responds, accepts commands, and has not restarted.
     pub async fn check(self) {
         assert_eq!(rows(&self.line), self.rows, "the rows have changed");
-        self.check_but_modules().await;
+        self.check_ignoring_modules().await;
     }
 
-    /// Like [`Unharmed::check`], but allows for the extra rows that uploaded modules create.
-    pub async fn check_but_modules(self) {
+    /// Like [`BadInputFixture::check`], but allows for the extra rows that uploaded modules create.
+    pub async fn check_ignoring_modules(self) {
         let accounts = self.line.ok(&["scan", "ledger", "accounts", "--all"]);
         assert_eq!(accounts, "ada\t{\"owner\":\"Ada\",\"balance\":1000}");
         let status: Value = serde_json::from_str(&self.line.ok(&["status", "--json", "--check"])).unwrap();
@@ -76,44 +76,44 @@ fn rows(line: &CommandLine) -> String {
 }
 
 /// Sends bytes, and reads until the node has closed the connection.
-async fn say(address: &str, bytes: &[u8], environment: &Environment) -> Vec<u8> {
+async fn send_raw(address: &str, bytes: &[u8], environment: &Environment) -> Vec<u8> {
     let mut stream = environment.network.connect(address).await.unwrap();
     // The node may already have closed the connection, which is acceptable.
     let _ = stream.write_all(bytes).await;
-    rest(&mut stream, environment).await
+    read_until_closed(&mut stream, environment).await
 }
 
 /// Reads everything that the node sends until it closes the connection.
-async fn rest(stream: &mut Box<dyn Stream>, environment: &Environment) -> Vec<u8> {
-    let mut answer = Vec::new();
-    let read = environment::timeout(environment, PATIENCE, stream.read_to_end(&mut answer)).await;
+async fn read_until_closed(stream: &mut Box<dyn Stream>, environment: &Environment) -> Vec<u8> {
+    let mut response = Vec::new();
+    let read = environment::timeout(environment, RESPONSE_TIMEOUT, stream.read_to_end(&mut response)).await;
     // If the node leaves input unread, the OS may report a connection reset after the response.
     let _ = read.expect("the node closes the connection");
-    answer
+    response
 }
 
 /// Sends one request, and returns the status and body of the response.
-pub async fn http(unharmed: &Unharmed, method: &str, path: &str, body: &[u8]) -> (u16, String) {
+pub async fn http(fixture: &BadInputFixture, method: &str, path: &str, body: &[u8]) -> (u16, String) {
     let mut request = format!(
         "{method} {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\nContent-Length: {}\r\n\r\n",
         body.len()
     )
     .into_bytes();
     request.extend_from_slice(body);
-    let answer = say(unharmed.http(), &request, &unharmed.environment).await;
-    let answer = String::from_utf8_lossy(&answer).into_owned();
-    let status = answer.split(' ').nth(1).and_then(|status| status.parse().ok());
-    let body = answer.split_once("\r\n\r\n").map_or("", |(_, body)| body);
+    let response = send_raw(fixture.http(), &request, &fixture.environment).await;
+    let response = String::from_utf8_lossy(&response).into_owned();
+    let status = response.split(' ').nth(1).and_then(|status| status.parse().ok());
+    let body = response.split_once("\r\n\r\n").map_or("", |(_, body)| body);
     (
-        status.unwrap_or_else(|| panic!("{method} {path}: {answer:?}")),
+        status.unwrap_or_else(|| panic!("{method} {path}: {response:?}")),
         body.to_owned(),
     )
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn unknown_names_and_malformed_payloads_are_reported() {
-    let unharmed = Unharmed::new().await;
-    let line = &unharmed.line;
+    let fixture = BadInputFixture::new().await;
+    let line = &fixture.line;
     for (arguments, code) in [
         (&["send", "nothing", "open", "{}"][..], "unknown_application"),
         (&["send", "ledger", "close", "{}"], "unknown_command"),
@@ -138,12 +138,12 @@ async fn unknown_names_and_malformed_payloads_are_reported() {
         let error = line.fails(1, arguments);
         assert!(error.contains(code), "{arguments:?}: {error}");
     }
-    unharmed.check().await;
+    fixture.check().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn invalid_http_requests_get_problem_details() {
-    let unharmed = Unharmed::new().await;
+    let fixture = BadInputFixture::new().await;
     let big = |bytes: usize| vec![b' '; bytes];
     let cases: [(&str, &str, Vec<u8>, u16, &str); 14] = [
         ("GET", "/nothing", vec![], 404, "not_found"),
@@ -198,9 +198,10 @@ async fn invalid_http_requests_get_problem_details() {
         ("POST", "/v1/apps/ledger/commands/open", big(2 << 20), 413, "too_large"),
     ];
     for (method, path, body, status, code) in cases {
-        let answer = http(&unharmed, method, path, &body).await;
-        assert_eq!(answer.0, status, "{method} {path}: {answer:?}");
-        let problem: Value = serde_json::from_str(&answer.1).unwrap_or_else(|_| panic!("{method} {path}: {answer:?}"));
+        let response = http(&fixture, method, path, &body).await;
+        assert_eq!(response.0, status, "{method} {path}: {response:?}");
+        let problem: Value =
+            serde_json::from_str(&response.1).unwrap_or_else(|_| panic!("{method} {path}: {response:?}"));
         assert_eq!(problem["code"], code, "{method} {path}: {problem}");
         assert!(
             problem["detail"].as_str().is_some_and(|detail| detail.len() > 10),
@@ -208,9 +209,9 @@ async fn invalid_http_requests_get_problem_details() {
         );
     }
     // A body of exactly the maximum size reaches the application, which refuses it.
-    let (_, at_limit) = http(&unharmed, "POST", "/v1/apps/ledger/commands/open", &big(1 << 20)).await;
+    let (_, at_limit) = http(&fixture, "POST", "/v1/apps/ledger/commands/open", &big(1 << 20)).await;
     assert!(!at_limit.contains("too_large"), "{at_limit}");
-    unharmed.check().await;
+    fixture.check().await;
 }
 
 fn client_frame(length: u32, rest: &[u8]) -> Vec<u8> {
@@ -234,8 +235,8 @@ fn client_hello() -> Vec<u8> {
 }
 
 /// Returns the code of the last error frame on a client protocol connection.
-fn last_code(answer: &[u8]) -> Option<Code> {
-    let mut bytes = bytes::BytesMut::from(answer);
+fn last_code(response: &[u8]) -> Option<Code> {
+    let mut bytes = bytes::BytesMut::from(response);
     let mut last = None;
     while let Ok(Some(frame)) = frames::decode(&mut bytes) {
         if let Ok(FromServer::Error(error)) = FromServer::decode(&frame) {
@@ -247,7 +248,7 @@ fn last_code(answer: &[u8]) -> Option<Code> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn malformed_client_frames_close_only_their_connection() {
-    let unharmed = Unharmed::new().await;
+    let fixture = BadInputFixture::new().await;
     let frame_bytes = u32::try_from(limits::FRAME_BYTES_MAX).unwrap();
     let mut submit = Vec::new();
     let command = Submit {
@@ -268,17 +269,17 @@ async fn malformed_client_frames_close_only_their_connection() {
     ] {
         let mut all = client_hello();
         all.extend_from_slice(&bytes);
-        let answer = say(unharmed.http(), &all, &unharmed.environment).await;
-        assert_eq!(last_code(&answer), Some(Code::Malformed), "{what}: {answer:?}");
+        let response = send_raw(fixture.http(), &all, &fixture.environment).await;
+        assert_eq!(last_code(&response), Some(Code::Malformed), "{what}: {response:?}");
     }
     // Without a valid hello, the node can only respond with an error.
     for garbage in [&[0xff; 4096][..], &client_frame(u32::MAX, &[0; 64])] {
         let mut all = frames::MAGIC.to_vec();
         all.extend_from_slice(garbage);
-        let answer = say(unharmed.http(), &all, &unharmed.environment).await;
-        assert!(last_code(&answer).is_some(), "{answer:?}");
+        let response = send_raw(fixture.http(), &all, &fixture.environment).await;
+        assert!(last_code(&response).is_some(), "{response:?}");
     }
-    unharmed.check().await;
+    fixture.check().await;
 }
 
 /// Encodes a frame of the peer protocol.
@@ -305,8 +306,8 @@ pub fn peer_hello(versions: (u16, u16), cluster: ClusterId) -> Vec<u8> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn malformed_peer_frames_close_only_their_connection() {
-    let unharmed = Unharmed::new().await;
-    let (address, environment) = (unharmed.peer(), &unharmed.environment);
+    let fixture = BadInputFixture::new().await;
+    let (address, environment) = (fixture.peer(), &fixture.environment);
     let random: Vec<u8> = (0..65_536_u32)
         .map(|n| (n.wrapping_mul(2_654_435_761) >> 13) as u8)
         .collect();
@@ -320,7 +321,7 @@ async fn malformed_peer_frames_close_only_their_connection() {
         let mut stream = environment.network.connect(address).await.unwrap();
         let _ = stream.write_all(garbage).await;
         let _ = stream.shutdown().await;
-        rest(&mut stream, environment).await;
+        read_until_closed(&mut stream, environment).await;
     }
     let good = peer_hello((1, 1), ClusterId(0));
     let past_limit = [u32::MAX.to_le_bytes().as_slice(), &[0; 64]].concat();
@@ -336,8 +337,8 @@ async fn malformed_peer_frames_close_only_their_connection() {
         ("random bytes", random.clone()),
     ] {
         let all = [good.as_slice(), &after].concat();
-        let answer = say(address, &all, environment).await;
-        assert_eq!(answer.get(8), Some(&2), "{what}: greeted, then closed: {answer:?}");
+        let response = send_raw(address, &all, environment).await;
+        assert_eq!(response.get(8), Some(&2), "{what}: greeted, then closed: {response:?}");
     }
     // A well-formed frame with a meaningless body gets an error response, and the connection stays open.
     for kind in [10, 11, 12, 13, 20, 21, 22, 1, 2, 100] {
@@ -345,22 +346,22 @@ async fn malformed_peer_frames_close_only_their_connection() {
         let all = [good.as_slice(), &peer_frame(kind, &[0xfe; 32])].concat();
         stream.write_all(&all).await.unwrap();
         stream.shutdown().await.unwrap();
-        let answer = rest(&mut stream, environment).await;
-        assert_eq!(answer.get(8), Some(&2), "kind {kind}: {answer:?}");
+        let response = read_until_closed(&mut stream, environment).await;
+        assert_eq!(response.get(8), Some(&2), "kind {kind}: {response:?}");
     }
     for (hello, why) in [
         (peer_hello((7, 9), ClusterId(0)), "run binaries that have one in common"),
         (peer_hello((1, 1), ClusterId(0xbad)), "the caller to cluster bad"),
     ] {
-        let answer = say(address, &hello, environment).await;
-        assert!(String::from_utf8_lossy(&answer).contains(why), "{answer:?}");
+        let response = send_raw(address, &hello, environment).await;
+        assert!(String::from_utf8_lossy(&response).contains(why), "{response:?}");
     }
-    unharmed.check().await;
+    fixture.check().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn garbage_on_http_port_gets_4xx() {
-    let unharmed = Unharmed::new().await;
+    let fixture = BadInputFixture::new().await;
     let long_head = format!("GET /{} HTTP/1.1\r\n\r\n", "x".repeat(200_000));
     let many_headers = format!("GET / HTTP/1.1\r\n{}\r\n", "a: b\r\n".repeat(10_000));
     for garbage in [
@@ -374,23 +375,23 @@ async fn garbage_on_http_port_gets_4xx() {
         long_head.as_bytes(),
         many_headers.as_bytes(),
     ] {
-        let answer = say(unharmed.http(), garbage, &unharmed.environment).await;
-        let answer = String::from_utf8_lossy(&answer).into_owned();
+        let response = send_raw(fixture.http(), garbage, &fixture.environment).await;
+        let response = String::from_utf8_lossy(&response).into_owned();
         assert!(
-            answer.starts_with("HTTP/1.1 4"),
-            "{answer:?} to {:?}",
+            response.starts_with("HTTP/1.1 4"),
+            "{response:?} to {:?}",
             &garbage[..garbage.len().min(60)]
         );
     }
-    unharmed.check().await;
+    fixture.check().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn slow_clients_do_not_block_others() {
-    let unharmed = Unharmed::new().await;
+    let fixture = BadInputFixture::new().await;
     let mut slow = Vec::new();
     for n in 0..300 {
-        let mut stream = unharmed.environment.network.connect(unharmed.http()).await.unwrap();
+        let mut stream = fixture.environment.network.connect(fixture.http()).await.unwrap();
         let begun: &[u8] = match n % 3 {
             0 => b"GET /v1/status HTTP/1.1\r\nHost: localhost\r\nX-a: ",
             1 => frames::MAGIC,
@@ -400,7 +401,7 @@ async fn slow_clients_do_not_block_others() {
         slow.push(stream);
     }
     // The slow connections are still open while the other clients are served.
-    unharmed.check().await;
+    fixture.check().await;
     drop(slow);
 }
 

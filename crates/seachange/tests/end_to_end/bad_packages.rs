@@ -5,7 +5,7 @@ use std::path::Path;
 use machine::Digest;
 use serde_json::Value;
 
-use crate::bad_input::{Unharmed, http};
+use crate::bad_input::{BadInputFixture, http};
 use crate::binary::app;
 
 /// Returns the source of a WAT application, which each case corrupts.
@@ -17,15 +17,15 @@ fn wasm(text: &str) -> Vec<u8> {
     wat::parse_str(text).unwrap()
 }
 
-fn spoilt(from: &str, to: &str) -> Vec<u8> {
+fn corrupted(from: &str, to: &str) -> Vec<u8> {
     let text = counter();
     assert!(text.contains(from), "{from}");
     wasm(&text.replacen(from, to, 1))
 }
 
-fn started(start: &str) -> Vec<u8> {
+fn with_start_function(start: &str) -> Vec<u8> {
     let memory = r#"(memory (export "memory") 32)"#;
-    spoilt(memory, &format!("{memory} {start}"))
+    corrupted(memory, &format!("{memory} {start}"))
 }
 
 const COUNTER: &str = r#"
@@ -50,38 +50,42 @@ fn text_of(path: &Path) -> String {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn invalid_module_is_rejected_with_reason() {
-    let unharmed = Unharmed::new().await;
-    let line = &unharmed.line;
+    let fixture = BadInputFixture::new().await;
+    let line = &fixture.line;
     let too_large = [wasm("(module)"), vec![0; 8 << 20]].concat();
-    let trapping = started("(func $start unreachable) (start $start)");
+    let trapping = with_start_function("(func $start unreachable) (start $start)");
     // The CLI rejects an unreadable module locally, without contacting the cluster.
     let (unread, refused) = (1, 6);
-    for (code, module, says) in [
+    for (code, module, expected) in [
         (unread, b"#!/bin/sh".to_vec(), "no WASM module"),
         (unread, too_large, "are the most"),
         (refused, b"\0asm\x01\0\0\0garbage".to_vec(), "not valid WebAssembly"),
         (refused, wasm("(module)"), "does not export its memory"),
-        (refused, spoilt(r#"(export "apply")"#, r#"(export "apples")"#), "apply"),
         (
             refused,
-            spoilt(r#""app_1" "emit""#, r#""wasi_snapshot_preview1" "fd_write""#),
+            corrupted(r#"(export "apply")"#, r#"(export "apples")"#),
+            "apply",
+        ),
+        (
+            refused,
+            corrupted(r#""app_1" "emit""#, r#""wasi_snapshot_preview1" "fd_write""#),
             "wasi_snapshot_preview1",
         ),
         (
             refused,
-            spoilt("(result i32) (i32.const 1))", "(result i32) (i32.const 2))"),
+            corrupted("(result i32) (i32.const 1))", "(result i32) (i32.const 2))"),
             "abi_version gives 2",
         ),
         (refused, trapping.clone(), "starting it trapped"),
         (
             refused,
-            started("(func $start (loop (br 0))) (start $start)"),
+            with_start_function("(func $start (loop (br 0))) (start $start)"),
             "used up its fuel",
         ),
     ] {
         let directory = package(COUNTER, &module);
         let error = line.fails(code, &["app", "install", &text_of(directory.path())]);
-        assert!(error.contains(says), "{says}: {error}");
+        assert!(error.contains(expected), "{expected}: {error}");
     }
     let changes = line.ok(&["change", "list", "--json"]);
     assert_eq!(
@@ -92,46 +96,46 @@ async fn invalid_module_is_rejected_with_reason() {
 
     // If a client plans over HTTP without validating the module first, the nodes report the problem before the switch.
     let digest = Digest::of(&trapping);
-    let (status, answer) = http(&unharmed, "PUT", &format!("/v1/modules/{digest}"), &trapping).await;
-    assert_eq!(status, 200, "{answer}");
+    let (status, response) = http(&fixture, "PUT", &format!("/v1/modules/{digest}"), &trapping).await;
+    assert_eq!(status, 200, "{response}");
     let plan = format!(r#"{{"manifest":{{"application":"counter","version":1}},"code":{{"module":"{digest}"}}}}"#);
-    let (status, answer) = http(&unharmed, "POST", "/v1/changes", plan.as_bytes()).await;
-    assert_eq!(status, 200, "{answer}");
-    let planned: Value = serde_json::from_str(&answer).unwrap();
+    let (status, response) = http(&fixture, "POST", "/v1/changes", plan.as_bytes()).await;
+    assert_eq!(status, 200, "{response}");
+    let planned: Value = serde_json::from_str(&response).unwrap();
     let change = planned["change"].to_string();
     let mut watch = line.follow(&["change", "watch", &change, "--json"]);
     watch.until("starting it trapped");
     line.ok(&["change", "abort", &change]);
     assert_eq!(watch.ended().code, 0, "the watch should have ended");
-    unharmed.check_but_modules().await;
+    fixture.check_ignoring_modules().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn module_with_wrong_digest_is_rejected() {
-    let unharmed = Unharmed::new().await;
+    let fixture = BadInputFixture::new().await;
     let module = wasm(&counter());
     let digest = Digest::of(b"something else");
-    let (status, answer) = http(&unharmed, "PUT", &format!("/v1/modules/{digest}"), &module).await;
-    let problem: Value = serde_json::from_str(&answer).unwrap();
+    let (status, response) = http(&fixture, "PUT", &format!("/v1/modules/{digest}"), &module).await;
+    let problem: Value = serde_json::from_str(&response).unwrap();
     assert_eq!(
         (status, problem["code"].as_str()),
         (422, Some("module_digest_mismatch")),
-        "{answer}"
+        "{response}"
     );
     for path in ["/v1/modules/none", "/v1/modules/zz"] {
-        let (status, answer) = http(&unharmed, "PUT", path, &module).await;
-        assert_eq!(status, 400, "{path}: {answer}");
+        let (status, response) = http(&fixture, "PUT", path, &module).await;
+        assert_eq!(status, 400, "{path}: {response}");
     }
     let plan = format!(r#"{{"manifest":{{"application":"counter","version":1}},"code":{{"module":"{digest}"}}}}"#);
-    let (status, answer) = http(&unharmed, "POST", "/v1/changes", plan.as_bytes()).await;
-    assert_eq!(status, 409, "{answer}");
-    assert!(answer.contains("module_incomplete"), "{answer}");
-    unharmed.check().await;
+    let (status, response) = http(&fixture, "POST", "/v1/changes", plan.as_bytes()).await;
+    assert_eq!(status, 409, "{response}");
+    assert!(response.contains("module_incomplete"), "{response}");
+    fixture.check().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn invalid_manifest_is_rejected_with_reason() {
-    let unharmed = Unharmed::new().await;
+    let fixture = BadInputFixture::new().await;
     let module = wasm(&counter());
     let names = |count: usize| {
         let names: Vec<String> = (0..count).map(|n| format!("{{ name = \"q{n}\" }}")).collect();
@@ -142,7 +146,7 @@ async fn invalid_manifest_is_rejected_with_reason() {
         assert!(COUNTER.contains(from));
         COUNTER.replacen(from, to, 1)
     };
-    for (manifest, says) in [
+    for (manifest, expected) in [
         ("application = ".to_owned(), "manifest"),
         (replaced("version = 1", "version = 0"), "versions count from 1"),
         (replaced("version = 1", "version = -1"), "manifest"),
@@ -199,15 +203,19 @@ async fn invalid_manifest_is_rejected_with_reason() {
     ] {
         let directory = package(&manifest, &module);
         // The CLI rejects an unparsable manifest locally, without contacting the cluster.
-        let code = if ["manifest", "tabels"].contains(&says) { 1 } else { 6 };
-        let error = unharmed
+        let code = if ["manifest", "tabels"].contains(&expected) {
+            1
+        } else {
+            6
+        };
+        let error = fixture
             .line
             .fails(code, &["app", "install", &text_of(directory.path())]);
-        assert!(error.contains(says), "{says}: {error}");
+        assert!(error.contains(expected), "{expected}: {error}");
     }
-    let apps = unharmed.line.ok(&["app", "list"]);
+    let apps = fixture.line.ok(&["app", "list"]);
     assert!(!apps.contains("counter"), "{apps}");
-    unharmed.check_but_modules().await;
+    fixture.check_ignoring_modules().await;
 }
 
 /// Returns a package of the example ledger with a modified manifest.
@@ -223,8 +231,8 @@ fn ledger(version: u32, change: impl Fn(String) -> String) -> tempfile::TempDir 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn disallowed_upgrade_is_rejected_with_reason() {
-    let unharmed = Unharmed::new().await;
-    let line = &unharmed.line;
+    let fixture = BadInputFixture::new().await;
+    let line = &fixture.line;
     let upgrade = |directory: &Path| line.fails(6, &["app", "upgrade", "ledger", &text_of(directory)]);
     let other_first = ledger(1, |manifest| manifest);
     let install = line.fails(6, &["app", "install", &text_of(other_first.path())]);
@@ -244,7 +252,7 @@ async fn disallowed_upgrade_is_rejected_with_reason() {
     let without_convert = ledger(2, |manifest| manifest.replacen("converts = [1]", "", 1));
     let refused = upgrade(without_convert.path());
     assert!(refused.contains("shape_not_converted"), "{refused}");
-    let foretold = line.fails(
+    let dry_run = line.fails(
         6,
         &[
             "app",
@@ -254,7 +262,7 @@ async fn disallowed_upgrade_is_rejected_with_reason() {
             "--dry-run",
         ],
     );
-    assert!(foretold.contains("it would be refused, for 1 reason"), "{foretold}");
+    assert!(dry_run.contains("it would be refused, for 1 reason"), "{dry_run}");
     for (what, change) in [
         (
             "transfer (payload version 1)",
@@ -286,8 +294,8 @@ async fn disallowed_upgrade_is_rejected_with_reason() {
         "--allow-breaking",
         "nobody sends it",
     ];
-    let foretold = line.fails(5, &allowed);
-    assert!(foretold.contains("it would be taken, with 1 warning"), "{foretold}");
+    let dry_run = line.fails(5, &allowed);
+    assert!(dry_run.contains("it would be taken, with 1 warning"), "{dry_run}");
 
     // Repeating an installation or upgrade succeeds without effect.
     let ledger_2 = text_of(&app("ledger-2"));
@@ -308,5 +316,5 @@ async fn disallowed_upgrade_is_rejected_with_reason() {
     assert!(again.contains("answers already"), "{again}");
     let account: Value = serde_json::from_str(&line.ok(&["get", "ledger", "accounts", "ada"])).unwrap();
     assert_eq!(account["balance"]["amount"], 1000);
-    unharmed.cluster.stop().await;
+    fixture.cluster.stop().await;
 }

@@ -48,7 +48,7 @@ pub struct CommandLine {
 
 /// The exit code and output of a command.
 #[derive(Debug)]
-pub struct Given {
+pub struct CommandOutput {
     pub code: i32,
     pub out: String,
     pub err: String,
@@ -64,27 +64,27 @@ impl CommandLine {
     }
 
     /// Runs a command to completion.
-    pub fn run(&self, arguments: &[&str]) -> Given {
+    pub fn run(&self, arguments: &[&str]) -> CommandOutput {
         run(Command::new(program()).args(arguments).env("SEACHANGE_AT", &self.at))
     }
 
     /// Runs a command that must succeed, and returns its output without trailing whitespace.
     pub fn ok(&self, arguments: &[&str]) -> String {
-        let given = self.run(arguments);
-        assert_eq!(given.code, 0, "{arguments:?}: {given:?}");
-        given.out.trim_end().to_owned()
+        let result = self.run(arguments);
+        assert_eq!(result.code, 0, "{arguments:?}: {result:?}");
+        result.out.trim_end().to_owned()
     }
 
     /// Runs a command that must exit with `code`, and returns its standard error.
     pub fn fails(&self, code: i32, arguments: &[&str]) -> String {
-        let given = self.run(arguments);
-        assert_eq!(given.code, code, "{arguments:?}: {given:?}");
-        assert!(given.err.starts_with("seachange: "), "{given:?}");
-        given.err
+        let result = self.run(arguments);
+        assert_eq!(result.code, code, "{arguments:?}: {result:?}");
+        assert!(result.err.starts_with("seachange: "), "{result:?}");
+        result.err
     }
 
     /// Starts a command whose output is read while it runs.
-    pub fn follow(&self, arguments: &[&str]) -> Following {
+    pub fn follow(&self, arguments: &[&str]) -> RunningCommand {
         let mut child = Command::new(program())
             .args(arguments)
             .env("SEACHANGE_AT", &self.at)
@@ -93,7 +93,7 @@ impl CommandLine {
             .spawn()
             .unwrap();
         let out = BufReader::new(child.stdout.take().unwrap());
-        Following { child, out }
+        RunningCommand { child, out }
     }
 
     /// Installs a version of an example application.
@@ -103,21 +103,21 @@ impl CommandLine {
 }
 
 /// A running command.
-pub struct Following {
+pub struct RunningCommand {
     child: Child,
     out: BufReader<ChildStdout>,
 }
 
-impl Following {
-    /// Reads output until it contains `says`.
-    pub fn until(&mut self, says: &str) {
+impl RunningCommand {
+    /// Reads output until it contains `expected`.
+    pub fn until(&mut self, expected: &str) {
         let mut read = String::new();
-        while !read.contains(says) {
+        while !read.contains(expected) {
             let before = read.len();
             self.out.read_line(&mut read).unwrap();
             assert!(
                 read.len() > before,
-                "the command ended before it printed {says:?}: {read}"
+                "the command ended before it printed {expected:?}: {read}"
             );
         }
     }
@@ -143,11 +143,11 @@ impl Following {
     }
 
     /// Waits for the command to exit, and returns its remaining output.
-    pub fn ended(mut self) -> Given {
+    pub fn ended(mut self) -> CommandOutput {
         let mut out = String::new();
         self.out.read_to_string(&mut out).unwrap();
         let Output { status, stderr, .. } = self.child.wait_with_output().unwrap();
-        Given {
+        CommandOutput {
             code: status.code().unwrap_or(-1),
             out,
             err: String::from_utf8(stderr).unwrap(),
@@ -156,9 +156,9 @@ impl Following {
 }
 
 /// Runs a command to completion.
-pub fn run(command: &mut Command) -> Given {
+pub fn run(command: &mut Command) -> CommandOutput {
     let Output { status, stdout, stderr } = command.output().unwrap();
-    Given {
+    CommandOutput {
         code: status.code().unwrap_or(-1),
         out: String::from_utf8(stdout).unwrap(),
         err: String::from_utf8(stderr).unwrap(),

@@ -60,7 +60,7 @@ impl Node {
         body
     }
 
-    async fn ask(&self, method: &str, path: &str, headers: &[(&str, &str)], body: &str) -> HttpResponse {
+    async fn request(&self, method: &str, path: &str, headers: &[(&str, &str)], body: &str) -> HttpResponse {
         let mut request = HttpRequest::post(format!("/v1/collections{path}"), body.to_owned());
         request.method = method.parse().unwrap();
         for (name, value) in headers {
@@ -71,8 +71,11 @@ impl Node {
 
     /// Sends a request, and returns the status and the JSON body.
     async fn json(&self, method: &str, path: &str, body: &str) -> (u16, Value) {
-        let answer = self.ask(method, path, &[], body).await;
-        (answer.status, serde_json::from_slice(&answer.body).unwrap_or_default())
+        let response = self.request(method, path, &[], body).await;
+        (
+            response.status,
+            serde_json::from_slice(&response.body).unwrap_or_default(),
+        )
     }
 }
 
@@ -91,15 +94,15 @@ async fn documents_work_without_setup() {
     // A follower installs the application, creates the collection, and writes.
     let node = at((leader + 1) % 3);
     let dune = r#"{"title":"Dune", "author":"Frank Herbert", "price":9.990}"#;
-    let first = node.ask("PUT", "/books/documents/dune", &[], dune).await;
+    let first = node.request("PUT", "/books/documents/dune", &[], dune).await;
     assert_eq!(first.status, 201, "{first:?}");
     let state = first.headers["etag"].to_str().unwrap().to_owned();
     let other = at((leader + 2) % 3);
-    let read = other.ask("GET", "/books/documents/dune", &[], "").await;
+    let read = other.request("GET", "/books/documents/dune", &[], "").await;
     assert_eq!((read.status, &read.body[..]), (200, dune.as_bytes()));
     assert_eq!(read.headers["etag"], state);
     let unchanged = other
-        .ask("GET", "/books/documents/dune", &[("if-none-match", &state)], "")
+        .request("GET", "/books/documents/dune", &[("if-none-match", &state)], "")
         .await;
     assert_eq!(unchanged.status, 304);
 
@@ -108,15 +111,15 @@ async fn documents_work_without_setup() {
         ("content-type", "application/merge-patch+json"),
     ];
     let patched = node
-        .ask("PATCH", "/books/documents/dune", &patch, r#"{"year":1965}"#)
+        .request("PATCH", "/books/documents/dune", &patch, r#"{"year":1965}"#)
         .await;
     assert_eq!(patched.status, 200, "{patched:?}");
     let late = node
-        .ask("PATCH", "/books/documents/dune", &patch, r#"{"year":1966}"#)
+        .request("PATCH", "/books/documents/dune", &patch, r#"{"year":1966}"#)
         .await;
     assert_eq!(late.status, 412, "{late:?}");
     let again = node
-        .ask("PUT", "/books/documents/dune", &[("if-none-match", "*")], "{}")
+        .request("PUT", "/books/documents/dune", &[("if-none-match", "*")], "{}")
         .await;
     assert_eq!(again.status, 412, "{again:?}");
 
@@ -162,7 +165,10 @@ async fn documents_work_without_setup() {
         "Emma"
     );
     assert_eq!(node.json("DELETE", "/nowhere/documents/emma", "").await.0, 404);
-    assert_eq!(node.ask("DELETE", "/books/documents/emma", &[], "").await.status, 204);
+    assert_eq!(
+        node.request("DELETE", "/books/documents/emma", &[], "").await.status,
+        204
+    );
     assert_eq!(other.json("GET", "/books/documents/emma", "").await.0, 404);
 
     // Rules that the existing documents violate are rejected, and do not block later changes.

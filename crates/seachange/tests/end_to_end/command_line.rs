@@ -5,16 +5,16 @@ use std::process::Command;
 
 use serde_json::{Value, json};
 
-use crate::binary::{CommandLine, Given, app, cluster, program, run};
+use crate::binary::{CommandLine, CommandOutput, app, cluster, program, run};
 
 fn json_of(text: &str) -> Value {
     serde_json::from_str(text).unwrap_or_else(|error| panic!("{error}: {text}"))
 }
 
 fn help(words: &[&str]) -> String {
-    let given = run(Command::new(program()).args(words).arg("--help"));
-    assert_eq!((given.code, given.err.as_str()), (0, ""), "{words:?}");
-    given.out
+    let result = run(Command::new(program()).args(words).arg("--help"));
+    assert_eq!((result.code, result.err.as_str()), (0, ""), "{words:?}");
+    result.out
 }
 
 /// Returns the example lines from a command's help.
@@ -31,9 +31,9 @@ fn examples(words: &[&str]) -> Vec<String> {
 }
 
 /// Creates a working directory that contains the files that the examples refer to.
-fn place_for_examples() -> tempfile::TempDir {
-    let place = tempfile::tempdir().unwrap();
-    std::os::unix::fs::symlink(app(".").canonicalize().unwrap(), place.path().join("apps")).unwrap();
+fn examples_directory() -> tempfile::TempDir {
+    let directory = tempfile::tempdir().unwrap();
+    std::os::unix::fs::symlink(app(".").canonicalize().unwrap(), directory.path().join("apps")).unwrap();
     let flights = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/flights-2k.ndjson");
     let some: Vec<String> = std::fs::read_to_string(flights)
         .unwrap()
@@ -41,17 +41,17 @@ fn place_for_examples() -> tempfile::TempDir {
         .take(20)
         .map(str::to_owned)
         .collect();
-    std::fs::write(place.path().join("flights.ndjson"), some.join("\n")).unwrap();
-    place
+    std::fs::write(directory.path().join("flights.ndjson"), some.join("\n")).unwrap();
+    directory
 }
 
 /// Runs a shell command line, with the binary under test on the `PATH` as `seachange`.
-fn shell(line: &str, place: &Path, at: &str) -> Given {
+fn shell(line: &str, directory: &Path, at: &str) -> CommandOutput {
     let bin: PathBuf = program().parent().unwrap().into();
     let path = format!("{}:{}", bin.display(), std::env::var("PATH").unwrap_or_default());
     run(Command::new("sh")
         .args(["-c", line])
-        .current_dir(place)
+        .current_dir(directory)
         .env("PATH", path)
         .env("SEACHANGE_AT", at))
 }
@@ -59,12 +59,12 @@ fn shell(line: &str, place: &Path, at: &str) -> Given {
 #[tokio::test(flavor = "multi_thread")]
 async fn help_examples_run() {
     let (cluster, _environment) = cluster(1).await;
-    let place = place_for_examples();
+    let directory = examples_directory();
     let at = cluster.addresses().join(",");
     let ok = |line: &str| {
-        let given = shell(line, place.path(), &at);
-        assert_eq!(given.code, 0, "{line}: {given:?}");
-        given.out
+        let result = shell(line, directory.path(), &at);
+        assert_eq!(result.code, 0, "{line}: {result:?}");
+        result.out
     };
     for words in [&["app", "install"][..], &["status"], &["app", "new"]] {
         examples(words).iter().for_each(|line| drop(ok(line)));
@@ -140,10 +140,10 @@ async fn status_shows_members_and_problems() {
     let follower = (leader + 1) % 3;
     cluster.kill(follower).unwrap();
     let name = cluster.nodes()[follower].name().to_owned();
-    let given = line.run(&["status", "--check"]);
-    assert_eq!(given.code, 1, "{given:?}");
+    let result = line.run(&["status", "--check"]);
+    assert_eq!(result.code, 1, "{result:?}");
     let expected = format!("Not all is well: node {name} cannot be reached");
-    assert!(given.out.contains(&expected), "{given:?}");
+    assert!(result.out.contains(&expected), "{result:?}");
     assert_eq!(line.run(&["status"]).code, 0, "status succeeds without --check");
     cluster.restart(follower).await.unwrap();
     cluster.stop().await;
@@ -236,9 +236,9 @@ async fn json_errors_are_objects() {
             &["status", "--at", "127.0.0.1:1", "--timeout", "1", "--json"],
         ),
     ] {
-        let given = line.run(arguments);
-        assert_eq!(given.code, exit, "{arguments:?}: {given:?}");
-        let error = json_of(&given.err);
+        let result = line.run(arguments);
+        assert_eq!(result.code, exit, "{arguments:?}: {result:?}");
+        let error = json_of(&result.err);
         assert_eq!(
             (&error["code"], &error["exit"]),
             (&json!(code), &json!(exit)),
@@ -252,7 +252,7 @@ async fn json_errors_are_objects() {
     // There is one error object for each failed line, and one for the command as a whole.
     let file = accounts(2);
     std::fs::write(file.path(), format!("{open}\nnonsense\n")).unwrap();
-    let given = line.run(&[
+    let result = line.run(&[
         "send",
         "ledger",
         "open",
@@ -260,10 +260,10 @@ async fn json_errors_are_objects() {
         "--file",
         &file.path().display().to_string(),
     ]);
-    assert_eq!(given.code, 1, "{given:?}");
-    let errors: Vec<Value> = given.err.lines().map(json_of).collect();
+    assert_eq!(result.code, 1, "{result:?}");
+    let errors: Vec<Value> = result.err.lines().map(json_of).collect();
     assert_eq!(errors.len(), 3, "{errors:?}");
-    assert_eq!(json_of(&given.out)["sent"], 2);
+    assert_eq!(json_of(&result.out)["sent"], 2);
     cluster.stop().await;
 }
 
@@ -277,18 +277,21 @@ async fn colours_follow_terminal_and_flag() {
     assert!(coloured.contains("\u{1b}[32mAll is well.\u{1b}[0m"), "{coloured:?}");
     assert!(!line.ok(&["status", "--color=never"]).contains('\u{1b}'));
     assert!(!line.ok(&["status", "--color", "always", "--json"]).contains('\u{1b}'));
-    let given = line.run(&["change", "show", "99999", "--color", "always"]);
-    assert!(given.err.contains("\u{1b}[31m"), "{given:?}");
-    let given = line.run(&["status", "--color", "purple"]);
-    assert_eq!(given.code, 2, "{given:?}");
+    let result = line.run(&["change", "show", "99999", "--color", "always"]);
+    assert!(result.err.contains("\u{1b}[31m"), "{result:?}");
+    let result = line.run(&["status", "--color", "purple"]);
+    assert_eq!(result.code, 2, "{result:?}");
     cluster.stop().await;
 }
 
 #[test]
 fn completions_are_generated_for_every_shell() {
     for shell in ["bash", "zsh", "fish", "elvish", "powershell"] {
-        let given = run(Command::new(program()).args(["completions", shell]));
-        assert_eq!(given.code, 0, "{shell}: {given:?}");
-        assert!(given.out.contains("seachange") && given.out.contains("scan"), "{shell}");
+        let result = run(Command::new(program()).args(["completions", shell]));
+        assert_eq!(result.code, 0, "{shell}: {result:?}");
+        assert!(
+            result.out.contains("seachange") && result.out.contains("scan"),
+            "{shell}"
+        );
     }
 }

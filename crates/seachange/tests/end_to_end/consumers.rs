@@ -33,7 +33,7 @@ fn with_accounts(line: &CommandLine) {
     }
 }
 
-fn place(line: &CommandLine) -> (u64, u64) {
+fn offset_and_lag(line: &CommandLine) -> (u64, u64) {
     let shown = json_of(&line.ok(&["consumer", "show", STREAM, "audit", "--json"]));
     (shown["offset"].as_u64().unwrap(), shown["lag"].as_u64().unwrap())
 }
@@ -47,17 +47,21 @@ async fn consumer_resumes_after_leader_kill() {
     let tail = ["tail", STREAM, "--consumer", "audit", "--json"];
     let first = line.ok(&[&tail[..], &["--limit", "3"]].concat());
     assert_eq!(offsets(&first), [0, 1, 2], "a new consumer begins at the start");
-    assert_eq!(place(&line), (3, 2));
+    assert_eq!(offset_and_lag(&line), (3, 2));
     let looked = line.ok(&[&tail[..], &["--commit", "none"]].concat());
     assert_eq!(offsets(&looked), [3, 4]);
-    assert_eq!(place(&line), (3, 2), "--commit none does not move the consumer");
+    assert_eq!(
+        offset_and_lag(&line),
+        (3, 2),
+        "--commit none does not move the consumer"
+    );
 
     let leader = cluster.leader().await.unwrap();
     cluster.kill(leader).unwrap();
     transfers(&line, 1);
     assert_eq!(offsets(&line.ok(&tail)), [3, 4, 5], "no event is repeated or skipped");
     cluster.restart(leader).await.unwrap();
-    assert_eq!(place(&line), (6, 0));
+    assert_eq!(offset_and_lag(&line), (6, 0));
     assert_eq!(line.ok(&tail), "");
     cluster.stop().await;
 }
@@ -96,9 +100,9 @@ async fn consumer_can_be_moved_and_interrupted() {
     );
     assert!(moved.contains("somebody else"), "{moved}");
     line.ok(&["consumer", "reset", STREAM, "audit", "--to", "end"]);
-    assert_eq!(place(&line), (4, 0));
+    assert_eq!(offset_and_lag(&line), (4, 0));
     line.ok(&["consumer", "reset", STREAM, "audit", "--to", "start"]);
-    assert_eq!(place(&line), (0, 4));
+    assert_eq!(offset_and_lag(&line), (0, 4));
 
     // After Ctrl-C, `tail --follow` has committed everything that it printed.
     let mut following = Command::new(program())
@@ -115,7 +119,7 @@ async fn consumer_can_be_moved_and_interrupted() {
         .collect();
     assert_eq!(printed, [0, 1, 2, 3]);
     // It commits periodically while it runs, and commits the last events when it is interrupted.
-    while place(&line) != (4, 0) {
+    while offset_and_lag(&line) != (4, 0) {
         environment.sleep(std::time::Duration::from_millis(50)).await;
     }
     transfers(&line, 1);
@@ -124,7 +128,7 @@ async fn consumer_can_be_moved_and_interrupted() {
     assert_eq!(run(Command::new("sh").args(["-c", &interrupt])).code, 0);
     assert!(lines.next().is_none());
     assert!(following.wait().unwrap().success());
-    assert_eq!(place(&line), (5, 0));
+    assert_eq!(offset_and_lag(&line), (5, 0));
 
     let list = line.ok(&["consumer", "list"]);
     assert!(list.contains("audit") && list.contains(STREAM), "{list}");

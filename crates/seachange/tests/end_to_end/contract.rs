@@ -46,25 +46,28 @@ async fn old_payload_version_is_upcast() {
     let broken = broken.path().display().to_string();
     let refused = line.run(&["app", "upgrade", "ledger", &broken, "--dry-run"]);
     assert_eq!(refused.code, 6, "{refused:?}");
-    let why = "the upcast of command transfer from version 1 to 2 cannot be compiled: ";
-    let why = refused.out.lines().find_map(|line| line.split_once(why)).unwrap().1;
+    let reason = "the upcast of command transfer from version 1 to 2 cannot be compiled: ";
+    let reason = refused.out.lines().find_map(|line| line.split_once(reason)).unwrap().1;
     let missing = "application transform, which runs its programs, is not installed yet";
     assert!(refused.out.contains(missing), "{refused:?}");
     // Without a dry run, the upgrade is rejected for the same reason, and nothing is planned or installed.
-    let told = line.fails(6, &["app", "upgrade", "ledger", &broken]);
-    assert!(told.contains("nothing was planned") && told.contains(why), "{told}");
+    let error = line.fails(6, &["app", "upgrade", "ledger", &broken]);
+    assert!(
+        error.contains("nothing was planned") && error.contains(reason),
+        "{error}"
+    );
     let changes = line.ok(&["change", "list", "--json"]);
     assert_eq!(changes.lines().count(), 1, "{changes}");
 
     // The upcast converts dollars to cents.
     let next = package(".amount = .amount * 100");
     let next = next.path().display().to_string();
-    let foretold = line.ok(&["app", "upgrade", "ledger", &next, "--dry-run"]);
-    for said in [
+    let dry_run = line.ok(&["app", "upgrade", "ledger", &next, "--dry-run"]);
+    for expected in [
         "clients that still send version 1 of command transfer are served",
         "the upcast of command transfer from version 1 to 2 compiles",
     ] {
-        assert!(foretold.contains(said), "{said}: {foretold}");
+        assert!(dry_run.contains(expected), "{expected}: {dry_run}");
     }
     line.ok(&["app", "upgrade", "ledger", &next, "--stay-on-trap"]);
     // Each transfer has a fee of 1. The balance of 1,000 first pays 2 dollars, and then 2 cents.
@@ -88,7 +91,7 @@ async fn old_payload_version_is_upcast() {
 }
 
 /// Returns a ledger 2 package whose events include the fee, and therefore have version 2.
-fn with_fees_told(downcast: &str) -> tempfile::TempDir {
+fn with_event_version_2(downcast: &str) -> tempfile::TempDir {
     let directory = tempfile::tempdir().unwrap();
     let mut manifest = std::fs::read_to_string(app("ledger-2").join("manifest.toml")).unwrap();
     let stream = "[[streams]]\nname = \"ledger.transfers\"\n";
@@ -121,7 +124,7 @@ async fn pinned_consumer_receives_downcast_events() {
         "{pinned}"
     );
 
-    let unserved = with_fees_told("");
+    let unserved = with_event_version_2("");
     let unserved = unserved.path().display().to_string();
     let refused = line.run(&["app", "upgrade", "ledger", &unserved, "--dry-run"]);
     assert_eq!(refused.code, 6, "{refused:?}");
@@ -134,15 +137,12 @@ async fn pinned_consumer_receives_downcast_events() {
     let refused = line.fails(6, &["app", "upgrade", "ledger", &unserved]);
     assert!(refused.contains("events_unserved"), "{refused}");
 
-    let served = with_fees_told(
+    let served = with_event_version_2(
         "[[streams.downcasts]]\nfrom = 2\nto = 1\nprogram = 'if .amount == 13 then error(\"unlucky\") else del(.fee) end'\n",
     );
     let served = served.path().display().to_string();
-    let foretold = line.ok(&["app", "upgrade", "ledger", &served, "--dry-run"]);
-    assert!(
-        foretold.contains("programs go on giving audit (version 1)"),
-        "{foretold}"
-    );
+    let dry_run = line.ok(&["app", "upgrade", "ledger", &served, "--dry-run"]);
+    assert!(dry_run.contains("programs go on giving audit (version 1)"), "{dry_run}");
     line.ok(&["app", "upgrade", "ledger", &served]);
     transfer(&line, &json!(60), "1");
 
@@ -230,9 +230,9 @@ async fn payload_schema_is_fixed_per_version() {
     let (_kept, broken) = package("ledger-2", &json!(7));
     let refused = line.fails(6, &["app", "upgrade", "ledger", &broken]);
     assert!(refused.contains("an object, or true or false"), "{refused}");
-    let (_kept, told) = package(
+    let (_kept, error) = package(
         "ledger-2",
         &amount(json!({"type": "integer", "description": "whole units"})),
     );
-    line.ok(&["app", "upgrade", "ledger", &told]);
+    line.ok(&["app", "upgrade", "ledger", &error]);
 }

@@ -10,13 +10,13 @@ use credentials::{Accepted, Authority, Certificate, Files, Keeper, Purpose, TLS_
 use environment::channel::mpsc;
 use environment::{Environment, Stream, real};
 use machine::codec::Codec;
-use machine::{Asker, Caller};
+use machine::{Caller, Requester};
 use serde_json::Value;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 
-use crate::binary::{CommandLine, Following, app, program, run, start_cluster};
-use crate::served::{Served, json_of};
-use crate::signed::{Certificates, Signed};
+use crate::binary::{CommandLine, RunningCommand, app, program, run, start_cluster};
+use crate::served::{NodeProcess, json_of};
+use crate::signed::{AuthenticatedCli, Certificates};
 
 const ADA: &str = r#"{"id":"ada","owner":"Ada","balance":100}"#;
 
@@ -229,7 +229,7 @@ async fn source_cluster_receives_token_only_after_takeover() {
 
 /// Returns the header in which an intermediary names its caller.
 fn asker_header(name: &str) -> String {
-    let asker = Asker {
+    let asker = Requester {
         caller: Some(Caller::named(name)),
         from: String::new(),
     };
@@ -267,7 +267,7 @@ async fn forwarded_caller_never_becomes_anonymous() {
 }
 
 /// A gateway process that is killed on drop, so that it does not outlive a failed test.
-struct Gateway(Option<Following>);
+struct Gateway(Option<RunningCommand>);
 
 impl Drop for Gateway {
     fn drop(&mut self) {
@@ -311,7 +311,7 @@ async fn gateway_without_vouch_cannot_relay_certificates() {
     admin.ok(&["app", "install", &app("ledger-1").display().to_string()]);
     let (_gateway, at) = start_gateway(&certificates, "front", &cluster.addresses()[0]);
     let (ca, certificate) = (certificates.path("ca.crt"), certificates.path("ada.crt"));
-    let ada = Signed::new(&cluster, &[("--ca", &ca), ("--certificate", &certificate)]);
+    let ada = AuthenticatedCli::new(&cluster, &[("--ca", &ca), ("--certificate", &certificate)]);
     let (who, send) = (
         HttpRequest::get("/v1/access"),
         ["send", "ledger", "open", ADA, "--at", &at],
@@ -321,7 +321,7 @@ async fn gateway_without_vouch_cannot_relay_certificates() {
     ada.fails(&send, "may not vouch");
     assert_eq!(admin.ok(&["scan", "ledger", "accounts", "--json"]), "");
     // Tokens and anonymous requests do not depend on the gateway's role.
-    let anonymous = Signed::new(&cluster, &[("--ca", &ca)]);
+    let anonymous = AuthenticatedCli::new(&cluster, &[("--ca", &ca)]);
     for line in [&admin, &anonymous] {
         line.ok(&["app", "list", "--at", &at]);
     }
@@ -354,7 +354,7 @@ async fn predecessor_without_vouch_cannot_relay_certificates() {
     let flags = ["--ca", &ca, "--certificate", &own];
     let blue = start_cluster(program(), 1, &flags, &certificates.environment(None)).await;
     let green = certificates.cluster(1, &[]).await;
-    let at = |cluster| Signed::new(cluster, &[("--ca", ca.as_ref())]);
+    let at = |cluster| AuthenticatedCli::new(cluster, &[("--ca", ca.as_ref())]);
     for cluster in [&blue, &green] {
         at(cluster).ok(&["app", "install", &app("ledger-1").display().to_string()]);
     }
@@ -414,7 +414,7 @@ async fn restore_keeps_tls_settings_unless_reset() {
         .display()
         .to_string();
     let node = certificates.text("node.crt");
-    let serve = |name| Served::start_with(&certificates.path(name), "a", &["--ca", &both, "--certificate", &node]);
+    let serve = |name| NodeProcess::start_with(&certificates.path(name), "a", &["--ca", &both, "--certificate", &node]);
     let fingerprint = &Certificate::all_in(&other.path("ca.crt")).unwrap()[0].fingerprint;
 
     assert_eq!(restore("kept", &["--keep-tokens"]), [""; 0]);

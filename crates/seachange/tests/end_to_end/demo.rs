@@ -8,8 +8,8 @@ use crate::binary::{program, run};
 
 #[test]
 fn demo_loses_and_duplicates_nothing() {
-    let given = run(Command::new(program()).args(["demo", "--seconds", "6", "--json"]));
-    let report: Value = serde_json::from_str(given.out.trim()).unwrap_or_else(|error| panic!("{error}: {given:?}"));
+    let result = run(Command::new(program()).args(["demo", "--seconds", "6", "--json"]));
+    let report: Value = serde_json::from_str(result.out.trim()).unwrap_or_else(|error| panic!("{error}: {result:?}"));
     for key in ["lost", "doubled", "failed", "invented", "wrong_fee", "wrong_balances"] {
         assert_eq!(report[key], 0, "{key}: {report}");
     }
@@ -27,7 +27,7 @@ fn demo_loses_and_duplicates_nothing() {
     );
     // On a machine that is busy with other tests, an election can cause a retry at any time. That is the only permitted
     // reason for the demo to fail.
-    assert_eq!(given.code == 0, report["ok"] == json!(true), "{given:?}");
+    assert_eq!(result.code == 0, report["ok"] == json!(true), "{result:?}");
     assert!(
         report["ok"] == json!(true) || report["switch"]["retried"] != 0 || report["revert"]["retried"] != 0,
         "{report}"
@@ -46,13 +46,13 @@ fn table_move_survives_leader_kills() {
         "5000",
         "--json",
     ];
-    let given = run(Command::new(program()).args(arguments));
-    let report: Value = serde_json::from_str(given.out.trim()).unwrap_or_else(|error| panic!("{error}: {given:?}"));
+    let result = run(Command::new(program()).args(arguments));
+    let report: Value = serde_json::from_str(result.out.trim()).unwrap_or_else(|error| panic!("{error}: {result:?}"));
     for key in ["lost", "doubled", "invented", "failed"] {
         assert_eq!(report[key], 0, "{key}: {report}");
     }
     assert_eq!(report["digests_equal"], json!(true), "{report}");
     assert_eq!(report["moved"][1]["rows"], 10_000, "{report}");
     assert!(report["acknowledged"].as_u64() > Some(1000), "{report}");
-    assert_eq!(given.code, 0, "{given:?}");
+    assert_eq!(result.code, 0, "{result:?}");
 }

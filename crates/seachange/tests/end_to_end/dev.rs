@@ -9,21 +9,21 @@ async fn each_build_replaces_the_previous_one() {
     let (cluster, _environment) = cluster(1).await;
     let line = CommandLine::of(&cluster);
     let directory = tempfile::tempdir().unwrap();
-    let place = directory.path().display().to_string();
+    let path = directory.path().display().to_string();
     let copy = |from: &str| {
         let manifest = std::fs::read_to_string(app(from).join("manifest.toml")).unwrap();
         std::fs::write(directory.path().join("manifest.toml"), manifest).unwrap();
         // This file simulates the output of the build.
         std::fs::copy(app(from).join("ledger.wasm"), directory.path().join("built")).unwrap();
     };
-    let dev = |build: &str| line.run(&["app", "dev", &place, "--once", "--build", build]);
+    let dev = |build: &str| line.run(&["app", "dev", &path, "--once", "--build", build]);
     copy("ledger-1");
     let failed = dev("exit 3");
     assert!(failed.code != 0 && failed.err.contains("has failed"), "{failed:?}");
     for version in 1..3 {
-        let given = dev("cp built ledger.wasm");
-        assert_eq!(given.code, 0, "{given:?}");
-        assert!(given.out.contains(&format!("as version {version}")), "{given:?}");
+        let result = dev("cp built ledger.wasm");
+        assert_eq!(result.code, 0, "{result:?}");
+        assert!(result.out.contains(&format!("as version {version}")), "{result:?}");
     }
     line.ok(&[
         "send",
@@ -35,6 +35,6 @@ async fn each_build_replaces_the_previous_one() {
     assert_eq!(dev("cp built ledger.wasm").code, 0);
     let ada: Value = serde_json::from_str(&line.ok(&["get", "ledger", "accounts", "ada"])).unwrap();
     assert_eq!(ada["last"], "Lovelace");
-    let far = CommandLine::at("192.0.2.1:7070".to_owned()).run(&["app", "dev", &place, "--once"]);
+    let far = CommandLine::at("192.0.2.1:7070".to_owned()).run(&["app", "dev", &path, "--once"]);
     assert!(far.code == 2 && far.err.contains("not on this machine"), "{far:?}");
 }

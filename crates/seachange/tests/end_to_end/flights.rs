@@ -149,8 +149,8 @@ async fn flights_are_counted_once_under_active_version() {
     let mut flights = sender.send(0..1000).await;
     // The switch happens at some point during the next range.
     let line = CommandLine::of(&cluster);
-    let (say, upgraded) = oneshot::channel();
-    environment.spawn_worker("upgrade", async move { say.send(upgrade(&line)).unwrap() });
+    let (done, upgraded) = oneshot::channel();
+    environment.spawn_worker("upgrade", async move { done.send(upgrade(&line)).unwrap() });
     flights.extend(sender.send(1000..1400).await);
     let switch = upgraded.await.unwrap();
 

@@ -7,7 +7,7 @@ use serde_json::json;
 
 use crate::binary::{CommandLine, app, program, run};
 use crate::releases::V0_2_0;
-use crate::served::{Served, json_of};
+use crate::served::{NodeProcess, json_of};
 
 /// The fixtures of one release, with their archives extracted.
 struct Fixtures {
@@ -45,12 +45,12 @@ impl Fixtures {
         std::fs::read_to_string(self.file(name)).unwrap().trim_end().to_owned()
     }
 
-    fn serve(&self, directory: &str) -> Served {
-        Served::start(Path::new(&self.directory(directory)), "a", None)
+    fn serve(&self, directory: &str) -> NodeProcess {
+        NodeProcess::start(Path::new(&self.directory(directory)), "a", None)
     }
 
     /// Restores the backup with its tokens, checks its digest, and starts the node.
-    fn restore(&self) -> Served {
+    fn restore(&self) -> NodeProcess {
         let (backup, data) = (self.directory("backup"), self.directory("from-backup"));
         let restore = ["restore", "--from", &backup, "--data", &data, "--keep-tokens", "--json"];
         assert_eq!(json_of(&ok(program(), &restore))["digest"], self.read("digest"));
@@ -73,7 +73,7 @@ fn replay(binary: &Path, data: &str) -> String {
 }
 
 /// Sends a transfer to the ledger of a fixture, and reverts its upgrade.
-fn transfer_and_revert(node: &Served) {
+fn transfer_and_revert(node: &NodeProcess) {
     let transfer = json!({"from": "ada", "to": "alan", "amount": 50}).to_string();
     let reply = json_of(&node.run(&["send", "ledger", "transfer", &transfer]));
     assert_eq!(reply, json!({"from": 898, "to": 350, "fee": 1}));
@@ -85,7 +85,7 @@ fn transfer_and_revert(node: &Served) {
 
 /// Reads every kind of data that level 2 introduced. Sessions, Kafka producers and Kafka groups expire, so only the
 /// digests cover them.
-fn assert_level_2_data(fixtures: &Fixtures, node: &Served) {
+fn assert_level_2_data(fixtures: &Fixtures, node: &NodeProcess) {
     let clerk = fixtures.file("clerk.token");
     let checks: &[(&[&str], &str)] = &[
         (&["get", "alarm", "rung", "1"], r#""past""#),
@@ -202,7 +202,7 @@ fn release_0_2_0_replays_what_this_version_appends() {
 fn released_export_is_imported() {
     let export = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/formats/2/ledger.ndjson");
     let data = tempfile::tempdir().unwrap();
-    let node = Served::start(data.path(), "a", None);
+    let node = NodeProcess::start(data.path(), "a", None);
     node.run(&["app", "install", &app("ledger-1").display().to_string()]);
     node.run(&["migrate", "start", "--from", export, "--app", "ledger"]);
     let alan = json_of(&node.run(&["get", "ledger", "accounts", "alan"]));

@@ -8,7 +8,7 @@ use serde_json::json;
 
 use crate::backup::until;
 use crate::binary::{CommandLine, cluster};
-use crate::served::{Served, json_of};
+use crate::served::{NodeProcess, json_of};
 
 async fn sessions(address: &str) -> BTreeSet<u64> {
     let options = Options::new([address.to_owned()]);
@@ -48,7 +48,7 @@ async fn restores_reject_each_others_cursors() {
         let data = place.path().join(name);
         let restored = line.run(&["restore", "--from", &backup, "--data", &text(&data)]);
         assert!(restored.err.contains("token revocations"), "{restored:?}");
-        let node = Served::start(&data, name, None);
+        let node = NodeProcess::start(&data, name, None);
         let line = CommandLine::at(node.http().to_owned());
         // The feed now has as many changes as it had in the other histories.
         let own = write_and_follow(&line, name);
@@ -65,8 +65,8 @@ async fn restores_reject_each_others_cursors() {
 async fn repeated_recovery_issues_new_sessions() {
     let place = tempfile::tempdir().unwrap();
     let path = |name: &str| place.path().join(name);
-    let survivor = Served::start(&path("first"), "n1", None);
-    let lost = Served::start(&path("lost"), "n2", survivor.ready["peer"].as_str());
+    let survivor = NodeProcess::start(&path("first"), "n1", None);
+    let lost = NodeProcess::start(&path("lost"), "n2", survivor.ready["peer"].as_str());
     let line = CommandLine::at(survivor.http().to_owned());
     let has_two_voters = || {
         let status = json_of(&line.ok(&["status", "--json"]));
@@ -92,7 +92,7 @@ async fn repeated_recovery_issues_new_sessions() {
     let mut opened = Vec::new();
     for data in [path("first"), path("second")] {
         line.ok(&["recover", "apply", &text(&path("plan.json")), "--data", &text(&data)]);
-        let node = Served::start(&data, "n1", None);
+        let node = NodeProcess::start(&data, "n1", None);
         opened.push(sessions(node.http()).await);
     }
     assert!(opened[0].is_disjoint(&opened[1]), "{opened:?}");

@@ -23,8 +23,8 @@ async fn repeated_kills_lose_and_duplicate_nothing() {
     let mut cluster = started.unwrap();
     let line = CommandLine::of(&cluster);
     line.install("flights-1");
-    let place = tempfile::tempdir().unwrap();
-    let file = place.path().join("flights.ndjson");
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("flights.ndjson");
     let flights = include_str!("../data/flights-2k.ndjson");
     std::fs::write(&file, flights.repeat(ROUNDS)).unwrap();
     let mut sender = Command::new(program())

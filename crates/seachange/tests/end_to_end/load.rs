@@ -33,7 +33,7 @@ impl Load {
     }
 
     /// Waits until 20 more commands have been acknowledged.
-    pub async fn goes_on(&self) {
+    pub async fn wait_for_progress(&self) {
         let (mut sent, before) = (self.sent.clone(), *self.sent.borrow());
         sent.wait_for(|sent| *sent >= before + 20)
             .await

@@ -10,10 +10,10 @@ async fn removing_lost_member_restores_health() {
     let line = CommandLine::of(&cluster);
     line.install("ledger-1");
     assert!(line.ok(&["status"]).contains("One more voter may fail."));
-    let why = line.fails(1, &["members", "remove", "c"]);
+    let error = line.fails(1, &["members", "remove", "c"]);
     assert!(
-        why.contains("with that plan 0") && why.contains("--allow-degraded"),
-        "{why}"
+        error.contains("with that plan 0") && error.contains("--allow-degraded"),
+        "{error}"
     );
     assert!(
         line.fails(1, &["members", "remove", "nobody"])
@@ -26,11 +26,11 @@ async fn removing_lost_member_restores_health() {
     // The leader considers the node alive until it has missed several heartbeats.
     let removed = environment::timeout(&environment, Duration::from_secs(60), async {
         loop {
-            let given = line.run(&["members", "remove", "c", "--reason", "its disk is gone"]);
-            if given.code == 0 {
-                return given.out;
+            let result = line.run(&["members", "remove", "c", "--reason", "its disk is gone"]);
+            if result.code == 0 {
+                return result.out;
             }
-            assert!(given.err.contains("members_degrade"), "{given:?}");
+            assert!(result.err.contains("members_degrade"), "{result:?}");
             environment.sleep(Duration::from_millis(100)).await;
         }
     });
@@ -80,8 +80,8 @@ async fn members_can_lead_drain_and_be_removed() {
     line.ok(&["members", "demote", "c", "--allow-degraded"]);
     line.ok(&["members", "promote", "c"]);
     // Add a member whose node does not exist, and never will.
-    let why = line.fails(1, &["members", "set", "a,b,c,d=127.0.0.1:0"]);
-    assert!(why.contains("--join-first"), "{why}");
+    let error = line.fails(1, &["members", "set", "a,b,c,d=127.0.0.1:0"]);
+    assert!(error.contains("--join-first"), "{error}");
     let added = line.ok(&["members", "add", "d=127.0.0.1:0", "--join-first", "--allow-degraded"]);
     assert!(
         added.contains("d votes, and counts as failed until it has the data"),
@@ -115,21 +115,21 @@ async fn cluster_recovers_from_one_of_three() {
         path.display().to_string()
     };
     let survivor = file("a.json", line.ok(&["recover", "collect", "--data", &data]));
-    let why = line.fails(1, &["recover", "plan", &survivor, "--destroyed", "b"]);
-    assert!(why.contains("it is not said what became of it"), "{why}");
+    let error = line.fails(1, &["recover", "plan", &survivor, "--destroyed", "b"]);
+    assert!(error.contains("it is not said what became of it"), "{error}");
     let plan = line.ok(&["recover", "plan", &survivor, "--destroyed", "b", "--destroyed", "c"]);
     let refused = line.fails(1, &["recover", "apply", &survivor, "--data", &data]);
     assert!(refused.contains("is refused"), "{refused}");
     let plan = file("plan.json", plan);
     line.ok(&["recover", "apply", &plan, "--data", &data]);
-    let why = line.fails(1, &["recover", "apply", &plan, "--data", &data]);
-    assert!(why.contains("plan again"), "{why}");
+    let error = line.fails(1, &["recover", "apply", &plan, "--data", &data]);
+    assert!(error.contains("plan again"), "{error}");
     // Alternatively, a new cluster can be restored from the survivor's data, without forcing the old one.
     let restored = directory.path().join("restored").display().to_string();
-    let given = line.ok(&["restore", "--from", &data, "--data", &restored]);
+    let result = line.ok(&["restore", "--from", &data, "--data", &restored]);
     assert!(
-        given.contains("restored") && given.contains("the new cluster is"),
-        "{given}"
+        result.contains("restored") && result.contains("the new cluster is"),
+        "{result}"
     );
     cluster.restart(0).await.unwrap();
     let total = line.ok(&["query", "ledger", "total", "{}"]);

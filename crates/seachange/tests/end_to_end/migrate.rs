@@ -15,7 +15,7 @@ fn import(line: &CommandLine, ids: impl Iterator<Item = u32>) {
 }
 
 /// Returns a cluster's migrations as reported by the API.
-fn shown(line: &CommandLine) -> Vec<Value> {
+fn migrations(line: &CommandLine) -> Vec<Value> {
     let shown = line.ok(&["migrate", "show", "--json"]);
     shown.lines().map(|line| serde_json::from_str(line).unwrap()).collect()
 }
@@ -24,60 +24,60 @@ fn shown(line: &CommandLine) -> Vec<Value> {
 async fn migration_copies_then_follows_across_leader_change() {
     let (blue, _environment) = cluster(1).await;
     let (mut green, _environment) = cluster(3).await;
-    let (there, here) = (CommandLine::of(&blue), CommandLine::of(&green));
+    let (source, target) = (CommandLine::of(&blue), CommandLine::of(&green));
     let from = blue.addresses()[0].clone();
-    there.install("resources-1");
-    here.install("resources-1");
-    import(&there, 0..2500);
+    source.install("resources-1");
+    target.install("resources-1");
+    import(&source, 0..2500);
 
     let start = ["migrate", "start", "--from", &from, "--app", "resources"];
     let with = |more: &[&'static str]| [&start[..], more].concat();
-    let estimate = here.ok(&with(&["--estimate", "--rows-per-second", "100"]));
+    let estimate = target.ok(&with(&["--estimate", "--rows-per-second", "100"]));
     assert!(
         estimate.ends_with("2,500 rows would come, in 25 s at least; nothing was done."),
         "{estimate}"
     );
-    let late = here.fails(1, &with(&["--rows-per-second", "100", "--within", "1s"]));
+    let late = target.fails(1, &with(&["--rows-per-second", "100", "--within", "1s"]));
     assert!(late.contains("stopped before all rows had come"), "{late}");
-    let done = here.ok(&start);
+    let done = target.ok(&start);
     assert!(done.contains("done") && done.contains("2,500 read"), "{done}");
-    let again = here.ok(&start);
+    let again = target.ok(&start);
     assert!(
         again.contains("2,500 read, as of entry"),
         "nothing should have been written: {again}"
     );
 
-    let follows = here.ok(&[&start[..], &["--follow"]].concat());
+    let follows = target.ok(&[&start[..], &["--follow"]].concat());
     assert!(follows.contains("changes come as they happen"), "{follows}");
-    let twice = here.fails(1, &start);
+    let twice = target.fails(1, &start);
     assert!(twice.contains("brings rows to table \"resources\" already"), "{twice}");
-    let id = shown(&here).last().unwrap()["id"].to_string();
+    let id = migrations(&target).last().unwrap()["id"].to_string();
     let compare = ["migrate", "compare", &id];
-    there.ok(&["send", "resources", "remove", r#"{"id":"r0007"}"#]);
+    source.ok(&["send", "resources", "remove", r#"{"id":"r0007"}"#]);
     // The comparison may be made before or after the removal, and must match either way.
-    let alike = here.ok(&compare);
+    let alike = target.ok(&compare);
     assert!(alike.ends_with("rows are alike in both clusters."), "{alike}");
 
     let leader = green.leader().await.unwrap();
     green.kill(leader).unwrap();
-    import(&there, 2500..2600);
-    there.ok(&[
+    import(&source, 2500..2600);
+    source.ok(&[
         "send",
         "resources",
         "set",
         r#"{"id":"r0008","name":"zone","value":"east"}"#,
     ]);
-    assert_eq!(here.ok(&compare), "2,599 rows are alike in both clusters.");
-    let row = here.ok(&["get", "resources", "resources", "r0008"]);
+    assert_eq!(target.ok(&compare), "2,599 rows are alike in both clusters.");
+    let row = target.ok(&["get", "resources", "resources", "r0008"]);
     assert!(row.contains("east"), "{row}");
 
-    let stopped = here.ok(&["migrate", "stop", &id]);
+    let stopped = target.ok(&["migrate", "stop", &id]);
     assert!(
         stopped.contains("stopped") && stopped.contains("1 deleted"),
         "{stopped}"
     );
-    here.ok(&["send", "resources", "remove", r#"{"id":"r0008"}"#]);
-    let differs = here.run(&compare);
+    target.ok(&["send", "resources", "remove", r#"{"id":"r0008"}"#]);
+    let differs = target.run(&compare);
     assert_eq!(
         (differs.code, differs.out.as_str()),
         (1, "resources\tr0008\n"),
@@ -89,17 +89,17 @@ async fn migration_copies_then_follows_across_leader_change() {
 async fn transform_failure_blocks_later_rows() {
     let (blue, _environment) = cluster(1).await;
     let (green, _environment) = cluster(1).await;
-    let (there, here) = (CommandLine::of(&blue), CommandLine::of(&green));
+    let (source, target) = (CommandLine::of(&blue), CommandLine::of(&green));
     let from = blue.addresses()[0].clone();
-    there.install("resources-1");
-    here.install("resources-1");
-    import(&there, 0..5);
+    source.install("resources-1");
+    target.install("resources-1");
+    import(&source, 0..5);
     let start = |more: &[&'static str]| [&["migrate", "start", "--from", &from, "--app", "resources"], more].concat();
 
     const PROGRAM: &str = r#"if .key == "r0001" then null elif .key == "r0003" then error("no room") else .document | .kind |= ascii_upcase end"#;
-    let stuck = here.fails(1, &start(&["--table", "resources", "--transform", PROGRAM]));
+    let stuck = target.fails(1, &start(&["--table", "resources", "--transform", PROGRAM]));
     assert!(stuck.contains("a row cannot be taken"), "{stuck}");
-    let migration = shown(&here).pop().unwrap();
+    let migration = migrations(&target).pop().unwrap();
     let table = &migration["tables"][0];
     assert_eq!(
         (&table["written"], &table["left_out"]),
@@ -109,20 +109,20 @@ async fn transform_failure_blocks_later_rows() {
     let why = table["stuck"].as_str().unwrap();
     assert!(why.contains("r0003") && why.contains("no room"), "{why}");
     let id = migration["id"].to_string();
-    here.ok(&["migrate", "resume", &id, "--skip"]);
+    target.ok(&["migrate", "resume", &id, "--skip"]);
     // The change ends once all rows have been copied.
-    while shown(&here)[0]["stage"] != "finalized" {
-        assert_eq!(shown(&here)[0]["tables"][0]["stuck"], Value::Null);
+    while migrations(&target)[0]["stage"] != "finalized" {
+        assert_eq!(migrations(&target)[0]["tables"][0]["stuck"], Value::Null);
     }
-    let rows = here.ok(&["scan", "resources", "resources"]);
+    let rows = target.ok(&["scan", "resources", "resources"]);
     let keys: Vec<&str> = rows.lines().filter_map(|row| row.split('\t').next()).collect();
     assert_eq!(keys, ["r0000", "r0002", "r0004"]);
     assert!(rows.contains("SERVER") && !rows.contains("server"), "{rows}");
 
     let by_command = start(&["--table", "resources", "--as-command", "import"]);
     let program = "[.document + {id: .key, kind: \"taken\"}]";
-    here.ok(&[&by_command[..], &["--transform", program]].concat());
-    let taken = here.ok(&["scan", "resources", "resources"]);
+    target.ok(&[&by_command[..], &["--transform", program]].concat());
+    let taken = target.ok(&["scan", "resources", "resources"]);
     assert_eq!(taken.matches(r#""kind":"taken""#).count(), 5, "{taken}");
 
     let itself = [
@@ -133,19 +133,19 @@ async fn transform_failure_blocks_later_rows() {
         "--app",
         "resources",
     ];
-    let itself = here.fails(1, &itself);
+    let itself = target.fails(1, &itself);
     assert!(itself.contains("from this very cluster"), "{itself}");
-    let unknown = here.fails(1, &start(&["--table", "accounts"]));
+    let unknown = target.fails(1, &start(&["--table", "accounts"]));
     assert!(
         unknown.contains("has no table \"accounts\": it has resources"),
         "{unknown}"
     );
-    let missing = here.fails(1, &start(&["--table", "resources=accounts"]));
+    let missing = target.fails(1, &start(&["--table", "resources=accounts"]));
     assert!(missing.contains("has no table \"accounts\" here"), "{missing}");
-    let absent = here.fails(1, &["migrate", "start", "--from", &from, "--app", "ledger"]);
+    let absent = target.fails(1, &["migrate", "start", "--from", &from, "--app", "ledger"]);
     assert!(absent.contains("in the other cluster"), "{absent}");
     blue.stop().await;
-    let silent = here.fails(1, &start(&[]));
+    let silent = target.fails(1, &start(&[]));
     assert!(silent.contains("the other cluster gave no answer"), "{silent}");
 }
 
@@ -170,28 +170,28 @@ async fn migration_creates_collections_in_target() {
         .unwrap();
     let file = client::HttpRequest::put("/v1/collections/covers/documents/dune", &b"\x00cover"[..]);
     http.send(&file.header("content-type", "image/png")).await.unwrap();
-    let here = CommandLine::of(&green);
+    let target = CommandLine::of(&green);
     let from = &blue.addresses()[0];
-    here.ok(&["migrate", "start", "--from", from, "--app", "documents", "--follow"]);
-    let id = shown(&here)[0]["id"].to_string();
+    target.ok(&["migrate", "start", "--from", from, "--app", "documents", "--follow"]);
+    let id = migrations(&target)[0]["id"].to_string();
     // The tables are migrated independently of each other.
     let covers = client::HttpRequest::put("/v1/collections/covers/documents/emma", r#"{"of":"Emma"}"#);
     http.send(&covers.header("content-type", "application/json"))
         .await
         .unwrap();
-    let alike = here.ok(&["migrate", "compare", &id]);
+    let alike = target.ok(&["migrate", "compare", &id]);
     assert!(alike.contains("rows are alike"), "{alike}");
-    assert_eq!(here.ok(&["scan", "documents", "pieces"]).lines().count(), 1);
+    assert_eq!(target.ok(&["scan", "documents", "pieces"]).lines().count(), 1);
 
     // Expiry times are copied to the target.
-    let watched = here.ok(&["watch", "documents", "books", "--once", "--json"]);
+    let watched = target.ok(&["watch", "documents", "books", "--once", "--json"]);
     assert_eq!(
         watched.matches("\"expires_at_ms\":4102444800000").count(),
         1,
         "{watched}"
     );
 
-    here.ok(&["migrate", "stop", &id]);
+    target.ok(&["migrate", "stop", &id]);
     let start = [
         "migrate",
         "start",
@@ -202,14 +202,18 @@ async fn migration_creates_collections_in_target() {
         "--table",
         "books",
     ];
-    let broken = here.fails(1, &[&start[..], &["--transform", ".document | .since ="]].concat());
+    let broken = target.fails(1, &[&start[..], &["--transform", ".document | .since ="]].concat());
     assert!(broken.contains("cannot be compiled"), "{broken}");
-    here.ok(&[&start[..], &["--transform", ".document | .title += \" II\" # more"]].concat());
-    let found = here.ok(&["scan", "documents", "books", "--index", "title", "--equals", "Dune II"]);
+    target.ok(&[&start[..], &["--transform", ".document | .title += \" II\" # more"]].concat());
+    let found = target.ok(&["scan", "documents", "books", "--index", "title", "--equals", "Dune II"]);
     assert!(found.starts_with("dune\t"), "{found}");
-    let compared = here.fails(
+    let compared = target.fails(
         1,
-        &["migrate", "compare", &shown(&here).last().unwrap()["id"].to_string()],
+        &[
+            "migrate",
+            "compare",
+            &migrations(&target).last().unwrap()["id"].to_string(),
+        ],
     );
     assert!(compared.contains("nothing was compared"), "{compared}");
 }
@@ -218,20 +222,20 @@ async fn migration_creates_collections_in_target() {
 async fn rows_are_exported_and_imported_as_files() {
     let (blue, _environment) = cluster(1).await;
     let (green, environment) = cluster(1).await;
-    let (there, here) = (CommandLine::of(&blue), CommandLine::of(&green));
-    there.install("resources-1");
-    here.install("resources-1");
-    import(&there, 0..2100);
+    let (source, target) = (CommandLine::of(&blue), CommandLine::of(&green));
+    source.install("resources-1");
+    target.install("resources-1");
+    import(&source, 0..2100);
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("rows.ndjson").display().to_string();
-    there.ok(&["migrate", "export", "--app", "resources", "--out", &file]);
+    source.ok(&["migrate", "export", "--app", "resources", "--out", &file]);
     let start = ["migrate", "start", "--from", &file, "--app", "resources"];
-    let done = here.ok(&start);
+    let done = target.ok(&start);
     assert!(done.contains("2,100 written"), "{done}");
-    let again = here.ok(&start);
+    let again = target.ok(&start);
     assert!(again.contains("2,100 read") && !again.contains("written"), "{again}");
     let all = ["scan", "resources", "resources", "--limit", "3000"];
-    assert!(here.ok(&all) == there.ok(&all), "the rows differ after the import");
+    assert!(target.ok(&all) == source.ok(&all), "the rows differ after the import");
 
     // A CSV file as a spreadsheet saves it.
     let table = directory.path().join("rows.csv").display().to_string();
@@ -246,10 +250,10 @@ async fn rows_are_exported_and_imported_as_files() {
         "--table",
         "resources",
     ];
-    let unnamed = here.fails(1, &start);
+    let unnamed = target.fails(1, &start);
     assert!(unnamed.contains("--key"), "{unnamed}");
-    here.ok(&[&start[..], &["--key", "id"]].concat());
-    let row = here.ok(&["get", "resources", "resources", "x2"]);
+    target.ok(&[&start[..], &["--key", "id"]].concat());
+    let row = target.ok(&["get", "resources", "resources", "x2"]);
     assert!(row.contains("bag"), "{row}");
 
     // Imported rows become documents of a collection, and are rewritten only if they differ.
@@ -268,8 +272,8 @@ async fn rows_are_exported_and_imported_as_files() {
         "--key",
         "id",
     ];
-    assert!(here.ok(&start).contains("2 written"));
-    let again = here.ok(&start);
+    assert!(target.ok(&start).contains("2 written"));
+    let again = target.ok(&start);
     assert!(again.contains("2 read") && !again.contains("written"), "{again}");
     let list: Value = http.get_json("/v1/collections/books/documents").await.unwrap();
     assert_eq!(list["documents"][1]["document"]["kind"], "bag", "{list}");

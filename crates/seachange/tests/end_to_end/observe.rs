@@ -13,7 +13,7 @@ use serde_json::Value;
 use crate::binary::{CommandLine, cluster, run};
 
 /// A generous timeout for a busy machine. Tests normally finish much sooner.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The type and help text of every metric family, by name.
 type Families = BTreeMap<String, (String, String)>;
@@ -46,19 +46,19 @@ fn families_of_guide(guide: &str) -> Families {
         let cells: Vec<&str> = line.strip_prefix("| `")?.strip_suffix(" |")?.split(" | ").collect();
         let [name, kind, help] = cells[..] else { return None };
         let name = name.strip_suffix('`')?;
-        is_measure(name).then(|| (name.to_owned(), (kind.to_owned(), help.to_owned())))
+        is_metric(name).then(|| (name.to_owned(), (kind.to_owned(), help.to_owned())))
     });
     rows.collect()
 }
 
-fn is_measure(word: &str) -> bool {
+fn is_metric(word: &str) -> bool {
     word.starts_with("seachange_") || word.starts_with("process_")
 }
 
 /// Returns the metrics that a text mentions. Histogram buckets are mapped to their family's name.
-fn named(text: &str) -> BTreeSet<String> {
+fn mentioned_metrics(text: &str) -> BTreeSet<String> {
     let letter = |c: char| c.is_ascii_alphanumeric() || c == '_';
-    let words = text.split(|c| !letter(c)).filter(|word| is_measure(word));
+    let words = text.split(|c| !letter(c)).filter(|word| is_metric(word));
     words
         .map(|word| word.strip_suffix("_bucket").unwrap_or(word).to_owned())
         .collect()
@@ -91,7 +91,7 @@ async fn metrics_match_documentation() {
         );
     }
     for file in ["grafana-dashboard.json", "alerts.yml", "reference/metrics.md"] {
-        let names = named(&document(file));
+        let names = mentioned_metrics(&document(file));
         assert!(names.len() > 10, "{file}: {names:?}");
         let unknown: Vec<_> = names.iter().filter(|name| !page.contains_key(*name)).collect();
         assert!(
@@ -114,13 +114,13 @@ fn anchors(page: &str) -> BTreeSet<String> {
             .strip_prefix(' ')
             .filter(|_| line.starts_with('#'))
     });
-    let kept = |c: &char| c.is_alphanumeric() || *c == ' ' || *c == '-';
+    let is_allowed = |c: &char| c.is_alphanumeric() || *c == ' ' || *c == '-';
     headings
         .map(|heading| {
             heading
                 .to_lowercase()
                 .chars()
-                .filter(kept)
+                .filter(is_allowed)
                 .collect::<String>()
                 .replace(' ', "-")
         })
@@ -163,10 +163,10 @@ fn signal(pid: u32, signal: &str) {
 
 /// Returns the cause and description of the finding that `doctor` reports for a node, if any.
 fn cause(line: &CommandLine, node: u64) -> Option<(String, String)> {
-    let given = line.run(&["doctor", "--json", "--between", "0"]);
-    let report = json_of(&given.out);
+    let result = line.run(&["doctor", "--json", "--between", "0"]);
+    let report = json_of(&result.out);
     let findings = report["findings"].as_array().unwrap();
-    assert_eq!(given.code, i32::from(!findings.is_empty()), "{given:?}");
+    assert_eq!(result.code, i32::from(!findings.is_empty()), "{result:?}");
     let text = |finding: &Value, key: &str| finding[key].as_str().unwrap().to_owned();
     let found = findings.iter().find(|finding| finding["node"] == node);
     found.map(|finding| (text(finding, "cause"), text(finding, "text")))
@@ -199,10 +199,10 @@ async fn trace_shows_stages_and_doctor_finds_frozen_node() {
         those.map(|stage| stage["stage"].as_str().unwrap()).collect()
     };
     assert_eq!(of(Value::Null), ["routed", "forwarded"], "{sent}");
-    let mut there = of(leads.into());
-    there.sort_unstable();
+    let mut leader_stages = of(leads.into());
+    leader_stages.sort_unstable();
     assert_eq!(
-        there,
+        leader_stages,
         ["answered", "appended", "applied", "committed", "queued", "waited"],
         "{sent}"
     );
@@ -251,13 +251,13 @@ async fn trace_shows_stages_and_doctor_finds_frozen_node() {
 
     let log = cluster.nodes()[leader].data().with_file_name("log.txt");
     let log = std::fs::read_to_string(log).unwrap();
-    let told = |what: &str| {
+    let logged = |what: &str| {
         log.lines()
             .filter(|line| line.contains(what) && line.contains(&format!("peer={follows}")))
             .count()
     };
     assert_eq!(
-        (told("a peer does not answer"), told("a peer answers again")),
+        (logged("a peer does not answer"), logged("a peer answers again")),
         (1, 1),
         "{log}"
     );
@@ -270,7 +270,7 @@ async fn node_id(cluster: &LocalCluster, number: usize, environment: &Environmen
 }
 
 async fn until(environment: &Environment, what: &str, met: impl AsyncFn() -> bool) {
-    let waited = timeout(environment, PATIENCE, async {
+    let waited = timeout(environment, TIMEOUT, async {
         while !met().await {
             environment.sleep(Duration::from_millis(50)).await;
         }

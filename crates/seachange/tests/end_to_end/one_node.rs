@@ -48,8 +48,8 @@ async fn application_is_installed_upgraded_and_reverted() {
         "{usage}"
     );
     let next = app("ledger-2").display().to_string();
-    let foretold = line.ok(&["app", "upgrade", "ledger", &next, "--dry-run"]);
-    for said in [
+    let dry_run = line.ok(&["app", "upgrade", "ledger", &next, "--dry-run"]);
+    for expected in [
         "from version 1 to version 2",
         "not yet  the module is not in the cluster yet",
         "yes      the module (",
@@ -57,7 +57,7 @@ async fn application_is_installed_upgraded_and_reverted() {
         "accounts from shape 1 to 2",
         "undone by: revert it: version 1 answers",
     ] {
-        assert!(foretold.contains(said), "{said}: {foretold}");
+        assert!(dry_run.contains(expected), "{expected}: {dry_run}");
     }
     let warned = line.fails(5, &["app", "upgrade", "ledger", &next, "--dry-run", "--finalize"]);
     assert!(warned.contains("with 1 warning"), "{warned}");
@@ -122,8 +122,8 @@ async fn removed_application_keeps_data_until_purged() {
     let list = line.ok(&["app", "list", "--json"]);
     assert!(!list.contains("ledger"), "{list}");
     line.ok(&["app", "install", &package]);
-    let nobody = line.fails(1, &["get", "ledger", "accounts", "ada"]);
-    assert!(nobody.contains("row_not_found"), "{nobody}");
+    let missing = line.fails(1, &["get", "ledger", "accounts", "ada"]);
+    assert!(missing.contains("row_not_found"), "{missing}");
     cluster.stop().await;
 }
 
@@ -214,8 +214,8 @@ async fn sigterm_drains_and_exits_with_zero() {
     let line = CommandLine::of(&cluster);
     with_two_accounts(&line);
     let pid = cluster.nodes()[0].pid().unwrap();
-    let asked = run(Command::new("sh").args(["-c", &format!("kill -TERM {pid}")]));
-    assert_eq!(asked.code, 0, "{asked:?}");
+    let request = run(Command::new("sh").args(["-c", &format!("kill -TERM {pid}")]));
+    assert_eq!(request.code, 0, "{request:?}");
     assert!(cluster.stop_node(0).await.unwrap().success());
     cluster.restart(0).await.unwrap();
     assert_eq!(account(&line, "ada")["balance"], 1050);
@@ -228,7 +228,7 @@ async fn restart_waits_for_port_in_use() {
     let node = &cluster.nodes()[0];
     let (http, log) = (node.http().to_owned(), node.log_path());
     cluster.kill(0).unwrap();
-    let somebody = environment.network.bind(&http).await.unwrap();
+    let occupier = environment.network.bind(&http).await.unwrap();
     let until_missed = async {
         while !std::fs::read_to_string(&log)
             .unwrap()
@@ -236,7 +236,7 @@ async fn restart_waits_for_port_in_use() {
         {
             environment.sleep(Duration::from_millis(10)).await;
         }
-        drop(somebody);
+        drop(occupier);
     };
     let both = futures::future::join(cluster.restart(0), until_missed);
     let (started, ()) = environment::timeout(&environment, Duration::from_secs(60), both)
@@ -262,8 +262,8 @@ fn only_readers_see_samples(line: &CommandLine, data: &std::path::Path, change: 
     for (grant, sees) in [("read ledger other", false), ("read ledger", true)] {
         admin(&["role", "set", "some", "--grant", grant]);
         admin(&["role", "give", "some", "anonymous"]);
-        for asked in [&["change", "show", change, "--json"][..], &["change", "list", "--json"]] {
-            let shown = line.ok(asked);
+        for request in [&["change", "show", change, "--json"][..], &["change", "list", "--json"]] {
+            let shown = line.ok(request);
             assert_eq!(shown.contains("events:ledger.transfers/fee"), sees, "{shown}");
         }
     }
@@ -274,20 +274,20 @@ fn only_readers_see_samples(line: &CommandLine, data: &std::path::Path, change: 
 async fn version_is_rehearsed_before_switch() {
     let (cluster, _environment) = cluster(1).await;
     let line = CommandLine::of(&cluster);
-    with_two_accounts_of(&line, ENOUGH);
+    with_two_accounts_of(&line, LARGE_BALANCES);
     let next = app("ledger-2").display().to_string();
-    let asked = ["app", "upgrade", "ledger", &next, "--rehearse", "3"];
-    let foretold = line.ok(&[&asked[..], &["--dry-run"]].concat());
+    let request = ["app", "upgrade", "ledger", &next, "--rehearse", "3"];
+    let dry_run = line.ok(&[&request[..], &["--dry-run"]].concat());
     let tried = "version 2 is tried on each command that version 1 answers, on the leader, as there is no other node";
-    assert!(foretold.contains(tried), "{foretold}");
-    let unfit = line.run(&[&asked[..], &["--expect-difference", "replies"]].concat());
+    assert!(dry_run.contains(tried), "{dry_run}");
+    let unfit = line.run(&[&request[..], &["--expect-difference", "replies"]].concat());
     assert!(
         unfit.code == 2 && unfit.err.contains("names no difference"),
         "{unfit:?}"
     );
 
     // The new version charges a fee, which was not declared as an expected difference.
-    let stuck = while_transferring(&line, || line.fails(1, &asked));
+    let stuck = while_transferring(&line, || line.fails(1, &request));
     assert!(
         stuck.contains("commands came out otherwise in its rehearsal")
             && stuck.contains("reply:transfer/fee: none → 1"),
@@ -304,7 +304,7 @@ async fn version_is_rehearsed_before_switch() {
     only_readers_see_samples(&line, &cluster.nodes()[0].data(), &id);
     line.ok(&["change", "abort", &id]);
 
-    let only = [&asked[..], &["--only-rehearse"]].concat();
+    let only = [&request[..], &["--only-rehearse"]].concat();
     let tried = while_transferring(&line, || line.fails(5, &only));
     assert!(
         tried.contains("commands came out otherwise; nothing was switched"),
@@ -334,9 +334,9 @@ async fn version_is_rehearsed_before_switch() {
         "--expect-difference",
         "rows:accounts",
     ];
-    let foretold = line.ok(&[&expecting[..], &["--dry-run"]].concat());
+    let dry_run = line.ok(&[&expecting[..], &["--dry-run"]].concat());
     let compiled = "the condition of the expected difference events:ledger.transfers/fee compiles";
-    assert!(foretold.contains(compiled), "{foretold}");
+    assert!(dry_run.contains(compiled), "{dry_run}");
     let done = while_transferring(&line, || line.ok(&expecting));
     assert!(
         done.contains("rehearsed: of ") && done.contains("ledger version 2 answers"),
@@ -356,19 +356,19 @@ async fn version_is_rehearsed_before_switch() {
 async fn failing_version_is_blocked_or_reverted_with_reason() {
     let (cluster, _environment) = cluster(1).await;
     let line = CommandLine::of(&cluster);
-    with_two_accounts_of(&line, ENOUGH);
+    with_two_accounts_of(&line, LARGE_BALANCES);
     let broken = app("ledger-3").display().to_string();
-    let mut asked = vec!["app", "upgrade", "ledger", &broken, "--rehearse", "30"];
-    asked.extend(["--differences-max", "1000000"]);
+    let mut request = vec!["app", "upgrade", "ledger", &broken, "--rehearse", "30"];
+    request.extend(["--differences-max", "1000000"]);
     for expected in [
         "reply:transfer",
         "events:ledger.transfers",
         "rows:accounts",
         "way-back:accounts",
     ] {
-        asked.extend(["--expect-difference", expected]);
+        request.extend(["--expect-difference", expected]);
     }
-    let stuck = while_transferring(&line, || line.fails(1, &asked));
+    let stuck = while_transferring(&line, || line.fails(1, &request));
     assert!(
         stuck.contains("only the new version failed, the first so: failure:migration_failed: ")
             && stuck.contains("could not be brought from shape 1 to shape 2: version 3 trapped on it"),
@@ -386,8 +386,8 @@ async fn failing_version_is_blocked_or_reverted_with_reason() {
     let cause = &change["reverted"]["cause"];
     assert_eq!(cause["command"], "transfer", "{change}");
     let shown = line.ok(&["change", "show", &change["id"].to_string()]);
-    for told in ["code", "detail"] {
-        assert!(shown.contains(cause[told].as_str().unwrap()), "{shown}");
+    for field in ["code", "detail"] {
+        assert!(shown.contains(cause[field].as_str().unwrap()), "{shown}");
     }
     cluster.stop().await;
 }
@@ -403,7 +403,7 @@ fn with_differences(declared: &str) -> tempfile::TempDir {
 }
 
 /// Balances that [`while_transferring`] cannot exhaust, however long a node takes to compile a module.
-const ENOUGH: [i64; 2] = [1_000_000_000, 200];
+const LARGE_BALANCES: [i64; 2] = [1_000_000_000, 200];
 
 /// Sends transfers until `act` returns.
 fn while_transferring(line: &CommandLine, act: impl FnOnce() -> String + Send) -> String {

@@ -9,12 +9,12 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::bad_input::peer_hello;
 use crate::binary::{CommandLine, program, start_cluster};
-use crate::signed::{Certificates, Signed};
+use crate::signed::{AuthenticatedCli, Certificates};
 
-async fn is_welcomed(environment: Environment, cluster: &LocalCluster) -> bool {
+async fn is_accepted(environment: Environment, cluster: &LocalCluster) -> bool {
     let mut stream = environment.network.connect(cluster.nodes()[0].peer()).await.unwrap();
-    let (hello, mut answer) = (peer_hello((1, 1), ClusterId(0)), [0; 9]);
-    stream.write_all(&hello).await.is_ok() && stream.read_exact(&mut answer).await.is_ok() && answer[8] == 2
+    let (hello, mut response) = (peer_hello((1, 1), ClusterId(0)), [0; 9]);
+    stream.write_all(&hello).await.is_ok() && stream.read_exact(&mut response).await.is_ok() && response[8] == 2
 }
 
 /// Starts a node with the certificate `own`, which must fail. Returns its standard error.
@@ -29,9 +29,10 @@ fn cannot_serve(certificates: &Certificates, own: &str, more: &[&str]) -> String
         "--data",
         &data,
     ];
-    let given = CommandLine::at(String::new()).run(&[&serve[..], &["--ca", &ca, "--certificate", &own], more].concat());
-    assert_ne!(given.code, 0, "{given:?}");
-    given.err
+    let result =
+        CommandLine::at(String::new()).run(&[&serve[..], &["--ca", &ca, "--certificate", &own], more].concat());
+    assert_ne!(result.code, 0, "{result:?}");
+    result.err
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -40,17 +41,17 @@ async fn peer_port_accepts_only_matching_node_certificates() {
     let cluster = certificates.cluster(1, &[]).await;
     for (name, is_node) in [("node", true), ("front", false), ("ada", false)] {
         assert_eq!(
-            is_welcomed(certificates.environment(Some(name)), &cluster).await,
+            is_accepted(certificates.environment(Some(name)), &cluster).await,
             is_node,
             "{name}"
         );
     }
-    let said = cannot_serve(
+    let error = cannot_serve(
         &certificates,
         "node.crt",
         &["--name", "d", "--join", cluster.nodes()[0].peer()],
     );
-    assert!(said.contains("does not take the caller's certificate"), "{said}");
+    assert!(error.contains("does not take the caller's certificate"), "{error}");
     let log = std::fs::read_to_string(cluster.nodes()[0].log_path()).unwrap();
     assert!(
         log.contains("is not marked as a node's") && log.contains("give each node one of its own"),
@@ -76,8 +77,8 @@ async fn peer_names_restrict_node_certificates() {
         );
         certificates.file(&format!("{file}.key"), &key.serialize_pem());
     }
-    let said = cannot_serve(&certificates, "node.crt", &[]);
-    assert!(said.contains("--peer-names"), "{said}");
+    let error = cannot_serve(&certificates, "node.crt", &[]);
+    assert!(error.contains("--peer-names"), "{error}");
     let flags = certificates.flags();
     let flags: Vec<&str> = flags
         .iter()
@@ -85,11 +86,11 @@ async fn peer_names_restrict_node_certificates() {
         .chain(["--peer-names", "other, *.sea.example"])
         .collect();
     let cluster = start_cluster(program(), 2, &flags, &certificates.environment(None)).await;
-    assert!(is_welcomed(certificates.environment(Some("node")), &cluster).await);
-    assert!(!is_welcomed(certificates.environment(Some("wiki")), &cluster).await);
+    assert!(is_accepted(certificates.environment(Some("node")), &cluster).await);
+    assert!(!is_accepted(certificates.environment(Some("wiki")), &cluster).await);
 
     // A plaintext health check would fail once TLS is required, so the dry run must report it.
-    let line = Signed::new(&cluster, &[("--ca", &certificates.path("ca.crt"))]);
+    let line = AuthenticatedCli::new(&cluster, &[("--ca", &certificates.path("ca.crt"))]);
     line.ok(&["tls", "require", "--dry-run"]);
     let plain = Http::new(environment::real::environment(), Options::new(cluster.addresses())).unwrap();
     plain.send(&HttpRequest::get("/healthz")).await.unwrap();

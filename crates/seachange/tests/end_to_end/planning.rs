@@ -9,12 +9,12 @@ async fn unlinked_native_application_is_rejected() {
     let ledger = app("ledger-1").display().to_string();
     let install = ["app", "install", &ledger, "--native"];
     let node = cluster.nodes()[0].name();
-    let says = format!("version 1 of ledger is not linked into the binary of {node}");
-    let foretold = line.run(&[&install[..], &["--dry-run"]].concat());
-    assert_eq!(foretold.code, 6, "{foretold:?}");
-    assert!(foretold.out.contains(&says), "{foretold:?}");
+    let expected = format!("version 1 of ledger is not linked into the binary of {node}");
+    let dry_run = line.run(&[&install[..], &["--dry-run"]].concat());
+    assert_eq!(dry_run.code, 6, "{dry_run:?}");
+    assert!(dry_run.out.contains(&expected), "{dry_run:?}");
     let refused = line.fails(6, &install);
-    assert!(refused.contains(&says), "{refused}");
+    assert!(refused.contains(&expected), "{refused}");
     let changes = line.ok(&["change", "list"]);
     assert!(changes.contains("There are no changes yet"), "{changes}");
     cluster.stop().await;
@@ -59,16 +59,16 @@ async fn dry_run_without_quorum_exits_with_3() {
     cluster.kill(1).unwrap();
     let ledger = app("ledger-1").display().to_string();
     let install = ["app", "install", &ledger, "--timeout", "1"];
-    let foretell = [&install[..], &["--dry-run"]].concat();
-    let mut given = line.run(&foretell);
-    while given.code == 5 {
+    let dry_run_arguments = [&install[..], &["--dry-run"]].concat();
+    let mut result = line.run(&dry_run_arguments);
+    while result.code == 5 {
         // The leader heard from the follower a moment ago, so it may still respond.
-        given = line.run(&foretell);
+        result = line.run(&dry_run_arguments);
     }
-    assert_eq!(given.code, 3, "{given:?}");
+    assert_eq!(result.code, 3, "{result:?}");
     assert!(
-        given.err.contains("it cannot be told what it would come to"),
-        "{given:?}"
+        result.err.contains("it cannot be told what it would come to"),
+        "{result:?}"
     );
     let refused = line.fails(3, &install);
     assert!(refused.contains("nothing was planned"), "{refused}");

@@ -8,7 +8,7 @@ use std::time::Duration;
 use seachange::local_cluster::LocalCluster;
 use serde_json::{Value, json};
 
-use crate::binary::{self, CommandLine, Given, app, cluster, program};
+use crate::binary::{self, CommandLine, CommandOutput, app, cluster, program};
 
 fn objects(text: &str) -> Vec<Value> {
     text.lines()
@@ -52,7 +52,7 @@ struct Replays<'a> {
 }
 
 impl Replays<'_> {
-    fn run(&self, arguments: &[&str]) -> Given {
+    fn run(&self, arguments: &[&str]) -> CommandOutput {
         let given: Vec<&str> = [&["replay", "--data", &self.data], arguments].concat();
         self.line.run(&given)
     }
@@ -71,7 +71,7 @@ impl Replays<'_> {
 }
 
 /// Opens two accounts, and sends one transfer under version 1, one under version 2, and one after the revert.
-fn live(line: &CommandLine) {
+fn run_workload(line: &CommandLine) {
     line.install("ledger-1");
     for (id, owner, balance) in [("ada", "Ada Lovelace", 1050), ("alan", "Alan Turing", 200)] {
         let open = json!({"id": id, "owner": owner, "balance": balance}).to_string();
@@ -87,7 +87,7 @@ fn live(line: &CommandLine) {
 }
 
 async fn stopped() -> (LocalCluster, CommandLine, tempfile::TempDir) {
-    stopped_after(live).await
+    stopped_after(run_workload).await
 }
 
 async fn stopped_after(live: impl FnOnce(&CommandLine)) -> (LocalCluster, CommandLine, tempfile::TempDir) {
@@ -101,19 +101,19 @@ async fn stopped_after(live: impl FnOnce(&CommandLine)) -> (LocalCluster, Comman
         "{running:?}"
     );
     assert!(cluster.stop_node(0).await.unwrap().success());
-    let place = tempfile::tempdir().unwrap();
-    copy(&data, place.path());
-    (cluster, line, place)
+    let directory = tempfile::tempdir().unwrap();
+    copy(&data, directory.path());
+    (cluster, line, directory)
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn replay_verifies_digests_and_shows_past_state() {
-    let (cluster, line, place) = stopped().await;
+    let (cluster, line, directory) = stopped().await;
     let replays = Replays {
         line: &line,
-        data: place.path().display().to_string(),
+        data: directory.path().display().to_string(),
     };
-    let before = files(place.path());
+    let before = files(directory.path());
     let all = replays.json(&[]);
     let digests = of(&all, "digest");
     let checkpoint = |digest: &&Value| digest["witness"] == "checkpoint";
@@ -163,10 +163,10 @@ async fn replay_verifies_digests_and_shows_past_state() {
     assert!(one.err.contains("more rows"), "{one:?}");
 
     // Entries outside the log, and invalid combinations of flags.
-    let behind = (end["index"].as_u64().unwrap() + 1000).to_string();
+    let past_end = (end["index"].as_u64().unwrap() + 1000).to_string();
     assert!(
         replays
-            .fails(1, &["--to-index", &behind])
+            .fails(1, &["--to-index", &past_end])
             .contains("not known to be committed")
     );
     assert!(
@@ -185,16 +185,19 @@ async fn replay_verifies_digests_and_shows_past_state() {
         "{nothing:?}"
     );
     assert_eq!(files(elsewhere.path()).len(), 0);
-    assert!(files(place.path()) == before, "replay must not modify the directory");
+    assert!(
+        files(directory.path()) == before,
+        "replay must not modify the directory"
+    );
     cluster.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn candidate_version_is_compared_on_past_commands() {
-    let (cluster, line, place) = stopped().await;
+    let (cluster, line, directory) = stopped().await;
     let replays = Replays {
         line: &line,
-        data: place.path().display().to_string(),
+        data: directory.path().display().to_string(),
     };
     let all = replays.json(&[]);
     let opened = of(&all, "first_command")[0]["index"].to_string();
@@ -256,7 +259,7 @@ async fn candidate_version_is_compared_on_past_commands() {
 /// occurs under ledger 3.
 #[tokio::test(flavor = "multi_thread")]
 async fn unreadable_row_counts_as_difference() {
-    let (cluster, line, place) = stopped_after(|line| {
+    let (cluster, line, directory) = stopped_after(|line| {
         line.install("ledger-1");
         for (id, owner, balance) in [("ada", "Ada Lovelace", 1050), ("alan", "Alan Turing", 200)] {
             let open = json!({"id": id, "owner": owner, "balance": balance}).to_string();
@@ -270,7 +273,7 @@ async fn unreadable_row_counts_as_difference() {
     .await;
     let replays = Replays {
         line: &line,
-        data: place.path().display().to_string(),
+        data: directory.path().display().to_string(),
     };
     let opened = of(&replays.json(&[]), "first_command")[0]["index"].to_string();
     let package = app("ledger-3").display().to_string();
@@ -295,10 +298,10 @@ async fn unreadable_row_counts_as_difference() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn recording_is_tested_without_cluster() {
-    let (cluster, line, place) = stopped().await;
+    let (cluster, line, directory) = stopped().await;
     let replays = Replays {
         line: &line,
-        data: place.path().display().to_string(),
+        data: directory.path().display().to_string(),
     };
     let all = replays.json(&[]);
     let firsts = of(&all, "first_command");
@@ -333,18 +336,18 @@ async fn recording_is_tested_without_cluster() {
     std::fs::create_dir(&meant).unwrap();
     std::fs::copy(app("ledger-2").join("ledger.wasm"), meant.join("ledger.wasm")).unwrap();
     let manifest = std::fs::read_to_string(app("ledger-2").join("manifest.toml")).unwrap();
-    let says = |differences: &str| {
+    let test_with = |differences: &str| {
         let text = format!(
             "{manifest}event_version = 2\n[[streams.downcasts]]\nfrom = 2\nto = 1\nprogram = 'del(.fee)'\n{differences}"
         );
         std::fs::write(meant.join("manifest.toml"), text).unwrap();
         line.run(&["app", "test", &meant.display().to_string(), &file, "--json"])
     };
-    let events_alone = says("");
+    let events_alone = test_with("");
     assert_eq!(events_alone.code, 1, "{events_alone:?}");
     let differences = objects(&events_alone.out);
     assert!(of(&differences, "events_differ").is_empty() && !of(&differences, "answer_differs").is_empty());
-    let all = says(
+    let all = test_with(
         "[[expected_differences]]\nat = \"reply:transfer\"\nwhen = '.new.fee == 1'\n\
          [[expected_differences]]\nat = \"reply:open\"\n\
          [[expected_differences]]\nat = \"rows:accounts\"\n",
@@ -365,7 +368,7 @@ async fn recording_is_tested_without_cluster() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn removal_is_reported_and_shown_in_replay() {
-    let (cluster, line, place) = stopped_after(|line| {
+    let (cluster, line, directory) = stopped_after(|line| {
         line.install("ledger-1");
         let rows = tempfile::NamedTempFile::new().unwrap();
         // There are more rows than a purge deletes in one entry.
@@ -374,18 +377,20 @@ async fn removal_is_reported_and_shown_in_replay() {
         line.ok(&["send", "ledger", "open", "--file", &rows.path().display().to_string()]);
         line.fails(1, &["send", "nothing", "open", "{}"]);
         line.ok(&["app", "remove", "ledger", "--reason", "moved"]);
-        for asked in [
+        for request in [
             &["get", "ledger", "accounts", "a1"][..],
             &["scan", "ledger", "accounts"],
             &["query", "ledger", "total"],
             &["send", "ledger", "open", "{}"],
         ] {
-            let told = line.fails(1, asked);
+            let error = line.fails(1, request);
             assert!(
-                told.contains("was removed by entry") && told.contains("(moved)") && told.contains("install it again"),
-                "{asked:?}: {told}"
+                error.contains("was removed by entry")
+                    && error.contains("(moved)")
+                    && error.contains("install it again"),
+                "{request:?}: {error}"
             );
-            assert!(told.contains("(unknown_application)"), "{asked:?}: {told}");
+            assert!(error.contains("(unknown_application)"), "{request:?}: {error}");
         }
         assert!(
             line.ok(&["app", "purge", "ledger", "--for-good"])
@@ -399,7 +404,7 @@ async fn removal_is_reported_and_shown_in_replay() {
     .await;
     let replays = Replays {
         line: &line,
-        data: place.path().display().to_string(),
+        data: directory.path().display().to_string(),
     };
     let all = replays.json(&[]);
     let rules = of(&all, "rule");
@@ -436,7 +441,7 @@ async fn removal_is_reported_and_shown_in_replay() {
 }
 
 /// Returns the number of entries in a directory.
-fn scraps(directory: &Path) -> usize {
+fn entry_count(directory: &Path) -> usize {
     std::fs::read_dir(directory).unwrap().count()
 }
 
@@ -444,13 +449,13 @@ fn scraps(directory: &Path) -> usize {
 async fn running_follower_is_copied_and_replayed() {
     let (cluster, _environment) = cluster(3).await;
     let line = CommandLine::of(&cluster);
-    live(&line);
+    run_workload(&line);
     let leader = cluster.leader().await.unwrap();
     let index = cluster.statuses().await[leader].as_ref().unwrap().applied;
     cluster.wait_until_equal(index, Duration::from_secs(60)).await.unwrap();
     let address = cluster.nodes()[(leader + 1) % 3].http().to_owned();
-    let place = tempfile::tempdir().unwrap();
-    let (scratch, kept) = (place.path().join("scratch"), place.path().join("kept"));
+    let directory = tempfile::tempdir().unwrap();
+    let (scratch, kept) = (directory.path().join("scratch"), directory.path().join("kept"));
     std::fs::create_dir(&scratch).unwrap();
     let replay = |arguments: &[&str]| {
         let mut command = Command::new(program());
@@ -468,20 +473,20 @@ async fn running_follower_is_copied_and_replayed() {
         .filter(|(before, after)| before != after)
         .collect();
     assert_eq!(switches, [(None, Some(1)), (Some(1), Some(2)), (Some(2), Some(1))]);
-    let asked: Vec<_> = of(&all, "digest")
+    let request: Vec<_> = of(&all, "digest")
         .into_iter()
         .filter(|it| it["witness"] == "asked")
         .collect();
-    assert_eq!(asked.len(), 1, "{all:#?}");
-    assert_eq!(asked[0]["equal"], true);
-    let digest = &asked[0]["production"];
+    assert_eq!(request.len(), 1, "{all:#?}");
+    assert_eq!(request[0]["equal"], true);
+    let digest = &request[0]["production"];
     let (copied, end) = (of(&all, "copied")[0], of(&all, "end")[0]);
     assert_eq!((&copied["from"], &copied["start"]), (&json!(address), &json!(0)));
     assert_eq!(
         (&end["digest"], &end["digests_unequal"], &end["commands"]),
         (digest, &json!(0), &json!(5))
     );
-    assert_eq!(scraps(&scratch), 0, "the copy was removed");
+    assert_eq!(entry_count(&scratch), 0, "the copy was removed");
 
     // A retained copy can be replayed without the node, but cannot be used to serve.
     let keep = kept.display().to_string();
@@ -507,14 +512,14 @@ async fn running_follower_is_copied_and_replayed() {
     let mut damaged = whole.clone();
     damaged[5000] ^= 1;
     std::fs::write(&log, damaged).unwrap();
-    let told = replay(&["--data", &keep]);
+    let error = replay(&["--data", &keep]);
     assert!(
-        told.code == 1 && told.err.contains(&log.display().to_string()),
-        "{told:?}"
+        error.code == 1 && error.err.contains(&log.display().to_string()),
+        "{error:?}"
     );
     assert!(
-        told.err.contains("is damaged at byte ") && told.err.contains("copy anew with seachange replay --from"),
-        "{told:?}"
+        error.err.contains("is damaged at byte ") && error.err.contains("copy anew with seachange replay --from"),
+        "{error:?}"
     );
     std::fs::write(&log, whole).unwrap();
     let served = Command::new(program())
@@ -529,13 +534,16 @@ async fn running_follower_is_copied_and_replayed() {
         ])
         .output()
         .unwrap();
-    let told = String::from_utf8_lossy(&served.stderr).into_owned();
-    assert!(!served.status.success() && told.contains("nobody may serve"), "{told}");
+    let error = String::from_utf8_lossy(&served.stderr).into_owned();
+    assert!(
+        !served.status.success() && error.contains("nobody may serve"),
+        "{error}"
+    );
 
     // The node is no longer running.
     let gone = replay(&["--from", &url, "--json"]);
     assert!(gone.code == 3 && gone.err.contains("Name the HTTP address"), "{gone:?}");
-    assert_eq!(scraps(&scratch), 0, "a failed copy must be removed");
+    assert_eq!(entry_count(&scratch), 0, "a failed copy must be removed");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -546,20 +554,20 @@ async fn failed_copy_is_reported_and_cleaned_up() {
     let address = cluster.addresses()[0].clone();
     let admin = client::Admin::new(environment.clone(), client::Options::new([address.clone()])).unwrap();
     let other = admin.begin_copy().await.unwrap();
-    let place = tempfile::tempdir().unwrap();
-    let keep = place.path().join("kept").display().to_string();
+    let directory = tempfile::tempdir().unwrap();
+    let keep = directory.path().join("kept").display().to_string();
     let refused = line.run(&["replay", "--from", &address, "--keep", &keep, "--json"]);
     assert!(
         refused.code == 1 && refused.err.contains("copy_under_way"),
         "{refused:?}"
     );
     assert!(refused.err.contains("Copy off another member"), "{refused:?}");
-    assert_eq!(scraps(place.path().join("kept").as_path()), 0);
+    assert_eq!(entry_count(directory.path().join("kept").as_path()), 0);
     admin.end_copy(&other.copy).await.unwrap();
     line.ok(&["replay", "--from", &address, "--keep", &keep]);
 
-    let behind = line.fails(1, &["replay", "--from", &address, "--to-index", "100000"]);
-    assert!(behind.contains("not known to be committed"), "{behind}");
+    let past_end = line.fails(1, &["replay", "--from", &address, "--to-index", "100000"]);
+    assert!(past_end.contains("not known to be committed"), "{past_end}");
     for (wrong, code) in [("http://127.0.0.1:1", 3), ("https://127.0.0.1:1", 2), ("127.0.0.1", 2)] {
         assert_eq!(line.run(&["replay", "--from", wrong]).code, code, "{wrong}");
     }

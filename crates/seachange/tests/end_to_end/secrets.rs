@@ -4,7 +4,7 @@ use client::{Http, HttpRequest, Options};
 use serde_json::json;
 
 use crate::binary::CommandLine;
-use crate::signed::{Certificates, Signed};
+use crate::signed::{AuthenticatedCli, Certificates};
 
 /// A marker string that is placed in a payload.
 const PLANTED: &str = "planted-7f3a9c";
@@ -19,18 +19,18 @@ async fn secrets_appear_in_no_output() {
     let certificates = Certificates::new();
     // Enable the most verbose logging of Seachange's own code, and trace every command.
     let log = "debug,node=trace,edge=trace,machine=trace,credentials=trace,store=trace,host=trace,rustls=trace";
-    let says_all = ["--log", log, "--slow-command-ms", "1", "--trace-one-in", "1"];
-    let cluster = certificates.cluster(1, &says_all).await;
+    let verbose_flags = ["--log", log, "--slow-command-ms", "1", "--trace-one-in", "1"];
+    let cluster = certificates.cluster(1, &verbose_flags).await;
     let admin = certificates.administrator(&cluster, 0, "admin");
     admin.ok(&["app", "install", &crate::binary::app("ledger-1").display().to_string()]);
     let token = admin.ok(&["token", "create", "bob", "--role", "client"]);
     admin.ok(&["access", "require"]);
     let (ca, file) = (certificates.path("ca.crt"), certificates.file("bob", &token));
-    let bob = Signed::new(&cluster, &[("--ca", &ca), ("--token-file", &file)]);
+    let bob = AuthenticatedCli::new(&cluster, &[("--ca", &ca), ("--token-file", &file)]);
     let payload = json!({"id": "a", "owner": PLANTED, "balance": 1}).to_string();
     bob.ok(&["send", "ledger", "open", &payload]);
 
-    let mut said = Vec::new();
+    let mut outputs = Vec::new();
     let environment = certificates.environment(None);
     let http = Http::new(environment, Options::new(cluster.addresses())).unwrap();
     let with = |request: HttpRequest, token: &str| {
@@ -54,7 +54,7 @@ async fn secrets_appear_in_no_output() {
         with(HttpRequest::put("/v1/settings/scan-seconds", payload.clone()), &token),
         with(HttpRequest::post("/v1/tokens", payload), &token),
     ] {
-        said.push(refused(&http, request).await);
+        outputs.push(refused(&http, request).await);
     }
     for path in [
         "/metrics",
@@ -66,18 +66,18 @@ async fn secrets_appear_in_no_output() {
     ] {
         let request =
             HttpRequest::get(path).header("authorization", format!("Bearer {}", read(&certificates, "admin")));
-        said.push(String::from_utf8_lossy(&http.send(&request).await.unwrap().body).into_owned());
+        outputs.push(String::from_utf8_lossy(&http.send(&request).await.unwrap().body).into_owned());
     }
-    said.push(admin.ok(&["audit", "--json"]));
+    outputs.push(admin.ok(&["audit", "--json"]));
     let wrong = CommandLine::of(&cluster).run(&["status", "--ca", &certificates.text("node.key")]);
-    said.extend([wrong.out, wrong.err]);
+    outputs.extend([wrong.out, wrong.err]);
     let node = &cluster.nodes()[0];
-    said.push(std::fs::read_to_string(node.log_path()).unwrap());
+    outputs.push(std::fs::read_to_string(node.log_path()).unwrap());
 
     let owner = std::fs::read_to_string(node.data().join("owner.secret")).unwrap();
     let key = read(&certificates, "node.key");
     let secrets = [PLANTED, cut, owner.trim(), key.lines().nth(1).unwrap()];
-    for text in said {
+    for text in outputs {
         for secret in secrets {
             let at = text.find(secret);
             let around = at.map(|at| &text[text.floor_char_boundary(at.saturating_sub(300))..at]);

@@ -2,12 +2,12 @@
 
 use client::{Client, Http, HttpRequest, Options};
 use machine::codec::Codec;
-use machine::{Asker, Caller};
+use machine::{Caller, Requester};
 
 use crate::binary::{CommandLine, cluster, program, run};
 use crate::load::Load;
-use crate::served::Served;
-use crate::signed::{Certificates, Signed};
+use crate::served::NodeProcess;
+use crate::signed::{AuthenticatedCli, Certificates};
 
 const ADA: &str = r#"{"id":"ada","owner":"Ada","balance":100}"#;
 
@@ -16,12 +16,12 @@ async fn grants_are_enforced_and_audited() {
     let certificates = Certificates::new();
     let mut cluster = certificates.cluster(3, &[]).await;
     let ca = certificates.path("ca.crt");
-    let nobody = Signed::new(&cluster, &[("--ca", &ca)]);
+    let anonymous = AuthenticatedCli::new(&cluster, &[("--ca", &ca)]);
     // Any user who can read a member's data directory can create the first administrator.
     let admin = certificates.administrator(&cluster, 0, "admin");
     let data = cluster.nodes()[0].data().display().to_string();
     let at = cluster.nodes()[0].http().to_owned();
-    nobody.fails(
+    anonymous.fails(
         &["access", "begin", "--data", data.as_str(), "--at", at.as_str()],
         "there is an administrator already",
     );
@@ -36,13 +36,13 @@ async fn grants_are_enforced_and_audited() {
         "read ledger",
     ]);
     admin.ok(&["role", "give", "clerk", "group:ops"]);
-    nobody.ok(&["status"]);
+    anonymous.ok(&["status"]);
     assert!(admin.ok(&["access", "require", "--dry-run"]).contains("anonymous"));
     admin.ok(&["access", "require"]);
 
-    nobody.fails(&["status"], "unauthenticated");
-    nobody.fails(&["send", "ledger", "open", ADA], "unauthenticated");
-    let ada = Signed::new(
+    anonymous.fails(&["status"], "unauthenticated");
+    anonymous.fails(&["send", "ledger", "open", ADA], "unauthenticated");
+    let ada = AuthenticatedCli::new(
         &cluster,
         &[("--ca", &ca), ("--certificate", &certificates.path("ada.crt"))],
     );
@@ -57,7 +57,7 @@ async fn grants_are_enforced_and_audited() {
     );
 
     let token = admin.ok(&["token", "create", "bob", "--role", "client", "--expires", "1d"]);
-    let bob = Signed::new(
+    let bob = AuthenticatedCli::new(
         &cluster,
         &[("--ca", &ca), ("--token-file", &certificates.file("bob", &token))],
     );
@@ -77,14 +77,14 @@ async fn grants_are_enforced_and_audited() {
     let ended = followed.ended();
     assert!(ended.code != 0 && ended.err.contains("unauthenticated"), "{ended:?}");
     let audit = admin.ok(&["audit"]);
-    for told in [
+    for expected in [
         "owner from 127.0.0.1",
         "give clerk to group:ops",
         "for bob, give client",
         "ada from",
         "scan-seconds 60  refused",
     ] {
-        assert!(audit.contains(told), "{told}: {audit}");
+        assert!(audit.contains(expected), "{expected}: {audit}");
     }
     ada.fails(&["audit"], "permission_denied");
     // The token must not appear in any node's log.
@@ -111,15 +111,20 @@ async fn missing_grants_are_listed_and_rejected_before_log() {
         .await
         .unwrap();
     let (ca, own) = (certificates.path("ca.crt"), certificates.path("ada.crt"));
-    Signed::new(&cluster, &[("--ca", &ca), ("--certificate", &own)]).ok(&["settings", "set", "scan-seconds", "60"]);
+    AuthenticatedCli::new(&cluster, &[("--ca", &ca), ("--certificate", &own)]).ok(&[
+        "settings",
+        "set",
+        "scan-seconds",
+        "60",
+    ]);
     let foreseen = admin.ok(&["access", "require", "--dry-run"]);
     for missing in ["send ledger transfer", "send ledger close", "operate"] {
         assert!(foreseen.contains(missing), "{missing}: {foreseen}");
     }
     admin.ok(&["access", "require"]);
-    let answers = futures::future::join_all(["transfer", "open", "transfer", "transfer", "open"].map(send)).await;
+    let results = futures::future::join_all(["transfer", "open", "transfer", "transfer", "open"].map(send)).await;
     // A command that reached the log has a reply, whatever its outcome.
-    let reached = answers.into_iter().map(|answer| match answer {
+    let reached = results.into_iter().map(|answer| match answer {
         Err(client::Error::Problem(problem)) if problem.code == client::wire::Code::PermissionDenied => false,
         other => other.unwrap().index > 0,
     });
@@ -132,7 +137,7 @@ async fn tls_is_required_and_ca_rotated_under_load() {
     let certificates = Certificates::new();
     let cluster = certificates.cluster(3, &[]).await;
     let ca = certificates.path("ca.crt");
-    let line = Signed::new(&cluster, &[("--ca", &ca)]);
+    let line = AuthenticatedCli::new(&cluster, &[("--ca", &ca)]);
     assert!(
         line.ok(&["tls", "require", "--dry-run"])
             .contains("could do with TLS alone")
@@ -146,7 +151,7 @@ async fn tls_is_required_and_ca_rotated_under_load() {
     assert!(refused.code != 0 && refused.err.contains("TLS"), "{refused:?}");
 
     let other = Certificates::new();
-    let eve = Signed::new(&cluster, &[("--ca", &ca), ("--certificate", &other.path("ada.crt"))]);
+    let eve = AuthenticatedCli::new(&cluster, &[("--ca", &ca), ("--certificate", &other.path("ada.crt"))]);
     eve.fails(&["status", "--timeout", "6"], "it does not trust the authority");
     let https = format!("https://{}", cluster.addresses()[0]);
     assert!(plain.fails(2, &["status", "--at", &https]).contains("--ca"));
@@ -159,21 +164,21 @@ async fn tls_is_required_and_ca_rotated_under_load() {
     let (old, both) = (certificates.text("ca.crt"), certificates.text("both.crt"));
     line.ok(&["app", "install", &crate::binary::app("ledger-1").display().to_string()]);
     let load = Load::start(&cluster, certificates.trusting("both.crt", None), "during");
-    load.goes_on().await;
-    let asked = line.line.follow(&["tls", "distrust", &old, "--ca", &both]);
+    load.wait_for_progress().await;
+    let distrust = line.line.follow(&["tls", "distrust", &old, "--ca", &both]);
     for file in ["node.crt", "node.key"] {
         std::fs::copy(other.path(file), certificates.path(file)).unwrap();
     }
-    let ended = asked.ended();
+    let ended = distrust.ended();
     assert_eq!(ended.code, 0, "{ended:?}");
-    let new = Signed::new(&cluster, &[("--ca", &other.path("ca.crt"))]);
-    load.goes_on().await;
+    let new = AuthenticatedCli::new(&cluster, &[("--ca", &other.path("ca.crt"))]);
+    load.wait_for_progress().await;
     let sent = load.end().await;
     assert_eq!(
         new.ok(&["scan", "ledger", "accounts", "--all"]).lines().count() as u64,
         sent
     );
-    let ada = Signed::new(
+    let ada = AuthenticatedCli::new(
         &cluster,
         &[
             ("--ca", &other.path("ca.crt")),
@@ -186,8 +191,8 @@ async fn tls_is_required_and_ca_rotated_under_load() {
     }
     ada.fails(&["status", "--timeout", "6"], "it does not trust the authority");
     let audit = new.ok(&["audit"]);
-    for told in ["refuse plaintext", " trust ", " distrust "] {
-        assert!(audit.contains(told), "{told}: {audit}");
+    for expected in ["refuse plaintext", " trust ", " distrust "] {
+        assert!(audit.contains(expected), "{expected}: {audit}");
     }
     cluster.stop().await;
 }
@@ -202,11 +207,11 @@ async fn certificates_are_rolled_out_without_failed_requests() {
         cluster.stop_node(number).await.unwrap();
         cluster.add_flags(number, certificates.flags());
         cluster.restart(number).await.unwrap();
-        plain.goes_on().await;
+        plain.wait_for_progress().await;
     }
     // TLS and plaintext clients are served at the same time.
     let secure = Load::start(&cluster, certificates.environment(Some("ada")), "secure");
-    let line = Signed::new(&cluster, &[("--ca", &certificates.path("ca.crt"))]);
+    let line = AuthenticatedCli::new(&cluster, &[("--ca", &certificates.path("ca.crt"))]);
     line.fails(&["tls", "require", "--dry-run"], "127.0.0.1 speaks plaintext");
     let sent = plain.end().await + secure.end().await;
     let rows = line.ok(&["scan", "ledger", "accounts", "--all"]);
@@ -236,7 +241,7 @@ async fn jwt_contexts_and_access_recovery_work() {
     let head = jsonwebtoken::Header::new(jsonwebtoken::Algorithm::ES256);
     let jwt = jsonwebtoken::encode(&head, &claims, &signs).unwrap();
     let (ca, token) = (certificates.path("ca.crt"), certificates.file("jwt", &jwt));
-    let eve = Signed::new(&cluster, &[("--ca", &ca), ("--token-file", &token)]);
+    let eve = AuthenticatedCli::new(&cluster, &[("--ca", &ca), ("--token-file", &token)]);
     assert!(
         eve.ok(&["access", "show"])
             .starts_with("You are eve@id.example, of audit.")
@@ -280,11 +285,11 @@ async fn jwt_contexts_and_access_recovery_work() {
     assert!(elsewhere.err.contains("unauthenticated"), "{elsewhere:?}");
     assert_eq!(line(&["status", "--context", "no-such"]).code, 2);
 
-    let nobody = Signed::new(&cluster, &[("--ca", ca.as_ref())]);
+    let anonymous = AuthenticatedCli::new(&cluster, &[("--ca", ca.as_ref())]);
     let recovers = |node: usize| {
         let node = &cluster.nodes()[node];
         let data = node.data().display().to_string();
-        nobody.ok(&["access", "recover", "--data", &data, "--at", node.http()])
+        anonymous.ok(&["access", "recover", "--data", &data, "--at", node.http()])
     };
     assert!(recovers(0).starts_with("1 of the 2 voters"));
     assert!(recovers(2).starts_with("a majority has said it"));
@@ -296,35 +301,35 @@ async fn jwt_contexts_and_access_recovery_work() {
 async fn credentials_work_across_takeover_and_gateway() {
     let certificates = Certificates::new();
     let (blue, green) = (certificates.cluster(1, &[]).await, certificates.cluster(1, &[]).await);
-    let (there, here) = (
+    let (source, target) = (
         certificates.administrator(&blue, 0, "blue"),
         certificates.administrator(&green, 0, "green"),
     );
-    for admin in [&there, &here] {
+    for admin in [&source, &target] {
         admin.ok(&["app", "install", &crate::binary::app("ledger-1").display().to_string()]);
         admin.ok(&["role", "give", "cluster", "group:nodes"]);
         admin.ok(&["access", "require"]);
     }
-    there.ok(&["role", "give", "client", "group:ops"]);
-    there.ok(&["role", "give", "gateway", "front"]);
-    there.ok(&["send", "ledger", "open", ADA]);
-    let token = certificates.file("bob", &there.ok(&["token", "create", "bob", "--role", "reader"]));
+    source.ok(&["role", "give", "client", "group:ops"]);
+    source.ok(&["role", "give", "gateway", "front"]);
+    source.ok(&["send", "ledger", "open", ADA]);
+    let token = certificates.file("bob", &source.ok(&["token", "create", "bob", "--role", "reader"]));
     let (ca, certificate) = (certificates.path("ca.crt"), certificates.path("ada.crt"));
-    let bob = |cluster| Signed::new(cluster, &[("--ca", &ca), ("--token-file", &token)]);
-    let ada = |cluster| Signed::new(cluster, &[("--ca", &ca), ("--certificate", &certificate)]);
+    let bob = |cluster| AuthenticatedCli::new(cluster, &[("--ca", &ca), ("--token-file", &token)]);
+    let ada = |cluster| AuthenticatedCli::new(cluster, &[("--ca", &ca), ("--certificate", &certificate)]);
     let read = ["get", "ledger", "accounts", "ada"];
     bob(&green).fails(&read, "unauthenticated");
 
     let from = blue.addresses().join(",");
-    here.ok(&["migrate", "start", "--from", &from, "--app", "ledger", "--follow"]);
-    here.ok(&["migrate", "switch", "--from", &from]);
+    target.ok(&["migrate", "start", "--from", &from, "--app", "ledger", "--follow"]);
+    target.ok(&["migrate", "switch", "--from", &from]);
     // A client of the old cluster is authenticated by the new one, and has the same permissions as before.
     for (cluster, id) in [(&blue, "old"), (&green, "new")] {
         assert!(bob(cluster).ok(&read).contains("Ada"));
         bob(cluster).fails(&["send", "ledger", "open", ADA], "permission_denied");
         ada(cluster).ok(&["send", "ledger", "open", &ADA.replace("ada", id)]);
         assert!(ada(cluster).ok(&read).contains("Ada"));
-        Signed::new(cluster, &[("--ca", &ca)]).fails(&read, "unauthenticated");
+        AuthenticatedCli::new(cluster, &[("--ca", &ca)]).fails(&read, "unauthenticated");
     }
     let (ca, own) = (certificates.text("ca.crt"), certificates.text("front.crt"));
     let gateway = [
@@ -338,38 +343,39 @@ async fn credentials_work_across_takeover_and_gateway() {
         "--certificate",
         &own,
     ];
-    let mut gateway = here.line.follow(&gateway);
+    let mut gateway = target.line.follow(&gateway);
     let at = gateway.line().trim().rsplit(' ').next().unwrap().to_owned();
     assert!(ada(&blue).ok(&[&read[..], &["--at", &at]].concat()).contains("Ada"));
     bob(&blue).fails(&["send", "ledger", "open", ADA, "--at", &at], "permission_denied");
-    Signed::new(&blue, &[("--ca", ca.as_ref())]).fails(&[&read[..], &["--at", &at]].concat(), "unauthenticated");
+    AuthenticatedCli::new(&blue, &[("--ca", ca.as_ref())])
+        .fails(&[&read[..], &["--at", &at]].concat(), "unauthenticated");
     // A client cannot impersonate another principal, or the gateway, by merely claiming to be it.
-    let claims = Asker {
+    let claims = Requester {
         caller: Some(Caller::named("blue")),
         from: String::new(),
     };
     let claims: String = claims.to_bytes().iter().map(|byte| format!("{byte:02x}")).collect();
     let poses = certificates.file("poses", &format!("for:{claims}"));
-    let poses = Signed::new(&blue, &[("--ca", ca.as_ref()), ("--token-file", &poses)]);
+    let poses = AuthenticatedCli::new(&blue, &[("--ca", ca.as_ref()), ("--token-file", &poses)]);
     poses.fails(&["send", "ledger", "open", ADA, "--at", &at], "unauthenticated");
     let http = Http::new(certificates.environment(None), Options::new([at])).unwrap();
-    for said in [claims.as_str(), "0", ""] {
-        let request = HttpRequest::get("/v1/apps/ledger/tables/accounts/rows").header("seachange-asker", said);
+    for header in [claims.as_str(), "0", ""] {
+        let request = HttpRequest::get("/v1/apps/ledger/tables/accounts/rows").header("seachange-asker", header);
         let refused = http.send(&request).await.unwrap_err();
-        assert!(refused.to_string().contains("unauthenticated"), "{said:?}: {refused}");
+        assert!(refused.to_string().contains("unauthenticated"), "{header:?}: {refused}");
     }
     gateway.kill();
 
-    let tokens: serde_json::Value = serde_json::from_str(&here.ok(&["token", "list", "--json"])).unwrap();
+    let tokens: serde_json::Value = serde_json::from_str(&target.ok(&["token", "list", "--json"])).unwrap();
     let bobs = tokens["tokens"]
         .as_array()
         .unwrap()
         .iter()
         .find(|token| token["principal"] == "bob");
-    here.ok(&["token", "revoke", bobs.unwrap()["id"].as_str().unwrap()]);
+    target.ok(&["token", "revoke", bobs.unwrap()["id"].as_str().unwrap()]);
     // Only blue's administrator is known to both clusters.
     let blues = certificates.path("blue");
-    Signed::new(
+    AuthenticatedCli::new(
         &green,
         &[("--ca", &certificates.path("ca.crt")), ("--token-file", &blues)],
     )
@@ -393,7 +399,7 @@ async fn restored_secured_node_drops_tokens() {
         certificates.text("restored"),
     );
     admin.line.ok(&["restore", "--from", &from, "--data", &data]);
-    let restored = Served::start(data.as_ref(), "restored", None);
+    let restored = NodeProcess::start(data.as_ref(), "restored", None);
     let line = CommandLine::at(restored.http().to_owned());
     let read = |token| {
         line.run(&[

@@ -9,7 +9,7 @@ use environment::Environment;
 use seachange::local_cluster::LocalCluster;
 use serde_json::{Value, json};
 
-use crate::binary::{CommandLine, Given, cluster, program, run};
+use crate::binary::{CommandLine, CommandOutput, cluster, program, run};
 
 /// Number of accounts in the file. Opening an account twice is refused.
 const ACCOUNTS: usize = 30_000;
@@ -57,28 +57,32 @@ async fn until_busy(cluster: &LocalCluster, environment: &Environment, child: &m
 
 /// The result of a run, and the flags with which the next run resumes.
 struct Ended {
-    given: Given,
+    output: CommandOutput,
     summary: Value,
     flags: Vec<String>,
 }
 
-fn ended(given: Given) -> Ended {
+fn ended(given: CommandOutput) -> Ended {
     let summary: Value = serde_json::from_str(&given.out).unwrap_or_else(|_| panic!("{given:?}"));
     let flags = summary["go_on"].as_str().unwrap_or_default();
     let flags = flags.split_whitespace().map(str::to_owned).collect();
-    Ended { given, summary, flags }
+    Ended {
+        output: given,
+        summary,
+        flags,
+    }
 }
 
-fn given(child: Child) -> Given {
+fn wait_for_output(child: Child) -> CommandOutput {
     let output = child.wait_with_output().unwrap();
-    Given {
+    CommandOutput {
         code: output.status.code().unwrap_or(-1),
         out: String::from_utf8(output.stdout).unwrap(),
         err: String::from_utf8(output.stderr).unwrap(),
     }
 }
 
-fn all_are_there(line: &CommandLine) {
+fn assert_all_accounts_exist(line: &CommandLine) {
     let rows = line.ok(&["scan", "ledger", "accounts", "--all"]);
     assert_eq!(rows.lines().count(), ACCOUNTS);
 }
@@ -101,24 +105,24 @@ async fn resume_after_node_kill_is_exactly_once() {
             until_busy(&cluster, &environment, &mut child, 15).await;
             cluster.kill(0).unwrap();
         }
-        let run = ended(given(child));
+        let run = ended(wait_for_output(child));
         assert_eq!(
             run.summary["refused"], 0,
             "a line was sent as a new command twice: {:?}",
-            run.given
+            run.output
         );
         applied += run.summary["applied"].as_u64().unwrap();
         if kill {
-            assert!([3, 4].contains(&run.given.code), "{:?}", run.given);
-            assert!(!run.flags.is_empty(), "{:?}", run.given);
+            assert!([3, 4].contains(&run.output.code), "{:?}", run.output);
+            assert!(!run.flags.is_empty(), "{:?}", run.output);
             cluster.restart(0).await.unwrap();
         } else {
-            assert_eq!((run.given.code, run.flags.len()), (0, 0), "{:?}", run.given);
+            assert_eq!((run.output.code, run.flags.len()), (0, 0), "{:?}", run.output);
         }
         flags = run.flags;
     }
     assert_eq!(applied, ACCOUNTS as u64, "each line should get exactly one reply");
-    all_are_there(&line);
+    assert_all_accounts_exist(&line);
     cluster.stop().await;
 }
 
@@ -133,23 +137,23 @@ async fn interrupted_run_drains_and_prints_resume_flags() {
         let mut command = sending(&cluster, &file, &flags);
         let mut child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
         until_busy(&cluster, &environment, &mut child, 10).await;
-        let told = run(Command::new("kill").args([signal, &child.id().to_string()]));
-        assert_eq!(told.code, 0, "{told:?}");
-        let run = ended(given(child));
-        assert_eq!(run.given.code, 1, "{:?}", run.given);
-        assert!(run.given.err.contains("interrupted"), "{:?}", run.given);
-        assert_eq!(run.summary["sent"], run.summary["applied"], "{:?}", run.given);
-        assert_eq!(run.flags[0], "--from-line", "{:?}", run.given);
+        let signalled = run(Command::new("kill").args([signal, &child.id().to_string()]));
+        assert_eq!(signalled.code, 0, "{signalled:?}");
+        let run = ended(wait_for_output(child));
+        assert_eq!(run.output.code, 1, "{:?}", run.output);
+        assert!(run.output.err.contains("interrupted"), "{:?}", run.output);
+        assert_eq!(run.summary["sent"], run.summary["applied"], "{:?}", run.output);
+        assert_eq!(run.flags[0], "--from-line", "{:?}", run.output);
         flags = run.flags;
     }
     let last = ended(run(&mut sending(&cluster, &file, &flags)));
     assert_eq!(
-        (last.given.code, &last.summary["refused"]),
+        (last.output.code, &last.summary["refused"]),
         (0, &json!(0)),
         "{:?}",
-        last.given
+        last.output
     );
-    all_are_there(&line);
+    assert_all_accounts_exist(&line);
     cluster.stop().await;
 }
 
@@ -167,7 +171,7 @@ async fn large_commands_are_throttled_without_timeouts() {
         (&sent.summary["unknown"], &sent.summary["failed"]),
         (&json!(0), &json!(0)),
         "{:?}",
-        sent.given.err
+        sent.output.err
     );
     let answered = ["applied", "refused"].map(|name| sent.summary[name].as_u64().unwrap());
     assert_eq!(answered.iter().sum::<u64>(), 300);

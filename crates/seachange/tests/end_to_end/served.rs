@@ -13,19 +13,19 @@ pub fn json_of(text: &str) -> Value {
 }
 
 /// A node process that is killed on drop.
-pub struct Served {
+pub struct NodeProcess {
     process: Child,
     /// The JSON line that the node printed when it became ready.
     pub ready: Value,
 }
 
-impl Served {
-    pub fn start(data: &Path, name: &str, join: Option<&str>) -> Served {
+impl NodeProcess {
+    pub fn start(data: &Path, name: &str, join: Option<&str>) -> NodeProcess {
         let flags = join.map_or_else(Vec::new, |join| vec!["--join", join]);
-        Served::start_with(data, name, &flags)
+        NodeProcess::start_with(data, name, &flags)
     }
 
-    pub fn start_with(data: &Path, name: &str, flags: &[&str]) -> Served {
+    pub fn start_with(data: &Path, name: &str, flags: &[&str]) -> NodeProcess {
         let mut command = Command::new(program());
         command
             .args(["serve", "--json", "--until-stdin-ends", "--name", name])
@@ -40,7 +40,7 @@ impl Served {
         BufReader::new(process.stdout.take().unwrap())
             .read_line(&mut line)
             .unwrap();
-        Served {
+        NodeProcess {
             process,
             ready: json_of(&line),
         }
@@ -52,9 +52,9 @@ impl Served {
 
     /// Runs a CLI command against the node. The command must succeed.
     pub fn run(&self, arguments: &[&str]) -> String {
-        let given = run(Command::new(program()).args(arguments).env("SEACHANGE_AT", self.http()));
-        assert_eq!(given.code, 0, "{arguments:?}: {given:?}");
-        given.out
+        let result = run(Command::new(program()).args(arguments).env("SEACHANGE_AT", self.http()));
+        assert_eq!(result.code, 0, "{arguments:?}: {result:?}");
+        result.out
     }
 
     /// Stops the node gracefully.
@@ -64,7 +64,7 @@ impl Served {
     }
 }
 
-impl Drop for Served {
+impl Drop for NodeProcess {
     fn drop(&mut self) {
         self.process.kill().ok();
         self.process.wait().ok();

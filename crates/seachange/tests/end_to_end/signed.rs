@@ -6,7 +6,7 @@ use credentials::{Files, Keeper, Plaintext, SecureNetwork};
 use environment::Environment;
 use seachange::local_cluster::LocalCluster;
 
-use crate::binary::{CommandLine, Given, program, run, start_cluster};
+use crate::binary::{CommandLine, CommandOutput, program, run, start_cluster};
 
 /// A CA and its certificates, in a temporary directory.
 pub struct Certificates(tempfile::TempDir);
@@ -63,15 +63,15 @@ impl Certificates {
     }
 
     /// Creates the first administrator of a cluster, using the data directory of one of its nodes.
-    pub fn administrator(&self, cluster: &LocalCluster, node: usize, name: &str) -> Signed {
+    pub fn administrator(&self, cluster: &LocalCluster, node: usize, name: &str) -> AuthenticatedCli {
         let ca = self.path("ca.crt");
         let (data, at) = (
             cluster.nodes()[node].data().display().to_string(),
             cluster.nodes()[node].http(),
         );
         let begin = ["access", "begin", "--data", data.as_str(), "--at", at];
-        let token = Signed::new(cluster, &[("--ca", &ca)]).ok(&begin);
-        Signed::new(cluster, &[("--ca", &ca), ("--token-file", &self.file(name, &token))])
+        let token = AuthenticatedCli::new(cluster, &[("--ca", &ca)]).ok(&begin);
+        AuthenticatedCli::new(cluster, &[("--ca", &ca), ("--token-file", &self.file(name, &token))])
     }
 
     /// Returns a client environment that trusts the CA, and presents the certificate `name` if one is given.
@@ -90,17 +90,17 @@ impl Certificates {
 }
 
 /// A CLI wrapper that passes credentials with every command.
-pub struct Signed {
+pub struct AuthenticatedCli {
     pub line: CommandLine,
     flags: Vec<String>,
 }
 
-impl Signed {
-    pub fn new(cluster: &LocalCluster, flags: &[(&str, &Path)]) -> Signed {
+impl AuthenticatedCli {
+    pub fn new(cluster: &LocalCluster, flags: &[(&str, &Path)]) -> AuthenticatedCli {
         let flags = flags
             .iter()
             .flat_map(|(flag, path)| [(*flag).to_owned(), path.display().to_string()]);
-        Signed {
+        AuthenticatedCli {
             line: CommandLine::of(cluster),
             flags: flags.collect(),
         }
@@ -111,18 +111,21 @@ impl Signed {
         self.flags.iter().map(String::as_str).collect()
     }
 
-    pub fn run(&self, arguments: &[&str]) -> Given {
+    pub fn run(&self, arguments: &[&str]) -> CommandOutput {
         self.line.run(&[arguments, &self.flags()].concat())
     }
 
     pub fn ok(&self, arguments: &[&str]) -> String {
-        let given = self.run(arguments);
-        assert_eq!(given.code, 0, "{arguments:?}: {given:?}");
-        given.out.trim_end().to_owned()
+        let result = self.run(arguments);
+        assert_eq!(result.code, 0, "{arguments:?}: {result:?}");
+        result.out.trim_end().to_owned()
     }
 
-    pub fn fails(&self, arguments: &[&str], says: &str) {
-        let given = self.run(arguments);
-        assert!(given.code != 0 && given.err.contains(says), "{arguments:?}: {given:?}");
+    pub fn fails(&self, arguments: &[&str], expected: &str) {
+        let result = self.run(arguments);
+        assert!(
+            result.code != 0 && result.err.contains(expected),
+            "{arguments:?}: {result:?}"
+        );
     }
 }

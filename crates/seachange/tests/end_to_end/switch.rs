@@ -12,9 +12,9 @@ use seachange::local_cluster::LocalCluster;
 use serde_json::{Value, json};
 
 use crate::binary::{CommandLine, cluster};
-use crate::served::Served;
+use crate::served::NodeProcess;
 
-const LOOK_PAUSE: Duration = Duration::from_millis(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 const BALANCE: u64 = 1_000_000;
 const TRANSFER: &str = r#"{"from":"ada","to":"alan","amount":1}"#;
 
@@ -74,7 +74,7 @@ impl Load {
     async fn stop(&self, environment: &Environment) -> u64 {
         self.stop.store(true, Ordering::Relaxed);
         while self.running.load(Ordering::Relaxed) > 0 {
-            environment.sleep(LOOK_PAUSE).await;
+            environment.sleep(POLL_INTERVAL).await;
         }
         assert_eq!(*self.failed.lock(), Vec::<String>::new());
         self.done.load(Ordering::Relaxed)
@@ -88,10 +88,10 @@ impl Load {
     }
 
     /// Waits until `count` more transfers have been acknowledged.
-    async fn more(&self, count: u64, environment: &Environment) {
+    async fn wait_for(&self, count: u64, environment: &Environment) {
         let until = self.done.load(Ordering::Relaxed) + count;
         while self.done.load(Ordering::Relaxed) < until {
-            environment.sleep(LOOK_PAUSE).await;
+            environment.sleep(POLL_INTERVAL).await;
         }
     }
 }
@@ -123,35 +123,35 @@ fn balance(line: &CommandLine, of: &str) -> u64 {
 #[tokio::test(flavor = "multi_thread")]
 async fn takeover_and_revert_fail_no_request() {
     let (blue, green, environment) = ledgers(3, 3).await;
-    let (there, here) = (CommandLine::of(&blue), CommandLine::of(&green));
+    let (at_blue, at_green) = (CommandLine::of(&blue), CommandLine::of(&green));
     let from = blue.addresses().join(",");
-    let unready = here.fails(1, &["migrate", "switch", "--from", &from]);
+    let unready = at_green.fails(1, &["migrate", "switch", "--from", &from]);
     assert!(unready.contains("ledger.accounts"), "{unready}");
     let load = Load::start(&blue.addresses(), &environment);
     // Some clients know only the address of a gateway.
     let both = format!("{from},{}", green.addresses().join(","));
-    let mut gateway = here.follow(&["gateway", "--to", &both, "--http", "127.0.0.1:0"]);
+    let mut gateway = at_green.follow(&["gateway", "--to", &both, "--http", "127.0.0.1:0"]);
     let address = gateway.line().trim().rsplit(' ').next().unwrap().to_owned();
-    let behind = Load::start(&[address], &environment);
-    load.more(100, &environment).await;
+    let via_gateway = Load::start(&[address], &environment);
+    load.wait_for(100, &environment).await;
     let tail = ["tail", "ledger.transfers", "--consumer", "audit", "--limit", "50"];
-    there.ok(&tail);
-    here.ok(&["migrate", "start", "--from", &from, "--app", "ledger", "--follow"]);
-    load.more(100, &environment).await;
+    at_blue.ok(&tail);
+    at_green.ok(&["migrate", "start", "--from", &from, "--app", "ledger", "--follow"]);
+    load.wait_for(100, &environment).await;
 
-    let switched = here.ok(&["migrate", "switch", "--from", &from]);
+    let switched = at_green.ok(&["migrate", "switch", "--from", &from]);
     assert!(switched.contains("this cluster serves"), "{switched}");
-    load.more(100, &environment).await;
-    let place = there.ok(&["consumer", "show", "ledger.transfers", "audit", "--json"]);
+    load.wait_for(100, &environment).await;
+    let place = at_blue.ok(&["consumer", "show", "ledger.transfers", "audit", "--json"]);
     assert!(place.contains("\"offset\":50"), "{place}");
 
-    let reverted = here.ok(&["migrate", "revert"]);
+    let reverted = at_green.ok(&["migrate", "revert"]);
     assert!(reverted.contains("this cluster serves"), "{reverted}");
-    load.more(100, &environment).await;
-    behind.more(100, &environment).await;
-    let done = load.stop(&environment).await + behind.stop(&environment).await;
+    load.wait_for(100, &environment).await;
+    via_gateway.wait_for(100, &environment).await;
+    let done = load.stop(&environment).await + via_gateway.stop(&environment).await;
     gateway.kill();
-    for line in [&there, &here] {
+    for line in [&at_blue, &at_green] {
         assert_eq!(
             balance(line, "alan"),
             BALANCE + done,
@@ -170,7 +170,7 @@ async fn takeover_survives_leader_kill_on_either_side() {
     // The serving cluster, and the cluster that takes over next.
     let mut sides = (&mut one, &mut other);
     for (round, delay_ms) in (0..).zip([0, 40, 80, 120, 200, 300]) {
-        load.more(50, &environment).await;
+        load.wait_for(50, &environment).await;
         let from = sides.0.addresses().join(",");
         let line = CommandLine::of(sides.1);
         let switch = line.follow(&["migrate", "switch", "--from", &from]);
@@ -178,7 +178,7 @@ async fn takeover_survives_leader_kill_on_either_side() {
         let killed = if round % 2 == 0 { &mut *sides.0 } else { &mut *sides.1 };
         let leader = killed.leader().await.unwrap();
         killed.kill(leader).unwrap();
-        load.more(50, &environment).await;
+        load.wait_for(50, &environment).await;
         killed.restart(leader).await.unwrap();
         // Clients have continued, whether or not the takeover was aborted.
         if switch.ended().code == 0 {
@@ -201,47 +201,47 @@ async fn put(http: &Http, path: &str, body: Value) -> Result<(), client::Error> 
 async fn new_collections_are_migrated_in_both_directions() {
     let (blue, environment) = cluster(1).await;
     let (green, _environment) = cluster(1).await;
-    let (there, here) = (CommandLine::of(&blue), CommandLine::of(&green));
+    let (at_blue, at_green) = (CommandLine::of(&blue), CommandLine::of(&green));
     let http = |cluster: &LocalCluster| Http::new(environment.clone(), Options::new(cluster.addresses())).unwrap();
     let (old, new) = (http(&blue), http(&green));
     put(&old, "books/documents/dune", json!({"title": "Dune"}))
         .await
         .unwrap();
     let from = &blue.addresses()[0];
-    here.ok(&["migrate", "start", "--from", from, "--app", "documents", "--follow"]);
+    at_green.ok(&["migrate", "start", "--from", from, "--app", "documents", "--follow"]);
     let refused = put(&new, "books/documents/own", json!({})).await.unwrap_err();
     assert!(refused.to_string().contains("another cluster"), "{refused}");
 
     let by_title = json!({"indexes": [{"name": "title", "fields": ["title"]}]});
     put(&old, "books", by_title).await.unwrap();
     put(&old, "covers/documents/dune", json!({"of": "Dune"})).await.unwrap();
-    here.ok(&["migrate", "switch", "--from", from]);
+    at_green.ok(&["migrate", "switch", "--from", from]);
     let by_title = ["scan", "documents", "books", "--index", "title", "--equals", "Dune"];
-    assert!(here.ok(&by_title).starts_with("dune\t"));
-    assert!(here.ok(&["get", "documents", "covers", "dune"]).contains("Dune"));
-    assert!(there.ok(&["status"]).contains("Another cluster has taken over"));
+    assert!(at_green.ok(&by_title).starts_with("dune\t"));
+    assert!(at_green.ok(&["get", "documents", "covers", "dune"]).contains("Dune"));
+    assert!(at_blue.ok(&["status"]).contains("Another cluster has taken over"));
 
     put(&new, "notes/documents/first", json!({"text": "made there"}))
         .await
         .unwrap();
-    let answers = there.fails(1, &["migrate", "reopen"]);
+    let answers = at_blue.fails(1, &["migrate", "reopen"]);
     assert!(answers.contains("answers at"), "{answers}");
-    here.ok(&["migrate", "revert"]);
-    let note = there.ok(&["get", "documents", "notes", "first", "--here"]);
+    at_green.ok(&["migrate", "revert"]);
+    let note = at_blue.ok(&["get", "documents", "notes", "first", "--here"]);
     assert!(note.contains("made there"), "{note}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn recovered_survivor_learns_of_missed_takeover() {
     let (mut blue, green, _environment) = ledgers(3, 1).await;
-    let (there, here) = (CommandLine::of(&blue), CommandLine::of(&green));
+    let (at_blue, at_green) = (CommandLine::of(&blue), CommandLine::of(&green));
     let from = blue.addresses().join(",");
-    here.ok(&["migrate", "start", "--from", &from, "--app", "ledger", "--follow"]);
+    at_green.ok(&["migrate", "start", "--from", &from, "--app", "ledger", "--follow"]);
     let status = blue.statuses().await;
     let applied = status.iter().flatten().map(|status| status.applied).max().unwrap();
     blue.wait_until_equal(applied, Duration::from_secs(10)).await.unwrap();
     blue.kill(2).unwrap();
-    here.ok(&["migrate", "switch", "--from", &from]);
+    at_green.ok(&["migrate", "switch", "--from", &from]);
     blue.kill(0).unwrap();
     blue.kill(1).unwrap();
 
@@ -252,31 +252,31 @@ async fn recovered_survivor_learns_of_missed_takeover() {
         path.display().to_string()
     };
     let data = blue.nodes()[2].data().display().to_string();
-    let survivor = file("c.json", there.ok(&["recover", "collect", "--data", &data]));
+    let survivor = file("c.json", at_blue.ok(&["recover", "collect", "--data", &data]));
     let dead = ["--destroyed", "a", "--destroyed", "b"];
-    let plan = there.ok(&[&["recover", "plan", &survivor][..], &dead].concat());
-    there.ok(&["recover", "apply", &file("plan.json", plan), "--data", &data]);
+    let plan = at_blue.ok(&[&["recover", "plan", &survivor][..], &dead].concat());
+    at_blue.ok(&["recover", "apply", &file("plan.json", plan), "--data", &data]);
     blue.restart(2).await.unwrap();
-    there.ok(&["send", "ledger", "transfer", TRANSFER]);
-    assert_eq!(balance(&here, "alan"), BALANCE + 1);
-    assert!(there.ok(&["status"]).contains("Another cluster has taken over"));
+    at_blue.ok(&["send", "ledger", "transfer", TRANSFER]);
+    assert_eq!(balance(&at_green, "alan"), BALANCE + 1);
+    assert!(at_blue.ok(&["status"]).contains("Another cluster has taken over"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn backup_before_takeover_needs_forced_reopen() {
     let (blue, green, _environment) = ledgers(1, 1).await;
-    let (there, here) = (CommandLine::of(&blue), CommandLine::of(&green));
+    let (at_blue, at_green) = (CommandLine::of(&blue), CommandLine::of(&green));
     let from = blue.addresses()[0].clone();
-    here.ok(&["migrate", "start", "--from", &from, "--app", "ledger", "--follow"]);
+    at_green.ok(&["migrate", "start", "--from", &from, "--app", "ledger", "--follow"]);
     let place = tempfile::tempdir().unwrap();
     let path = |name: &str| place.path().join(name).display().to_string();
-    there.ok(&["backup", "--to", &path("backup")]);
-    here.ok(&["migrate", "switch", "--from", &from]);
-    here.ok(&["send", "ledger", "transfer", TRANSFER]);
+    at_blue.ok(&["backup", "--to", &path("backup")]);
+    at_green.ok(&["migrate", "switch", "--from", &from]);
+    at_green.ok(&["send", "ledger", "transfer", TRANSFER]);
     blue.stop().await;
 
-    here.ok(&["restore", "--from", &path("backup"), "--data", &path("restored")]);
-    let restored = Served::start(&place.path().join("restored"), "r", None);
+    at_green.ok(&["restore", "--from", &path("backup"), "--data", &path("restored")]);
+    let restored = NodeProcess::start(&place.path().join("restored"), "r", None);
     let line = CommandLine::at(restored.http().to_owned());
     let wrong = line.fails(1, &["status", "--check"]);
     assert!(wrong.contains("another cluster may have taken over"), "{wrong}");
@@ -286,7 +286,7 @@ async fn backup_before_takeover_needs_forced_reopen() {
     line.ok(&["migrate", "reopen", "--force"]);
     line.ok(&["send", "ledger", "transfer", TRANSFER]);
     assert_eq!(
-        (balance(&line, "alan"), balance(&here, "alan")),
+        (balance(&line, "alan"), balance(&at_green, "alan")),
         (BALANCE + 1, BALANCE + 1)
     );
     // The rows are copied, regardless of which cluster originally wrote them.
@@ -294,13 +294,13 @@ async fn backup_before_takeover_needs_forced_reopen() {
     let start = [
         "migrate", "start", "--from", from, "--app", "ledger", "--table", "accounts",
     ];
-    assert!(here.ok(&start).contains("accounts: 2 read"));
+    assert!(at_green.ok(&start).contains("accounts: 2 read"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn revert_undoes_row_transform() {
     let (blue, green, _environment) = ledgers(1, 1).await;
-    let (there, here) = (CommandLine::of(&blue), CommandLine::of(&green));
+    let (at_blue, at_green) = (CommandLine::of(&blue), CommandLine::of(&green));
     let from = blue.addresses().join(",");
     let from = from.as_str();
     let start = [
@@ -312,12 +312,12 @@ async fn revert_undoes_row_transform() {
         "--undo",
         ".document | del(.since)",
     ];
-    here.ok(&[&start[..], &programs].concat());
-    here.ok(&["migrate", "switch", "--from", from, "--leave", "ledger.transfers"]);
-    here.ok(&["send", "ledger", "transfer", TRANSFER]);
+    at_green.ok(&[&start[..], &programs].concat());
+    at_green.ok(&["migrate", "switch", "--from", from, "--leave", "ledger.transfers"]);
+    at_green.ok(&["send", "ledger", "transfer", TRANSFER]);
     let row = ["get", "ledger", "accounts", "alan"];
-    assert!(here.ok(&row).contains("2026"));
-    here.ok(&["migrate", "revert", "--leave", "ledger.transfers"]);
-    assert_eq!(balance(&there, "alan"), BALANCE + 1);
-    assert!(!there.ok(&row).contains("2026"), "the transform was not undone");
+    assert!(at_green.ok(&row).contains("2026"));
+    at_green.ok(&["migrate", "revert", "--leave", "ledger.transfers"]);
+    assert_eq!(balance(&at_blue, "alan"), BALANCE + 1);
+    assert!(!at_blue.ok(&row).contains("2026"), "the transform was not undone");
 }

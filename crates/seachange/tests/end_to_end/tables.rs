@@ -165,7 +165,7 @@ async fn any_application_can_store_blobs() {
     let row = line.ok(&["get", "resources", "files", "db"]);
     assert!(row.contains(r#""media":"application/pdf","bytes":16777216"#), "{row}");
     let pieces = || line.ok(&["scan", "resources", "pieces", "--json"]).lines().count();
-    assert_eq!(pieces(), BLOB_BYTES_MAX / edge::limits::PIECE_BYTES);
+    assert_eq!(pieces(), BLOB_BYTES_MAX / edge::limits::CHUNK_BYTES);
 
     let unnamed = line.fails(1, &["get", "resources", "files", "db", "--blob", "id"]);
     assert!(unnamed.contains("refers to no large value"), "{unnamed}");

@@ -14,7 +14,7 @@ use serde_json::Value;
 use crate::binary::{CommandLine, program};
 
 /// A generous timeout for a busy machine. Tests normally finish much sooner.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A node process that is killed on drop.
 struct Node(Child);
@@ -53,13 +53,13 @@ impl Node {
         serde_json::from_str::<Ready>(&line).unwrap().http
     }
 
-    async fn stops(mut self) {
+    async fn assert_stops_cleanly(mut self) {
         let environment = environment::real::environment();
         let killed = Command::new("sh")
             .args(["-c", &format!("kill -TERM {}", self.0.id())])
             .status();
         assert!(killed.unwrap().success());
-        let ended = timeout(&environment, PATIENCE, async {
+        let ended = timeout(&environment, TIMEOUT, async {
             loop {
                 match self.0.try_wait().unwrap() {
                     Some(status) => break status,
@@ -92,7 +92,7 @@ async fn blocked_stderr_does_not_stall_node() {
     let line = CommandLine::at(node.http());
     line.install("ledger-1");
     line.ok(&["send", "ledger", "open", r#"{"id":"ada","owner":"Ada","balance":1}"#]);
-    node.stops().await;
+    node.assert_stops_cleanly().await;
     drop(reader);
 }
 
@@ -110,7 +110,7 @@ async fn closed_stderr_counts_dropped_lines() {
         .lines()
         .find_map(|line| line.strip_prefix("seachange_log_lines_dropped_total "));
     assert_ne!(dropped.unwrap(), "0");
-    node.stops().await;
+    node.assert_stops_cleanly().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -119,12 +119,12 @@ async fn closed_stdout_logs_listening_addresses() {
     let (_, writer) = UnixStream::pair().unwrap();
     let mut node = serve(&directory, OwnedFd::from(writer).into(), Stdio::piped());
     let mut log = BufReader::new(node.0.stderr.take().unwrap()).lines();
-    let told = log.find_map(|line| {
+    let logged = log.find_map(|line| {
         let line: Value = serde_json::from_str(&line.unwrap()).unwrap();
         let message = line["fields"]["message"].as_str().unwrap();
-        let told = message.starts_with("standard output did not take where this node serves");
-        told.then(|| line["fields"]["http"].as_str().unwrap().to_owned())
+        let logged = message.starts_with("standard output did not take where this node serves");
+        logged.then(|| line["fields"]["http"].as_str().unwrap().to_owned())
     });
-    CommandLine::at(told.unwrap()).install("ledger-1");
-    node.stops().await;
+    CommandLine::at(logged.unwrap()).install("ledger-1");
+    node.assert_stops_cleanly().await;
 }

@@ -21,28 +21,28 @@ const LOG_REVERTED_TARGET: &str = "openraft::progress::entry::update";
 
 thread_local! {
     /// The errors of the run on this thread. A run always stays on one thread.
-    static MADE: RefCell<Vec<String>> = const { RefCell::new(Vec::new()) };
+    static ERRORS: RefCell<Vec<String>> = const { RefCell::new(Vec::new()) };
     static WARNING: RefCell<Option<String>> = const { RefCell::new(None) };
 }
 
-/// Installs the process-wide log subscriber, once. Log lines that match the filter `shown` are also written to stderr.
-pub fn listen(shown: &str) {
+/// Installs the process-wide log subscriber, once. Log lines that match the filter `filter` are also written to stderr.
+pub fn listen(filter: &str) {
     static BEGUN: Once = Once::new();
     BEGUN.call_once(|| {
         let lines = tracing_subscriber::fmt::layer()
             .with_writer(std::io::stderr)
-            .with_timer(Simulated);
+            .with_timer(SimulatedTime);
         let log = Registry::default()
-            .with(lines.with_filter(EnvFilter::new(shown)))
+            .with(lines.with_filter(EnvFilter::new(filter)))
             .with(Listener.with_filter(filter_fn(is_of_interest).with_max_level_hint(Level::WARN)));
         tracing::subscriber::set_global_default(log).ok();
     });
 }
 
 /// A log timestamp in seconds of simulated time, from the clock of the node that logs the line.
-struct Simulated;
+struct SimulatedTime;
 
-impl FormatTime for Simulated {
+impl FormatTime for SimulatedTime {
     fn format_time(&self, writer: &mut Writer<'_>) -> fmt::Result {
         let now = with_current(|environment| environment.clock.now());
         write!(writer, "{:.6}", now.0.as_secs_f64())
@@ -52,7 +52,7 @@ impl FormatTime for Simulated {
 /// Returns the errors logged on this thread since the last call.
 #[must_use]
 pub fn take() -> Vec<String> {
-    MADE.take()
+    ERRORS.take()
 }
 
 /// Returns the last warning that a node logged on this thread since the last call.
@@ -63,9 +63,9 @@ pub fn take_warning() -> Option<String> {
 
 /// Discards the errors that `work` logs.
 pub fn ignoring(work: impl FnOnce()) {
-    let before = MADE.take();
+    let before = ERRORS.take();
     work();
-    MADE.set(before);
+    ERRORS.set(before);
 }
 
 /// Selects warnings and errors of Seachange's crates. Errors of the Raft library and the state store are ignored,
@@ -83,7 +83,7 @@ impl<S: Subscriber> Layer<S> for Listener {
         let mut text = Text(String::new());
         event.record(&mut text);
         if *event.metadata().level() == Level::ERROR || text.0.contains(LOG_REVERTED) {
-            MADE.with_borrow_mut(|made| made.push(text.0));
+            ERRORS.with_borrow_mut(|made| made.push(text.0));
         } else {
             WARNING.set(Some(text.0));
         }

@@ -69,14 +69,18 @@ pub fn check_dense(number: Number, start: Offset, events: &[Event]) -> Result<()
 ///
 /// # Errors
 /// Reports the first event that differs.
-pub fn check_consumed(mut read: Vec<Event>, start: Offset, stands: &[Event]) -> Result<Vec<Event>, Finding> {
-    let kept = usize::try_from(start.0).unwrap_or(usize::MAX).min(read.len());
-    let told = read.split_off(kept);
-    if let Some((told, _)) = told.iter().zip(stands).find(|(told, stands)| told != stands) {
-        let what = format!("the consumer received a different event at offset {}", told.offset);
+pub fn check_consumed(mut read: Vec<Event>, start: Offset, stored: &[Event]) -> Result<Vec<Event>, Finding> {
+    let trimmed = usize::try_from(start.0).unwrap_or(usize::MAX).min(read.len());
+    let received = read.split_off(trimmed);
+    if let Some((received, _)) = received
+        .iter()
+        .zip(stored)
+        .find(|(received, stored)| received != stored)
+    {
+        let what = format!("the consumer received a different event at offset {}", received.offset);
         return Err(("consumers read what stands", what));
     }
-    read.extend_from_slice(stands);
+    read.extend_from_slice(stored);
     Ok(read)
 }
 
@@ -150,8 +154,8 @@ pub fn check_registers(history: &History) -> Result<(), Finding> {
 pub fn check_changes(changes: &[ChangeRecord]) -> Result<(), Finding> {
     let stuck = |change: &&ChangeRecord| {
         // A switched change waits for the operator, unless it was planned to finalize automatically.
-        let waits_for_a_word = change.stage == Stage::Switched && !change.finalize;
-        !change.stage.is_final() && !waits_for_a_word && change.blockers.is_empty()
+        let waits_for_operator = change.stage == Stage::Switched && !change.finalize;
+        !change.stage.is_final() && !waits_for_operator && change.blockers.is_empty()
     };
     match changes.iter().find(stuck) {
         Some(change) => Err((
@@ -177,11 +181,11 @@ mod tests {
         }
     }
 
-    fn told(outcomes: &[(&str, Outcome)]) -> History {
+    fn history_with(outcomes: &[(&str, Outcome)]) -> History {
         History {
             transfers: outcomes
                 .iter()
-                .map(|(id, told)| ((*id).to_owned(), told.clone()))
+                .map(|(id, received)| ((*id).to_owned(), received.clone()))
                 .collect(),
             ..History::default()
         }
@@ -190,23 +194,23 @@ mod tests {
     #[test]
     fn acknowledged_transfer_must_appear_once() {
         let there = [event(0, "a"), event(1, "b")];
-        let all = told(&[
+        let all = history_with(&[
             ("a", Outcome::Applied(3)),
             ("b", Outcome::Unknown),
             ("c", Outcome::Unknown),
         ]);
         assert_eq!(check_transfers(&all, &there), Ok(()));
-        let lost = told(&[
+        let lost = history_with(&[
             ("a", Outcome::Applied(3)),
             ("b", Outcome::Unknown),
             ("c", Outcome::Applied(5)),
         ]);
         assert!(check_transfers(&lost, &there).is_err());
-        let undone = told(&[("a", Outcome::NotDone), ("b", Outcome::Unknown)]);
+        let undone = history_with(&[("a", Outcome::NotDone), ("b", Outcome::Unknown)]);
         assert!(check_transfers(&undone, &there).is_err());
         let doubled = [event(0, "a"), event(1, "b"), event(2, "b")];
         assert!(check_transfers(&all, &doubled).is_err());
-        assert!(check_transfers(&told(&[("a", Outcome::Applied(3))]), &there).is_err());
+        assert!(check_transfers(&history_with(&[("a", Outcome::Applied(3))]), &there).is_err());
     }
 
     #[test]
@@ -253,10 +257,10 @@ mod tests {
 
     #[test]
     fn consumed_events_must_match_stream() {
-        let stands = [event(1, "b"), event(2, "c")];
+        let stored = [event(1, "b"), event(2, "c")];
         let read = vec![event(0, "a"), event(1, "b"), event(2, "c")];
-        assert_eq!(check_consumed(read.clone(), Offset(1), &stands), Ok(read.clone()));
+        assert_eq!(check_consumed(read.clone(), Offset(1), &stored), Ok(read.clone()));
         let other = vec![event(0, "a"), event(1, "x"), event(2, "c")];
-        assert!(check_consumed(other, Offset(1), &stands).is_err());
+        assert!(check_consumed(other, Offset(1), &stored).is_err());
     }
 }

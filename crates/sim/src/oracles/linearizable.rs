@@ -126,7 +126,7 @@ fn latest(operation: &Operation, all: &[Operation]) -> Option<u64> {
     // Every write without a response doubles the search space, so narrow it down using the reads. A write whose value
     // was never read can be ignored. A write of a unique value must have taken effect by the time that value was first
     // read.
-    let twins = all.iter().filter(|other| other.action == operation.action).count();
+    let same_writes = all.iter().filter(|other| other.action == operation.action).count();
     let seen = Action::Read(Some(value.clone()));
     let first_seen = all
         .iter()
@@ -135,7 +135,7 @@ fn latest(operation: &Operation, all: &[Operation]) -> Option<u64> {
         .min();
     match first_seen {
         None => None,
-        Some(first_seen) if twins == 1 => Some(first_seen),
+        Some(first_seen) if same_writes == 1 => Some(first_seen),
         Some(_) => Some(u64::MAX),
     }
 }

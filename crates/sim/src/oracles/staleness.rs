@@ -32,7 +32,7 @@ impl Staleness {
     /// # Errors
     /// An invariant is violated.
     pub fn check(&mut self, machine: &Machine) -> Result<(), Finding> {
-        let shown = machine.shown.lock();
+        let shown = machine.observed.lock();
         let (Some(cluster), Some(log)) = (&shown.cluster, &shown.log) else {
             return Ok(());
         };
@@ -76,7 +76,7 @@ impl Staleness {
         let (fence, is_complete) = match &catalog.cluster.service.serving {
             Serving::Fenced { fence } => (fence, false),
             Serving::HandedOver { fence, .. } => (fence, true),
-            Serving::Here | Serving::TakingOver { .. } | Serving::Doubtful { .. } => return Ok(()),
+            Serving::Here | Serving::TakingOver { .. } | Serving::Unresolved { .. } => return Ok(()),
         };
         let clusters = (catalog.cluster.id, fence.to);
         let is_stale = |last: &&ChangeId| fence.change < **last || (fence.change == **last && !is_complete);

@@ -9,7 +9,7 @@ use xxhash_rust::xxh3::xxh3_64;
 
 use super::durability::{Commit, Voters};
 use crate::fleet::{Machine, Number};
-use crate::world::LifeId;
+use crate::world::IncarnationId;
 
 /// The maximum number of bytes read from the log at once.
 const READ_BYTES: usize = 1 << 20;
@@ -19,7 +19,7 @@ const KIND_MEMBERSHIP: u8 = 2;
 /// The last observed state of one process.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 struct Seen {
-    life: Option<LifeId>,
+    life: Option<IncarnationId>,
     began: u64,
     applied: Index,
     compared: Index,
@@ -44,7 +44,7 @@ pub struct Watch {
 
 /// The changes that one check of a node has detected.
 #[derive(Debug, Default)]
-pub struct News {
+pub struct Observation {
     /// The node has begun to serve.
     pub started: bool,
     /// The node has become leader.
@@ -60,7 +60,7 @@ impl Watch {
     /// Returns whether a node's log, commit index or vote has changed since the last call. This is much cheaper than a
     /// full check, and most steps of Raft tasks, such as heartbeats, change none of them.
     pub fn has_raft_changed(&mut self, machine: &Machine) -> bool {
-        let shown = machine.shown.lock();
+        let shown = machine.observed.lock();
         let Some(log) = &shown.log else { return false };
         let now = (log.last(), log.read_committed(), log.read_vote());
         std::mem::replace(&mut self.seen.entry(machine.number).or_default().raft, now) != now
@@ -70,13 +70,13 @@ impl Watch {
     ///
     /// # Errors
     /// Reports the first violated invariant.
-    pub fn look(&mut self, machine: &Machine) -> Result<News, Finding> {
+    pub fn check(&mut self, machine: &Machine) -> Result<Observation, Finding> {
         let (cluster, log, began) = {
-            let shown = machine.shown.lock();
+            let shown = machine.observed.lock();
             let (Some(cluster), Some(log)) = (shown.cluster.clone(), shown.log.clone()) else {
-                return Ok(News::default());
+                return Ok(Observation::default());
             };
-            (cluster, log, shown.began)
+            (cluster, log, shown.starts)
         };
         let number = machine.number;
         let life = machine.life.as_ref().map(|life| life.id);
@@ -101,7 +101,7 @@ impl Watch {
             seen.applied = status.applied;
             seen.compared = compared;
         }
-        Ok(News {
+        Ok(Observation {
             started,
             elected: self.leaders.len() > terms,
             commit: (self.committed() > committed).then(|| self.last_commit(&log)),

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use client::wire::RaiseRequest;
 use machine::{Cluster, Level};
-use node::order_rebuild;
+use node::request_rebuild;
 use seachange::package::PlanOptions;
 
 use super::Run;
@@ -15,19 +15,19 @@ use crate::burst::BurstClient;
 use crate::fleet::{FIRST, HTTP_PORT, Number, PEER_PORT, data};
 use crate::operator::{self, Operator, Step};
 use crate::reader::TRANSFERS;
-use crate::script::{Act, Area, Port, Who};
-use crate::world::{DiskFault, Host, Life, Link, MILLISECOND, SimDisk};
+use crate::script::{Action, Area, NodeSelector, Port};
+use crate::world::{DiskFault, Host, Incarnation, Link, MILLISECOND, SimDisk};
 
 impl Run {
     /// Resolves `who` to a node, if one currently matches.
-    pub(super) fn who(&self, who: Who) -> Option<Number> {
+    pub(super) fn resolve(&self, who: NodeSelector) -> Option<Number> {
         match who {
-            Who::Node(number) => self.fleet.machine(number).map(|machine| machine.number),
-            Who::Leader => self.fleet.leader(FIRST),
-            Who::LeaderBeside => self.fleet.leader(self.beside()?),
-            Who::That => self.triggers.that,
-            Who::Marked(rank) => self.triggers.marked.get(usize::from(rank)).copied(),
-            Who::Follower => {
+            NodeSelector::Node(number) => self.fleet.machine(number).map(|machine| machine.number),
+            NodeSelector::Leader => self.fleet.leader(FIRST),
+            NodeSelector::SecondLeader => self.fleet.leader(self.second_founder()?),
+            NodeSelector::EventNode => self.triggers.that,
+            NodeSelector::Marked(rank) => self.triggers.marked.get(usize::from(rank)).copied(),
+            NodeSelector::Follower => {
                 let leader = self.fleet.leader(FIRST);
                 let runs = self.fleet.of_cluster(FIRST).filter(|machine| machine.life.is_some());
                 runs.map(|machine| machine.number)
@@ -37,105 +37,111 @@ impl Run {
     }
 
     /// Performs an act. Does nothing if the act's target node does not exist.
-    pub(super) fn act(&mut self, act: &Act) {
+    pub(super) fn act(&mut self, act: &Action) {
         self.world.trace(format_args!("act {act}"));
         // The log shows the simulated time of the current environment.
-        environment::enter(&self.outside.environment, || tracing::info!("act: {act}"));
-        if self.done(act).is_some() {
+        environment::enter(&self.operator_process.environment, || tracing::info!("act: {act}"));
+        if self.try_act(act).is_some() {
             let verb = act.to_string();
             self.acted.push(verb.split(' ').next().unwrap_or_default().to_owned());
         }
     }
 
     /// Performs an act, and returns `None` if it had no target.
-    fn done(&mut self, act: &Act) -> Option<()> {
+    fn try_act(&mut self, act: &Action) -> Option<()> {
         match act {
-            Act::After(delay, act) => self.schedule(*delay, act),
-            Act::Mark => self.mark(),
-            Act::Burst {
+            Action::After(delay, act) => self.schedule(*delay, act),
+            Action::Mark => self.mark(),
+            Action::Burst {
                 clients,
                 ms,
                 value_bytes_max,
             } => self.burst(*clients, *ms, *value_bytes_max),
-            Act::Stall(who, kind, ms) => self.on_disk(*who, |disk| disk.stall(*kind, ms * MILLISECOND)),
-            Act::Delay(from, to, ms) => self.on_link(*from, *to, |link| link.latency = ms * MILLISECOND),
-            Act::DelayAcks(from, to, ms) => self.on_link(*from, *to, |link| link.ack_delay = ms * MILLISECOND),
-            Act::Kill(who) => self.who(*who).map(|number| self.fleet.kill(number)),
-            Act::Power(who) => self.who(*who).map(|number| self.fleet.lose_power(number)),
-            Act::Start(who) => self.who(*who).map(|number| self.fleet.start(number)),
-            Act::Stop(who) => self.who(*who).map(|number| self.fleet.ask_to_stop(number)),
-            Act::Rebuild(who) => self.who(*who).map(|number| self.rebuild(number)),
-            Act::Pause(who) => self.on_life(*who, Life::hold),
-            Act::Resume(who) => self.on_life(*who, Life::release),
-            Act::Slow(who, ms) => self.on_life(*who, |life| life.set_lag(ms * MILLISECOND)),
-            Act::Date(who, ms) => self.set_date(*who, *ms),
-            Act::Die(who, operations) => self.on_unsound_disk(*who, |disk| disk.die_in(*operations)),
-            Act::DiskFull(who, bytes) => self.on_unsound_disk(*who, |disk| disk.add_fault(DiskFault::Full(*bytes))),
-            Act::SyncFails(who) => self.on_unsound_disk(*who, |disk| disk.add_fault(DiskFault::SyncFails)),
-            Act::Flip(who, area) => self.flip(*who, *area),
-            Act::Remove(who, area) => self.remove(*who, *area),
-            Act::DiskSlow(who, times) => self.on_disk(*who, |disk| disk.add_fault(DiskFault::Slow(*times))),
-            Act::DiskSound(who) => self.on_disk(*who, SimDisk::heal),
-            Act::Cut(from, to) => self.on_link(*from, *to, |link| link.cut = true),
-            Act::Withhold(from, to) => self.on_link(*from, *to, |link| link.withholds = true),
-            Act::Mend(from, to) => self.on_link(*from, *to, |link| *link = Link::default()),
-            Act::Lossy(from, to, per_mille) => self.on_link(*from, *to, |link| link.loss_per_mille = *per_mille),
-            Act::Latency(from, to, ms) => self.on_link(*from, *to, |link| link.jitter = ms * MILLISECOND),
-            Act::Apart(ms) => self.set_apart(*ms),
-            Act::Hang(one, other) => self.hang(*one, *other),
-            Act::Shut(who) => self
-                .who(*who)
-                .map(|number| self.network.shut_port(Host(number), HTTP_PORT)),
-            Act::Repeat(who, port) => {
-                let number = self.who(*who)?;
+            Action::Stall(who, kind, ms) => self.on_disk(*who, |disk| disk.stall(*kind, ms * MILLISECOND)),
+            Action::Delay(from, to, ms) => self.on_link(*from, *to, |link| link.latency = ms * MILLISECOND),
+            Action::DelayAcks(from, to, ms) => self.on_link(*from, *to, |link| link.ack_delay = ms * MILLISECOND),
+            Action::Kill(who) => self.resolve(*who).map(|number| self.fleet.kill(number)),
+            Action::PowerLoss(who) => self.resolve(*who).map(|number| self.fleet.lose_power(number)),
+            Action::Start(who) => self.resolve(*who).map(|number| self.fleet.start(number)),
+            Action::Stop(who) => self.resolve(*who).map(|number| self.fleet.ask_to_stop(number)),
+            Action::Rebuild(who) => self.resolve(*who).map(|number| self.rebuild(number)),
+            Action::Pause(who) => self.on_life(*who, Incarnation::pause),
+            Action::Resume(who) => self.on_life(*who, Incarnation::resume),
+            Action::Slow(who, ms) => self.on_life(*who, |life| life.set_lag(ms * MILLISECOND)),
+            Action::ClockSkew(who, ms) => self.set_date(*who, *ms),
+            Action::PowerLossDuringIo(who, operations) => {
+                self.on_faulty_disk(*who, |disk| disk.lose_power_after(*operations))
+            }
+            Action::DiskFull(who, bytes) => self.on_faulty_disk(*who, |disk| disk.add_fault(DiskFault::Full(*bytes))),
+            Action::SyncFails(who) => self.on_faulty_disk(*who, |disk| disk.add_fault(DiskFault::SyncFails)),
+            Action::Flip(who, area) => self.flip(*who, *area),
+            Action::Remove(who, area) => self.remove(*who, *area),
+            Action::DiskSlow(who, times) => self.on_disk(*who, |disk| disk.add_fault(DiskFault::Slow(*times))),
+            Action::HealDisk(who) => self.on_disk(*who, SimDisk::heal),
+            Action::Cut(from, to) => self.on_link(*from, *to, |link| link.cut = true),
+            Action::Withhold(from, to) => self.on_link(*from, *to, |link| link.withholds = true),
+            Action::HealLink(from, to) => self.on_link(*from, *to, |link| *link = Link::default()),
+            Action::Lossy(from, to, per_mille) => self.on_link(*from, *to, |link| link.loss_per_mille = *per_mille),
+            Action::Latency(from, to, ms) => self.on_link(*from, *to, |link| link.jitter = ms * MILLISECOND),
+            Action::WideArea(ms) => self.set_apart(*ms),
+            Action::Hang(one, other) => self.hang(*one, *other),
+            Action::BlockClients(who) => self
+                .resolve(*who)
+                .map(|number| self.network.block_port(Host(number), HTTP_PORT)),
+            Action::Repeat(who, port) => {
+                let number = self.resolve(*who)?;
                 (self.network.repeat(Host(number), port_of(*port)) > 0).then_some(())
             }
-            Act::On(event, act) => self.arm(*event, act),
-            Act::Restart(who, ms) => self.restart(*who, *ms),
-            Act::CompileTime(who, ms) => self.fleet.set_compile_time(self.who(*who)?, Duration::from_millis(*ms)),
+            Action::On(event, act) => self.arm(*event, act),
+            Action::Restart(who, ms) => self.restart(*who, *ms),
+            Action::CompileTime(who, ms) => self
+                .fleet
+                .set_compile_time(self.resolve(*who)?, Duration::from_millis(*ms)),
             operation => self.perform(operation),
         }
     }
 
     /// Performs an act of the operator or of a client.
-    fn perform(&mut self, act: &Act) -> Option<()> {
+    fn perform(&mut self, act: &Action) -> Option<()> {
         match act {
-            Act::Upgrade(name, version, _)
-            | Act::UpgradeUnlessConfirmed(name, version, _)
-            | Act::UpgradeOnceRehearsed(name, version, _) => self.upgrade(name, *version, options(act)),
-            Act::Approve(name) => self.decide(name, Step::Approve),
-            Act::Confirm(name) => self.decide(name, Step::Confirm),
-            Act::Replaced(name, version) => self.replaced(name, *version),
-            Act::Watch => self.watch_accounts(),
-            Act::Trim => self.trim(),
-            Act::Poison => self.poison(),
-            Act::Skip => self.skip_failing(),
-            Act::Revert(name) => self.decide(name, Step::Revert),
-            Act::Finalize(name) => self.decide(name, Step::Finalize),
-            Act::Abort(name) => self.decide(name, Step::Abort),
+            Action::Upgrade(name, version, _)
+            | Action::UpgradeUnlessConfirmed(name, version, _)
+            | Action::UpgradeOnceRehearsed(name, version, _) => self.upgrade(name, *version, options(act)),
+            Action::Approve(name) => self.decide(name, Step::Approve),
+            Action::Confirm(name) => self.decide(name, Step::Confirm),
+            Action::Replaced(name, version) => self.replaced(name, *version),
+            Action::Watch => self.watch_accounts(),
+            Action::Trim => self.trim(),
+            Action::Poison => self.poison(),
+            Action::Skip => self.skip_failing(),
+            Action::Revert(name) => self.decide(name, Step::Revert),
+            Action::Finalize(name) => self.decide(name, Step::Finalize),
+            Action::Abort(name) => self.decide(name, Step::Abort),
             // The result is observable in the node, so it is ignored here.
-            Act::Snapshot(who) => self.at_node(*who, |cluster| async move { drop(cluster.snapshot().await) }),
-            Act::Verify(who) => self.at_node(*who, |cluster| async move { drop(cluster.scan_disk().await) }),
-            Act::Binary(who, level) => self.fleet.set_binary(self.who(*who)?, Level(*level)),
-            Act::Raise => self.raise(&self.operator),
-            Act::Set(name, value) => self.set(name, *value),
-            Act::Part | Act::RaiseBeside | Act::Migrate | Act::Switch(_) | Act::Reopen => self.between_clusters(act),
-            Act::Vote(_)
-            | Act::Expect
-            | Act::GiveUp
-            | Act::Lead(_)
-            | Act::Drain(_)
-            | Act::Wipe(_)
-            | Act::Copy(_)
-            | Act::PutBack(_)
-            | Act::PutBackIfDetectable(_)
-            | Act::Recover(_)
-            | Act::RecoverWithout(_) => self.change_members(act),
-            Act::RecoverFounder => self.recover_founder(),
-            Act::OpenSessions => self.open_sessions(),
-            Act::Join => self.fleet.add(false).map(|number| self.fleet.start(number)),
-            Act::Follow => self.fleet.add(true).map(|number| self.fleet.start(number)),
-            Act::Heal => {
+            Action::Snapshot(who) => self.at_node(*who, |cluster| async move { drop(cluster.snapshot().await) }),
+            Action::Verify(who) => self.at_node(*who, |cluster| async move { drop(cluster.scan_disk().await) }),
+            Action::Binary(who, level) => self.fleet.set_binary(self.resolve(*who)?, Level(*level)),
+            Action::Raise => self.raise(&self.operator),
+            Action::Set(name, value) => self.set(name, *value),
+            Action::PartitionClusters | Action::RaiseSecond | Action::Migrate | Action::Switch(_) | Action::Reopen => {
+                self.between_clusters(act)
+            }
+            Action::Vote(_)
+            | Action::Expect
+            | Action::AbortMembershipChange
+            | Action::Lead(_)
+            | Action::Drain(_)
+            | Action::Wipe(_)
+            | Action::Copy(_)
+            | Action::RestoreCopy(_)
+            | Action::RestoreCopyIfDetectable(_)
+            | Action::Recover(_)
+            | Action::RecoverWithout(_) => self.change_members(act),
+            Action::RecoverFounder => self.recover_founder(),
+            Action::OpenSessions => self.open_sessions(),
+            Action::Join => self.fleet.add(false).map(|number| self.fleet.start(number)),
+            Action::JoinAsLearner => self.fleet.add(true).map(|number| self.fleet.start(number)),
+            Action::Heal => {
                 self.heal();
                 Some(())
             }
@@ -143,25 +149,25 @@ impl Run {
         }
     }
 
-    fn on_life(&self, who: Who, change: impl FnOnce(&Life)) -> Option<()> {
-        let number = self.who(who)?;
+    fn on_life(&self, who: NodeSelector, change: impl FnOnce(&Incarnation)) -> Option<()> {
+        let number = self.resolve(who)?;
         self.fleet.machine(number)?.life.as_ref().map(change)
     }
 
-    fn on_disk(&self, who: Who, change: impl FnOnce(&SimDisk)) -> Option<()> {
-        let number = self.who(who)?;
+    fn on_disk(&self, who: NodeSelector, change: impl FnOnce(&SimDisk)) -> Option<()> {
+        let number = self.resolve(who)?;
         self.fleet.machine(number).map(|machine| change(&machine.disk))
     }
 
     /// Injects a disk fault that permits the node to exit from now on.
-    fn on_unsound_disk(&mut self, who: Who, change: impl FnOnce(&SimDisk)) -> Option<()> {
-        let number = self.who(who)?;
+    fn on_faulty_disk(&mut self, who: NodeSelector, change: impl FnOnce(&SimDisk)) -> Option<()> {
+        let number = self.resolve(who)?;
         self.excused.insert(number);
-        self.on_disk(Who::Node(number), change)
+        self.on_disk(NodeSelector::Node(number), change)
     }
 
-    fn flip(&mut self, who: Who, area: Area) -> Option<()> {
-        let number = self.who(who)?;
+    fn flip(&mut self, who: NodeSelector, area: Area) -> Option<()> {
+        let number = self.resolve(who)?;
         self.excuse_damage(number, area);
         let machine = self.fleet.machine(number)?;
         if area == Area::Log {
@@ -173,7 +179,7 @@ impl Run {
     }
 
     fn burst(&mut self, clients: u64, ms: u64, value_bytes_max: u64) -> Option<()> {
-        let (life, dice) = &mut self.bursts;
+        let (life, rng) = &mut self.bursts;
         let addresses = &self.shared.addresses;
         for number in 0..usize::try_from(clients).ok()? {
             let writes = (number / addresses.len()).is_multiple_of(2);
@@ -182,21 +188,21 @@ impl Run {
                 address: addresses[number % addresses.len()].clone(),
                 value_bytes_max: writes.then_some(value_bytes_max),
                 until: self.world.now() + ms * MILLISECOND,
-                dice: dice.fork(),
+                rng: rng.fork(),
             };
             life.environment.spawn("client", client.run(life.environment.clone()));
         }
         Some(())
     }
 
-    fn on_link(&self, from: Who, to: Who, change: impl FnOnce(&mut Link)) -> Option<()> {
-        let (from, to) = (self.who(from)?, self.who(to)?);
+    fn on_link(&self, from: NodeSelector, to: NodeSelector, change: impl FnOnce(&mut Link)) -> Option<()> {
+        let (from, to) = (self.resolve(from)?, self.resolve(to)?);
         self.network.set_link(Host(from), Host(to), change);
         Some(())
     }
 
-    fn hang(&self, one: Who, other: Who) -> Option<()> {
-        let (one, other) = (self.who(one)?, self.who(other)?);
+    fn hang(&self, one: NodeSelector, other: NodeSelector) -> Option<()> {
+        let (one, other) = (self.resolve(one)?, self.resolve(other)?);
         (self.network.hang(Host(one), Host(other)) > 0).then_some(())
     }
 
@@ -219,8 +225,8 @@ impl Run {
     }
 
     pub(super) fn raise(&self, operator: &Operator) -> Option<()> {
-        let (operator, asked) = (operator.clone(), RaiseRequest::default());
-        self.operate(async move { Ok(operator.admin().raise_level(&asked).await.map(drop)?) })
+        let (operator, request) = (operator.clone(), RaiseRequest::default());
+        self.operate(async move { Ok(operator.admin().raise_level(&request).await.map(drop)?) })
     }
 
     fn set(&self, name: &str, value: u64) -> Option<()> {
@@ -252,7 +258,7 @@ impl Run {
         let (operator, application) = (self.operator.clone(), application.to_owned());
         let shared = self.shared.clone();
         self.operate(async move {
-            let refusals = operator.bring_in_another(&application, version).await?;
+            let refusals = operator.upload_mismatched_module(&application, version).await?;
             let mut history = shared.history.lock();
             refusals.iter().for_each(|code| history.error(code));
             Ok(())
@@ -266,7 +272,7 @@ impl Run {
 
     /// Runs an operator action in the background, while the simulation continues.
     pub(super) fn operate(&self, work: impl Future<Output = anyhow::Result<()>> + Send + 'static) -> Option<()> {
-        self.outside.environment.spawn("operator", async move {
+        self.operator_process.environment.spawn("operator", async move {
             if let Err(error) = work.await {
                 // Both rejections and timeouts are acceptable. Their effects are visible in the changes.
                 tracing::info!("operator action failed: {error:#}");
@@ -275,26 +281,26 @@ impl Run {
         Some(())
     }
 
-    fn at_node<F>(&self, who: Who, ask: impl FnOnce(Arc<dyn Cluster>) -> F) -> Option<()>
+    fn at_node<F>(&self, who: NodeSelector, ask: impl FnOnce(Arc<dyn Cluster>) -> F) -> Option<()>
     where
         F: Future<Output = ()> + Send + 'static,
     {
-        let number = self.who(who)?;
+        let number = self.resolve(who)?;
         let machine = self.fleet.machine(number)?;
-        let cluster = machine.shown.lock().cluster.clone()?;
+        let cluster = machine.observed.lock().cluster.clone()?;
         let life = machine.life.as_ref()?;
         life.environment.spawn("operator's question", ask(cluster));
         Some(())
     }
 
-    fn set_date(&self, who: Who, off_ms: i64) -> Option<()> {
-        let machine = self.fleet.machine(self.who(who)?)?;
-        machine.clock.set_date_off(off_ms);
+    fn set_date(&self, who: NodeSelector, off_ms: i64) -> Option<()> {
+        let machine = self.fleet.machine(self.resolve(who)?)?;
+        machine.clock.set_wall_offset(off_ms);
         Some(())
     }
 
-    fn remove(&mut self, who: Who, area: Area) -> Option<()> {
-        let number = self.who(who)?;
+    fn remove(&mut self, who: NodeSelector, area: Area) -> Option<()> {
+        let number = self.resolve(who)?;
         let machine = self.fleet.machine(number).filter(|machine| machine.life.is_none())?;
         let disk = machine.offline_disk();
         self.excuse_damage(number, area);
@@ -315,7 +321,7 @@ impl Run {
         let Some(machine) = self.fleet.machine(number).filter(|machine| machine.life.is_none()) else {
             return;
         };
-        let ordered = order_rebuild(&machine.offline_disk(), &data(), "the simulation's operator");
+        let ordered = request_rebuild(&machine.offline_disk(), &data(), "the simulation's operator");
         self.excuse_damage(number, Area::Log);
         self.world.trace(format_args!("rebuild {number} {ordered:?}"));
         tracing::info!("rebuild {number}: {ordered:?}");
@@ -329,10 +335,10 @@ impl Run {
                 continue;
             };
             machine.disk.heal();
-            machine.clock.set_date_off(0);
+            machine.clock.set_wall_offset(0);
             if let Some(life) = &machine.life {
                 life.set_lag(0);
-                life.release();
+                life.resume();
             }
             if !self.removed.contains(&number) {
                 self.fleet.start(number);
@@ -359,12 +365,12 @@ fn directory(area: Area) -> &'static str {
 }
 
 /// Returns the plan options for an upgrade act.
-fn options(act: &Act) -> PlanOptions {
+fn options(act: &Action) -> PlanOptions {
     let mut options = PlanOptions::default();
     match act {
-        Act::Upgrade(_, _, finalize) => options.finalize = *finalize,
-        Act::UpgradeUnlessConfirmed(_, _, seconds) => options.confirm_within = Some(Duration::from_secs(*seconds)),
-        Act::UpgradeOnceRehearsed(_, _, commands) => options.rehearse = Some(operator::rehearsal(*commands)),
+        Action::Upgrade(_, _, finalize) => options.finalize = *finalize,
+        Action::UpgradeUnlessConfirmed(_, _, seconds) => options.confirm_within = Some(Duration::from_secs(*seconds)),
+        Action::UpgradeOnceRehearsed(_, _, commands) => options.rehearse = Some(operator::rehearsal(*commands)),
         _ => {}
     }
     options

@@ -8,41 +8,41 @@ use machine::{Catalog, Cluster, Migration, Serving, Stage, Subject};
 
 use super::Run;
 use super::followed::balances;
-use super::rest::REST_MAX;
+use super::rest::SETTLE_MAX;
 use super::shows::without_numbers;
 use crate::fleet::{FIRST, Number};
 use crate::oracles::watch::Finding;
-use crate::script::Act;
+use crate::script::Action;
 use crate::world::{Host, SECOND};
 
 impl Run {
     /// Returns the founder of the second cluster, if there is one.
-    pub(super) fn beside(&self) -> Option<Number> {
+    pub(super) fn second_founder(&self) -> Option<Number> {
         self.fleet.founders().into_iter().find(|founder| *founder != FIRST)
     }
 
     /// Returns the founder of the cluster that serves the first cluster's clients, or `None` while that is undecided.
     pub(super) fn serving(&self) -> Option<Number> {
-        let Some(beside) = self.beside() else {
+        let Some(beside) = self.second_founder() else {
             return Some(FIRST);
         };
         match self.newest(FIRST)?.catalog().cluster.service.serving {
             Serving::Here => Some(FIRST),
             Serving::HandedOver { .. } => self.newest(beside)?.catalog().serves().then_some(beside),
-            Serving::Fenced { .. } | Serving::TakingOver { .. } | Serving::Doubtful { .. } => None,
+            Serving::Fenced { .. } | Serving::TakingOver { .. } | Serving::Unresolved { .. } => None,
         }
     }
 
     /// Returns the node of a cluster with the highest applied index.
     pub(super) fn newest(&self, founder: Number) -> Option<Arc<dyn Cluster>> {
         let serving = self.fleet.of_cluster(founder);
-        let serving = serving.filter_map(|machine| machine.shown.lock().cluster.clone());
+        let serving = serving.filter_map(|machine| machine.observed.lock().cluster.clone());
         serving.max_by_key(|cluster| cluster.status().applied)
     }
 
     /// Returns a node of the cluster that is not serving the clients, if there is one.
     fn idle(&self) -> Option<Arc<dyn Cluster>> {
-        let (beside, serving) = (self.beside()?, self.serving()?);
+        let (beside, serving) = (self.second_founder()?, self.serving()?);
         self.newest(if serving == FIRST { beside } else { FIRST })
     }
 
@@ -51,20 +51,20 @@ impl Run {
         self.idle().is_some_and(|cluster| all_follow(&cluster.catalog()))
     }
 
-    pub(super) fn between_clusters(&self, act: &Act) -> Option<()> {
+    pub(super) fn between_clusters(&self, act: &Action) -> Option<()> {
         match act {
-            Act::Part => self.part(),
-            Act::RaiseBeside => self.raise(&self.operator_beside),
-            Act::Migrate => self.migrate(),
-            Act::Switch(hold_ms) => self.switch(*hold_ms),
-            Act::Reopen => self.reopen(),
+            Action::PartitionClusters => self.partition_clusters(),
+            Action::RaiseSecond => self.raise(&self.operator_beside),
+            Action::Migrate => self.migrate(),
+            Action::Switch(hold_ms) => self.switch(*hold_ms),
+            Action::Reopen => self.reopen(),
             _ => None,
         }
     }
 
     /// Cuts every link between the two clusters.
-    fn part(&self) -> Option<()> {
-        let beside = self.beside()?;
+    fn partition_clusters(&self) -> Option<()> {
+        let beside = self.second_founder()?;
         let numbers = |founder| self.fleet.of_cluster(founder).map(|machine| machine.number);
         for one in numbers(FIRST) {
             for other in numbers(beside) {
@@ -78,7 +78,7 @@ impl Run {
 
     /// Starts migrations from the first cluster to the second.
     fn migrate(&self) -> Option<()> {
-        self.beside()?;
+        self.second_founder()?;
         let (here, there) = (self.operator.clone(), self.operator_beside.clone());
         self.operate(async move { there.follow(&here).await })
     }
@@ -87,7 +87,7 @@ impl Run {
     fn switch(&self, hold_ms: u64) -> Option<()> {
         let (here, there) = (self.operator.clone(), self.operator_beside.clone());
         let is_first = self.serving()? == FIRST;
-        self.beside()?;
+        self.second_founder()?;
         self.operate(async move {
             match is_first {
                 true => there.take_over(&here, hold_ms).await,
@@ -100,8 +100,8 @@ impl Run {
     fn reopen(&self) -> Option<()> {
         let operator = self.operator.clone();
         self.operate(async move {
-            let asked = ReopenRequest { force: false };
-            Ok(operator.admin().here().reopen(&asked).await.map(drop)?)
+            let request = ReopenRequest { force: false };
+            Ok(operator.admin().here().reopen(&request).await.map(drop)?)
         })
     }
 
@@ -120,7 +120,7 @@ impl Run {
     /// Checks that all takeovers have ended, that exactly one cluster serves, and that the other one converges if it
     /// follows.
     pub(super) fn check_clusters(&mut self) -> Result<(), Finding> {
-        let Some(beside) = self.beside() else {
+        let Some(beside) = self.second_founder() else {
             return Ok(());
         };
         let is_decided = |run: &Run| {
@@ -128,10 +128,13 @@ impl Run {
             let none_is_between = |catalog: &Arc<Catalog>| catalog.takeover().is_none();
             run.serving().is_some() && [FIRST, beside].map(of).iter().flatten().all(none_is_between)
         };
-        if !self.until(REST_MAX, is_decided)? {
-            let said =
+        if !self.until(SETTLE_MAX, is_decided)? {
+            let states =
                 [FIRST, beside].map(|founder| self.newest(founder).map(|it| it.catalog().cluster.service.clone()));
-            return Err(("liveness", format!("the serving cluster is still undecided: {said:?}")));
+            return Err((
+                "liveness",
+                format!("the serving cluster is still undecided: {states:?}"),
+            ));
         }
         let (Some(first), Some(other)) = (self.newest(FIRST), self.newest(beside)) else {
             return Ok(());
@@ -153,16 +156,16 @@ impl Run {
             run.idle()
                 .is_some_and(|idle| idle.catalog().migrations().next().is_some())
         };
-        if is_planned(self) && !self.until(REST_MAX, |run| !is_planned(run) || run.follows())? {
-            let said = self.idle().map(|idle| {
+        if is_planned(self) && !self.until(SETTLE_MAX, |run| !is_planned(run) || run.follows())? {
+            let states = self.idle().map(|idle| {
                 idle.catalog()
                     .migrations()
                     .map(|(_, _, one)| one.clone())
                     .collect::<Vec<_>>()
             });
-            return Err(("liveness", format!("a migration makes no progress: {said:?}")));
+            return Err(("liveness", format!("a migration makes no progress: {states:?}")));
         }
-        let end = self.world.now() + REST_MAX;
+        let end = self.world.now() + SETTLE_MAX;
         loop {
             let (Some(idle), Some(serving)) = (self.idle(), self.serving().and_then(|it| self.newest(it))) else {
                 return Ok(());
@@ -188,7 +191,10 @@ impl Run {
 
     fn balances_of(&mut self, cluster: Arc<dyn Cluster>) -> Result<BTreeMap<bytes::Bytes, i64>, Finding> {
         let read = balances(cluster, machine::Consistency::Stale);
-        Ok(self.ask(REST_MAX, read)?.and_then(Result::ok).unwrap_or_default())
+        Ok(self
+            .run_as_operator(SETTLE_MAX, read)?
+            .and_then(Result::ok)
+            .unwrap_or_default())
     }
 }
 
@@ -196,5 +202,5 @@ impl Run {
 fn all_follow(catalog: &Catalog) -> bool {
     let mut all = catalog.migrations().peekable();
     all.peek().is_some()
-        && all.all(|(_, change, migration)| change.stage == Stage::Ready && migration.trouble.is_empty())
+        && all.all(|(_, change, migration)| change.stage == Stage::Ready && migration.source_error.is_empty())
 }

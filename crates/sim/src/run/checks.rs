@@ -7,7 +7,7 @@ use crate::fleet::{FIRST, Number};
 use crate::oracles::complaints;
 use crate::oracles::watch::Finding;
 use crate::script::{Area, Event};
-use crate::world::{LifeId, Message};
+use crate::world::{IncarnationId, Message};
 
 /// Nodes whose files the script has damaged. An I/O error or a crash does not justify damage on any other node.
 #[derive(Default)]
@@ -61,7 +61,7 @@ impl Run {
     }
 
     /// Checks the Raft state of the node that ran last.
-    pub(super) fn check_node(&mut self, life: LifeId, is_raft_task: bool) -> Result<(), Finding> {
+    pub(super) fn check_node(&mut self, life: IncarnationId, is_raft_task: bool) -> Result<(), Finding> {
         let Some(machine) = self.fleet.of_life(life) else {
             return Ok(());
         };
@@ -69,7 +69,7 @@ impl Run {
         if is_raft_task && !watch.has_raft_changed(machine) {
             return Ok(());
         }
-        let news = watch.look(machine)?;
+        let news = watch.check(machine)?;
         for (happened, event) in [(news.started, Event::Start), (news.elected, Event::Election)] {
             if happened {
                 self.triggers.fire(event, || Some(machine.number));
@@ -89,7 +89,7 @@ impl Run {
         let (stale, acknowledged) = (history.stale_read.take(), history.acknowledged);
         drop(history);
         // The indexes of two clusters are not comparable.
-        if let Some(what) = stale.filter(|_| self.beside().is_none()) {
+        if let Some(what) = stale.filter(|_| self.second_founder().is_none()) {
             return Err(("reads see acknowledged writes", what));
         }
         if std::mem::replace(&mut self.acknowledged, acknowledged) == acknowledged {
@@ -100,12 +100,12 @@ impl Run {
     }
 
     /// Checks the warnings and errors that the last step has logged.
-    pub(super) fn check_complaints(&mut self, life: LifeId) -> Result<(), Finding> {
+    pub(super) fn check_logged_errors(&mut self, life: IncarnationId) -> Result<(), Finding> {
         let node = || self.fleet.of_life(life);
         if let Some(warning) = complaints::take_warning()
             && let Some(machine) = node()
         {
-            machine.shown.lock().warning = Some(warning);
+            machine.observed.lock().warning = Some(warning);
         }
         for complaint in complaints::take() {
             let number = node().map_or(0, |machine| machine.number);
@@ -115,7 +115,7 @@ impl Run {
                 }
             } else if self.damage.is_unplanned(number, &complaint) {
                 return Err(("no damage without a cause", format!("node {number}: {complaint}")));
-            } else if self.excused.is_empty() && !self.is_of_poison(&complaint) {
+            } else if self.excused.is_empty() && !self.is_caused_by_poison(&complaint) {
                 return Err(("no complaint without a cause", format!("node {number}: {complaint}")));
             }
         }

@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use machine::{Cluster, Consistency, Feature, Read, ReadError, ReadValue, Version};
 
-use super::rest::REST_MAX;
-use super::{FOLLOWER, Run, outsider};
+use super::rest::SETTLE_MAX;
+use super::{FOLLOWER, Run, start_client_machine};
 use crate::follower::{self, Copied, FOLLOWED, balance};
 use crate::operator::Step;
 use crate::oracles::watch::Finding;
-use crate::world::{Dice, SECOND};
+use crate::world::{Rng, SECOND};
 
 /// The ledger version that deliberately traps.
 const BROKEN_LEDGER: Version = Version(3);
@@ -20,7 +20,7 @@ impl Run {
         if self.copied.is_some() {
             return None;
         }
-        let life = outsider(&self.world, &self.network, &Dice::new(1, "follower"), FOLLOWER);
+        let life = start_client_machine(&self.world, &self.network, &Rng::new(1, "follower"), FOLLOWER);
         let copied = Arc::default();
         let following = follower::follow(&life.environment, self.addresses.clone(), Arc::clone(&copied)).ok()?;
         life.environment.spawn("follower", following);
@@ -38,20 +38,20 @@ impl Run {
         let Some(copied) = self.copied.clone().filter(|_| level) else {
             return Ok(());
         };
-        let end = self.world.now() + REST_MAX;
+        let end = self.world.now() + SETTLE_MAX;
         loop {
-            let there = self.accounts()?;
-            if there.as_ref().is_ok_and(|there| *copied.lock() == *there) {
+            let table = self.accounts()?;
+            if table.as_ref().is_ok_and(|table| *copied.lock() == *table) {
                 return Ok(());
             }
             if self.world.now() >= end {
-                let what = match there {
-                    Ok(there) => format!("the copy is {:?}, but the table is {there:?}", copied.lock()),
+                let what = match table {
+                    Ok(table) => format!("the copy is {:?}, but the table is {table:?}", copied.lock()),
                     Err(error) => format!("the table cannot be read: {error}"),
                 };
                 return Err(("followers have what is there", what));
             }
-            if there.is_err() {
+            if table.is_err() {
                 self.revert_broken_ledger();
             }
             self.advance(self.world.now() + SECOND)?;
@@ -63,7 +63,7 @@ impl Run {
     fn revert_broken_ledger(&self) {
         let (application, _) = FOLLOWED;
         let catalog = self.any_cluster().map(|cluster| cluster.catalog());
-        let active = catalog.and_then(|catalog| Some(catalog.in_force(application)?.manifest.version));
+        let active = catalog.and_then(|catalog| Some(catalog.active_version(application)?.manifest.version));
         if active == Some(BROKEN_LEDGER) {
             self.decide(application, Step::Revert);
         }
@@ -75,7 +75,7 @@ impl Run {
             return Ok(Err("no node is running".to_owned()));
         };
         Ok(
-            match self.ask(REST_MAX, balances(cluster, Consistency::Linearizable))? {
+            match self.run_as_operator(SETTLE_MAX, balances(cluster, Consistency::Linearizable))? {
                 Some(read) => read.map_err(|error| error.to_string()),
                 None => Err("the read timed out".to_owned()),
             },

@@ -13,42 +13,42 @@ use store::state::{Backend, Error as BackendError};
 
 use super::Run;
 use crate::fleet::{FIRST, Machine, Number, PEER_PORT, data, name};
-use crate::script::{Act, Area, Who};
+use crate::script::{Action, Area, NodeSelector};
 use crate::world::{Host, JournalBackend, Nanos, SECOND};
 
 /// The time limit for a recovery.
 pub(super) const RECOVERY_MAX: Nanos = 60 * SECOND;
 
 impl Run {
-    pub(super) fn change_members(&mut self, act: &Act) -> Option<()> {
+    pub(super) fn change_members(&mut self, act: &Action) -> Option<()> {
         let (lead, drained) = (Some(true), Some(true));
         match act {
-            Act::Vote(nodes) => self.vote(nodes),
-            Act::Expect => self.expect(),
-            Act::GiveUp => {
+            Action::Vote(nodes) => self.vote(nodes),
+            Action::Expect => self.expect(),
+            Action::AbortMembershipChange => {
                 let operator = self.operator.clone();
-                self.operate(async move { operator.give_up_members().await })
+                self.operate(async move { operator.abort_membership_change().await })
             }
-            Act::Lead(who) => self.note(*who, MemberRequest { lead, drained: None }),
-            Act::Drain(who) => self.note(*who, MemberRequest { lead: None, drained }),
-            Act::Wipe(who) => self.wipe(*who),
-            Act::Copy(who) => self.copy(*who),
-            Act::PutBack(who) => self.put_back(*who),
-            Act::PutBackIfDetectable(who) => self.put_back_if_detectable(*who),
-            Act::Recover(who) => self.recover(self.who(*who)?),
-            Act::RecoverWithout(nodes) => self.recover_without(nodes),
+            Action::Lead(who) => self.note(*who, MemberRequest { lead, drained: None }),
+            Action::Drain(who) => self.note(*who, MemberRequest { lead: None, drained }),
+            Action::Wipe(who) => self.wipe(*who),
+            Action::Copy(who) => self.copy(*who),
+            Action::RestoreCopy(who) => self.put_back(*who),
+            Action::RestoreCopyIfDetectable(who) => self.put_back_if_detectable(*who),
+            Action::Recover(who) => self.recover(self.resolve(*who)?),
+            Action::RecoverWithout(nodes) => self.recover_without(nodes),
             _ => None,
         }
     }
 
     fn vote(&self, nodes: &[Number]) -> Option<()> {
-        let asked = MembersRequest {
+        let request = MembersRequest {
             voters: nodes.iter().copied().map(name).collect(),
             allow_degraded: true,
             ..MembersRequest::default()
         };
         let operator = self.operator.clone();
-        self.operate(async move { Ok(operator.admin().change_members(&asked).await.map(drop)?) })
+        self.operate(async move { Ok(operator.admin().change_members(&request).await.map(drop)?) })
     }
 
     fn expect(&mut self) -> Option<()> {
@@ -61,50 +61,50 @@ impl Run {
                 .iter()
                 .filter(|member| member.voter)
                 .map(|member| member.node.to_string());
-            let asked = MembersRequest {
+            let request = MembersRequest {
                 voters: voters.chain([newcomer]).collect(),
                 join_first: true,
                 allow_degraded: true,
                 ..MembersRequest::default()
             };
-            Ok(operator.admin().change_members(&asked).await.map(drop)?)
+            Ok(operator.admin().change_members(&request).await.map(drop)?)
         })
     }
 
-    fn note(&self, who: Who, asked: MemberRequest) -> Option<()> {
-        let (operator, member) = (self.operator.clone(), name(self.who(who)?));
-        self.operate(async move { Ok(operator.admin().note_member(&member, &asked).await.map(drop)?) })
+    fn note(&self, who: NodeSelector, request: MemberRequest) -> Option<()> {
+        let (operator, member) = (self.operator.clone(), name(self.resolve(who)?));
+        self.operate(async move { Ok(operator.admin().note_member(&member, &request).await.map(drop)?) })
     }
 
     /// Deletes a stopped node's data directory. The founder is never wiped, because it would then found a new cluster.
-    pub(super) fn wipe(&mut self, who: Who) -> Option<()> {
-        let number = self.who(who).filter(|number| *number > 1)?;
-        let disk = self.off(who)?.offline_disk();
+    pub(super) fn wipe(&mut self, who: NodeSelector) -> Option<()> {
+        let number = self.resolve(who).filter(|number| *number > 1)?;
+        let disk = self.stopped_machine(who)?.offline_disk();
         self.excuse_damage(number, Area::Log);
         disk.remove_dir_all(&data()).ok()?;
         self.removed.remove(&number);
         disk.sync_dir(data().parent()?).ok()
     }
 
-    fn copy(&mut self, who: Who) -> Option<()> {
-        let machine = self.fleet.machine(self.off(who)?.number)?;
+    fn copy(&mut self, who: NodeSelector) -> Option<()> {
+        let machine = self.fleet.machine(self.stopped_machine(who)?.number)?;
         machine.disk.copy();
         self.copies.insert(machine.number, self.durability.log(machine).last());
         Some(())
     }
 
-    fn put_back(&mut self, who: Who) -> Option<()> {
-        self.excuse_damage(self.off(who)?.number, Area::Log);
-        self.off(who).map(|machine| machine.disk.put_back())
+    fn put_back(&mut self, who: NodeSelector) -> Option<()> {
+        self.excuse_damage(self.stopped_machine(who)?.number, Area::Log);
+        self.stopped_machine(who).map(|machine| machine.disk.restore_copy())
     }
 
     /// Restarts a node from its older copy, but only if the cluster can detect that. An undetected copy may lose
     /// acknowledged commands (see docs/runbooks/lost-node.md), so random plans must not start one.
-    fn put_back_if_detectable(&mut self, who: Who) -> Option<()> {
-        let number = self.who(who)?;
+    fn put_back_if_detectable(&mut self, who: NodeSelector) -> Option<()> {
+        let number = self.resolve(who)?;
         let detectable = self.copy_is_detectable(number);
         self.fleet.kill(number);
-        let put_back = detectable.and_then(|()| self.put_back(Who::Node(number)));
+        let put_back = detectable.and_then(|()| self.put_back(NodeSelector::Node(number)));
         self.fleet.start(number);
         put_back
     }
@@ -122,8 +122,8 @@ impl Run {
     }
 
     /// Returns the node's machine if the node is not running.
-    fn off(&self, who: Who) -> Option<&Machine> {
-        let machine = self.fleet.machine(self.who(who)?);
+    fn stopped_machine(&self, who: NodeSelector) -> Option<&Machine> {
+        let machine = self.fleet.machine(self.resolve(who)?);
         machine.filter(|machine| machine.life.is_none())
     }
 
@@ -131,7 +131,7 @@ impl Run {
     fn recover(&self, number: Number) -> Option<()> {
         self.fleet.machine(number).filter(|machine| machine.life.is_none())?;
         self.workloads.abandon();
-        self.operate(go_on(self.sites(&[number]), true))
+        self.operate(recover_from(self.data_directories(&[number]), true))
     }
 
     /// Recovers the cluster without the nodes in `dead`. All nodes are stopped first, so that the most up-to-date
@@ -141,32 +141,38 @@ impl Run {
         all.iter().for_each(|number| self.fleet.kill(*number));
         self.to_start.clear();
         let left: Vec<Number> = all.into_iter().filter(|number| !dead.contains(number)).collect();
-        let done = self.ask(RECOVERY_MAX, go_on(self.sites(&left), false));
+        let done = self.run_as_operator(RECOVERY_MAX, recover_from(self.data_directories(&left), false));
         tracing::info!("recovered without {dead:?}: {done:?}");
         left.iter().for_each(|number| self.fleet.start(*number));
         matches!(done, Ok(Some(Ok(())))).then_some(())?;
         // Every second lost node is wiped. The others keep their data from the previous epoch.
         let empty = dead.iter().filter(|number| number.is_multiple_of(2));
-        empty.filter_map(|number| self.wipe(Who::Node(*number))).for_each(drop);
+        empty
+            .filter_map(|number| self.wipe(NodeSelector::Node(*number)))
+            .for_each(drop);
         Some(())
     }
 
-    pub(super) fn sites(&self, numbers: &[Number]) -> Vec<Site> {
+    pub(super) fn data_directories(&self, numbers: &[Number]) -> Vec<DataDirectory> {
         let machines = numbers.iter().filter_map(|number| self.fleet.machine(*number));
         let environment = |machine: &Machine| Environment {
             disk: machine.offline_disk(),
-            ..self.outside.environment.clone()
+            ..self.operator_process.environment.clone()
         };
-        machines.map(environment).map(Site).filter(Site::is_members).collect()
+        machines
+            .map(environment)
+            .map(DataDirectory)
+            .filter(DataDirectory::has_joined)
+            .collect()
     }
 }
 
 /// The data directory of a stopped node.
-pub(super) struct Site(Environment);
+pub(super) struct DataDirectory(Environment);
 
-impl Site {
+impl DataDirectory {
     /// Returns whether the directory's node has ever joined the cluster.
-    fn is_members(&self) -> bool {
+    fn has_joined(&self) -> bool {
         let identity = identity::read(&*self.0.disk, &data()).ok().flatten();
         identity.is_some_and(|identity| identity.node != NodeId(0))
     }
@@ -181,8 +187,8 @@ impl Site {
 }
 
 /// Recovers the cluster from `sites`, treating all other members as lost, as `seachange recover` does. Fails if no
-/// recovery is needed, or if acknowledged commands may be lost and `loses` is false.
-pub(super) async fn go_on(sites: Vec<Site>, loses: bool) -> anyhow::Result<()> {
+/// recovery is needed, or if acknowledged commands may be lost and `allow_loss` is false.
+pub(super) async fn recover_from(sites: Vec<DataDirectory>, allow_loss: bool) -> anyhow::Result<()> {
     let mut survivors = Vec::new();
     for site in &sites {
         survivors.push(Survivor::from(site.collect().await.map_err(anyhow::Error::msg)?));
@@ -192,13 +198,13 @@ pub(super) async fn go_on(sites: Vec<Site>, loses: bool) -> anyhow::Result<()> {
     let gone: BTreeSet<u64> = known.filter(|node| !is_here(node)).collect();
     let gone: Vec<String> = gone.iter().map(ToString::to_string).collect();
     let plan = Plan::of(&survivors, &gone, String::new())?;
-    anyhow::ensure!(loses || !plan.may_lose, "commands may be lost");
+    anyhow::ensure!(allow_loss || !plan.may_lose, "commands may be lost");
     let site = sites
         .iter()
         .zip(&survivors)
         .find(|(_, survivor)| **survivor == plan.survivor);
     let (site, _) = site.ok_or_else(|| anyhow::anyhow!("the chosen survivor is not among the inspected nodes"))?;
-    let (last, how) = plan.orders()?;
+    let (last, how) = plan.to_recovery()?;
     let recovered = node::recover(&site.0, |directory: &Path| site.backend(directory), &data(), last, how).await;
     recovered.map(drop).map_err(anyhow::Error::msg)
 }

@@ -7,10 +7,10 @@ use std::time::Duration;
 use client::{Client, Options};
 
 use super::Run;
-use super::members::{RECOVERY_MAX, go_on};
-use crate::fleet::{FIRST, outsider};
-use crate::script::Who;
-use crate::world::{Dice, Host};
+use super::members::{RECOVERY_MAX, recover_from};
+use crate::fleet::{FIRST, start_client_machine};
+use crate::script::NodeSelector;
+use crate::world::{Host, Rng};
 
 /// The machine of the client that opens sessions.
 const OPENER: Host = Host(85);
@@ -22,7 +22,7 @@ const OPENER_DEADLINE: Duration = Duration::from_secs(2);
 impl Run {
     /// Starts a client that opens sessions until the run ends, and reports their ids to the oracle.
     pub(super) fn open_sessions(&mut self) -> Option<()> {
-        let life = outsider(&self.world, &self.network, &Dice::new(1, "sessions"), OPENER);
+        let life = start_client_machine(&self.world, &self.network, &Rng::new(1, "sessions"), OPENER);
         let options = Options::new(self.addresses.clone()).named("sessions");
         let client = Client::connect(life.environment.clone(), options.deadline(OPENER_DEADLINE)).ok()?;
         let (environment, shared) = (life.environment.clone(), Arc::clone(&self.shared));
@@ -48,7 +48,7 @@ impl Run {
         let all = self.numbers();
         all.iter().for_each(|number| self.fleet.kill(*number));
         self.to_start.clear();
-        let done = self.ask(RECOVERY_MAX, go_on(self.sites(&[FIRST]), true));
+        let done = self.run_as_operator(RECOVERY_MAX, recover_from(self.data_directories(&[FIRST]), true));
         tracing::info!("recovered from the founder: {done:?}");
         let is_recovered = matches!(done, Ok(Some(Ok(()))));
         if is_recovered {
@@ -56,7 +56,7 @@ impl Run {
             self.watches.remove(&FIRST);
             self.durability.forget_commit(FIRST);
             for number in all.iter().filter(|number| **number != FIRST) {
-                self.wipe(Who::Node(*number));
+                self.wipe(NodeSelector::Node(*number));
             }
         }
         all.iter().for_each(|number| self.fleet.start(*number));

@@ -18,7 +18,7 @@ const STOP_MAX: Nanos = 60 * SECOND;
 const ORACLE: &str = "replay equals production";
 
 /// The state of a node before it was stopped.
-struct Held {
+struct NodeState {
     applied: Index,
     digest: StateDigest,
     catalog: Arc<Catalog>,
@@ -27,7 +27,7 @@ struct Held {
 impl Run {
     /// Stops one serving node, and replays its data directory up to its applied index.
     pub(super) fn check_replay(&mut self) -> Result<(), Finding> {
-        let Some((number, held, environment)) = self.one_that_serves() else {
+        let Some((number, expected, environment)) = self.pick_serving_node() else {
             return Ok(());
         };
         self.fleet.ask_to_stop(number);
@@ -35,15 +35,15 @@ impl Run {
         if !self.until(STOP_MAX, is_gone)? {
             return Err(("liveness", format!("node {number} did not stop when asked to")));
         }
-        replay(environment, &held).map_err(|what| (ORACLE, format!("node {number}: {what}")))
+        replay(environment, &expected).map_err(|what| (ORACLE, format!("node {number}: {what}")))
     }
 
     /// Picks a serving node. The choice depends on the simulated time, so it varies between runs.
-    fn one_that_serves(&self) -> Option<(Number, Held, Environment)> {
+    fn pick_serving_node(&self) -> Option<(Number, NodeState, Environment)> {
         // Skip nodes that have had disk faults, because their files may contain undetected corruption.
         let is_sound = |machine: &&Machine| !self.excused.contains(&machine.number);
         let serving = self.fleet.machines.iter().filter(is_sound).filter_map(|machine| {
-            let cluster = machine.shown.lock().cluster.clone()?;
+            let cluster = machine.observed.lock().cluster.clone()?;
             let mut environment = machine.life.as_ref()?.environment.clone();
             environment.disk = machine.offline_disk();
             let (catalog, status) = (cluster.catalog(), cluster.status());
@@ -51,12 +51,12 @@ impl Run {
             if status.level > LEVEL_MAX {
                 return None;
             }
-            let held = Held {
+            let expected = NodeState {
                 applied: status.applied,
                 digest: status.digest,
                 catalog,
             };
-            Some((machine.number, held, environment))
+            Some((machine.number, expected, environment))
         });
         let mut serving: Vec<_> = serving.collect();
         let count = serving.len() as u64;
@@ -65,7 +65,7 @@ impl Run {
     }
 }
 
-fn replay(environment: Environment, held: &Held) -> Result<(), String> {
+fn replay(environment: Environment, expected: &NodeState) -> Result<(), String> {
     let failed = |error: node::replay::Error| error.to_string();
     let archive = Archive::open(&environment, &data(), None).map_err(failed)?;
     let registry = Registry::new(vec![
@@ -74,21 +74,23 @@ fn replay(environment: Environment, held: &Held) -> Result<(), String> {
         crate::workloads::expiry_application(),
         crate::workloads::removable_application(),
     ]);
-    let mut replay = archive.replay(&registry, None, Some(held.applied)).map_err(failed)?;
+    let mut replay = archive
+        .replay(&registry, None, Some(expected.applied))
+        .map_err(failed)?;
     while replay.step().map_err(failed)?.is_some() {}
-    if (replay.applied(), replay.digest()) != (held.applied, held.digest) {
+    if (replay.applied(), replay.digest()) != (expected.applied, expected.digest) {
         return Err(format!(
             "replay produced digest {} at entry {}, but the node had digest {} at entry {}",
             replay.digest(),
             replay.applied(),
-            held.digest,
-            held.applied
+            expected.digest,
+            expected.applied
         ));
     }
-    if **replay.catalog() != *held.catalog {
+    if **replay.catalog() != *expected.catalog {
         return Err(format!(
             "replay produced a different catalog at entry {} than the node had",
-            held.applied
+            expected.applied
         ));
     }
     Ok(())

@@ -19,7 +19,7 @@ use crate::reader::TRANSFERS;
 use crate::world::{Nanos, SECOND};
 
 /// The time that the cluster has after the faults to serve all clients again and converge.
-pub(super) const REST_MAX: Nanos = 120 * SECOND;
+pub(super) const SETTLE_MAX: Nanos = 120 * SECOND;
 /// The time within which a change must take a step that is due.
 const CHANGE_MAX: Nanos = 10 * SECOND;
 /// The maximum number of bytes read from a stream at once.
@@ -27,14 +27,14 @@ const PAGE_BYTES: usize = 1 << 20;
 
 impl Run {
     /// Clears all faults, waits until the cluster has recovered, and runs the final checks.
-    pub(super) fn come_to_rest(&mut self) -> Result<(), Finding> {
-        self.resting = true;
+    pub(super) fn settle_and_check(&mut self) -> Result<(), Finding> {
+        self.faults_ended = true;
         self.triggers.cancel();
         self.heal();
         self.network.reset_half_open();
         let before = self.shared.history.lock().acknowledged;
         let wanted = before + 3 * self.clients.len().min(4) as u64;
-        let served = self.until(REST_MAX, |run| run.shared.history.lock().acknowledged >= wanted)?;
+        let served = self.until(SETTLE_MAX, |run| run.shared.history.lock().acknowledged >= wanted)?;
         if !served {
             let now = self.shared.history.lock().acknowledged;
             return Err((
@@ -42,18 +42,18 @@ impl Run {
                 format!(
                     "only {} commands were acknowledged after the faults: {}",
                     now - before,
-                    self.standing()
+                    self.describe_nodes()
                 ),
             ));
         }
         self.shared.stop.store(true, Ordering::Relaxed);
-        let ended = self.until(REST_MAX, |run| Arc::strong_count(&run.shared) == 1)?;
+        let ended = self.until(SETTLE_MAX, |run| Arc::strong_count(&run.shared) == 1)?;
         if !ended {
             return Err(("liveness", "a client is still waiting for a response".to_owned()));
         }
         self.finish_workloads()?;
-        if !self.until(REST_MAX, Run::agrees)? {
-            return Err(("liveness", format!("the nodes do not agree: {}", self.standing())));
+        if !self.until(SETTLE_MAX, Run::agrees)? {
+            return Err(("liveness", format!("the nodes do not agree: {}", self.describe_nodes())));
         }
         self.check_ending()
     }
@@ -87,7 +87,7 @@ impl Run {
     }
 
     /// Returns a human-readable summary of every node's state.
-    pub(super) fn standing(&self) -> String {
+    pub(super) fn describe_nodes(&self) -> String {
         let of = |machine: &crate::fleet::Machine| match machine.status() {
             Some(status) => format!(
                 "node {} is {:?} in term {}, applied {} of {}, leader {:?}{}",
@@ -111,8 +111,8 @@ impl Run {
     fn check_ending(&mut self) -> Result<(), Finding> {
         self.check_clusters()?;
         // The migrations may have appended entries during the previous check.
-        if !self.until(REST_MAX, Run::agrees)? {
-            return Err(("liveness", format!("the nodes do not agree: {}", self.standing())));
+        if !self.until(SETTLE_MAX, Run::agrees)? {
+            return Err(("liveness", format!("the nodes do not agree: {}", self.describe_nodes())));
         }
         let mut streams = BTreeMap::new();
         for number in self.members() {
@@ -122,8 +122,8 @@ impl Run {
         }
         ending::check_streams(&streams)?;
         // Reading the streams may have revealed corruption, so wait for its repair.
-        if !self.until(REST_MAX, Run::agrees)? {
-            return Err(("liveness", format!("the nodes do not agree: {}", self.standing())));
+        if !self.until(SETTLE_MAX, Run::agrees)? {
+            return Err(("liveness", format!("the nodes do not agree: {}", self.describe_nodes())));
         }
         // A step that is due may not have been taken yet, so retry once.
         if self.check_changes().is_err() {
@@ -133,16 +133,16 @@ impl Run {
         self.check_indexes()?;
         self.check_copy()?;
         let (start, events) = streams.into_values().next().unwrap_or_default();
-        let all = self.with_what_was_trimmed(start, events)?;
+        let all = self.with_trimmed_events(start, events)?;
         self.check_history(&all)?;
         self.check_replay()
     }
 
     /// Checks that the consumer has read the whole stream correctly. Returns all events, including the trimmed ones
     /// that only the consumer still has.
-    fn with_what_was_trimmed(&mut self, start: Offset, events: Vec<Event>) -> Result<Vec<Event>, Finding> {
+    fn with_trimmed_events(&mut self, start: Offset, events: Vec<Event>) -> Result<Vec<Event>, Finding> {
         let end = start.0 + events.len() as u64;
-        if !self.until(REST_MAX, |run| run.consumed.lock().events.len() as u64 >= end)? {
+        if !self.until(SETTLE_MAX, |run| run.consumed.lock().events.len() as u64 >= end)? {
             let read = self.consumed.lock().events.len();
             return Err(("liveness", format!("the consumer has read {read} of {end} events")));
         }
@@ -152,22 +152,22 @@ impl Run {
 
     /// Reads all events from a node. A node that detects corruption only now must repair itself and then return them.
     fn read_stream(&mut self, number: Number) -> Result<(Offset, Vec<Event>), Finding> {
-        let end = self.world.now() + REST_MAX;
-        let mut said = "it has not converged with the other nodes".to_owned();
+        let end = self.world.now() + SETTLE_MAX;
+        let mut last_error = "it has not converged with the other nodes".to_owned();
         while self.world.now() < end {
             // The node may have just restarted from a snapshot, and may not have all events yet.
-            self.until(REST_MAX, Run::agrees)?;
-            let shown = self.fleet.machine(number).map(|machine| machine.shown.clone());
+            self.until(SETTLE_MAX, Run::agrees)?;
+            let shown = self.fleet.machine(number).map(|machine| machine.observed.clone());
             if let Some(cluster) = shown.and_then(|shown| shown.lock().cluster.clone()) {
-                match self.ask(REST_MAX, whole_stream(cluster))? {
+                match self.run_as_operator(SETTLE_MAX, whole_stream(cluster))? {
                     Some(Ok(events)) => return Ok(events),
-                    Some(Err(error)) => said = error.to_string(),
-                    None => said = "it does not respond".to_owned(),
+                    Some(Err(error)) => last_error = error.to_string(),
+                    None => last_error = "it does not respond".to_owned(),
                 }
             }
             self.advance(self.world.now() + SECOND)?;
         }
-        Err(("readable streams", format!("node {number}: {said}")))
+        Err(("readable streams", format!("node {number}: {last_error}")))
     }
 
     fn check_changes(&mut self) -> Result<(), Finding> {
@@ -176,7 +176,7 @@ impl Run {
             Some(_) => &self.operator_beside,
         };
         let admin = operator.admin().clone();
-        match self.ask(REST_MAX, async move { admin.changes().await })? {
+        match self.run_as_operator(SETTLE_MAX, async move { admin.changes().await })? {
             Some(Ok(list)) => ending::check_changes(&list.changes),
             Some(Err(error)) => Err(("liveness", format!("cannot list the changes: {error}"))),
             None => Err(("liveness", "listing the changes timed out".to_owned())),
@@ -189,7 +189,7 @@ impl Run {
             return Ok(());
         };
         let catalog = cluster.catalog();
-        let version = catalog.in_force("ledger").map(|version| version.manifest.version);
+        let version = catalog.active_version("ledger").map(|version| version.manifest.version);
         let contract = version.and_then(|version| catalog.contract("ledger", version));
         let declared = contract.into_iter().flat_map(|contract| &contract.indexes);
         let names: Vec<String> = declared.map(|index| name_of(&index.table, &index.name)).collect();
@@ -226,7 +226,7 @@ impl Run {
             limit: usize::MAX,
             reverse: false,
         };
-        match self.ask(REST_MAX, async move { cluster.read(read, Consistency::Stale).await })? {
+        match self.run_as_operator(SETTLE_MAX, async move { cluster.read(read, Consistency::Stale).await })? {
             Some(Ok(answer)) => match answer.value {
                 ReadValue::Pairs { pairs, .. } => Ok(pairs.into_iter().map(|(key, _)| key).collect()),
                 other => Err(("indexes have all rows", format!("{name}: {other:?}"))),
@@ -247,7 +247,7 @@ impl Run {
     pub(super) fn any_cluster(&self) -> Option<Arc<dyn Cluster>> {
         self.fleet
             .of_cluster(self.serving().unwrap_or(FIRST))
-            .find_map(|machine| machine.shown.lock().cluster.clone())
+            .find_map(|machine| machine.observed.lock().cluster.clone())
     }
 
     /// Returns the numbers of the serving cluster's nodes, except those that were removed.
@@ -266,7 +266,7 @@ impl Run {
 /// Returns whether the catalog's members match the Raft configuration. In etcd, two such records have diverged (etcd
 /// #13196, #19557 and #20793).
 fn has_one_membership(machine: &Machine) -> bool {
-    let Some(cluster) = machine.shown.lock().cluster.clone() else {
+    let Some(cluster) = machine.observed.lock().cluster.clone() else {
         return false;
     };
     let (status, catalog) = (cluster.status(), cluster.catalog());

@@ -16,19 +16,22 @@ const STATUS_MAX: Nanos = 70 * SECOND;
 impl Run {
     /// Returns whether a condition that a script waits for is met.
     pub(super) fn is_met(&self, condition: &Condition) -> bool {
-        let status = |who| self.who(who).and_then(|number| self.fleet.machine(number)?.status());
+        let status = |who| {
+            self.resolve(who)
+                .and_then(|number| self.fleet.machine(number)?.status())
+        };
         match condition {
             Condition::Leader => self.fleet.leader(FIRST).is_some(),
             Condition::Serving(who) => status(*who).is_some(),
             Condition::Parked(who) => status(*who).is_some_and(|status| status.parked.is_some()),
             Condition::Applying(who) => {
-                let machine = self.who(*who).and_then(|number| self.fleet.machine(number));
+                let machine = self.resolve(*who).and_then(|number| self.fleet.machine(number));
                 let committed = machine.map(|machine| self.committed(machine.founder));
                 status(*who).is_some_and(|status| status.parked.is_none() && Some(status.applied) >= committed)
             }
             Condition::Stopped(who) => {
-                let machine = self.who(*who).and_then(|number| self.fleet.machine(number));
-                machine.is_some_and(|machine| machine.stopped_by_itself().is_some())
+                let machine = self.resolve(*who).and_then(|number| self.fleet.machine(number));
+                machine.is_some_and(|machine| machine.unrequested_exit().is_some())
             }
             Condition::Change(application, stage) => {
                 let last = self.last_change(application);
@@ -36,7 +39,7 @@ impl Run {
             }
             Condition::Agreement => self.agrees(),
             Condition::ServedBeside(beside) => {
-                self.serving() == Some(if *beside { self.beside() } else { None }.unwrap_or(FIRST))
+                self.serving() == Some(if *beside { self.second_founder() } else { None }.unwrap_or(FIRST))
             }
             Condition::Workloads(count) => self.workloads.have_completed(*count),
             Condition::Following => self.follows(),
@@ -50,7 +53,7 @@ impl Run {
             Topic::Versions => self.of_each(|catalog| {
                 let versions = catalog.applications.iter().map(|(name, application)| {
                     let version = application
-                        .in_force
+                        .active
                         .map_or_else(|| "none".to_owned(), |it| it.to_string());
                     format!("{name} {version}")
                 });
@@ -61,7 +64,7 @@ impl Run {
                 Some(without_numbers(&status.parked?))
             }),
             Topic::Stopped => self.each(|run, number| {
-                let reason = run.fleet.machine(number)?.stopped_by_itself()?;
+                let reason = run.fleet.machine(number)?.unrequested_exit()?;
                 Some(without_numbers(&reason))
             }),
             Topic::Change(application) => match self.last_change(application) {
@@ -73,7 +76,7 @@ impl Run {
                 None => vec!["there is none".to_owned()],
             },
             Topic::Streams => self.each(|run, number| {
-                let cluster = run.fleet.machine(number)?.shown.lock().cluster.clone()?;
+                let cluster = run.fleet.machine(number)?.observed.lock().cluster.clone()?;
                 let streams = cluster.streams().into_iter();
                 let shown = streams.map(|(name, status)| match status.start.0 {
                     0 => format!("{name} whole"),
@@ -96,17 +99,17 @@ impl Run {
             Topic::Levels => self.of_each(|catalog| catalog.cluster.level.to_string()),
             Topic::Errors => self.shared.history.lock().errors.keys().cloned().collect(),
             Topic::Status => {
-                let (admin, environment) = (self.operator.admin().clone(), self.outside.environment.clone());
-                let asked = async move { status::wrongs(&admin, &environment).await };
-                match self.ask(STATUS_MAX, asked)? {
-                    Some(Ok(wrongs)) if wrongs.is_empty() => vec!["nothing is wrong".to_owned()],
-                    Some(Ok(wrongs)) => wrongs.iter().map(|wrong| without_numbers(wrong)).collect(),
+                let (admin, environment) = (self.operator.admin().clone(), self.operator_process.environment.clone());
+                let request = async move { status::problems(&admin, &environment).await };
+                match self.run_as_operator(STATUS_MAX, request)? {
+                    Some(Ok(problems)) if problems.is_empty() => vec!["nothing is wrong".to_owned()],
+                    Some(Ok(problems)) => problems.iter().map(|wrong| without_numbers(wrong)).collect(),
                     Some(Err(error)) => vec![without_numbers(&format!("{error:#}").replace('\n', " "))],
                     None => vec!["it gives no answer".to_owned()],
                 }
             }
             Topic::Verdict => {
-                self.come_to_rest()?;
+                self.settle_and_check()?;
                 vec!["all is well".to_owned()]
             }
         };
@@ -131,7 +134,7 @@ impl Run {
 
     fn of_each(&self, line: impl Fn(&Catalog) -> String) -> Vec<String> {
         self.each(|run, number| {
-            let cluster = run.fleet.machine(number)?.shown.lock().cluster.clone()?;
+            let cluster = run.fleet.machine(number)?.observed.lock().cluster.clone()?;
             Some(line(&cluster.catalog()))
         })
     }

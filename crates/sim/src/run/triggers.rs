@@ -5,13 +5,13 @@ use std::collections::BTreeMap;
 use super::Run;
 use crate::fleet::{FIRST, Number};
 use crate::oracles::watch::Finding;
-use crate::script::{Act, Event, Who};
+use crate::script::{Action, Event, NodeSelector};
 use crate::world::{MILLISECOND, Nanos};
 
 /// The pending acts, and the nodes that acts can refer to.
 #[derive(Default)]
 pub(super) struct Triggers {
-    armed: Vec<(Event, Act)>,
+    armed: Vec<(Event, Action)>,
     scheduled: Vec<Scheduled>,
     /// Whether each expected step of a change had been reached at the last check, by cluster.
     pub held: BTreeMap<(Event, Number), bool>,
@@ -29,7 +29,7 @@ struct Scheduled {
     cause: Option<Event>,
     /// The node to which `that` refers in the act.
     that: Option<Number>,
-    act: Act,
+    act: Action,
 }
 
 impl Triggers {
@@ -66,12 +66,12 @@ impl Triggers {
 }
 
 impl Run {
-    pub(super) fn arm(&mut self, event: Event, act: &Act) -> Option<()> {
+    pub(super) fn arm(&mut self, event: Event, act: &Action) -> Option<()> {
         self.triggers.armed.push((event, act.clone()));
         Some(())
     }
 
-    pub(super) fn schedule(&mut self, delay: Nanos, act: &Act) -> Option<()> {
+    pub(super) fn schedule(&mut self, delay: Nanos, act: &Action) -> Option<()> {
         self.triggers.scheduled.push(Scheduled {
             at: self.world.now() + delay,
             cause: None,
@@ -82,8 +82,8 @@ impl Run {
     }
 
     /// Kills a process, and starts it again after `ms` milliseconds.
-    pub(super) fn restart(&mut self, who: Who, ms: u64) -> Option<()> {
-        let number = self.who(who)?;
+    pub(super) fn restart(&mut self, who: NodeSelector, ms: u64) -> Option<()> {
+        let number = self.resolve(who)?;
         self.fleet.kill(number);
         self.to_start.push((self.world.now() + ms * MILLISECOND, number));
         Some(())

@@ -1,12 +1,12 @@
 //! Starts the script's workloads, and checks after the faults that each makes progress and finishes.
 
-use super::rest::REST_MAX;
+use super::rest::SETTLE_MAX;
 use super::{Run, SET_UP_MAX};
-use crate::fleet::{FIRST, HTTP_PORT, Machine, data, outsider};
+use crate::fleet::{FIRST, HTTP_PORT, Machine, data, start_client_machine};
 use crate::oracles::watch::Finding;
 use crate::script::Script;
 use crate::workloads::Target;
-use crate::world::{Dice, Host};
+use crate::world::{Host, Rng};
 
 /// The host number of the first workload's machine.
 const HOST_FIRST: u8 = 90;
@@ -29,12 +29,15 @@ impl Run {
         }
         let target = Target {
             addresses: self.addresses.clone(),
-            successor: self.beside().map(|it| self.fleet.addresses(it)).unwrap_or_default(),
+            successor: self
+                .second_founder()
+                .map(|it| self.fleet.addresses(it))
+                .unwrap_or_default(),
             owners: self.fleet.of_cluster(FIRST).filter_map(owner).collect(),
         };
         for &workload in &script.workloads {
-            let rng = Dice::new(script.seed, &workload.to_string());
-            let life = outsider(&self.world, &self.network, &rng, Host(HOST_FIRST + workload as u8));
+            let rng = Rng::new(script.seed, &workload.to_string());
+            let life = start_client_machine(&self.world, &self.network, &rng, Host(HOST_FIRST + workload as u8));
             let started = self.workloads.start(workload, &life.environment, target.clone(), rng);
             started.map_err(|error| ("set-up", error.to_string()))?;
             self.clients.push(life);
@@ -51,12 +54,12 @@ impl Run {
             return self.workloads.check();
         }
         // A node that is still replaying its log may not show the cluster's level yet.
-        self.until(REST_MAX, |run| run.agrees() || run.supports_workloads())?;
+        self.until(SETTLE_MAX, |run| run.agrees() || run.supports_workloads())?;
         if !self.supports_workloads() {
             self.workloads.abandon();
         }
         self.workloads.stop_after(PROGRESS);
-        if !self.until(REST_MAX, |run| run.workloads.have_stopped())? {
+        if !self.until(SETTLE_MAX, |run| run.workloads.have_stopped())? {
             return Err(("workloads make progress", self.workloads.describe()));
         }
         self.workloads.check()

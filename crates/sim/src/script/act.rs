@@ -7,7 +7,7 @@ use crate::world::{FileKind, Nanos};
 
 /// A selector for one node. It is resolved when the action runs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Who {
+pub enum NodeSelector {
     /// The node with this number.
     Node(Number),
     /// The current leader.
@@ -15,9 +15,9 @@ pub enum Who {
     /// The first running node that is not the leader.
     Follower,
     /// The current leader of the second cluster.
-    LeaderBeside,
+    SecondLeader,
     /// The node of the event that an `on` reacts to, or that the last `await` ended with.
-    That,
+    EventNode,
     /// A node as of the last `mark`: 0 is the leader, and the other nodes follow in order.
     Marked(Number),
 }
@@ -42,62 +42,62 @@ pub enum Port {
 
 /// A fault or an operator action that a script can perform.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Act {
+pub enum Action {
     /// Kills the process. None of its writes are lost.
-    Kill(Who),
+    Kill(NodeSelector),
     /// Cuts the machine's power. Unsynced writes may be lost, and peers are not notified.
-    Power(Who),
+    PowerLoss(NodeSelector),
     /// Cuts the machine's power during one of its next `n` writes and syncs.
-    Die(Who, u64),
+    PowerLossDuringIo(NodeSelector, u64),
     /// Starts the process.
-    Start(Who),
+    Start(NodeSelector),
     /// Shuts the process down gracefully: it transfers leadership and drains its connections.
-    Stop(Who),
+    Stop(NodeSelector),
     /// Suspends the process, as SIGSTOP does.
-    Pause(Who),
+    Pause(NodeSelector),
     /// Resumes a suspended process.
-    Resume(Who),
+    Resume(NodeSelector),
     /// Delays each task by up to this many milliseconds between its wakeup and its poll. 0 restores normal scheduling.
-    Slow(Who, u64),
+    Slow(NodeSelector, u64),
     /// Blocks all traffic from the first node to the second.
-    Cut(Who, Who),
+    Cut(NodeSelector, NodeSelector),
     /// Blocks log entries from the first node to the second. Votes, heartbeats and other messages still arrive.
-    Withhold(Who, Who),
+    Withhold(NodeSelector, NodeSelector),
     /// Clears all faults on the link from the first node to the second.
-    Mend(Who, Who),
+    HealLink(NodeSelector, NodeSelector),
     /// Drops this many packets per thousand from the first node to the second. Dropped packets are retransmitted later.
-    Lossy(Who, Who, u64),
+    Lossy(NodeSelector, NodeSelector, u64),
     /// Delays each packet from the first node to the second by a random time of up to this many milliseconds.
-    Latency(Who, Who, u64),
+    Latency(NodeSelector, NodeSelector, u64),
     /// Everything from one node to another arrives this many milliseconds late.
-    Delay(Who, Who, u64),
+    Delay(NodeSelector, NodeSelector, u64),
     /// Only the responses on append streams from one node to another arrive this many milliseconds late.
-    DelayAcks(Who, Who, u64),
+    DelayAcks(NodeSelector, NodeSelector, u64),
     /// Sets the round-trip time between all nodes to this many milliseconds, plus up to 20% jitter, and drops 1% of
     /// packets.
-    Apart(u64),
+    WideArea(u64),
     /// Stalls the existing connections between two nodes. New connections work.
-    Hang(Who, Who),
+    Hang(NodeSelector, NodeSelector),
     /// Makes the node unreachable for clients, but not for other nodes.
-    Shut(Who),
+    BlockClients(NodeSelector),
     /// Replays the data that was sent to the node on one earlier connection.
-    Repeat(Who, Port),
+    Repeat(NodeSelector, Port),
     /// Slows the disk down by this factor.
-    DiskSlow(Who, u32),
+    DiskSlow(NodeSelector, u32),
     /// Limits the disk's free space to this many bytes.
-    DiskFull(Who, u64),
+    DiskFull(NodeSelector, u64),
     /// No sync of one kind of file ends within this many milliseconds. The rest of the disk works.
-    Stall(Who, FileKind, u64),
+    Stall(NodeSelector, FileKind, u64),
     /// Makes syncs of the disk fail.
-    SyncFails(Who),
+    SyncFails(NodeSelector),
     /// Clears all faults of the disk.
-    DiskSound(Who),
+    HealDisk(NodeSelector),
     /// Flips one bit in a file.
-    Flip(Who, Area),
+    Flip(NodeSelector, Area),
     /// Deletes one category of files from the disk of a stopped node.
-    Remove(Who, Area),
+    Remove(NodeSelector, Area),
     /// Offsets the machine's wall clock by this many milliseconds.
-    Date(Who, i64),
+    ClockSkew(NodeSelector, i64),
     /// Upgrades an application to a version. If the flag is set, the upgrade is finalized immediately.
     Upgrade(String, u32, bool),
     /// Upgrades an application to a version whose module is replaced by a different module while the upgrade is in
@@ -126,45 +126,45 @@ pub enum Act {
     /// Trims the events that the consumer has read.
     Trim,
     /// Requests a snapshot from the node, as a backup does.
-    Snapshot(Who),
+    Snapshot(NodeSelector),
     /// Makes the node verify the data on its disk.
-    Verify(Who),
+    Verify(NodeSelector),
     /// Orders a stopped node to rebuild its data from the other members.
-    Rebuild(Who),
+    Rebuild(NodeSelector),
     /// From its next start on, the node runs a binary that supports levels up to this one.
-    Binary(Who, u16),
+    Binary(NodeSelector, u16),
     /// Raises the first cluster's level by one.
     Raise,
     /// Raises the second cluster's level by one.
-    RaiseBeside,
+    RaiseSecond,
     /// Starts a new node that joins the cluster.
     Join,
     /// Starts a new node that joins the cluster as a learner.
-    Follow,
+    JoinAsLearner,
     /// Plans a membership change to exactly these voters.
     Vote(Vec<Number>),
     /// Plans a membership change that adds a voter that has not started yet.
     Expect,
     /// Aborts the membership change that is in progress.
-    GiveUp,
+    AbortMembershipChange,
     /// Transfers leadership to the node.
-    Lead(Who),
+    Lead(NodeSelector),
     /// Drains the node in preparation for a shutdown.
-    Drain(Who),
+    Drain(NodeSelector),
     /// Erases the disk of a stopped node. The node then joins again under the same name.
-    Wipe(Who),
+    Wipe(NodeSelector),
     /// Saves a copy of a stopped node's disk.
-    Copy(Who),
+    Copy(NodeSelector),
     /// Replaces the node's disk with the saved copy.
-    PutBack(Who),
+    RestoreCopy(NodeSelector),
     /// A node restarts: from that copy if the leader knows it to hold more entries than the copy does, and normally otherwise.
-    PutBackIfDetectable(Who),
+    RestoreCopyIfDetectable(NodeSelector),
     /// A process is killed, and started again after this many milliseconds.
-    Restart(Who, u64),
+    Restart(NodeSelector, u64),
     /// From the node's next start on, compiling a module takes this many milliseconds.
-    CompileTime(Who, u64),
+    CompileTime(NodeSelector, u64),
     /// Partitions the two clusters from each other.
-    Part,
+    PartitionClusters,
     /// Makes the second cluster migrate and follow all data of the first cluster.
     Migrate,
     /// Starts a takeover by the cluster that is not serving. The serving cluster holds requests for at most this many
@@ -175,7 +175,7 @@ pub enum Act {
     /// Sets a cluster setting.
     Set(String, u64),
     /// Recovers the cluster from the data of one stopped node, without the other members.
-    Recover(Who),
+    Recover(NodeSelector),
     /// Stops every node and recovers the cluster without the listed nodes, provided that quorum is lost with them and
     /// that no data is lost.
     RecoverWithout(Vec<Number>),
@@ -194,24 +194,24 @@ pub enum Act {
         /// The largest value that is written.
         value_bytes_max: u64,
     },
-    /// Records the current leader and the other nodes for [`Who::Marked`].
+    /// Records the current leader and the other nodes for [`NodeSelector::Marked`].
     Mark,
     /// Performs an action once, right after the next such event.
-    On(Event, Box<Act>),
+    On(Event, Box<Action>),
     /// Performs an action after a delay.
-    After(Nanos, Box<Act>),
+    After(Nanos, Box<Action>),
 }
 
-impl fmt::Display for Who {
+impl fmt::Display for NodeSelector {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Who::Node(number) => number.fmt(formatter),
-            Who::Leader => formatter.write_str("leader"),
-            Who::Follower => formatter.write_str("follower"),
-            Who::LeaderBeside => formatter.write_str("leader-beside"),
-            Who::That => formatter.write_str("that"),
-            Who::Marked(0) => formatter.write_str("marked-leader"),
-            Who::Marked(rank) => write!(formatter, "marked-{rank}"),
+            NodeSelector::Node(number) => number.fmt(formatter),
+            NodeSelector::Leader => formatter.write_str("leader"),
+            NodeSelector::Follower => formatter.write_str("follower"),
+            NodeSelector::SecondLeader => formatter.write_str("leader-beside"),
+            NodeSelector::EventNode => formatter.write_str("that"),
+            NodeSelector::Marked(0) => formatter.write_str("marked-leader"),
+            NodeSelector::Marked(rank) => write!(formatter, "marked-{rank}"),
         }
     }
 }
@@ -248,100 +248,100 @@ fn list(out: &mut fmt::Formatter<'_>, verb: &str, nodes: &[Number]) -> fmt::Resu
     nodes.iter().try_for_each(|node| write!(out, " {node}"))
 }
 
-impl fmt::Display for Act {
+impl fmt::Display for Action {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Act::After(time, act) => write!(out, "after {} {act}", Seconds(*time)),
-            Act::Mark => out.write_str("mark"),
-            Act::Burst {
+            Action::After(time, act) => write!(out, "after {} {act}", Seconds(*time)),
+            Action::Mark => out.write_str("mark"),
+            Action::Burst {
                 clients,
                 ms,
                 value_bytes_max,
             } => write!(out, "burst {clients} {ms} {value_bytes_max}"),
-            Act::Delay(from, to, ms) => write!(out, "delay {from} {to} {ms}"),
-            Act::DelayAcks(from, to, ms) => write!(out, "delay-acks {from} {to} {ms}"),
-            Act::Stall(who, kind, ms) => write!(out, "disk {who} stall {} {ms}", kind.name()),
-            Act::PutBackIfDetectable(who) => write!(out, "put-back {who} if-detectable"),
-            Act::Kill(who) => write!(out, "kill {who}"),
-            Act::Power(who) => write!(out, "power {who}"),
-            Act::Die(who, operations) => write!(out, "die {who} {operations}"),
-            Act::Start(who) => write!(out, "start {who}"),
-            Act::Stop(who) => write!(out, "stop {who}"),
-            Act::Pause(who) => write!(out, "pause {who}"),
-            Act::Resume(who) => write!(out, "resume {who}"),
-            Act::Slow(who, ms) => write!(out, "slow {who} {ms}"),
-            Act::Cut(from, to) => write!(out, "cut {from} {to}"),
-            Act::Withhold(from, to) => write!(out, "withhold {from} {to}"),
-            Act::Mend(from, to) => write!(out, "mend {from} {to}"),
-            Act::Lossy(from, to, per_mille) => write!(out, "lossy {from} {to} {per_mille}"),
-            Act::Latency(from, to, ms) => write!(out, "latency {from} {to} {ms}"),
-            Act::Apart(ms) => write!(out, "apart {ms}"),
-            Act::Hang(one, other) => write!(out, "hang {one} {other}"),
-            Act::Shut(who) => write!(out, "shut {who}"),
-            Act::Repeat(who, port) => write!(out, "repeat {who} {}", port.name()),
-            Act::DiskSlow(who, times) => write!(out, "disk {who} slow {times}"),
-            Act::DiskFull(who, bytes) => write!(out, "disk {who} full {bytes}"),
-            Act::SyncFails(who) => write!(out, "disk {who} sync-fails"),
-            Act::DiskSound(who) => write!(out, "disk {who} sound"),
-            Act::Flip(who, area) => write!(out, "flip {who} {}", area.name()),
-            Act::Remove(who, area) => write!(out, "remove {who} {}", area.name()),
-            Act::Date(who, ms) => write!(out, "date {who} {ms}"),
+            Action::Delay(from, to, ms) => write!(out, "delay {from} {to} {ms}"),
+            Action::DelayAcks(from, to, ms) => write!(out, "delay-acks {from} {to} {ms}"),
+            Action::Stall(who, kind, ms) => write!(out, "disk {who} stall {} {ms}", kind.name()),
+            Action::RestoreCopyIfDetectable(who) => write!(out, "put-back {who} if-detectable"),
+            Action::Kill(who) => write!(out, "kill {who}"),
+            Action::PowerLoss(who) => write!(out, "power {who}"),
+            Action::PowerLossDuringIo(who, operations) => write!(out, "die {who} {operations}"),
+            Action::Start(who) => write!(out, "start {who}"),
+            Action::Stop(who) => write!(out, "stop {who}"),
+            Action::Pause(who) => write!(out, "pause {who}"),
+            Action::Resume(who) => write!(out, "resume {who}"),
+            Action::Slow(who, ms) => write!(out, "slow {who} {ms}"),
+            Action::Cut(from, to) => write!(out, "cut {from} {to}"),
+            Action::Withhold(from, to) => write!(out, "withhold {from} {to}"),
+            Action::HealLink(from, to) => write!(out, "mend {from} {to}"),
+            Action::Lossy(from, to, per_mille) => write!(out, "lossy {from} {to} {per_mille}"),
+            Action::Latency(from, to, ms) => write!(out, "latency {from} {to} {ms}"),
+            Action::WideArea(ms) => write!(out, "apart {ms}"),
+            Action::Hang(one, other) => write!(out, "hang {one} {other}"),
+            Action::BlockClients(who) => write!(out, "shut {who}"),
+            Action::Repeat(who, port) => write!(out, "repeat {who} {}", port.name()),
+            Action::DiskSlow(who, times) => write!(out, "disk {who} slow {times}"),
+            Action::DiskFull(who, bytes) => write!(out, "disk {who} full {bytes}"),
+            Action::SyncFails(who) => write!(out, "disk {who} sync-fails"),
+            Action::HealDisk(who) => write!(out, "disk {who} sound"),
+            Action::Flip(who, area) => write!(out, "flip {who} {}", area.name()),
+            Action::Remove(who, area) => write!(out, "remove {who} {}", area.name()),
+            Action::ClockSkew(who, ms) => write!(out, "date {who} {ms}"),
             operation => operation.write_operation(out),
         }
     }
 }
 
-impl Act {
+impl Action {
     /// Writes an action that is not a fault.
     fn write_operation(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Act::Upgrade(name, version, false) => write!(out, "upgrade {name} {version}"),
-            Act::Upgrade(name, version, true) => write!(out, "upgrade {name} {version} finalize"),
-            Act::Replaced(name, version) => write!(out, "replaced {name} {version}"),
-            Act::Revert(name) => write!(out, "revert {name}"),
-            Act::UpgradeUnlessConfirmed(name, version, seconds) => {
+            Action::Upgrade(name, version, false) => write!(out, "upgrade {name} {version}"),
+            Action::Upgrade(name, version, true) => write!(out, "upgrade {name} {version} finalize"),
+            Action::Replaced(name, version) => write!(out, "replaced {name} {version}"),
+            Action::Revert(name) => write!(out, "revert {name}"),
+            Action::UpgradeUnlessConfirmed(name, version, seconds) => {
                 write!(out, "upgrade {name} {version} confirm-within {seconds}")
             }
-            Act::UpgradeOnceRehearsed(name, version, commands) => {
+            Action::UpgradeOnceRehearsed(name, version, commands) => {
                 write!(out, "upgrade {name} {version} rehearse {commands}")
             }
-            Act::Approve(name) => write!(out, "approve {name}"),
-            Act::Confirm(name) => write!(out, "confirm {name}"),
-            Act::Finalize(name) => write!(out, "finalize {name}"),
-            Act::Abort(name) => write!(out, "abort {name}"),
-            Act::Snapshot(who) => write!(out, "snapshot {who}"),
-            Act::Verify(who) => write!(out, "verify {who}"),
-            Act::Rebuild(who) => write!(out, "rebuild {who}"),
-            Act::Binary(who, level) => write!(out, "binary {who} {level}"),
-            Act::Raise => out.write_str("raise"),
-            Act::RaiseBeside => out.write_str("raise-beside"),
-            Act::Poison => out.write_str("poison"),
-            Act::Skip => out.write_str("skip"),
-            Act::Watch => out.write_str("watch"),
-            Act::Trim => out.write_str("trim"),
-            Act::Join => out.write_str("join"),
-            Act::Follow => out.write_str("follow"),
-            Act::Vote(nodes) => list(out, "vote", nodes),
-            Act::Expect => out.write_str("expect"),
-            Act::GiveUp => out.write_str("give-up"),
-            Act::Lead(who) => write!(out, "lead {who}"),
-            Act::Drain(who) => write!(out, "drain {who}"),
-            Act::Wipe(who) => write!(out, "wipe {who}"),
-            Act::Copy(who) => write!(out, "copy {who}"),
-            Act::PutBack(who) => write!(out, "put-back {who}"),
-            Act::On(event, act) => write!(out, "on {event} {act}"),
-            Act::Restart(who, ms) => write!(out, "restart {who} {ms}"),
-            Act::CompileTime(who, ms) => write!(out, "compile-time {who} {ms}"),
-            Act::Part => out.write_str("part"),
-            Act::Migrate => out.write_str("migrate"),
-            Act::Switch(ms) => write!(out, "switch {ms}"),
-            Act::Reopen => out.write_str("reopen"),
-            Act::Set(name, value) => write!(out, "set {name} {value}"),
-            Act::Recover(who) => write!(out, "recover {who}"),
-            Act::RecoverWithout(nodes) => list(out, "recover without", nodes),
-            Act::RecoverFounder => out.write_str("recover-founder"),
-            Act::OpenSessions => out.write_str("open-sessions"),
-            Act::Heal => out.write_str("heal"),
+            Action::Approve(name) => write!(out, "approve {name}"),
+            Action::Confirm(name) => write!(out, "confirm {name}"),
+            Action::Finalize(name) => write!(out, "finalize {name}"),
+            Action::Abort(name) => write!(out, "abort {name}"),
+            Action::Snapshot(who) => write!(out, "snapshot {who}"),
+            Action::Verify(who) => write!(out, "verify {who}"),
+            Action::Rebuild(who) => write!(out, "rebuild {who}"),
+            Action::Binary(who, level) => write!(out, "binary {who} {level}"),
+            Action::Raise => out.write_str("raise"),
+            Action::RaiseSecond => out.write_str("raise-beside"),
+            Action::Poison => out.write_str("poison"),
+            Action::Skip => out.write_str("skip"),
+            Action::Watch => out.write_str("watch"),
+            Action::Trim => out.write_str("trim"),
+            Action::Join => out.write_str("join"),
+            Action::JoinAsLearner => out.write_str("follow"),
+            Action::Vote(nodes) => list(out, "vote", nodes),
+            Action::Expect => out.write_str("expect"),
+            Action::AbortMembershipChange => out.write_str("give-up"),
+            Action::Lead(who) => write!(out, "lead {who}"),
+            Action::Drain(who) => write!(out, "drain {who}"),
+            Action::Wipe(who) => write!(out, "wipe {who}"),
+            Action::Copy(who) => write!(out, "copy {who}"),
+            Action::RestoreCopy(who) => write!(out, "put-back {who}"),
+            Action::On(event, act) => write!(out, "on {event} {act}"),
+            Action::Restart(who, ms) => write!(out, "restart {who} {ms}"),
+            Action::CompileTime(who, ms) => write!(out, "compile-time {who} {ms}"),
+            Action::PartitionClusters => out.write_str("part"),
+            Action::Migrate => out.write_str("migrate"),
+            Action::Switch(ms) => write!(out, "switch {ms}"),
+            Action::Reopen => out.write_str("reopen"),
+            Action::Set(name, value) => write!(out, "set {name} {value}"),
+            Action::Recover(who) => write!(out, "recover {who}"),
+            Action::RecoverWithout(nodes) => list(out, "recover without", nodes),
+            Action::RecoverFounder => out.write_str("recover-founder"),
+            Action::OpenSessions => out.write_str("open-sessions"),
+            Action::Heal => out.write_str("heal"),
             _ => unreachable!("{self:?} has no syntax"),
         }
     }

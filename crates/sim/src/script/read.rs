@@ -2,7 +2,7 @@ use std::str::FromStr;
 
 use client::wire::Stage;
 
-use super::{Act, Area, Condition, Port, Script, Statement, Topic, Who};
+use super::{Action, Area, Condition, NodeSelector, Port, Script, Statement, Topic};
 use crate::world::{FileKind, Nanos, SECOND};
 
 /// A syntax error in a script.
@@ -17,19 +17,19 @@ pub struct Error {
     pub why: String,
 }
 
-type Read<T> = Result<T, String>;
+type ParseResult<T> = Result<T, String>;
 
 impl FromStr for Script {
     type Err = Error;
 
     fn from_str(text: &str) -> Result<Script, Error> {
         let mut script = Script::default();
-        let mut below = false;
+        let mut in_body = false;
         for (at, line) in text.lines().enumerate() {
-            let read = if below {
+            let read = if in_body {
                 script.read_statement(line)
             } else {
-                script.read_head(line, &mut below)
+                script.read_header(line, &mut in_body)
             };
             read.map_err(|why| Error {
                 line: at + 1,
@@ -42,7 +42,7 @@ impl FromStr for Script {
 }
 
 impl Script {
-    fn read_head(&mut self, line: &str, below: &mut bool) -> Read<()> {
+    fn read_header(&mut self, line: &str, in_body: &mut bool) -> ParseResult<()> {
         if let Some(comment) = line.strip_prefix('#') {
             self.comments.push(comment.to_owned());
             return Ok(());
@@ -50,7 +50,7 @@ impl Script {
         let words: Vec<&str> = line.split_whitespace().collect();
         match words[..] {
             [] => {}
-            ["---"] => *below = true,
+            ["---"] => *in_body = true,
             ["seed", value] => self.seed = number(value)?,
             ["nodes", value] => self.nodes = number(value)?,
             ["beside", value] => self.beside = number(value)?,
@@ -68,7 +68,7 @@ impl Script {
         Ok(())
     }
 
-    fn read_statement(&mut self, line: &str) -> Read<()> {
+    fn read_statement(&mut self, line: &str) -> ParseResult<()> {
         if let Some(recorded) = line.strip_prefix("  ") {
             return match self.statements.last_mut() {
                 Some(Statement::Show(_, lines)) => {
@@ -97,12 +97,12 @@ impl Script {
     }
 }
 
-fn number<T: FromStr>(word: &str) -> Read<T> {
+fn number<T: FromStr>(word: &str) -> ParseResult<T> {
     word.parse()
         .map_err(|_| format!("{word:?} is not a valid number, or is out of range"))
 }
 
-fn seconds(word: &str) -> Read<Nanos> {
+fn seconds(word: &str) -> ParseResult<Nanos> {
     let seconds: f64 = number(word)?;
     if !(0.0..1e6).contains(&seconds) {
         return Err(format!("{word} seconds is out of range"));
@@ -110,145 +110,145 @@ fn seconds(word: &str) -> Read<Nanos> {
     Ok((seconds * SECOND as f64).round() as Nanos)
 }
 
-fn who(word: &str) -> Read<Who> {
+fn who(word: &str) -> ParseResult<NodeSelector> {
     match word {
-        "leader" => Ok(Who::Leader),
-        "follower" => Ok(Who::Follower),
-        "leader-beside" => Ok(Who::LeaderBeside),
-        "that" => Ok(Who::That),
-        "marked-leader" => Ok(Who::Marked(0)),
+        "leader" => Ok(NodeSelector::Leader),
+        "follower" => Ok(NodeSelector::Follower),
+        "leader-beside" => Ok(NodeSelector::SecondLeader),
+        "that" => Ok(NodeSelector::EventNode),
+        "marked-leader" => Ok(NodeSelector::Marked(0)),
         other => match other.strip_prefix("marked-") {
-            Some(rank) => number(rank).map(Who::Marked),
-            None => number(other).map(Who::Node),
+            Some(rank) => number(rank).map(NodeSelector::Marked),
+            None => number(other).map(NodeSelector::Node),
         },
     }
 }
 
-fn area(word: &str) -> Read<Area> {
+fn area(word: &str) -> ParseResult<Area> {
     let found = Area::ALL.into_iter().find(|area| area.name() == word);
     found.ok_or_else(|| format!("unknown disk area {word:?}"))
 }
 
-fn file_kind(word: &str) -> Read<FileKind> {
+fn file_kind(word: &str) -> ParseResult<FileKind> {
     let found = FileKind::ALL.into_iter().find(|kind| kind.name() == word);
     found.ok_or_else(|| format!("unknown kind of file {word:?}"))
 }
 
-fn port(word: &str) -> Read<Port> {
+fn port(word: &str) -> ParseResult<Port> {
     let found = [Port::Peers, Port::Clients]
         .into_iter()
         .find(|port| port.name() == word);
     found.ok_or_else(|| format!("unknown port {word:?}"))
 }
 
-fn act(words: &[&str]) -> Read<Act> {
+fn act(words: &[&str]) -> ParseResult<Action> {
     let act = match *words {
-        ["after", time, ref rest @ ..] => Act::After(seconds(time)?, Box::new(act(rest)?)),
-        ["mark"] => Act::Mark,
-        ["burst", clients, ms, bytes] => Act::Burst {
+        ["after", time, ref rest @ ..] => Action::After(seconds(time)?, Box::new(act(rest)?)),
+        ["mark"] => Action::Mark,
+        ["burst", clients, ms, bytes] => Action::Burst {
             clients: number(clients)?,
             ms: number(ms)?,
             value_bytes_max: number(bytes)?,
         },
-        ["kill", node] => Act::Kill(who(node)?),
-        ["power", node] => Act::Power(who(node)?),
-        ["die", node, operations] => Act::Die(who(node)?, number(operations)?),
-        ["start", node] => Act::Start(who(node)?),
-        ["stop", node] => Act::Stop(who(node)?),
-        ["pause", node] => Act::Pause(who(node)?),
-        ["resume", node] => Act::Resume(who(node)?),
-        ["slow", node, ms] => Act::Slow(who(node)?, number(ms)?),
-        ["disk", node, "slow", times] => Act::DiskSlow(who(node)?, number(times)?),
-        ["disk", node, "full", bytes] => Act::DiskFull(who(node)?, number(bytes)?),
-        ["disk", node, "sync-fails"] => Act::SyncFails(who(node)?),
-        ["disk", node, "stall", kind, ms] => Act::Stall(who(node)?, file_kind(kind)?, number(ms)?),
-        ["disk", node, "sound"] => Act::DiskSound(who(node)?),
-        ["flip", node, part] => Act::Flip(who(node)?, area(part)?),
-        ["remove", node, part] => Act::Remove(who(node)?, area(part)?),
-        ["date", node, ms] => Act::Date(who(node)?, number(ms)?),
-        ["binary", node, level] => Act::Binary(who(node)?, number(level)?),
-        ["rebuild", node] => Act::Rebuild(who(node)?),
-        ["wipe", node] => Act::Wipe(who(node)?),
-        ["on", event, ref rest @ ..] => Act::On(event.parse()?, Box::new(act(rest)?)),
-        ["restart", node, ms] => Act::Restart(who(node)?, number(ms)?),
-        ["compile-time", node, ms] => Act::CompileTime(who(node)?, number(ms)?),
-        ["join"] => Act::Join,
-        ["follow"] => Act::Follow,
-        ["heal"] => Act::Heal,
-        ref rest => return network_act(rest).or_else(|_| operators_act(rest)),
+        ["kill", node] => Action::Kill(who(node)?),
+        ["power", node] => Action::PowerLoss(who(node)?),
+        ["die", node, operations] => Action::PowerLossDuringIo(who(node)?, number(operations)?),
+        ["start", node] => Action::Start(who(node)?),
+        ["stop", node] => Action::Stop(who(node)?),
+        ["pause", node] => Action::Pause(who(node)?),
+        ["resume", node] => Action::Resume(who(node)?),
+        ["slow", node, ms] => Action::Slow(who(node)?, number(ms)?),
+        ["disk", node, "slow", times] => Action::DiskSlow(who(node)?, number(times)?),
+        ["disk", node, "full", bytes] => Action::DiskFull(who(node)?, number(bytes)?),
+        ["disk", node, "sync-fails"] => Action::SyncFails(who(node)?),
+        ["disk", node, "stall", kind, ms] => Action::Stall(who(node)?, file_kind(kind)?, number(ms)?),
+        ["disk", node, "sound"] => Action::HealDisk(who(node)?),
+        ["flip", node, part] => Action::Flip(who(node)?, area(part)?),
+        ["remove", node, part] => Action::Remove(who(node)?, area(part)?),
+        ["date", node, ms] => Action::ClockSkew(who(node)?, number(ms)?),
+        ["binary", node, level] => Action::Binary(who(node)?, number(level)?),
+        ["rebuild", node] => Action::Rebuild(who(node)?),
+        ["wipe", node] => Action::Wipe(who(node)?),
+        ["on", event, ref rest @ ..] => Action::On(event.parse()?, Box::new(act(rest)?)),
+        ["restart", node, ms] => Action::Restart(who(node)?, number(ms)?),
+        ["compile-time", node, ms] => Action::CompileTime(who(node)?, number(ms)?),
+        ["join"] => Action::Join,
+        ["follow"] => Action::JoinAsLearner,
+        ["heal"] => Action::Heal,
+        ref rest => return network_act(rest).or_else(|_| operator_act(rest)),
     };
     Ok(act)
 }
 
-fn network_act(words: &[&str]) -> Read<Act> {
+fn network_act(words: &[&str]) -> ParseResult<Action> {
     let act = match *words {
-        ["cut", from, to] => Act::Cut(who(from)?, who(to)?),
-        ["withhold", from, to] => Act::Withhold(who(from)?, who(to)?),
-        ["mend", from, to] => Act::Mend(who(from)?, who(to)?),
-        ["lossy", from, to, per_mille] => Act::Lossy(who(from)?, who(to)?, number(per_mille)?),
-        ["latency", from, to, ms] => Act::Latency(who(from)?, who(to)?, number(ms)?),
-        ["delay", from, to, ms] => Act::Delay(who(from)?, who(to)?, number(ms)?),
-        ["delay-acks", from, to, ms] => Act::DelayAcks(who(from)?, who(to)?, number(ms)?),
-        ["apart", ms] => Act::Apart(number(ms)?),
-        ["hang", one, other] => Act::Hang(who(one)?, who(other)?),
-        ["part"] => Act::Part,
-        ["shut", node] => Act::Shut(who(node)?),
-        ["repeat", node, kind] => Act::Repeat(who(node)?, port(kind)?),
+        ["cut", from, to] => Action::Cut(who(from)?, who(to)?),
+        ["withhold", from, to] => Action::Withhold(who(from)?, who(to)?),
+        ["mend", from, to] => Action::HealLink(who(from)?, who(to)?),
+        ["lossy", from, to, per_mille] => Action::Lossy(who(from)?, who(to)?, number(per_mille)?),
+        ["latency", from, to, ms] => Action::Latency(who(from)?, who(to)?, number(ms)?),
+        ["delay", from, to, ms] => Action::Delay(who(from)?, who(to)?, number(ms)?),
+        ["delay-acks", from, to, ms] => Action::DelayAcks(who(from)?, who(to)?, number(ms)?),
+        ["apart", ms] => Action::WideArea(number(ms)?),
+        ["hang", one, other] => Action::Hang(who(one)?, who(other)?),
+        ["part"] => Action::PartitionClusters,
+        ["shut", node] => Action::BlockClients(who(node)?),
+        ["repeat", node, kind] => Action::Repeat(who(node)?, port(kind)?),
         [..] => return Err("unknown action, or invalid arguments".to_owned()),
     };
     Ok(act)
 }
 
-fn operators_act(words: &[&str]) -> Read<Act> {
+fn operator_act(words: &[&str]) -> ParseResult<Action> {
     let act = match *words {
-        ["upgrade", name, version] => Act::Upgrade(name.to_owned(), number(version)?, false),
-        ["upgrade", name, version, "finalize"] => Act::Upgrade(name.to_owned(), number(version)?, true),
+        ["upgrade", name, version] => Action::Upgrade(name.to_owned(), number(version)?, false),
+        ["upgrade", name, version, "finalize"] => Action::Upgrade(name.to_owned(), number(version)?, true),
         ["upgrade", name, version, "confirm-within", seconds] => {
-            Act::UpgradeUnlessConfirmed(name.to_owned(), number(version)?, number(seconds)?)
+            Action::UpgradeUnlessConfirmed(name.to_owned(), number(version)?, number(seconds)?)
         }
         ["upgrade", name, version, "rehearse", commands] => {
-            Act::UpgradeOnceRehearsed(name.to_owned(), number(version)?, number(commands)?)
+            Action::UpgradeOnceRehearsed(name.to_owned(), number(version)?, number(commands)?)
         }
-        ["approve", name] => Act::Approve(name.to_owned()),
-        ["confirm", name] => Act::Confirm(name.to_owned()),
-        ["replaced", name, version] => Act::Replaced(name.to_owned(), number(version)?),
-        ["revert", name] => Act::Revert(name.to_owned()),
-        ["finalize", name] => Act::Finalize(name.to_owned()),
-        ["abort", name] => Act::Abort(name.to_owned()),
-        ["snapshot", node] => Act::Snapshot(who(node)?),
-        ["raise"] => Act::Raise,
-        ["raise-beside"] => Act::RaiseBeside,
-        ["poison"] => Act::Poison,
-        ["skip"] => Act::Skip,
-        ["trim"] => Act::Trim,
-        ["watch"] => Act::Watch,
-        ["verify", node] => Act::Verify(who(node)?),
+        ["approve", name] => Action::Approve(name.to_owned()),
+        ["confirm", name] => Action::Confirm(name.to_owned()),
+        ["replaced", name, version] => Action::Replaced(name.to_owned(), number(version)?),
+        ["revert", name] => Action::Revert(name.to_owned()),
+        ["finalize", name] => Action::Finalize(name.to_owned()),
+        ["abort", name] => Action::Abort(name.to_owned()),
+        ["snapshot", node] => Action::Snapshot(who(node)?),
+        ["raise"] => Action::Raise,
+        ["raise-beside"] => Action::RaiseSecond,
+        ["poison"] => Action::Poison,
+        ["skip"] => Action::Skip,
+        ["trim"] => Action::Trim,
+        ["watch"] => Action::Watch,
+        ["verify", node] => Action::Verify(who(node)?),
         ["vote", ref nodes @ ..] if !nodes.is_empty() => {
-            Act::Vote(nodes.iter().map(|node| number(node)).collect::<Read<_>>()?)
+            Action::Vote(nodes.iter().map(|node| number(node)).collect::<ParseResult<_>>()?)
         }
-        ["expect"] => Act::Expect,
-        ["give-up"] => Act::GiveUp,
-        ["lead", node] => Act::Lead(who(node)?),
-        ["drain", node] => Act::Drain(who(node)?),
-        ["copy", node] => Act::Copy(who(node)?),
-        ["put-back", node] => Act::PutBack(who(node)?),
-        ["put-back", node, "if-detectable"] => Act::PutBackIfDetectable(who(node)?),
-        ["migrate"] => Act::Migrate,
-        ["switch", ms] => Act::Switch(number(ms)?),
-        ["reopen"] => Act::Reopen,
-        ["set", name, value] => Act::Set(name.to_owned(), number(value)?),
+        ["expect"] => Action::Expect,
+        ["give-up"] => Action::AbortMembershipChange,
+        ["lead", node] => Action::Lead(who(node)?),
+        ["drain", node] => Action::Drain(who(node)?),
+        ["copy", node] => Action::Copy(who(node)?),
+        ["put-back", node] => Action::RestoreCopy(who(node)?),
+        ["put-back", node, "if-detectable"] => Action::RestoreCopyIfDetectable(who(node)?),
+        ["migrate"] => Action::Migrate,
+        ["switch", ms] => Action::Switch(number(ms)?),
+        ["reopen"] => Action::Reopen,
+        ["set", name, value] => Action::Set(name.to_owned(), number(value)?),
         ["recover", "without", ref nodes @ ..] if !nodes.is_empty() => {
-            Act::RecoverWithout(nodes.iter().map(|node| number(node)).collect::<Read<_>>()?)
+            Action::RecoverWithout(nodes.iter().map(|node| number(node)).collect::<ParseResult<_>>()?)
         }
-        ["recover-founder"] => Act::RecoverFounder,
-        ["open-sessions"] => Act::OpenSessions,
-        ["recover", node] => Act::Recover(who(node)?),
+        ["recover-founder"] => Action::RecoverFounder,
+        ["open-sessions"] => Action::OpenSessions,
+        ["recover", node] => Action::Recover(who(node)?),
         [..] => return Err("unknown action, or invalid arguments".to_owned()),
     };
     Ok(act)
 }
 
-fn condition(words: &[&str]) -> Read<Condition> {
+fn condition(words: &[&str]) -> ParseResult<Condition> {
     let condition = match *words {
         ["leader"] => Condition::Leader,
         ["serving", node] => Condition::Serving(who(node)?),
@@ -270,7 +270,7 @@ fn condition(words: &[&str]) -> Read<Condition> {
     Ok(condition)
 }
 
-fn topic(words: &[&str]) -> Read<Topic> {
+fn topic(words: &[&str]) -> ParseResult<Topic> {
     let topic = match *words {
         ["versions"] => Topic::Versions,
         ["parked"] => Topic::Parked,

@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use serde_json::Value;
 
 use crate::oracles::watch::Finding;
-use crate::world::Dice;
+use crate::world::Rng;
 
 /// Timeout of one request. It exceeds the two seconds for which a node tries to catch up before it responds.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(3);
@@ -61,12 +61,12 @@ pub(super) struct Context {
     pub admin: Admin,
     /// The same for the cluster that may take over.
     pub successor: Option<Admin>,
-    rng: Mutex<Dice>,
+    rng: Mutex<Rng>,
     status: Arc<Mutex<Status>>,
 }
 
 impl Context {
-    pub fn new(environment: Environment, target: Target, rng: Dice, status: Arc<Mutex<Status>>) -> Result<Self, Error> {
+    pub fn new(environment: Environment, target: Target, rng: Rng, status: Arc<Mutex<Status>>) -> Result<Self, Error> {
         let admin = |addresses: &[String]| {
             let options = Options::new(addresses).named("workload").deadline(TIMEOUT);
             Admin::new(environment.clone(), options)

@@ -24,7 +24,7 @@ use self::context::{Context, Status};
 pub use self::expiry::expiry_application;
 pub use self::timers::{application, removable_application};
 use crate::oracles::watch::Finding;
-use crate::world::Dice;
+use crate::world::Rng;
 
 /// Seeds in a thousand that enable a given workload.
 const ENABLED_PER_MILLE: u64 = 200;
@@ -119,7 +119,7 @@ impl FromStr for Workload {
 /// Selects the workloads of a seed.
 #[must_use]
 pub fn draw(seed: u64, has_two_clusters: bool) -> Vec<Workload> {
-    let mut rng = Dice::new(seed, "workloads");
+    let mut rng = Rng::new(seed, "workloads");
     let drawn = Workload::ALL.into_iter().filter(|_| rng.per_mille(ENABLED_PER_MILLE));
     drawn.filter(|it| !has_two_clusters || it.supports_takeover()).collect()
 }
@@ -141,7 +141,7 @@ impl Workloads {
         workload: Workload,
         environment: &Environment,
         target: Target,
-        rng: Dice,
+        rng: Rng,
     ) -> Result<(), client::Error> {
         let status = Arc::<Mutex<Status>>::default();
         let context = Context::new(environment.clone(), target, rng, status.clone())?;

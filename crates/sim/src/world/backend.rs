@@ -13,7 +13,7 @@ use store::state::{Backend, Error, MemoryBackend, View, Write};
 use xxhash_rust::xxh3::xxh3_64;
 
 /// The size of the header before each batch: a 4-byte length and an 8-byte hash.
-const HEAD_BYTES: usize = 12;
+const HEADER_BYTES: usize = 12;
 
 /// In-memory rows, persisted in a journal on a simulated disk.
 pub struct JournalBackend {
@@ -46,9 +46,9 @@ impl JournalBackend {
             let length = batch.len();
             let batch = decode(batch).ok_or_else(|| damaged(directory, at))?;
             rows.write(batch)?;
-            at += HEAD_BYTES + length;
+            at += HEADER_BYTES + length;
         }
-        if bytes[at..].len() > HEAD_BYTES && (at + 1..bytes.len()).any(|next| batch_at(&bytes, next).is_some()) {
+        if bytes[at..].len() > HEADER_BYTES && (at + 1..bytes.len()).any(|next| batch_at(&bytes, next).is_some()) {
             return Err(damaged(directory, at));
         }
         file.set_len(at as u64).map_err(failed)?;
@@ -83,12 +83,12 @@ fn damaged(directory: &Path, at: usize) -> Error {
 
 /// Returns the batch at offset `at` if it is complete and its hash matches.
 fn batch_at(bytes: &[u8], at: usize) -> Option<&[u8]> {
-    let head = bytes.get(at..at + HEAD_BYTES)?;
+    let head = bytes.get(at..at + HEADER_BYTES)?;
     let (length, hash) = head.split_at(4);
     let length = u32::from_le_bytes(length.try_into().ok()?) as usize;
-    let batch = bytes.get(at + HEAD_BYTES..(at + HEAD_BYTES).checked_add(length)?)?;
-    let sound = length > 0 && xxh3_64(batch).to_le_bytes() == hash;
-    sound.then_some(batch)
+    let batch = bytes.get(at + HEADER_BYTES..(at + HEADER_BYTES).checked_add(length)?)?;
+    let is_valid = length > 0 && xxh3_64(batch).to_le_bytes() == hash;
+    is_valid.then_some(batch)
 }
 
 fn encode(batch: &[Write]) -> Vec<u8> {
@@ -159,8 +159,8 @@ impl Backend for JournalBackend {
         self.rows.write(batch)
     }
 
-    fn rows_about(&self) -> u64 {
-        self.rows.rows_about()
+    fn approximate_rows(&self) -> u64 {
+        self.rows.approximate_rows()
     }
 
     fn view(&self) -> Arc<dyn View> {
@@ -174,7 +174,7 @@ impl Backend for JournalBackend {
         self.file.read_at(&mut bytes, 0).map_err(failed)?;
         let mut at = 0;
         while at < bytes.len() {
-            at += HEAD_BYTES + batch_at(&bytes, at).ok_or_else(|| damaged(&self.directory, at))?.len();
+            at += HEADER_BYTES + batch_at(&bytes, at).ok_or_else(|| damaged(&self.directory, at))?.len();
         }
         Ok(())
     }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use environment::{BoxFuture, Clock, Moment};
 
-use super::{Event, Key, Nanos, World};
+use super::{Event, EventKey, Nanos, World};
 
 /// The wall-clock time at which the simulation starts (2026-01-01), in milliseconds since the Unix epoch.
 const EPOCH_MS: u64 = 1_767_225_600_000;
@@ -19,7 +19,7 @@ pub struct NodeClock {
     /// The drift in parts per million. A positive value makes the clock run fast, and a negative value slow.
     drift_ppm: i64,
     /// The offset of the wall-clock time, in milliseconds.
-    date_off_ms: Arc<AtomicI64>,
+    wall_offset_ms: Arc<AtomicI64>,
 }
 
 impl NodeClock {
@@ -29,13 +29,13 @@ impl NodeClock {
         NodeClock {
             world,
             drift_ppm,
-            date_off_ms: Arc::default(),
+            wall_offset_ms: Arc::default(),
         }
     }
 
     /// Sets the offset of the wall clock from the true time.
-    pub fn set_date_off(&self, milliseconds: i64) {
-        self.date_off_ms.store(milliseconds, Ordering::Relaxed);
+    pub fn set_wall_offset(&self, milliseconds: i64) {
+        self.wall_offset_ms.store(milliseconds, Ordering::Relaxed);
     }
 
     fn local(&self, world: Nanos) -> Nanos {
@@ -60,7 +60,7 @@ impl Clock for NodeClock {
 
     fn wall_ms(&self) -> u64 {
         let passed = self.local(self.world.now()) / 1_000_000;
-        (EPOCH_MS + passed).saturating_add_signed(self.date_off_ms.load(Ordering::Relaxed))
+        (EPOCH_MS + passed).saturating_add_signed(self.wall_offset_ms.load(Ordering::Relaxed))
     }
 
     fn sleep_until(&self, deadline: Moment) -> BoxFuture<'static, ()> {
@@ -82,7 +82,7 @@ struct Sleep {
     world: World,
     deadline: Nanos,
     /// The key of the queued wakeup event.
-    key: Option<Key>,
+    key: Option<EventKey>,
 }
 
 impl Future for Sleep {

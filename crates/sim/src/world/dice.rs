@@ -4,7 +4,7 @@
 /// Each component derives its own generator by name, so that an additional draw in one component does not affect the
 /// others.
 #[derive(Debug, Clone)]
-pub struct Dice(u64);
+pub struct Rng(u64);
 
 const STEP: u64 = 0x9e37_79b9_7f4a_7c15;
 
@@ -14,20 +14,20 @@ fn mix(value: u64) -> u64 {
     value ^ (value >> 31)
 }
 
-impl Dice {
+impl Rng {
     /// Derives a generator from a seed and the name of the component that uses it.
     #[must_use]
-    pub fn new(seed: u64, use_for: &str) -> Dice {
-        let name = use_for
+    pub fn new(seed: u64, purpose: &str) -> Rng {
+        let name = purpose
             .bytes()
             .fold(seed, |name, byte| mix(name.wrapping_add(STEP) ^ u64::from(byte)));
-        Dice(name)
+        Rng(name)
     }
 
     /// Derives an independent generator for one numbered instance of a component.
     #[must_use]
-    pub fn split(&self, number: u64) -> Dice {
-        Dice(mix(self.0 ^ mix(number.wrapping_add(STEP))))
+    pub fn split(&self, number: u64) -> Rng {
+        Rng(mix(self.0 ^ mix(number.wrapping_add(STEP))))
     }
 
     /// Returns 64 random bits.
@@ -57,8 +57,8 @@ impl Dice {
     }
 
     /// Derives an independent generator from the next draw, so its sequence depends on the number of earlier draws.
-    pub fn fork(&mut self) -> Dice {
-        Dice(self.draw())
+    pub fn fork(&mut self) -> Rng {
+        Rng(self.draw())
     }
 
     /// Shuffles the slice in place.
@@ -86,15 +86,15 @@ mod tests {
     #[test]
     fn seed_and_purpose_determine_the_sequence() {
         let throws = |seed, name: &str| {
-            let mut dice = Dice::new(seed, name);
+            let mut dice = Rng::new(seed, name);
             [dice.draw(), dice.draw(), dice.below(10), dice.between(3, 4)]
         };
         assert_eq!(throws(1, "network"), throws(1, "network"));
         assert_ne!(throws(1, "network"), throws(2, "network"));
         assert_ne!(throws(1, "network"), throws(1, "disk"));
-        let dice = Dice::new(1, "clients");
+        let dice = Rng::new(1, "clients");
         assert_ne!(dice.split(1).draw(), dice.split(2).draw());
-        assert_eq!(Dice::new(1, "none").pick::<u8>(&[]), None);
-        assert_eq!(Dice::new(1, "none").below(0), 0);
+        assert_eq!(Rng::new(1, "none").pick::<u8>(&[]), None);
+        assert_eq!(Rng::new(1, "none").below(0), 0);
     }
 }

@@ -7,32 +7,32 @@ use environment::{BoxFuture, Chance, Environment, System, Tasks, Usage, enter};
 use parking_lot::Mutex;
 
 use super::worker::{self, Worker};
-use super::{Dice, Event, LifeState, NodeClock, SimDisk, SimNetwork, TaskId, World};
+use super::{Event, IncarnationState, NodeClock, Rng, SimDisk, SimNetwork, TaskId, World};
 use crate::world::network::{Host, HostNetwork};
 
 /// The unique id of an incarnation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct LifeId(pub u64);
+pub struct IncarnationId(pub u64);
 
 /// One run of one process, from its start to its exit or crash.
 #[derive(Clone)]
-pub struct Life {
-    pub id: LifeId,
+pub struct Incarnation {
+    pub id: IncarnationId,
     /// The process's clock, tasks, randomness, network and disk.
     pub environment: Environment,
     ended: Arc<AtomicBool>,
-    tasks: Arc<LifeTasks>,
+    tasks: Arc<ProcessTasks>,
     world: World,
 }
 
-struct LifeTasks {
+struct ProcessTasks {
     world: World,
-    life: LifeId,
+    life: IncarnationId,
     disk: SimDisk,
     workers: Mutex<Vec<Weak<Mutex<Worker>>>>,
 }
 
-impl Tasks for LifeTasks {
+impl Tasks for ProcessTasks {
     fn spawn(&self, name: &'static str, future: BoxFuture<'static, ()>) {
         self.world.spawn(self.life, name, future);
     }
@@ -51,9 +51,9 @@ impl Tasks for LifeTasks {
     }
 }
 
-struct LifeChance(Mutex<Dice>);
+struct ProcessRng(Mutex<Rng>);
 
-impl Chance for LifeChance {
+impl Chance for ProcessRng {
     fn next_u64(&self) -> u64 {
         self.0.lock().draw()
     }
@@ -72,11 +72,11 @@ impl System for NoSystem {
 }
 
 /// The resources with which a process starts.
-pub struct Birth<'a> {
+pub struct ProcessResources<'a> {
     /// The host on which the process runs.
     pub host: Host,
     /// The process's random number generator.
-    pub dice: Dice,
+    pub rng: Rng,
     /// The host's clock.
     pub clock: NodeClock,
     /// The host's disk.
@@ -84,29 +84,34 @@ pub struct Birth<'a> {
     pub network: &'a SimNetwork,
 }
 
-impl Life {
+impl Incarnation {
     /// Starts a new incarnation.
     #[must_use]
-    pub fn begin(world: &World, birth: Birth<'_>) -> Life {
-        let id = world.new_life();
+    pub fn start(world: &World, resources: ProcessResources<'_>) -> Incarnation {
+        let id = world.new_incarnation();
         let ended = Arc::new(AtomicBool::new(false));
-        let tasks = Arc::new(LifeTasks {
+        let tasks = Arc::new(ProcessTasks {
             world: world.clone(),
             life: id,
-            disk: birth.disk.clone(),
+            disk: resources.disk.clone(),
             workers: Mutex::default(),
         });
         let environment = Environment {
-            clock: Arc::new(birth.clock),
+            clock: Arc::new(resources.clock),
             pace: Arc::default(),
             tasks: tasks.clone(),
-            chance: Arc::new(LifeChance(Mutex::new(birth.dice))),
-            network: Arc::new(HostNetwork::new(birth.network.clone(), birth.host, id, ended.clone())),
-            disk: Arc::new(birth.disk.of_life(ended.clone())),
+            chance: Arc::new(ProcessRng(Mutex::new(resources.rng))),
+            network: Arc::new(HostNetwork::new(
+                resources.network.clone(),
+                resources.host,
+                id,
+                ended.clone(),
+            )),
+            disk: Arc::new(resources.disk.for_process(ended.clone())),
             system: Arc::new(NoSystem),
         };
         world.set_environment(id, environment.clone());
-        Life {
+        Incarnation {
             id,
             environment,
             ended,
@@ -127,19 +132,19 @@ impl Life {
             }
         }
         self.ended.store(true, Ordering::Relaxed);
-        self.world.end_life(self.id);
+        self.world.end_incarnation(self.id);
     }
 
     /// Suspends all tasks of the process.
-    pub fn hold(&self) {
-        self.world.with_life(self.id, |state| {
-            state.held.get_or_insert_default();
+    pub fn pause(&self) {
+        self.world.with_incarnation(self.id, |state| {
+            state.paused.get_or_insert_default();
         });
     }
 
     /// Resumes the suspended tasks.
-    pub fn release(&self) {
-        let waiting = self.world.with_life(self.id, |state| state.held.take());
+    pub fn resume(&self) {
+        let waiting = self.world.with_incarnation(self.id, |state| state.paused.take());
         for task in waiting.flatten().unwrap_or_default() {
             self.world.run_now(task);
         }
@@ -147,7 +152,7 @@ impl Life {
 
     /// Sets the longest delay between a wakeup and the resulting poll, in nanoseconds.
     pub fn set_lag(&self, lag_max: u64) {
-        self.world.with_life(self.id, |state| state.lag_max = lag_max);
+        self.world.with_incarnation(self.id, |state| state.lag_max = lag_max);
     }
 }
 
@@ -155,24 +160,24 @@ impl Life {
 const LAG_MAX: u64 = 3_000;
 
 impl World {
-    fn new_life(&self) -> LifeId {
+    fn new_incarnation(&self) -> IncarnationId {
         let mut core = self.0.core.lock();
-        core.numbers += 1;
-        let id = LifeId(core.numbers);
-        let state = LifeState {
+        core.last_id += 1;
+        let id = IncarnationId(core.last_id);
+        let state = IncarnationState {
             environment: None,
             lag_max: LAG_MAX,
-            held: None,
+            paused: None,
         };
         core.lives.insert(id, state);
         id
     }
 
-    fn set_environment(&self, id: LifeId, environment: Environment) {
-        self.with_life(id, |state| state.environment = Some(Arc::new(environment)));
+    fn set_environment(&self, id: IncarnationId, environment: Environment) {
+        self.with_incarnation(id, |state| state.environment = Some(Arc::new(environment)));
     }
 
-    fn with_life<R>(&self, id: LifeId, change: impl FnOnce(&mut LifeState) -> R) -> Option<R> {
+    fn with_incarnation<R>(&self, id: IncarnationId, change: impl FnOnce(&mut IncarnationState) -> R) -> Option<R> {
         self.0.core.lock().lives.get_mut(&id).map(change)
     }
 
@@ -182,7 +187,7 @@ impl World {
         core.insert(at, Event::Run(task));
     }
 
-    fn end_life(&self, id: LifeId) {
+    fn end_incarnation(&self, id: IncarnationId) {
         let mut core = self.0.core.lock();
         let state = core.lives.remove(&id);
         let ended: Vec<TaskId> = core

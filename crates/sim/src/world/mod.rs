@@ -28,10 +28,10 @@ use parking_lot::Mutex;
 pub use backend::JournalBackend;
 pub use clock::NodeClock;
 pub use compiler::with_compile_time;
-pub use dice::Dice;
+pub use dice::Rng;
 pub use disk::{DiskFault, Durable, FileKind, SimDisk};
-pub use life::{Birth, Life, LifeId};
-pub use network::{Farewell, Host, Link, Message, SimNetwork};
+pub use life::{Incarnation, IncarnationId, ProcessResources};
+pub use network::{Disconnect, Host, Link, Message, SimNetwork};
 pub use trace::Trace;
 
 /// Simulated time, in nanoseconds since the start of the run.
@@ -60,7 +60,7 @@ struct TaskId(u64);
 
 /// The position of an event in the queue: its time, a random number that orders simultaneous events, and a unique
 /// sequence number.
-type Key = (Nanos, u64, u64);
+type EventKey = (Nanos, u64, u64);
 
 enum Event {
     Run(TaskId),
@@ -75,18 +75,18 @@ struct Core {
     /// The time by which the running task's clock is set back, because the task has already waited for a sync that it
     /// has not called yet.
     behind: Nanos,
-    numbers: u64,
-    dice: Dice,
-    queue: BTreeMap<Key, Event>,
+    last_id: u64,
+    rng: Rng,
+    queue: BTreeMap<EventKey, Event>,
     tasks: BTreeMap<TaskId, Task>,
-    lives: BTreeMap<LifeId, LifeState>,
+    lives: BTreeMap<IncarnationId, IncarnationState>,
     /// The messages of panics that unwound out of a task.
     panics: Vec<String>,
     steps: u64,
 }
 
 struct Task {
-    life: LifeId,
+    life: IncarnationId,
     name: &'static str,
     /// `None` while the task is being polled.
     future: Option<BoxFuture<'static, ()>>,
@@ -97,12 +97,12 @@ struct Task {
     free_at: Nanos,
 }
 
-struct LifeState {
+struct IncarnationState {
     environment: Option<Arc<Environment>>,
     /// The longest delay between a wakeup and the resulting poll.
     lag_max: Nanos,
     /// `Some` while the process is paused, as if by SIGSTOP. Contains the tasks to poll when it resumes.
-    held: Option<Vec<TaskId>>,
+    paused: Option<Vec<TaskId>>,
 }
 
 struct TaskWaker {
@@ -113,7 +113,7 @@ struct TaskWaker {
 impl Wake for TaskWaker {
     fn wake(self: Arc<Self>) {
         if let Some(world) = self.world.upgrade() {
-            World(world).make_due(self.task);
+            World(world).schedule(self.task);
         }
     }
 }
@@ -127,8 +127,8 @@ impl World {
                 now: 0,
                 ahead: 0,
                 behind: 0,
-                numbers: 0,
-                dice: Dice::new(seed, "order"),
+                last_id: 0,
+                rng: Rng::new(seed, "order"),
                 queue: BTreeMap::new(),
                 tasks: BTreeMap::new(),
                 lives: BTreeMap::new(),
@@ -168,8 +168,8 @@ impl World {
     }
 
     /// Calls a closure with the trace.
-    pub fn with_trace<R>(&self, look: impl FnOnce(&Trace) -> R) -> R {
-        look(&self.0.trace.lock())
+    pub fn with_trace<R>(&self, inspect: impl FnOnce(&Trace) -> R) -> R {
+        inspect(&self.0.trace.lock())
     }
 
     /// Returns the number of task polls so far.
@@ -240,8 +240,8 @@ impl World {
         let Some(state) = lives.get_mut(&life) else {
             return Step::Other;
         };
-        if let Some(held) = &mut state.held {
-            held.push(id);
+        if let Some(paused) = &mut state.paused {
+            paused.push(id);
             return Step::Other;
         }
         if free_at > now {
@@ -267,7 +267,7 @@ impl World {
 
     fn after_run(&self, id: TaskId, future: BoxFuture<'static, ()>, polled: Result<Poll<()>, Box<dyn Any + Send>>) {
         let mut core = self.0.core.lock();
-        let cost = core.dice.between(STEP_COST.0, STEP_COST.1);
+        let cost = core.rng.between(STEP_COST.0, STEP_COST.1);
         let free_at = core.now + core.ahead + cost;
         let name = core.tasks.get(&id).map_or("a task", |task| task.name);
         let rest = match polled {
@@ -286,7 +286,7 @@ impl World {
             }
             Err(panic) => {
                 core.tasks.remove(&id);
-                core.panics.push(format!("{name}: {}", text_of(&*panic)));
+                core.panics.push(format!("{name}: {}", panic_message(&*panic)));
                 Some(future)
             }
         };
@@ -296,12 +296,12 @@ impl World {
         self.0.core.lock().ahead = 0;
     }
 
-    fn make_due(&self, id: TaskId) {
+    fn schedule(&self, id: TaskId) {
         let mut core = self.0.core.lock();
         let Core {
             tasks,
             lives,
-            dice,
+            rng: dice,
             now,
             ahead,
             ..
@@ -317,15 +317,15 @@ impl World {
     }
 
     /// Starts a task in an incarnation. Does nothing if the incarnation has ended.
-    fn spawn(&self, life: LifeId, name: &'static str, future: BoxFuture<'static, ()>) {
+    fn spawn(&self, life: IncarnationId, name: &'static str, future: BoxFuture<'static, ()>) {
         let mut core = self.0.core.lock();
         if !core.lives.contains_key(&life) {
             drop(core);
             drop(future);
             return;
         }
-        core.numbers += 1;
-        let id = TaskId(core.numbers);
+        core.last_id += 1;
+        let id = TaskId(core.last_id);
         let waker = Waker::from(Arc::new(TaskWaker {
             world: Arc::downgrade(&self.0),
             task: id,
@@ -340,14 +340,14 @@ impl World {
         };
         core.tasks.insert(id, task);
         drop(core);
-        self.make_due(id);
+        self.schedule(id);
     }
 }
 
 impl Core {
-    fn insert(&mut self, at: Nanos, event: Event) -> Key {
-        self.numbers += 1;
-        let key = (at.max(self.now), self.dice.draw(), self.numbers);
+    fn insert(&mut self, at: Nanos, event: Event) -> EventKey {
+        self.last_id += 1;
+        let key = (at.max(self.now), self.rng.draw(), self.last_id);
         self.queue.insert(key, event);
         key
     }
@@ -359,12 +359,12 @@ pub enum Step {
     /// No event is due before the end time.
     Nothing,
     /// The task with this incarnation and name was polled.
-    Ran(LifeId, &'static str),
+    Ran(IncarnationId, &'static str),
     /// An event was processed without polling a task.
     Other,
 }
 
-fn text_of(panic: &(dyn Any + Send)) -> String {
+fn panic_message(panic: &(dyn Any + Send)) -> String {
     let text = panic.downcast_ref::<&str>().map(|text| (*text).to_owned());
     text.or_else(|| panic.downcast_ref::<String>().cloned())
         .unwrap_or_else(|| "a panic".to_owned())

@@ -8,7 +8,7 @@ pub struct Trace {
     hash: Xxh3,
     lines: u64,
     /// The text of all lines, if it is retained.
-    kept: Option<String>,
+    recorded: Option<String>,
     line: String,
 }
 
@@ -19,7 +19,7 @@ impl Trace {
         Trace {
             hash: Xxh3::new(),
             lines: 0,
-            kept: keep.then(String::new),
+            recorded: keep.then(String::new),
             line: String::new(),
         }
     }
@@ -31,8 +31,8 @@ impl Trace {
         let _ = writeln!(self.line, "{now} {what}");
         self.hash.update(self.line.as_bytes());
         self.lines += 1;
-        if let Some(kept) = &mut self.kept {
-            kept.push_str(&self.line);
+        if let Some(recorded) = &mut self.recorded {
+            recorded.push_str(&self.line);
         }
     }
 
@@ -44,8 +44,8 @@ impl Trace {
             self.hash.update(&number.to_le_bytes());
         }
         self.lines += 1;
-        if let Some(kept) = &mut self.kept {
-            let _ = writeln!(kept, "{now} {} {} {numbers:?}", label[0], label[1]);
+        if let Some(recorded) = &mut self.recorded {
+            let _ = writeln!(recorded, "{now} {} {} {numbers:?}", label[0], label[1]);
         }
     }
 
@@ -58,6 +58,6 @@ impl Trace {
     /// Returns the text of the trace, or an empty string if it is not retained.
     #[must_use]
     pub fn text(&self) -> &str {
-        self.kept.as_deref().unwrap_or_default()
+        self.recorded.as_deref().unwrap_or_default()
     }
 }

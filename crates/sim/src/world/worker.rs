@@ -87,21 +87,23 @@ mod tests {
 
     use environment::Disk;
 
-    use super::super::{Birth, Dice, Host, Life, MILLISECOND, NodeClock, SECOND, SimNetwork, Step, Trace};
+    use super::super::{
+        Host, Incarnation, MILLISECOND, NodeClock, ProcessResources, Rng, SECOND, SimNetwork, Step, Trace,
+    };
     use super::*;
 
     /// Starts a write and a sync of a stalled log segment, and runs until `end`.
-    fn write_stalled(end: u64) -> (Life, SimDisk) {
-        let (world, dice) = (World::new(1, Trace::new(false)), Dice::new(1, "test"));
+    fn write_stalled(end: u64) -> (Incarnation, SimDisk) {
+        let (world, dice) = (World::new(1, Trace::new(false)), Rng::new(1, "test"));
         let disk = SimDisk::new(&world, dice.clone());
-        let birth = Birth {
+        let birth = ProcessResources {
             host: Host(1),
-            dice: dice.clone(),
+            rng: dice.clone(),
             clock: NodeClock::new(world.clone(), 0),
             disk: &disk,
             network: &SimNetwork::new(&world, dice),
         };
-        let life = Life::begin(&world, birth);
+        let life = Incarnation::start(&world, birth);
         let files = &life.environment.disk;
         files.create_dir_all(Path::new("/log")).expect("a directory");
         let file = files.create_new(Path::new("/log/1.log")).expect("a file");
@@ -127,7 +129,7 @@ mod tests {
     fn crash_during_sync_leaves_cached_write() {
         let (life, disk) = write_stalled(500 * MILLISECOND);
         life.end();
-        let file = disk.of_life(Arc::default()).open(Path::new("/log/1.log"));
+        let file = disk.for_process(Arc::default()).open(Path::new("/log/1.log"));
         assert_eq!(file.and_then(|file| file.len()).expect("the file"), 5);
         assert_eq!(durable(&disk), b"");
     }

@@ -20,7 +20,7 @@ const ROWS_MAX: usize = 1000;
 
 /// The ledger's data as read from one node.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Shown {
+pub struct LedgerState {
     pub transfers: Vec<Event>,
     /// Balances in cents, by account.
     pub balances: BTreeMap<String, i64>,
@@ -56,20 +56,20 @@ enum Balance {
 pub async fn settle(nodes: &Nodes, environment: &Environment) -> anyhow::Result<Vec<Status>> {
     let deadline = environment.clock.now() + SETTLE_MAX;
     loop {
-        let here: Vec<Status> = nodes.statuses().await.into_iter().flatten().collect();
-        let front = here.iter().map(|status| status.last.max(status.committed)).max();
-        let equal = here
+        let statuses: Vec<Status> = nodes.statuses().await.into_iter().flatten().collect();
+        let front = statuses.iter().map(|status| status.last.max(status.committed)).max();
+        let equal = statuses
             .iter()
             .all(|status| Some(status.applied) == front && status.leader.is_some() && status.parked.is_none());
-        if here.len() == NODES && equal {
-            let digests_equal = here.windows(2).all(|pair| pair[0].digest == pair[1].digest);
-            ensure!(digests_equal, "the digests differ at the same index: {here:?}");
-            return Ok(here);
+        if statuses.len() == NODES && equal {
+            let digests_equal = statuses.windows(2).all(|pair| pair[0].digest == pair[1].digest);
+            ensure!(digests_equal, "the digests differ at the same index: {statuses:?}");
+            return Ok(statuses);
         }
         if environment.clock.now() > deadline {
             bail!(
-                "the nodes did not converge within {SETTLE_MAX:?}: {here:?}{}",
-                nodes.log_ends()
+                "the nodes did not converge within {SETTLE_MAX:?}: {statuses:?}{}",
+                nodes.log_tails()
             );
         }
         environment.sleep(POLL).await;
@@ -77,9 +77,9 @@ pub async fn settle(nodes: &Nodes, environment: &Environment) -> anyhow::Result<
 }
 
 /// Reads the ledger directly from one node, bypassing its proxy.
-pub async fn look(nodes: &Nodes, number: usize) -> anyhow::Result<Shown> {
+pub async fn read_ledger(nodes: &Nodes, number: usize) -> anyhow::Result<LedgerState> {
     let admin = nodes.admin_of(number)?;
-    Ok(Shown {
+    Ok(LedgerState {
         transfers: transfers(&admin).await?,
         balances: balances(&admin).await?,
     })

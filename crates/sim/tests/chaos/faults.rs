@@ -25,13 +25,13 @@ const LEADER_MAX: Duration = Duration::from_secs(3);
 const POLL: Duration = Duration::from_millis(20);
 
 impl Faults {
-    pub fn say(&self, text: &str) {
+    pub fn log(&self, text: &str) {
         let since = self.environment.clock.now() - self.begun;
         println!("{:7.2} s  {text}", since.as_secs_f64());
     }
 
     /// Executes steps until `time` has passed and every kind of fault has occurred, then clears all faults.
-    pub async fn carry_out(&mut self, plan: &Plan, time: Duration) -> anyhow::Result<()> {
+    pub async fn execute(&mut self, plan: &Plan, time: Duration) -> anyhow::Result<()> {
         let end = self.environment.clock.now() + time;
         for (number, step) in plan.steps.iter().enumerate() {
             if number >= plan.every_kind && self.environment.clock.now() >= end {
@@ -40,11 +40,15 @@ impl Faults {
             self.environment.sleep(step.after).await;
             let victim = self.victim(step.target).await;
             let who = &self.nodes.nodes[victim].name;
-            let beside = if step.beside { ", and SIGKILL for another" } else { "" };
+            let beside = if step.kills_second_node {
+                ", and SIGKILL for another"
+            } else {
+                ""
+            };
             let lasts = step.lasts.as_millis();
-            self.say(&format!("{who}: {} for {lasts} ms{beside}", step.fault));
-            let carried = self.carry_out_step(step, victim).await;
-            carried.with_context(|| step.fault.to_string())?;
+            self.log(&format!("{who}: {} for {lasts} ms{beside}", step.fault));
+            let result = self.execute_step(step, victim).await;
+            result.with_context(|| step.fault.to_string())?;
             self.nodes.check_running()?;
             *self.done.entry(step.fault.to_string()).or_default() += 1;
         }
@@ -68,9 +72,9 @@ impl Faults {
         }
     }
 
-    async fn carry_out_step(&mut self, step: &Step, victim: usize) -> anyhow::Result<()> {
+    async fn execute_step(&mut self, step: &Step, victim: usize) -> anyhow::Result<()> {
         self.begin(step.fault, victim).await?;
-        if step.beside {
+        if step.kills_second_node {
             self.environment.sleep(step.lasts / 2).await;
             let other = (victim + 1) % NODES;
             self.nodes.nodes[other].kill()?;
@@ -82,7 +86,7 @@ impl Faults {
         }
         self.end(step.fault, victim)?;
         for node in &mut self.nodes.nodes {
-            node.serves().await?;
+            node.ensure_serving().await?;
         }
         Ok(())
     }
@@ -100,11 +104,11 @@ impl Faults {
             Fault::Terminate => node.terminate().await?,
             Fault::Pause => node.pause()?,
             Fault::Cut(way) => links.set_peers(victim, way, Flow::Cut),
-            Fault::Stall(way) => links.set_peers(victim, way, Flow::Held),
+            Fault::Stall(way) => links.set_peers(victim, way, Flow::Stalled),
             Fault::Reset => links.reset_peers(victim),
-            Fault::StallClients => links.hold_clients(victim),
+            Fault::StallClients => links.stall_clients(victim),
             Fault::FillDisk => self.fill_disk(false)?,
-            Fault::FillDiskWhole => self.fill_disk(true)?,
+            Fault::FillDiskCompletely => self.fill_disk(true)?,
             Fault::FillDiskAndKill => {
                 node.kill()?;
                 self.fill_disk(true)?;
@@ -118,7 +122,7 @@ impl Faults {
     fn end(&mut self, fault: Fault, victim: usize) -> anyhow::Result<()> {
         match fault {
             Fault::Kill | Fault::KillAll | Fault::Terminate => {
-                for node in self.nodes.nodes.iter_mut().filter(|node| !node.runs()) {
+                for node in self.nodes.nodes.iter_mut().filter(|node| !node.is_running()) {
                     node.spawn()?;
                 }
             }
@@ -129,7 +133,7 @@ impl Faults {
                 self.nodes.links.open_all();
             }
             Fault::Cut(_) | Fault::Stall(_) | Fault::Reset => self.nodes.links.open_all(),
-            Fault::FillDisk | Fault::FillDiskWhole | Fault::FillDiskAndKill => self.empty_disk()?,
+            Fault::FillDisk | Fault::FillDiskCompletely | Fault::FillDiskAndKill => self.empty_disk()?,
         }
         Ok(())
     }
@@ -139,7 +143,7 @@ impl Faults {
             bail!("no size-limited disk is available");
         };
         let free = disk.fill(whole, &self.environment)?;
-        self.say(&format!("    {free} bytes are free"));
+        self.log(&format!("    {free} bytes are free"));
         Ok(())
     }
 
@@ -156,12 +160,12 @@ impl Faults {
         self.empty_disk()?;
         for node in &mut self.nodes.nodes {
             node.resume();
-            if !node.runs() {
+            if !node.is_running() {
                 node.spawn()?;
             }
-            node.serves().await?;
+            node.ensure_serving().await?;
         }
-        self.say("all faults are cleared");
+        self.log("all faults are cleared");
         Ok(())
     }
 }

@@ -10,7 +10,7 @@ use sim::oracles::linearizable::Operation;
 pub enum Outcome {
     Acknowledged(Balances),
     /// The command was refused, or is known not to have been applied.
-    NothingDone(String),
+    NotApplied(String),
     Unknown(String),
 }
 

@@ -2,7 +2,7 @@
 
 use tokio::sync::watch;
 
-use crate::plan::{NODES, Way};
+use crate::plan::{Direction, NODES};
 
 /// The initiator of a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -11,7 +11,7 @@ pub enum Caller {
     /// A client, or a node that forwards a client's request.
     Client,
     /// A joining node, which has no id yet.
-    Nobody,
+    Joiner,
 }
 
 /// The treatment of traffic on a link.
@@ -19,7 +19,7 @@ pub enum Caller {
 pub enum Flow {
     Open,
     /// Traffic is stalled but not lost, as on a network that drops every packet for a while.
-    Held,
+    Stalled,
     /// Existing connections are closed, and new ones are closed immediately.
     Cut,
 }
@@ -38,7 +38,7 @@ pub struct Links(watch::Sender<Table>);
 
 /// A connection's subscription to the state of one link.
 #[derive(Clone)]
-pub struct Watched {
+pub struct LinkWatcher {
     table: watch::Receiver<Table>,
     to: usize,
     from: usize,
@@ -49,7 +49,7 @@ impl Caller {
         match self {
             Caller::Node(number) => number.min(NODES + 1),
             Caller::Client => NODES,
-            Caller::Nobody => NODES + 1,
+            Caller::Joiner => NODES + 1,
         }
     }
 }
@@ -63,8 +63,8 @@ impl Links {
         Links(watch::Sender::new([[open; NODES + 2]; NODES]))
     }
 
-    pub fn watch(&self, from: Caller, to: usize) -> Watched {
-        Watched {
+    pub fn watch(&self, from: Caller, to: usize) -> LinkWatcher {
+        LinkWatcher {
             table: self.0.subscribe(),
             to,
             from: from.column(),
@@ -72,22 +72,22 @@ impl Links {
     }
 
     /// Sets the links between a node and its peers.
-    pub fn set_peers(&self, node: usize, way: Way, flow: Flow) {
+    pub fn set_peers(&self, node: usize, way: Direction, flow: Flow) {
         self.each_peer_link(node, way, |link| link.flow = flow);
     }
 
     /// Resets the connections between a node and its peers.
     pub fn reset_peers(&self, node: usize) {
-        self.each_peer_link(node, Way::Both, |link| link.resets += 1);
+        self.each_peer_link(node, Direction::Both, |link| link.resets += 1);
     }
 
-    fn each_peer_link(&self, node: usize, way: Way, change: impl Fn(&mut Link)) {
+    fn each_peer_link(&self, node: usize, way: Direction, change: impl Fn(&mut Link)) {
         self.0.send_modify(|table| {
             for other in (0..NODES).filter(|other| *other != node) {
-                if way != Way::Outbound {
+                if way != Direction::Outbound {
                     change(&mut table[node][other]);
                 }
-                if way != Way::Inbound {
+                if way != Direction::Inbound {
                     change(&mut table[other][node]);
                 }
             }
@@ -95,9 +95,9 @@ impl Links {
     }
 
     /// Stalls the traffic between a node and the clients.
-    pub fn hold_clients(&self, node: usize) {
+    pub fn stall_clients(&self, node: usize) {
         self.0
-            .send_modify(|table| table[node][Caller::Client.column()].flow = Flow::Held);
+            .send_modify(|table| table[node][Caller::Client.column()].flow = Flow::Stalled);
     }
 
     /// Resets the connections between a node and the clients.
@@ -115,12 +115,12 @@ impl Links {
     }
 }
 
-impl Watched {
+impl LinkWatcher {
     pub fn now(&mut self) -> Link {
         self.table.borrow_and_update()[self.to][self.from]
     }
 
-    /// Waits until any link has changed since the last call to [`Watched::now`]. Never completes after the table is
+    /// Waits until any link has changed since the last call to [`LinkWatcher::now`]. Never completes after the table is
     /// dropped.
     pub async fn changed(&mut self) {
         if self.table.changed().await.is_err() {
@@ -133,13 +133,13 @@ impl Watched {
 fn cutting_one_direction_leaves_the_other_open() {
     let links = Links::new();
     let flow = |from, to| links.watch(from, to).now().flow;
-    links.set_peers(1, Way::Inbound, Flow::Cut);
+    links.set_peers(1, Direction::Inbound, Flow::Cut);
     assert_eq!(flow(Caller::Node(0), 1), Flow::Cut);
     assert_eq!(flow(Caller::Node(1), 0), Flow::Open);
     assert_eq!(flow(Caller::Node(0), 2), Flow::Open);
     assert_eq!(flow(Caller::Client, 1), Flow::Open);
-    links.set_peers(1, Way::Both, Flow::Held);
-    assert_eq!([flow(Caller::Node(2), 1), flow(Caller::Node(1), 2)], [Flow::Held; 2]);
+    links.set_peers(1, Direction::Both, Flow::Stalled);
+    assert_eq!([flow(Caller::Node(2), 1), flow(Caller::Node(1), 2)], [Flow::Stalled; 2]);
     links.open_all();
     assert_eq!(flow(Caller::Node(2), 1), Flow::Open);
     links.reset_peers(1);

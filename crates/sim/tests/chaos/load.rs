@@ -11,20 +11,20 @@ use futures::future::join_all;
 use serde_json::json;
 use sim::oracles::linearizable::{Action, Operation};
 
-use sim::world::Dice;
+use sim::world::Rng;
 
 use crate::history::{History, Outcome, Transfer};
 
 /// The number of accounts.
 pub const ACCOUNTS: usize = 20;
 /// The initial balance of each account. It is large enough that no transfer is refused for insufficient funds.
-pub const OPENED_WITH: i64 = 1_000_000;
+pub const INITIAL_BALANCE: i64 = 1_000_000;
 const PAYERS: usize = 6;
 const WRITERS: usize = 4;
 /// The number of readers per protocol.
 const READERS: usize = 3;
 /// The number of writers that share one client, and therefore its session and connection.
-const SHARING: usize = 3;
+const WRITERS_PER_CLIENT: usize = 3;
 /// Request deadlines. The first outlasts most faults, which causes retries. The second does not, which causes unknown
 /// outcomes.
 const DEADLINES: [Duration; 2] = [Duration::from_secs(5), Duration::from_millis(600)];
@@ -33,7 +33,7 @@ const PACE: Duration = Duration::from_millis(10);
 /// The number of keys that are written concurrently.
 const KEYS: usize = 4;
 /// The time after which new keys are used, so that each key's history stays short enough to check.
-const KEYS_FOR: Duration = Duration::from_secs(2);
+const KEY_LIFETIME: Duration = Duration::from_secs(2);
 
 /// The load generator and the state that its tasks share.
 #[derive(Clone)]
@@ -41,7 +41,7 @@ pub struct Load {
     pub addresses: Vec<String>,
     pub environment: Environment,
     pub history: Arc<History>,
-    pub over: Arc<AtomicBool>,
+    pub stopped: Arc<AtomicBool>,
 }
 
 pub fn account(number: usize) -> String {
@@ -87,7 +87,7 @@ impl Load {
     pub async fn open_accounts(&self) -> anyhow::Result<()> {
         let client = self.client("opener", Duration::from_secs(30))?;
         for number in 0..ACCOUNTS {
-            let open = json!({"id": account(number), "owner": "Ada Lovelace", "balance": OPENED_WITH});
+            let open = json!({"id": account(number), "owner": "Ada Lovelace", "balance": INITIAL_BALANCE});
             let reply = client.submit("ledger", "open", 1, open.to_string()).await?;
             anyhow::ensure!(reply.outcome == CommandOutcome::Applied, "{reply:?}");
         }
@@ -95,26 +95,26 @@ impl Load {
     }
 
     /// Runs until the stop flag is set and all outstanding requests have completed.
-    pub async fn run(&self, dice: &mut Dice) -> anyhow::Result<()> {
+    pub async fn run(&self, rng: &mut Rng) -> anyhow::Result<()> {
         let (mut payers, mut writers, mut readers) = (Vec::new(), Vec::new(), Vec::new());
         let mut client = self.client("0", DEADLINES[0])?;
         for number in 0..PAYERS + WRITERS {
-            if number % SHARING == 0 {
-                let deadline = DEADLINES[number / SHARING % DEADLINES.len()];
+            if number % WRITERS_PER_CLIENT == 0 {
+                let deadline = DEADLINES[number / WRITERS_PER_CLIENT % DEADLINES.len()];
                 client = self.client(&number.to_string(), deadline)?;
             }
             match number < PAYERS {
-                true => payers.push(self.pay(number, client.clone(), dice.fork())),
-                false => writers.push(self.write(number, client.clone(), dice.fork())),
+                true => payers.push(self.pay(number, client.clone(), rng.fork())),
+                false => writers.push(self.write(number, client.clone(), rng.fork())),
             }
         }
         for number in 0..READERS {
             let options = Options::new(self.addresses.clone()).deadline(DEADLINES[0]);
             let admin = Admin::new(self.environment.clone(), options)?;
             let admin = admin.at(self.addresses[number % self.addresses.len()].clone())?;
-            readers.push(self.read(Reader::Http(admin), dice.fork()));
+            readers.push(self.read(Reader::Http(admin), rng.fork()));
             let client = self.client(&format!("reader {number}"), DEADLINES[number % DEADLINES.len()])?;
-            readers.push(self.read(Reader::Frames(client), dice.fork()));
+            readers.push(self.read(Reader::Frames(client), rng.fork()));
         }
         futures::join!(join_all(payers), join_all(writers), join_all(readers));
         Ok(())
@@ -130,22 +130,22 @@ impl Load {
         u64::try_from(self.environment.clock.now().0.as_micros()).unwrap_or(u64::MAX)
     }
 
-    async fn goes_on(&self) -> bool {
+    async fn should_continue(&self) -> bool {
         self.environment.sleep(PACE).await;
-        !self.over.load(Ordering::Relaxed)
+        !self.stopped.load(Ordering::Relaxed)
     }
 
-    async fn pay(&self, payer: usize, client: Client, mut dice: Dice) {
+    async fn pay(&self, payer: usize, client: Client, mut rng: Rng) {
         let mut number = 0;
-        while self.goes_on().await {
+        while self.should_continue().await {
             number += 1;
-            let from = dice.index(ACCOUNTS);
-            let to = (from + 1 + dice.index(ACCOUNTS - 1)) % ACCOUNTS;
+            let from = rng.index(ACCOUNTS);
+            let to = (from + 1 + rng.index(ACCOUNTS - 1)) % ACCOUNTS;
             let mut transfer = Transfer {
                 id: format!("{payer}-{number}"),
                 from: account(from),
                 to: account(to),
-                amount: 1 + i64::try_from(dice.index(100)).unwrap_or(0),
+                amount: 1 + i64::try_from(rng.index(100)).unwrap_or(0),
                 called: self.now(),
                 returned: 0,
                 outcome: Outcome::Unknown(String::new()),
@@ -165,16 +165,16 @@ impl Load {
     }
 
     /// Returns one of the keys that are currently in use. Keys are 16 bytes long, as the application requires.
-    fn key(&self, dice: &mut Dice) -> String {
-        let round = self.environment.clock.now().0.as_millis() / KEYS_FOR.as_millis();
-        format!("{round:08}-{:07}", dice.index(KEYS))
+    fn key(&self, rng: &mut Rng) -> String {
+        let round = self.environment.clock.now().0.as_millis() / KEY_LIFETIME.as_millis();
+        format!("{round:08}-{:07}", rng.index(KEYS))
     }
 
-    async fn write(&self, writer: usize, client: Client, mut dice: Dice) {
+    async fn write(&self, writer: usize, client: Client, mut rng: Rng) {
         let mut number = 0;
-        while self.goes_on().await {
+        while self.should_continue().await {
             number += 1;
-            let key = self.key(&mut dice);
+            let key = self.key(&mut rng);
             let value = format!("{writer}-{number}");
             let called = self.now();
             let payload = format!("{key}{}", json!(value));
@@ -184,7 +184,7 @@ impl Load {
             }
             let returned = match result {
                 Ok(reply) if reply.outcome == CommandOutcome::Applied => Some(self.now()),
-                Err(error) if may_be_done(&error) => None,
+                Err(error) if may_have_applied(&error) => None,
                 // The write was not applied. If a reader sees its value anyway, the linearizability check fails.
                 Ok(_) | Err(_) => continue,
             };
@@ -197,9 +197,9 @@ impl Load {
         }
     }
 
-    async fn read(&self, reader: Reader, mut dice: Dice) {
-        while self.goes_on().await {
-            let key = self.key(&mut dice);
+    async fn read(&self, reader: Reader, mut rng: Rng) {
+        while self.should_continue().await {
+            let key = self.key(&mut rng);
             let called = self.now();
             match reader.read(&key).await {
                 Ok(seen) => {
@@ -217,7 +217,7 @@ impl Load {
     }
 }
 
-fn may_be_done(error: &Error) -> bool {
+fn may_have_applied(error: &Error) -> bool {
     match error {
         Error::OutcomeUnknown(_) | Error::Unreadable { .. } => true,
         Error::Problem(_) => error.is_outcome_unknown(),
@@ -229,10 +229,10 @@ fn outcome_of(result: Result<CommandReply, Error>) -> Outcome {
     match result {
         Ok(reply) if reply.outcome == CommandOutcome::Applied => match serde_json::from_slice(&reply.reply) {
             Ok(balances) => Outcome::Acknowledged(balances),
-            Err(error) => Outcome::NothingDone(format!("applied with the reply {:?}: {error}", reply.reply)),
+            Err(error) => Outcome::NotApplied(format!("applied with the reply {:?}: {error}", reply.reply)),
         },
-        Ok(reply) => Outcome::NothingDone(String::from_utf8_lossy(&reply.reply).into_owned()),
-        Err(error) if may_be_done(&error) => Outcome::Unknown(error.to_string()),
-        Err(error) => Outcome::NothingDone(error.to_string()),
+        Ok(reply) => Outcome::NotApplied(String::from_utf8_lossy(&reply.reply).into_owned()),
+        Err(error) if may_have_applied(&error) => Outcome::Unknown(error.to_string()),
+        Err(error) => Outcome::NotApplied(error.to_string()),
     }
 }

@@ -30,10 +30,10 @@ use run::Settings;
 const SEED: u64 = 1;
 const SECONDS: u64 = 40;
 /// The time allowed for everything other than fault injection, excluding the build.
-const REST_MAX: Duration = Duration::from_secs(300);
+const OVERHEAD_MAX: Duration = Duration::from_secs(300);
 
-fn number_of(variable: &str, otherwise: u64) -> u64 {
-    std::env::var(variable).map_or(otherwise, |text| text.parse().expect("a number"))
+fn number_of(variable: &str, default: u64) -> u64 {
+    std::env::var(variable).map_or(default, |text| text.parse().expect("a number"))
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -47,7 +47,7 @@ async fn client_history_stays_consistent_under_faults() {
     };
     let (seed, seconds) = (settings.seed, settings.time.as_secs());
     println!("seed {seed}, {seconds} s of faults");
-    let limit = settings.time + REST_MAX;
+    let limit = settings.time + OVERHEAD_MAX;
     let running = run::run(settings, environment.clone());
     let ended = environment::timeout(&environment, limit, running).await;
     let again = format!("CHAOS_SEED={seed} CHAOS_SECONDS={seconds} cargo test -p sim --test chaos -- --nocapture");

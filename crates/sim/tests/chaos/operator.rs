@@ -52,7 +52,7 @@ impl Operator {
             };
             if let Some(change) = changes.iter().rfind(ours) {
                 let stage = if finalize { Stage::Finalized } else { Stage::Switched };
-                self.comes_to(change.id, stage).await?;
+                self.wait_for_stage(change.id, stage).await?;
                 return Ok(change.id);
             }
             if self.environment.clock.now() > deadline {
@@ -79,7 +79,7 @@ impl Operator {
         }
     }
 
-    async fn comes_to(&self, change: u64, stage: Stage) -> anyhow::Result<()> {
+    async fn wait_for_stage(&self, change: u64, stage: Stage) -> anyhow::Result<()> {
         let deadline = self.environment.clock.now() + CHANGE_MAX;
         loop {
             let record = self.admin.change(change).await;

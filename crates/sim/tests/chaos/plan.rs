@@ -4,7 +4,7 @@
 use std::fmt;
 use std::time::Duration;
 
-use sim::world::Dice;
+use sim::world::Rng;
 
 /// The number of nodes in the cluster.
 pub const NODES: usize = 3;
@@ -12,7 +12,7 @@ const LONGER: Duration = Duration::from_secs(4);
 
 /// The direction of the peer traffic that a fault affects.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Way {
+pub enum Direction {
     /// Connections that other nodes open to the node, including its responses on them.
     Inbound,
     /// Connections that the node opens to other nodes.
@@ -32,9 +32,9 @@ pub enum Fault {
     /// SIGSTOP, and SIGCONT afterwards.
     Pause,
     /// Closes the node's peer connections and refuses new ones.
-    Cut(Way),
+    Cut(Direction),
     /// Stalls the node's peer traffic, but leaves the connections open.
-    Stall(Way),
+    Stall(Direction),
     /// Resets the node's peer connections once. New connections work immediately.
     Reset,
     /// Stalls the node's client traffic, and then resets those connections.
@@ -42,7 +42,7 @@ pub enum Fault {
     /// Fills the node's disk until the free space is below its reserve.
     FillDisk,
     /// Fills the node's disk completely.
-    FillDiskWhole,
+    FillDiskCompletely,
     /// Kills the node and fills its disk completely, so that it must restart on a full disk.
     FillDiskAndKill,
 }
@@ -54,16 +54,16 @@ impl fmt::Display for Fault {
             Fault::KillAll => "SIGKILL for all",
             Fault::Terminate => "SIGTERM",
             Fault::Pause => "SIGSTOP",
-            Fault::Cut(Way::Both) => "cut off from its peers",
-            Fault::Cut(Way::Inbound) => "inbound peer connections cut",
-            Fault::Cut(Way::Outbound) => "outbound peer connections cut",
-            Fault::Stall(Way::Both) => "peer traffic stalled",
-            Fault::Stall(Way::Inbound) => "inbound peer traffic stalled",
-            Fault::Stall(Way::Outbound) => "outbound peer traffic stalled",
+            Fault::Cut(Direction::Both) => "cut off from its peers",
+            Fault::Cut(Direction::Inbound) => "inbound peer connections cut",
+            Fault::Cut(Direction::Outbound) => "outbound peer connections cut",
+            Fault::Stall(Direction::Both) => "peer traffic stalled",
+            Fault::Stall(Direction::Inbound) => "inbound peer traffic stalled",
+            Fault::Stall(Direction::Outbound) => "outbound peer traffic stalled",
             Fault::Reset => "connections with its peers reset",
             Fault::StallClients => "client traffic stalled",
             Fault::FillDisk => "disk almost full",
-            Fault::FillDiskWhole => "disk full",
+            Fault::FillDiskCompletely => "disk full",
             Fault::FillDiskAndKill => "disk full, SIGKILL, started on the full disk",
         })
     }
@@ -76,22 +76,22 @@ impl Fault {
         Fault::KillAll,
         Fault::Terminate,
         Fault::Pause,
-        Fault::Cut(Way::Both),
-        Fault::Cut(Way::Inbound),
-        Fault::Cut(Way::Outbound),
-        Fault::Stall(Way::Both),
-        Fault::Stall(Way::Inbound),
-        Fault::Stall(Way::Outbound),
+        Fault::Cut(Direction::Both),
+        Fault::Cut(Direction::Inbound),
+        Fault::Cut(Direction::Outbound),
+        Fault::Stall(Direction::Both),
+        Fault::Stall(Direction::Inbound),
+        Fault::Stall(Direction::Outbound),
         Fault::Reset,
         Fault::StallClients,
         Fault::FillDisk,
-        Fault::FillDiskWhole,
+        Fault::FillDiskCompletely,
         Fault::FillDiskAndKill,
     ];
 
     pub fn fills_the_disk(self) -> bool {
         match self {
-            Fault::FillDisk | Fault::FillDiskWhole | Fault::FillDiskAndKill => true,
+            Fault::FillDisk | Fault::FillDiskCompletely | Fault::FillDiskAndKill => true,
             Fault::Kill
             | Fault::KillAll
             | Fault::Terminate
@@ -121,7 +121,7 @@ pub struct Step {
     pub target: Target,
     pub lasts: Duration,
     /// Whether a second node is killed during the fault, so that the cluster briefly loses its quorum.
-    pub beside: bool,
+    pub kills_second_node: bool,
 }
 
 /// The faults and operator actions of one run.
@@ -139,17 +139,17 @@ pub struct Plan {
 
 impl Plan {
     /// Generates a plan for a run of duration `time`. `small` is the node whose disk can be filled, if any.
-    pub fn draw(dice: &mut Dice, time: Duration, small: Option<usize>) -> Plan {
-        let upgrade = 100 + dice.index(400);
-        let revert = upgrade + 200 + dice.index(750 - upgrade);
+    pub fn draw(rng: &mut Rng, time: Duration, small: Option<usize>) -> Plan {
+        let upgrade = 100 + rng.index(400);
+        let revert = upgrade + 200 + rng.index(750 - upgrade);
         let mut steps = Vec::new();
         let mut planned = Duration::ZERO;
         let mut every_kind = 0;
         while planned < time {
             let mut deck = Fault::ALL;
-            dice.shuffle(&mut deck);
+            rng.shuffle(&mut deck);
             for fault in deck {
-                let step = Step::draw(dice, fault, small);
+                let step = Step::draw(rng, fault, small);
                 let possible = small.is_some() || !fault.fills_the_disk();
                 if possible {
                     planned += step.after + step.lasts;
@@ -173,15 +173,15 @@ impl Plan {
 impl Step {
     /// Generates one step. It draws the same random numbers for every fault, so that a machine that must skip a fault
     /// still gets the same plan otherwise.
-    fn draw(dice: &mut Dice, fault: Fault, small: Option<usize>) -> Step {
-        let after = Duration::from_millis(dice.between(200, 1200));
-        let number = dice.index(NODES);
-        let leader = dice.index(2) == 0;
-        let short = Duration::from_millis(dice.between(100, 1200));
-        let long = Duration::from_millis(dice.between(500, 2500));
+    fn draw(rng: &mut Rng, fault: Fault, small: Option<usize>) -> Step {
+        let after = Duration::from_millis(rng.between(200, 1200));
+        let number = rng.index(NODES);
+        let leader = rng.index(2) == 0;
+        let short = Duration::from_millis(rng.between(100, 1200));
+        let long = Duration::from_millis(rng.between(500, 2500));
         // Occasionally exceed the timeout after which peers and clients abandon a connection.
-        let longer = if dice.index(8) == 0 { long + LONGER } else { long };
-        let beside = dice.index(6) == 0;
+        let longer = if rng.index(8) == 0 { long + LONGER } else { long };
+        let kills_second_node = rng.index(6) == 0;
         let target = match (small, leader) {
             (Some(small), _) if fault.fills_the_disk() => Target::Node(small),
             (_, true) => Target::Leader,
@@ -189,7 +189,7 @@ impl Step {
         };
         let lasts = match fault {
             Fault::KillAll | Fault::Terminate | Fault::Reset => short,
-            Fault::Kill | Fault::Cut(_) | Fault::FillDisk | Fault::FillDiskWhole | Fault::FillDiskAndKill => long,
+            Fault::Kill | Fault::Cut(_) | Fault::FillDisk | Fault::FillDiskCompletely | Fault::FillDiskAndKill => long,
             Fault::Pause | Fault::Stall(_) | Fault::StallClients => longer,
         };
         Step {
@@ -197,7 +197,7 @@ impl Step {
             fault,
             target,
             lasts,
-            beside: beside && fault != Fault::KillAll,
+            kills_second_node: kills_second_node && fault != Fault::KillAll,
         }
     }
 }
@@ -205,7 +205,7 @@ impl Step {
 #[test]
 fn plan_is_deterministic_and_covers_every_fault() {
     let time = Duration::from_secs(30);
-    let drawn = |seed: u64, small| Plan::draw(&mut Dice::new(seed, "chaos"), time, small);
+    let drawn = |seed: u64, small| Plan::draw(&mut Rng::new(seed, "chaos"), time, small);
     for seed in 0..100 {
         let plan = drawn(seed, Some(2));
         assert_eq!(plan, drawn(seed, Some(2)));

@@ -16,7 +16,7 @@ use machine::{ClusterId, NodeId};
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
-use crate::links::{Caller, Flow, Links, Watched};
+use crate::links::{Caller, Flow, LinkWatcher, Links};
 
 /// The port of a node to which a proxy forwards.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -29,10 +29,10 @@ pub enum Port {
 /// A proxy for one port. It listens until the runtime shuts down.
 pub struct Proxy {
     address: String,
-    behind: Arc<Behind>,
+    upstream: Arc<Upstream>,
 }
 
-struct Behind {
+struct Upstream {
     node: usize,
     port: Port,
     links: Arc<Links>,
@@ -53,7 +53,7 @@ impl Proxy {
     pub async fn start(node: usize, port: Port, links: Arc<Links>, environment: Environment) -> std::io::Result<Proxy> {
         let listener = environment.network.bind("127.0.0.1:0").await?;
         let address = listener.local_addr().to_string();
-        let behind = Arc::new(Behind {
+        let behind = Arc::new(Upstream {
             node,
             port,
             links,
@@ -64,11 +64,14 @@ impl Proxy {
         environment.spawn("proxy", async move {
             while let Ok((stream, _)) = listener.accept().await {
                 let behind = accepting.clone();
-                let carried = async move { behind.carry(stream).await.unwrap_or(()) };
-                accepting.environment.spawn("proxied connection", carried);
+                let forwarding = async move { behind.forward(stream).await.unwrap_or(()) };
+                accepting.environment.spawn("proxied connection", forwarding);
             }
         });
-        Ok(Proxy { address, behind })
+        Ok(Proxy {
+            address,
+            upstream: behind,
+        })
     }
 
     /// Returns the address that the node must advertise.
@@ -76,14 +79,14 @@ impl Proxy {
         &self.address
     }
 
-    pub fn lead_to(&self, target: Option<String>) {
-        *self.behind.target.lock() = target;
+    pub fn set_target(&self, target: Option<String>) {
+        *self.upstream.target.lock() = target;
     }
 }
 
-impl Behind {
+impl Upstream {
     /// Forwards one connection until it closes. A failure on either side closes both.
-    async fn carry(&self, mut caller: Box<dyn Stream>) -> std::io::Result<()> {
+    async fn forward(&self, mut caller: Box<dyn Stream>) -> std::io::Result<()> {
         let (from, first) = match self.port {
             Port::Peer => read_hello(&mut caller).await?,
             Port::Http => (Caller::Client, Vec::new()),
@@ -98,10 +101,10 @@ impl Behind {
         let node = self.environment.network.connect(&target).await?;
         let (from_caller, to_caller) = tokio::io::split(caller);
         let (from_node, to_node) = tokio::io::split(node);
-        let there = pump(first, from_caller, to_node, link.clone());
-        let back = pump(Vec::new(), from_node, to_caller, link);
+        let requests = pump(first, from_caller, to_node, link.clone());
+        let responses = pump(Vec::new(), from_node, to_caller, link);
         // If one direction fails, the other is cancelled.
-        futures::future::try_join(there, back).await.map(|_| ())
+        futures::future::try_join(requests, responses).await.map(|_| ())
     }
 }
 
@@ -119,7 +122,7 @@ async fn read_hello(stream: &mut (impl AsyncRead + Unpin)) -> std::io::Result<(C
     let number = sender_of(body)
         .ok()
         .and_then(|NodeId(id)| usize::try_from(id).ok()?.checked_sub(1));
-    Ok((number.map_or(Caller::Nobody, Caller::Node), first))
+    Ok((number.map_or(Caller::Joiner, Caller::Node), first))
 }
 
 fn sender_of(hello: &[u8]) -> Result<NodeId, codec::Error> {
@@ -134,16 +137,16 @@ async fn pump(
     mut waiting: Vec<u8>,
     mut read: impl AsyncRead + Unpin,
     mut write: impl AsyncWrite + Unpin,
-    mut link: Watched,
+    mut link: LinkWatcher,
 ) -> std::io::Result<()> {
-    let born = link.now().resets;
+    let initial_resets = link.now().resets;
     let mut buffer = vec![0; BUFFER_BYTES];
     loop {
         let now = link.now();
-        if now.flow == Flow::Cut || now.resets != born {
+        if now.flow == Flow::Cut || now.resets != initial_resets {
             return Err(std::io::ErrorKind::ConnectionReset.into());
         }
-        if now.flow == Flow::Held {
+        if now.flow == Flow::Stalled {
             link.changed().await;
             continue;
         }

@@ -9,9 +9,9 @@ use environment::Environment;
 use sim::oracles::ending;
 use sim::oracles::linearizable::{self, Action, Operation};
 
-use sim::world::Dice;
+use sim::world::Rng;
 
-use crate::evidence::{self, Shown};
+use crate::evidence::{self, LedgerState};
 use crate::faults::Faults;
 use crate::history::{History, Outcome, Transfer};
 use crate::load::Load;
@@ -31,12 +31,12 @@ pub struct Settings {
 
 /// The minimum number of acknowledged commands and successful reads per second of fault injection. Without it, a
 /// cluster that never responds would pass every oracle.
-const ANSWERED_A_SECOND_MIN: u64 = 10;
+const RESPONSES_PER_SECOND_MIN: u64 = 10;
 
 /// Performs one run, from starting the nodes to checking the oracles.
 pub async fn run(settings: Settings, environment: Environment) -> anyhow::Result<()> {
-    let mut dice = Dice::new(settings.seed, "chaos");
-    let disk = match SmallDisk::make() {
+    let mut rng = Rng::new(settings.seed, "chaos");
+    let disk = match SmallDisk::create() {
         Ok(disk) => Some(disk),
         Err(error) => {
             let reason = format!("cannot create a tmpfs, which requires root: {error}");
@@ -44,7 +44,7 @@ pub async fn run(settings: Settings, environment: Environment) -> anyhow::Result
             None
         }
     };
-    let plan = Plan::draw(&mut dice.fork(), settings.time, disk.is_some().then_some(SMALL));
+    let plan = Plan::draw(&mut rng.fork(), settings.time, disk.is_some().then_some(SMALL));
     let begun = environment.clock.now();
     let nodes = Nodes::start(&settings.program, disk, settings.keep, environment.clone()).await?;
     let mut faults = Faults {
@@ -57,40 +57,40 @@ pub async fn run(settings: Settings, environment: Environment) -> anyhow::Result
         addresses: faults.nodes.addresses(),
         environment: environment.clone(),
         history: Arc::new(History::default()),
-        over: Arc::new(AtomicBool::new(false)),
+        stopped: Arc::new(AtomicBool::new(false)),
     };
     let operator = Operator::new(&load.addresses, &environment)?;
     operator.change("ledger-1", true).await?;
     operator.change("bench-1", true).await?;
     load.open_accounts().await?;
-    faults.say("the nodes are serving and the accounts are open");
-    let outcome = act(&mut faults, &load, &operator, &plan, settings.time, dice).await;
+    faults.log("the nodes are serving and the accounts are open");
+    let outcome = run_with_faults(&mut faults, &load, &operator, &plan, settings.time, rng).await;
     outcome.map_err(|error| with_logs(&error, &faults.nodes))?;
     let statuses = evidence::settle(&faults.nodes, &environment).await?;
-    faults.say(&format!("the nodes have converged at entry {}", statuses[0].applied));
-    judge(&mut faults, &load, &operator)
+    faults.log(&format!("the nodes have converged at entry {}", statuses[0].applied));
+    check_oracles(&mut faults, &load, &operator)
         .await
         .map_err(|error| with_logs(&error, &faults.nodes))?;
-    enough_happened(&faults, &load.history, settings.time)
+    check_coverage(&faults, &load.history, settings.time)
 }
 
 /// Appends the tails of the nodes' logs to an error. The error comes first so that it is easy to find.
 fn with_logs(error: &anyhow::Error, nodes: &Nodes) -> anyhow::Error {
-    anyhow::anyhow!("{error:#}\n{}", nodes.log_ends())
+    anyhow::anyhow!("{error:#}\n{}", nodes.log_tails())
 }
 
 /// Runs the load, the faults and the operator concurrently.
-async fn act(
+async fn run_with_faults(
     faults: &mut Faults,
     load: &Load,
     operator: &Operator,
     plan: &Plan,
     time: Duration,
-    mut dice: Dice,
+    mut rng: Rng,
 ) -> anyhow::Result<()> {
     let environment = faults.environment.clone();
     let (begun, at) = (faults.begun, environment.clock.now());
-    let say = |text: &str| {
+    let log = |text: &str| {
         let since = environment.clock.now() - begun;
         println!("{:7.2} s  operator: {text}", since.as_secs_f64());
     };
@@ -99,58 +99,58 @@ async fn act(
             .clock
             .sleep_until(at + time * plan.upgrade_permille / 1000)
             .await;
-        say("upgrades the ledger");
+        log("upgrades the ledger");
         let change = operator.change("ledger-2", false).await?;
-        say("version 2 is active");
+        log("version 2 is active");
         environment
             .clock
             .sleep_until(at + time * plan.revert_permille / 1000)
             .await;
-        say("reverts the upgrade");
+        log("reverts the upgrade");
         operator.revert(change).await?;
-        say("version 1 is active again");
+        log("version 1 is active again");
         anyhow::Ok(())
     };
-    let harm_and_change = async {
-        futures::try_join!(faults.carry_out(plan, time), change)?;
-        load.over.store(true, Ordering::Relaxed);
+    let faults_and_change = async {
+        futures::try_join!(faults.execute(plan, time), change)?;
+        load.stopped.store(true, Ordering::Relaxed);
         anyhow::Ok(())
     };
-    futures::try_join!(load.run(&mut dice), harm_and_change)?;
+    futures::try_join!(load.run(&mut rng), faults_and_change)?;
     Ok(())
 }
 
 /// Runs every oracle. Also verifies that the two most important ones detect a violation that is injected into this
 /// run's history.
-async fn judge(faults: &mut Faults, load: &Load, operator: &Operator) -> anyhow::Result<()> {
-    let mut shown = Vec::new();
+async fn check_oracles(faults: &mut Faults, load: &Load, operator: &Operator) -> anyhow::Result<()> {
+    let mut states = Vec::new();
     for number in 0..NODES {
-        shown.push(evidence::look(&faults.nodes, number).await?);
+        states.push(evidence::read_ledger(&faults.nodes, number).await?);
     }
     let sent = load.history.transfers.lock().clone();
-    oracles::transfers::check(&sent, &shown)?;
-    a_lost_transfer_would_be_found(&sent, &shown)?;
+    oracles::transfers::check(&sent, &states)?;
+    check_lost_transfer_is_detected(&sent, &states)?;
     evidence::read_all_registers(load, &faults.nodes).await?;
     let mut registers = load.history.registers.lock().clone();
     linearizable::check(&registers)
         .map_err(|violation| anyhow::anyhow!("the history is not linearizable: {violation:#?}"))?;
-    a_stale_read_would_be_found(&mut registers)?;
+    check_stale_read_is_detected(&mut registers)?;
     ending::check_changes(&operator.changes().await?).map_err(|(oracle, what)| anyhow::anyhow!("{oracle}: {what}"))?;
     faults.nodes.check_running()?;
     for node in &faults.nodes.nodes {
-        oracles::logs::tells_of_nothing_unexplained(&node.name, &node.log())?;
+        oracles::logs::check_log(&node.name, &node.log())?;
     }
     Ok(())
 }
 
-fn a_lost_transfer_would_be_found(sent: &[Transfer], shown: &[Shown]) -> anyhow::Result<()> {
+fn check_lost_transfer_is_detected(sent: &[Transfer], states: &[LedgerState]) -> anyhow::Result<()> {
     let last = sent
         .iter()
         .rfind(|transfer| matches!(transfer.outcome, Outcome::Acknowledged(_)));
     let id = &last.context("no transfer was acknowledged")?.id;
-    let mut less = shown.to_vec();
-    for shown in &mut less {
-        shown.transfers.retain(|event| event.id != *id);
+    let mut less = states.to_vec();
+    for states in &mut less {
+        states.transfers.retain(|event| event.id != *id);
     }
     ensure!(
         oracles::transfers::check(sent, &less).is_err(),
@@ -159,7 +159,7 @@ fn a_lost_transfer_would_be_found(sent: &[Transfer], shown: &[Shown]) -> anyhow:
     Ok(())
 }
 
-fn a_stale_read_would_be_found(registers: &mut BTreeMap<String, Vec<Operation>>) -> anyhow::Result<()> {
+fn check_stale_read_is_detected(registers: &mut BTreeMap<String, Vec<Operation>>) -> anyhow::Result<()> {
     let written = |operations: &Vec<Operation>| {
         operations
             .iter()
@@ -187,7 +187,7 @@ fn a_stale_read_would_be_found(registers: &mut BTreeMap<String, Vec<Operation>>)
 }
 
 /// Checks that the run completed enough operations and injected every possible kind of fault.
-fn enough_happened(faults: &Faults, history: &History, time: Duration) -> anyhow::Result<()> {
+fn check_coverage(faults: &Faults, history: &History, time: Duration) -> anyhow::Result<()> {
     let transfers = history.transfers.lock();
     let acknowledged = transfers
         .iter()
@@ -196,12 +196,12 @@ fn enough_happened(faults: &Faults, history: &History, time: Duration) -> anyhow
         .iter()
         .filter(|sent| matches!(sent.outcome, Outcome::Unknown(_)));
     let registers = history.registers.lock();
-    let answered = |reads: bool| {
+    let completed = |reads: bool| {
         let of_kind = |operation: &&Operation| matches!(operation.action, Action::Read(_)) == reads;
         let all = registers.values().flatten().filter(of_kind);
         all.filter(|operation| operation.returned.is_some()).count()
     };
-    let counts = [acknowledged.count(), answered(false), answered(true)];
+    let counts = [acknowledged.count(), completed(false), completed(true)];
     println!(
         "transfers: {} acknowledged, {} unknown; writes: {}; reads: {}; failures: {:?}",
         counts[0],
@@ -211,7 +211,7 @@ fn enough_happened(faults: &Faults, history: &History, time: Duration) -> anyhow
         history.failures.lock()
     );
     println!("faults: {:?}", faults.done);
-    let least = usize::try_from(ANSWERED_A_SECOND_MIN * time.as_secs())?;
+    let least = usize::try_from(RESPONSES_PER_SECOND_MIN * time.as_secs())?;
     ensure!(
         counts.iter().all(|count| *count >= least),
         "too few operations completed: {counts:?}"

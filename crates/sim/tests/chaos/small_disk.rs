@@ -25,7 +25,7 @@ impl SmallDisk {
     ///
     /// # Errors
     /// Fails if the tmpfs cannot be created, usually because the process lacks the privileges.
-    pub fn make() -> std::io::Result<SmallDisk> {
+    pub fn create() -> std::io::Result<SmallDisk> {
         let kind = fsopen("tmpfs", FsOpenFlags::FSOPEN_CLOEXEC)?;
         fsconfig_set_string(&kind, "size", SIZE)?;
         fsconfig_create(&kind)?;

@@ -21,23 +21,23 @@ pub struct Copied {
     /// The last entry that was copied, which the node knew to be committed.
     pub last: Index,
     /// The digests that the node reported.
-    pub said: Vec<Said>,
+    pub digests: Vec<ReportedDigest>,
 }
 record!(Copied {
     cluster,
     node,
     last,
-    said
+    digests
 });
 
 /// A digest that a node reported.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Said {
+pub struct ReportedDigest {
     /// The index at which the digest was taken.
     pub index: Index,
     pub digest: StateDigest,
 }
-record!(Said { index, digest });
+record!(ReportedDigest { index, digest });
 
 /// Reads the marker of `directory`. Returns `None` if the directory is not a copy.
 ///
@@ -69,7 +69,7 @@ mod tests {
             cluster: ClusterId(7),
             node: NodeId(2),
             last: Index(301),
-            said: vec![Said {
+            digests: vec![ReportedDigest {
                 index: Index(300),
                 digest: StateDigest { rows: 1, history: 2 },
             }],
@@ -77,7 +77,7 @@ mod tests {
         write(&RealDisk, directory.path(), &copied).unwrap();
         assert_eq!(read(&RealDisk, directory.path()), Ok(Some(copied)));
         let path = directory.path().join(COPIED_FILE);
-        whole::every_wrong_byte_is_noticed(&path, || read(&RealDisk, directory.path()).is_err());
+        whole::assert_corruption_is_detected(&path, || read(&RealDisk, directory.path()).is_err());
     }
 
     #[test]

@@ -65,6 +65,6 @@ mod tests {
         write(&RealDisk, directory.path(), &fault).unwrap();
         assert_eq!(read(&RealDisk, directory.path()), Ok(Some(fault)));
         let path = directory.path().join(FAULT_FILE);
-        whole::every_wrong_byte_is_noticed(&path, || read(&RealDisk, directory.path()).is_err());
+        whole::assert_corruption_is_detected(&path, || read(&RealDisk, directory.path()).is_err());
     }
 }

@@ -35,7 +35,7 @@ const CHECKSUM: usize = 4;
 /// See [`Error`].
 pub fn read(disk: &(dyn Disk + 'static), directory: &Path) -> Result<Option<StoredIdentity>, Error> {
     let path = directory.join(IDENTITY_FILE);
-    let failed = |error: std::io::Error| IDENTITY.refused(&path, &error);
+    let failed = |error: std::io::Error| IDENTITY.io_error(&path, &error);
     if !disk.exists(&path).map_err(failed)? {
         return Ok(None);
     }
@@ -54,9 +54,9 @@ pub fn read(disk: &(dyn Disk + 'static), directory: &Path) -> Result<Option<Stor
     if crc32c::crc32c(content).to_le_bytes() != *checksum {
         return Err(IDENTITY.unreadable(&path, "its checksum does not match"));
     }
-    let number = |place: usize| {
+    let number = |position: usize| {
         let mut eight = [0; 8];
-        eight.copy_from_slice(&content[BODY + 8 * place..BODY + 8 * (place + 1)]);
+        eight.copy_from_slice(&content[BODY + 8 * position..BODY + 8 * (position + 1)]);
         u64::from_le_bytes(eight)
     };
     let level = if has_level { number(3) } else { 1 };
@@ -166,7 +166,7 @@ mod tests {
             };
             write(&RealDisk, directory.path(), &identity).unwrap();
             let path = directory.path().join(IDENTITY_FILE);
-            whole::every_wrong_byte_is_noticed(&path, || read(&RealDisk, directory.path()).is_err());
+            whole::assert_corruption_is_detected(&path, || read(&RealDisk, directory.path()).is_err());
         }
     }
 

@@ -13,10 +13,10 @@ mod whole;
 use std::io::ErrorKind;
 use std::path::Path;
 
-pub use copied::{COPIED_FILE, Copied, Said};
+pub use copied::{COPIED_FILE, Copied, ReportedDigest};
 pub use error::Error;
 pub use identity::{IDENTITY_FILE, StoredIdentity};
-pub use notes::{NOTES_FILE, Notes, Repair};
+pub use notes::{NOTES_FILE, NodeMetadata, Repair};
 
 /// The identifying prefix of one kind of file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -137,7 +137,7 @@ impl Format {
 
     /// Converts an I/O error on `file`. A directory in place of a file, or the reverse, counts as unreadable data
     /// rather than as a disk failure.
-    pub(crate) fn refused(&self, file: &Path, error: &std::io::Error) -> Error {
+    pub(crate) fn io_error(&self, file: &Path, error: &std::io::Error) -> Error {
         match error.kind() {
             ErrorKind::IsADirectory | ErrorKind::NotADirectory => self.unreadable(file, error.to_string()),
             _ => Error::Disk {

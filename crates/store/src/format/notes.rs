@@ -16,7 +16,7 @@ pub const NOTES_FILE: &str = "notes";
 
 /// The local metadata that a node must read before it opens any other file.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Notes {
+pub struct NodeMetadata {
     /// The number of the directory that holds the state. It changes when a snapshot is installed.
     pub generation: u64,
     /// The repair that must complete before the node can serve.
@@ -26,7 +26,7 @@ pub struct Notes {
     /// The last known peer addresses of the other members, and the address that this node last used.
     pub peers: BTreeMap<NodeId, String>,
 }
-record!(Notes {
+record!(NodeMetadata {
     generation,
     repair,
     votes_from,
@@ -82,7 +82,7 @@ impl Codec for Repair {
 ///
 /// # Errors
 /// See [`Error`].
-pub fn read(disk: &(dyn Disk + 'static), directory: &Path) -> Result<Notes, Error> {
+pub fn read(disk: &(dyn Disk + 'static), directory: &Path) -> Result<NodeMetadata, Error> {
     let notes = whole::read(&NOTES, disk, &directory.join(NOTES_FILE), NOTES_BYTES_MAX)?;
     Ok(notes.unwrap_or_default())
 }
@@ -91,7 +91,7 @@ pub fn read(disk: &(dyn Disk + 'static), directory: &Path) -> Result<Notes, Erro
 ///
 /// # Errors
 /// Returns [`Error::Disk`] on an I/O error.
-pub fn write(disk: &(dyn Disk + 'static), directory: &Path, notes: &Notes) -> Result<(), Error> {
+pub fn write(disk: &(dyn Disk + 'static), directory: &Path, notes: &NodeMetadata) -> Result<(), Error> {
     whole::write(&NOTES, disk, &directory.join(NOTES_FILE), notes)
 }
 
@@ -104,7 +104,7 @@ mod tests {
     #[test]
     fn round_trips_and_detects_corruption() {
         let directory = tempfile::tempdir().unwrap();
-        assert_eq!(read(&RealDisk, directory.path()), Ok(Notes::default()));
+        assert_eq!(read(&RealDisk, directory.path()), Ok(NodeMetadata::default()));
         let repairs = [
             None,
             Some(Repair::Install),
@@ -112,7 +112,7 @@ mod tests {
             Some(Repair::RebuildAll { reason: "y".into() }),
         ];
         for repair in repairs {
-            let notes = Notes {
+            let notes = NodeMetadata {
                 generation: 7,
                 repair,
                 votes_from: Some(Index(99)),
@@ -122,7 +122,7 @@ mod tests {
             assert_eq!(read(&RealDisk, directory.path()), Ok(notes));
         }
         let path = directory.path().join(NOTES_FILE);
-        whole::every_wrong_byte_is_noticed(&path, || read(&RealDisk, directory.path()).is_err());
+        whole::assert_corruption_is_detected(&path, || read(&RealDisk, directory.path()).is_err());
     }
 
     #[test]

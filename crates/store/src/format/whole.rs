@@ -18,7 +18,7 @@ pub fn read<T: Codec>(
     path: &Path,
     bytes_max: usize,
 ) -> Result<Option<T>, Error> {
-    let failed = |error: std::io::Error| format.refused(path, &error);
+    let failed = |error: std::io::Error| format.io_error(path, &error);
     if !disk.exists(path).map_err(failed)? {
         return Ok(None);
     }
@@ -44,12 +44,12 @@ pub fn write(format: &Format, disk: &(dyn Disk + 'static), path: &Path, value: &
     value.encode(&mut bytes);
     bytes.extend_from_slice(&crc32c::crc32c(&bytes).to_le_bytes());
     disk.write_whole(path, &bytes)
-        .map_err(|error| format.refused(path, &error))
+        .map_err(|error| format.io_error(path, &error))
 }
 
 /// Asserts that the reader rejects the file if a bit in any byte is flipped, or if the file is truncated at any length.
 #[cfg(test)]
-pub(super) fn every_wrong_byte_is_noticed(path: &Path, is_refused: impl Fn() -> bool) {
+pub(super) fn assert_corruption_is_detected(path: &Path, is_refused: impl Fn() -> bool) {
     let whole = std::fs::read(path).unwrap();
     for at in 0..whole.len() {
         let mut flipped = whole.clone();

@@ -20,7 +20,7 @@ pub(super) struct Prepared {
 
 enum Task {
     Prepare(u64),
-    Forget(Arc<dyn File>),
+    Evict(Arc<dyn File>),
     Remove(Vec<PathBuf>),
 }
 
@@ -45,7 +45,7 @@ impl Files {
                         // Sending fails only if the log is shutting down.
                         let _ = finished.send(result);
                     }
-                    Task::Forget(file) => file.forget_copy(),
+                    Task::Evict(file) => file.forget_copy(),
                     Task::Remove(paths) => remove(&*disk, &directory, &paths),
                 }
             }
@@ -61,9 +61,9 @@ impl Files {
 
     /// Evicts a full segment from the page cache. The log caches the newest records itself, and the next segment can
     /// reuse the freed pages. Touching new memory is expensive on a virtual machine.
-    pub(super) fn forget(&self, file: Arc<dyn File>) {
+    pub(super) fn evict(&self, file: Arc<dyn File>) {
         // Eviction is only a hint, so it does not matter if the worker has exited.
-        let _ = self.tasks.send(Task::Forget(file));
+        let _ = self.tasks.send(Task::Evict(file));
     }
 
     /// Deletes files in the background.

@@ -1,12 +1,12 @@
 use environment::Moment;
 use environment::measure::{Counter, Histogram, Rarely};
 
-use super::writer::Placed;
-use crate::limits::{LOG_SYNC_SLOW, SLOW_AGAIN};
+use super::writer::WrittenFrame;
+use crate::limits::{LOG_SYNC_SLOW, SLOW_WARNING_INTERVAL};
 
 /// The metrics of the log writer since the log was opened.
 #[derive(Debug)]
-pub struct LogMeasures {
+pub struct LogMetrics {
     /// The duration of each round's write.
     pub write: Histogram,
     /// The duration of each round's `fdatasync`.
@@ -18,24 +18,26 @@ pub struct LogMeasures {
     slow: Rarely,
 }
 
-impl Default for LogMeasures {
+impl Default for LogMetrics {
     fn default() -> Self {
-        LogMeasures {
+        LogMetrics {
             write: Histogram::seconds(),
             sync: Histogram::seconds(),
             round_records: Histogram::counts(),
             bytes: Counter::default(),
-            slow: Rarely::every(SLOW_AGAIN),
+            slow: Rarely::every(SLOW_WARNING_INTERVAL),
         }
     }
 }
 
-impl LogMeasures {
+impl LogMetrics {
     /// Records a round whose write started at `begun` and finished at `written`, and whose sync finished at `synced`.
-    pub(super) fn round(&self, placed: &[Placed], bytes: usize, begun: Moment, written: Moment, synced: Moment) {
+    pub(super) fn round(&self, placed: &[WrittenFrame], bytes: usize, begun: Moment, written: Moment, synced: Moment) {
         self.write.time(written - begun);
         self.sync.time(synced - written);
-        let records = placed.iter().filter(|placed| matches!(placed, Placed::Record(..)));
+        let records = placed
+            .iter()
+            .filter(|placed| matches!(placed, WrittenFrame::Record(..)));
         self.round_records.size(records.count());
         self.bytes.add(bytes as u64);
         // A slow disk tends to stay slow, so the warning is rate-limited.

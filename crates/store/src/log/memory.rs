@@ -41,7 +41,7 @@ impl Segment {
 }
 
 /// The index range of an accepted operation that is not yet durable. The range is empty for a truncation or a purge.
-struct Waiting {
+struct PendingOperation {
     first: u64,
     next: u64,
 }
@@ -55,7 +55,7 @@ pub(super) struct Extent {
     pub start: u32,
     pub stop: u32,
     /// The index and byte offset of each record in the range.
-    pub places: Vec<(Index, u32)>,
+    pub positions: Vec<(Index, u32)>,
 }
 
 /// The location of the next records to read.
@@ -82,7 +82,7 @@ pub(super) struct Memory {
     flushed: Option<u64>,
     /// The number of truncations so far. Readers use it to detect a concurrent truncation.
     truncations: u64,
-    waiting: VecDeque<Waiting>,
+    waiting: VecDeque<PendingOperation>,
     /// The first I/O error. No operation is accepted after it.
     failure: Option<(io::ErrorKind, String)>,
 }
@@ -198,7 +198,7 @@ impl Memory {
     }
 
     /// Accepts records that have passed [`Memory::check`].
-    pub(super) fn take(&mut self, records: &[Record]) {
+    pub(super) fn accept_append(&mut self, records: &[Record]) {
         if let Some(first) = records.first() {
             self.truncate(first.index);
             for record in records {
@@ -209,24 +209,24 @@ impl Memory {
         }
         let first = records.first().map_or(0, |record| record.index.0);
         let next = first + records.len() as u64;
-        self.waiting.push_back(Waiting { first, next });
+        self.waiting.push_back(PendingOperation { first, next });
     }
 
     /// Removes the records from `from` on, and queues the truncation as pending.
-    pub(super) fn take_truncation(&mut self, from: Index) {
+    pub(super) fn accept_truncation(&mut self, from: Index) {
         self.truncate(from);
-        self.waiting.push_back(Waiting { first: 0, next: 0 });
+        self.waiting.push_back(PendingOperation { first: 0, next: 0 });
     }
 
     /// Removes the records up to `index`, and queues the purge as pending.
-    pub(super) fn take_purge(&mut self, index: Index, term: Term) {
+    pub(super) fn accept_purge(&mut self, index: Index, term: Term) {
         self.purge(index, term);
-        self.waiting.push_back(Waiting { first: 0, next: 0 });
+        self.waiting.push_back(PendingOperation { first: 0, next: 0 });
     }
 
     /// Marks the oldest `count` pending operations as durable, and trims the cache. The locations of their records must
     /// already have been recorded.
-    pub(super) fn settle(&mut self, count: usize) {
+    pub(super) fn mark_durable(&mut self, count: usize) {
         for waiting in self.waiting.drain(..count.min(self.waiting.len())) {
             if waiting.first < waiting.next {
                 self.flushed = self.flushed.max(Some(waiting.next - 1));
@@ -317,7 +317,7 @@ impl Memory {
     }
 
     /// Returns the total written size of the segments that contain a record after `index`.
-    pub(super) fn bytes_behind(&self, index: Index) -> u64 {
+    pub(super) fn segment_bytes_after(&self, index: Index) -> u64 {
         let holds = |segment: &&Segment| !segment.offsets.is_empty() && segment.next() > index.0.saturating_add(1);
         self.segments
             .iter()
@@ -329,12 +329,12 @@ impl Memory {
     /// Returns the total size of the records after `index`.
     pub(super) fn bytes_after(&self, index: Index) -> u64 {
         let next = index.0.saturating_add(1);
-        let lies = |segment: &Segment| {
-            let place = usize::try_from(next.saturating_sub(segment.first)).unwrap_or(usize::MAX);
-            let offset = segment.offsets.get(place)?;
+        let bytes_in_segment = |segment: &Segment| {
+            let position = usize::try_from(next.saturating_sub(segment.first)).unwrap_or(usize::MAX);
+            let offset = segment.offsets.get(position)?;
             Some(u64::from(segment.end.saturating_sub(*offset)))
         };
-        self.segments.iter().filter_map(lies).sum()
+        self.segments.iter().filter_map(bytes_in_segment).sum()
     }
 
     /// Sets the offset at which the frames of the last segment end.
@@ -345,8 +345,8 @@ impl Memory {
     }
 
     /// Records that the record `index` is at `offset` in the last segment. It replaces all records from that index on.
-    pub(super) fn place(&mut self, index: Index, offset: u32) {
-        self.displace(index);
+    pub(super) fn set_location(&mut self, index: Index, offset: u32) {
+        self.clear_locations(index);
         if let Some(segment) = self.segments.back_mut() {
             if segment.offsets.is_empty() || segment.next() != index.0 {
                 // A gap means that all earlier records have been purged.
@@ -358,7 +358,7 @@ impl Memory {
     }
 
     /// Removes the locations of the records from `from` on.
-    pub(super) fn displace(&mut self, from: Index) {
+    pub(super) fn clear_locations(&mut self, from: Index) {
         for segment in self.segments.iter_mut().rev() {
             if segment.offsets.is_empty() {
                 continue;
@@ -388,7 +388,7 @@ impl Memory {
     }
 
     /// Returns the index of the oldest record that has a location in a segment.
-    pub(super) fn first_placed(&self) -> Option<Index> {
+    pub(super) fn first_on_disk(&self) -> Option<Index> {
         let holder = self.segments.iter().find(|segment| !segment.offsets.is_empty())?;
         Some(Index(holder.first))
     }
@@ -409,14 +409,14 @@ impl Memory {
         self.truncate(index);
         self.grow(index.0, term);
         self.flushed = Some(index.0);
-        self.place(index, offset);
+        self.set_location(index, offset);
         Ok(())
     }
 
     /// Replays a truncation that recovery found.
     pub(super) fn replay_truncation(&mut self, from: Index) {
         self.truncate(from);
-        self.displace(from);
+        self.clear_locations(from);
     }
 
     /// Replays a purge that recovery found.
@@ -486,7 +486,7 @@ impl Memory {
             salt: segment.salt,
             start,
             stop,
-            places,
+            positions: places,
         }))
     }
 }

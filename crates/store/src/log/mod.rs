@@ -34,7 +34,7 @@ use machine::{ClusterId, Index, NodeId, Term};
 use parking_lot::Mutex;
 
 pub use error::Error;
-pub use measures::LogMeasures;
+pub use measures::LogMetrics;
 pub use page::{PageDamaged, read_page, write_page};
 pub use record::Record;
 pub use vote::Vote;
@@ -106,7 +106,7 @@ struct Shared {
     identity: Identity,
     memory: Arc<Mutex<Memory>>,
     operations: mpsc::UnboundedSender<Operation>,
-    measures: Arc<LogMeasures>,
+    metrics: Arc<LogMetrics>,
     vote: Mutex<(Slots, Option<Vote>)>,
     committed: Mutex<(Slots, Option<(Index, Term)>)>,
 }
@@ -159,7 +159,7 @@ impl Log {
         let (operations, queue) = mpsc::unbounded_channel();
         let purged = recovered.memory.purged();
         let memory = Arc::new(Mutex::new(recovered.memory));
-        let measures = Arc::new(LogMeasures::default());
+        let measures = Arc::new(LogMetrics::default());
         let writer = Writer {
             memory: memory.clone(),
             queue,
@@ -170,14 +170,14 @@ impl Log {
             purged,
             buffer: Vec::new(),
             clock: environment.clock.clone(),
-            measures: measures.clone(),
+            metrics: measures.clone(),
         };
         environment.spawn_worker("log-writer", writer.run());
         let shared = Shared {
             identity,
             memory,
             operations,
-            measures,
+            metrics: measures,
             vote: Mutex::new(vote),
             committed: Mutex::new(committed),
         };
@@ -199,10 +199,10 @@ impl Log {
     pub fn append(&self, records: Vec<Record>, flushed: Flushed) {
         let mut memory = self.shared.memory.lock();
         let operation = match (memory.failed(), memory.check(&records)) {
-            (Some(error), _) => Operation::Refuse(error, flushed),
-            (None, Err(reason)) => Operation::Refuse(io::Error::new(io::ErrorKind::InvalidInput, reason), flushed),
+            (Some(error), _) => Operation::Reject(error, flushed),
+            (None, Err(reason)) => Operation::Reject(io::Error::new(io::ErrorKind::InvalidInput, reason), flushed),
             (None, Ok(())) => {
-                memory.take(&records);
+                memory.accept_append(&records);
                 Operation::Append(records, flushed)
             }
         };
@@ -217,16 +217,16 @@ impl Log {
         let mut memory = self.shared.memory.lock();
         let from = last.map_or(memory.first(), Index::next);
         let operation = match memory.failed() {
-            Some(error) => Operation::Refuse(error, done),
+            Some(error) => Operation::Reject(error, done),
             None if from < memory.first() => {
                 let reason = format!(
                     "cannot remove the records from {from} on: the log begins at {}",
                     memory.first()
                 );
-                Operation::Refuse(io::Error::new(io::ErrorKind::InvalidInput, reason), done)
+                Operation::Reject(io::Error::new(io::ErrorKind::InvalidInput, reason), done)
             }
             None => {
-                memory.take_truncation(from);
+                memory.accept_truncation(from);
                 Operation::Truncate(from, done)
             }
         };
@@ -241,9 +241,9 @@ impl Log {
     pub fn purge_through(&self, index: Index, term: Term, done: Flushed) {
         let mut memory = self.shared.memory.lock();
         let operation = match memory.failed() {
-            Some(error) => Operation::Refuse(error, done),
+            Some(error) => Operation::Reject(error, done),
             None => {
-                memory.take_purge(index, term);
+                memory.accept_purge(index, term);
                 let (index, term) = memory.purged().unwrap_or((index, term));
                 Operation::Purge(index, term, done)
             }
@@ -355,8 +355,8 @@ impl Log {
 
     /// Returns the total written size of the segments that contain a record after `index`.
     #[must_use]
-    pub fn bytes_behind(&self, index: Index) -> u64 {
-        self.shared.memory.lock().bytes_behind(index)
+    pub fn segment_bytes_after(&self, index: Index) -> u64 {
+        self.shared.memory.lock().segment_bytes_after(index)
     }
 
     /// Returns the total size of the records after `index`.
@@ -374,8 +374,8 @@ impl Log {
 
     /// Returns the writer's metrics.
     #[must_use]
-    pub fn measures(&self) -> &LogMeasures {
-        &self.shared.measures
+    pub fn metrics(&self) -> &LogMetrics {
+        &self.shared.metrics
     }
 
     /// Returns the term of the record at `index`, which may also be the last purged record.
@@ -515,8 +515,8 @@ impl Extent {
             .map_err(Error::disk(&self.path))?;
         buffer.truncate(read);
         let buffer = Bytes::from(buffer);
-        let mut records = Vec::with_capacity(self.places.len());
-        for (index, offset) in self.places {
+        let mut records = Vec::with_capacity(self.positions.len());
+        for (index, offset) in self.positions {
             let at = (offset - self.start) as usize;
             let detail = match Frame::decode(buffer.get(at..).unwrap_or_default(), self.salt, offset) {
                 Decoded::Frame(frame) if frame.index == index => {

@@ -135,7 +135,7 @@ impl Frame {
         out.extend_from_slice(&self.index.0.to_le_bytes());
         out.extend_from_slice(&self.term.0.to_le_bytes());
         out.extend_from_slice(&self.durable.to_le_bytes());
-        let [low, high] = self.group.place().to_le_bytes();
+        let [low, high] = self.group.to_zero_based().to_le_bytes();
         out.extend_from_slice(&[self.tag.number(), self.kind, low, high]);
         out.extend_from_slice(payload);
         out.resize(start + frame_bytes(payload.len()), 0);
@@ -155,7 +155,7 @@ impl Frame {
         if header.iter().all(|byte| *byte == 0) {
             return Decoded::End;
         }
-        let payload_bytes = four(header, 0);
+        let payload_bytes = u32_at(header, 0);
         let Some(tag) = Tag::from_number(header[28]) else {
             return Decoded::Bad("a record has an unknown tag");
         };
@@ -165,16 +165,16 @@ impl Frame {
         let Some(whole) = whole.and_then(|whole| bytes.get(..whole)) else {
             return Decoded::Bad("a record extends past the end of the segment");
         };
-        if four(header, 4) != checksum(whole, salt, offset) {
+        if u32_at(header, 4) != checksum(whole, salt, offset) {
             return Decoded::Bad("a record's checksum does not match");
         }
         Decoded::Frame(Frame {
             tag,
             kind: header[29],
-            group: GroupId::at_place(u16::from_le_bytes([header[30], header[31]])),
-            index: Index(eight(header, 8)),
-            term: Term(eight(header, 16)),
-            durable: four(header, 24),
+            group: GroupId::from_zero_based(u16::from_le_bytes([header[30], header[31]])),
+            index: Index(u64_at(header, 8)),
+            term: Term(u64_at(header, 16)),
+            durable: u32_at(header, 24),
             payload_bytes,
         })
     }
@@ -186,13 +186,13 @@ fn checksum(frame: &[u8], salt: u32, offset: u32) -> u32 {
     crc32c::crc32c_append(crc, &frame[8..])
 }
 
-pub(super) fn four(bytes: &[u8], at: usize) -> u32 {
+pub(super) fn u32_at(bytes: &[u8], at: usize) -> u32 {
     let mut four = [0; 4];
     four.copy_from_slice(&bytes[at..at + 4]);
     u32::from_le_bytes(four)
 }
 
-pub(super) fn eight(bytes: &[u8], at: usize) -> u64 {
+pub(super) fn u64_at(bytes: &[u8], at: usize) -> u64 {
     let mut eight = [0; 8];
     eight.copy_from_slice(&bytes[at..at + 8]);
     u64::from_le_bytes(eight)

@@ -22,11 +22,11 @@ pub(super) struct Recovered {
     pub warnings: Vec<String>,
     /// Whether the next record may have any index, because the earlier segments were purged. If that leaves a gap,
     /// either a later frame replaces the record with a lower index, or [`check_begin`] fails.
-    anywhere: bool,
+    allows_gap: bool,
 }
 
 /// A segment that has been read into memory.
-struct Found {
+struct LoadedSegment {
     sequence: u64,
     path: PathBuf,
     file: Arc<dyn File>,
@@ -50,10 +50,10 @@ pub(super) fn recover(
         current: None,
         sequence_next: sequences.last().map_or(1, |last| last + 1),
         warnings,
-        anywhere: sequences.first().is_some_and(|first| *first > 1),
+        allows_gap: sequences.first().is_some_and(|first| *first > 1),
     };
     let mut sequences = sequences.into_iter();
-    let begins_late = recovered.anywhere;
+    let begins_late = recovered.allows_gap;
     // A segment's header records the durable length of the previous segment, so read one segment ahead.
     let mut next = sequences
         .next()
@@ -72,7 +72,7 @@ pub(super) fn recover(
         let scan = scan.map_err(|damage| damaged(&found.path, &damage))?;
         replay(&mut recovered, &found, salt, &scan)?;
         if next.is_none() {
-            recovered.current = Some(settle_last(&found, salt, &scan, &mut recovered)?);
+            recovered.current = Some(repair_tail(&found, salt, &scan, &mut recovered)?);
         }
     }
     check_begin(directory, &recovered.memory, begins_late)?;
@@ -152,11 +152,11 @@ fn split_leftovers(directory: &Path, sequences: &mut Vec<u64>) -> Vec<PathBuf> {
         .collect()
 }
 
-fn load(disk: &dyn Disk, directory: &Path, identity: Identity, sequence: u64) -> Result<Found, Error> {
+fn load(disk: &dyn Disk, directory: &Path, identity: Identity, sequence: u64) -> Result<LoadedSegment, Error> {
     let path = segment::path(directory, sequence);
     let (file, bytes) = read(disk, &path)?;
     let header = Header::decode(&bytes, &path, identity, sequence)?;
-    Ok(Found {
+    Ok(LoadedSegment {
         sequence,
         path,
         file,
@@ -190,7 +190,7 @@ fn damaged(path: &Path, damage: &Damage) -> Error {
     }
 }
 
-fn replay(recovered: &mut Recovered, found: &Found, salt: u32, scan: &Scan) -> Result<(), Error> {
+fn replay(recovered: &mut Recovered, found: &LoadedSegment, salt: u32, scan: &Scan) -> Result<(), Error> {
     let memory = &mut recovered.memory;
     memory.add_segment(Segment::new(found.path.clone(), found.file.clone(), salt, scan.end));
     if let Some((index, term)) = found.header.purged {
@@ -200,7 +200,7 @@ fn replay(recovered: &mut Recovered, found: &Found, salt: u32, scan: &Scan) -> R
         let Frame { index, term, .. } = *frame;
         match frame.tag {
             Tag::Record => {
-                let anywhere = std::mem::take(&mut recovered.anywhere);
+                let anywhere = std::mem::take(&mut recovered.allows_gap);
                 let replayed = memory.replay(index, term, *offset, anywhere);
                 replayed.map_err(|expected| Error::Damaged {
                     file: found.path.clone(),
@@ -221,7 +221,7 @@ fn replay(recovered: &mut Recovered, found: &Found, salt: u32, scan: &Scan) -> R
 /// A sync alone is not enough. After a failed fsync, Linux keeps the pages in its cache but marks them clean, so they are
 /// readable although no later sync writes them. Everything after the last offset that a frame records as durable is
 /// therefore written again.
-fn settle_last(found: &Found, salt: u32, scan: &Scan, recovered: &mut Recovered) -> Result<Current, Error> {
+fn repair_tail(found: &LoadedSegment, salt: u32, scan: &Scan, recovered: &mut Recovered) -> Result<Current, Error> {
     let end = scan.end as usize;
     let durable = scan.frames.iter().map(|(_, frame)| frame.durable).max().unwrap_or(0);
     let unconfirmed = found.bytes.get(durable as usize..end).unwrap_or_default();
@@ -260,7 +260,7 @@ fn check_begin(directory: &Path, memory: &Memory, begins_late: bool) -> Result<(
             to,
         })
     };
-    let begin = memory.first_placed();
+    let begin = memory.first_on_disk();
     match (memory.purged(), begin) {
         (Some((purged, _)), Some(begin)) if begin > purged.next() => {
             missing(purged.next(), machine::Index(begin.0 - 1))

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use machine::{ClusterId, Index, NodeId, Term};
 
 use super::Identity;
-use super::record::{ALIGNMENT, Decoded, Frame, eight, four, frame_bytes};
+use super::record::{ALIGNMENT, Decoded, Frame, frame_bytes, u32_at, u64_at};
 use crate::format::{self, LOG_SEGMENT};
 
 /// The size of a segment's header.
@@ -66,31 +66,31 @@ impl Header {
         let Some(bytes) = bytes.get(..HEADER_BYTES) else {
             return Err(LOG_SEGMENT.unreadable(file, "it ends in the middle of its header"));
         };
-        if crc32c::crc32c(&bytes[..HEADER_BYTES - 4]) != four(bytes, HEADER_BYTES - 4) {
+        if crc32c::crc32c(&bytes[..HEADER_BYTES - 4]) != u32_at(bytes, HEADER_BYTES - 4) {
             return Err(LOG_SEGMENT.unreadable(file, "its header's checksum does not match"));
         }
         let found = Identity {
-            cluster: ClusterId(eight(bytes, 16)),
-            node: NodeId(eight(bytes, 24)),
+            cluster: ClusterId(u64_at(bytes, 16)),
+            node: NodeId(u64_at(bytes, 24)),
         };
         if found != identity {
             return Err(identity.foreign(found, file));
         }
-        if eight(bytes, 32) != sequence {
+        if u64_at(bytes, 32) != sequence {
             let detail = format!(
                 "its header identifies it as segment {}, which does not match its file name",
-                eight(bytes, 32)
+                u64_at(bytes, 32)
             );
             return Err(LOG_SEGMENT.unreadable(file, detail));
         }
-        let purged = eight(bytes, 48)
+        let purged = u64_at(bytes, 48)
             .checked_sub(1)
-            .map(|index| (Index(index), Term(eight(bytes, 56))));
+            .map(|index| (Index(index), Term(u64_at(bytes, 56))));
         Ok(Header {
             identity,
             sequence,
-            first: Index(eight(bytes, 40)),
-            previous_end: four(bytes, 12),
+            first: Index(u64_at(bytes, 40)),
+            previous_end: u32_at(bytes, 12),
             purged,
         })
     }
@@ -163,7 +163,7 @@ pub(super) fn scan_full(bytes: &[u8], salt: u32, end: u32) -> Result<Scan, Damag
 pub(super) fn scan_last(bytes: &[u8], salt: u32) -> Result<Scan, Damage> {
     let mut frames = Vec::new();
     let mut at = HEADER_BYTES;
-    let wrong = loop {
+    let problem = loop {
         match Frame::decode(&bytes[at..], salt, at as u32) {
             Decoded::Frame(frame) => {
                 frames.push((at as u32, frame));
@@ -174,7 +174,7 @@ pub(super) fn scan_last(bytes: &[u8], salt: u32) -> Result<Scan, Damage> {
             Decoded::Bad(detail) => break Some(detail),
         }
     };
-    if let Some(detail) = wrong
+    if let Some(detail) = problem
         && durable_beyond(bytes, salt, at)
     {
         return Err(Damage {
@@ -185,24 +185,24 @@ pub(super) fn scan_last(bytes: &[u8], salt: u32) -> Result<Scan, Damage> {
     Ok(Scan {
         frames,
         end: at as u32,
-        torn: wrong,
+        torn: problem,
     })
 }
 
 /// Returns whether any frame after `at` was written when the bytes at `at` were already durable. If so, invalid data at
 /// `at` is corruption rather than a torn write.
 pub(super) fn durable_beyond(bytes: &[u8], salt: u32, at: usize) -> bool {
-    let mut place = at.next_multiple_of(ALIGNMENT);
-    while place + super::record::HEADER_BYTES <= bytes.len() {
-        let durable = four(bytes, place + 24) as usize;
+    let mut offset = at.next_multiple_of(ALIGNMENT);
+    while offset + super::record::HEADER_BYTES <= bytes.len() {
+        let durable = u32_at(bytes, offset + 24) as usize;
         // Do the cheap checks first, because this loop visits every aligned offset of a possibly large file.
         if durable > at
-            && durable <= place
-            && let Decoded::Frame(_) = Frame::decode(&bytes[place..], salt, place as u32)
+            && durable <= offset
+            && let Decoded::Frame(_) = Frame::decode(&bytes[offset..], salt, offset as u32)
         {
             return true;
         }
-        place += ALIGNMENT;
+        offset += ALIGNMENT;
     }
     false
 }

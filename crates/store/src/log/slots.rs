@@ -10,7 +10,7 @@ use std::path::Path;
 use environment::{Disk, File};
 use machine::{ClusterId, NodeId};
 
-use super::record::{eight, four};
+use super::record::{u32_at, u64_at};
 use super::{Error, Identity};
 use crate::format::{self, Format};
 
@@ -53,22 +53,22 @@ impl Slots {
             bytes.extend_from_slice(&slot(&format, identity, 1, &[0; 64]));
             disk.write_whole(path, &bytes).map_err(Error::disk(path))?;
         }
-        let file = disk.open(path).map_err(|error| format.refused(path, &error))?;
+        let file = disk.open(path).map_err(|error| format.io_error(path, &error))?;
         let mut bytes = vec![0; SLOT_BYTES * 2];
         let read = file.read_at(&mut bytes, 0).map_err(Error::disk(path))?;
         bytes.truncate(read);
         let mut newest = None;
-        let mut wrong = None;
+        let mut problem = None;
         for bytes in bytes.chunks(SLOT_BYTES) {
             match decode(bytes, &format, identity, path) {
                 Ok((count, value)) if newest.is_none_or(|(other, _)| count > other) => newest = Some((count, value)),
                 Ok(_) => {}
-                Err(Fault::Torn(error)) => wrong = Some(error),
+                Err(Fault::Torn(error)) => problem = Some(error),
                 Err(Fault::Other(error)) => return Err(error.into()),
             }
         }
         let Some((count, value)) = newest else {
-            return Err(wrong.unwrap_or_else(|| format.unreadable(path, "it is empty")).into());
+            return Err(problem.unwrap_or_else(|| format.unreadable(path, "it is empty")).into());
         };
         // The value may come from a cached page whose fsync failed. Only writing it again makes a sync store it.
         file.write_all_at(&slot(&format, identity, count, &value), slot_offset(count))
@@ -85,7 +85,7 @@ impl Slots {
         Ok(Opened {
             slots,
             value,
-            torn: wrong.is_some() || read < SLOT_BYTES * 2,
+            torn: problem.is_some() || read < SLOT_BYTES * 2,
         })
     }
 
@@ -137,19 +137,19 @@ fn decode(bytes: &[u8], format: &Format, identity: Identity, file: &Path) -> Res
         return Err(Fault::Torn(format.unreadable(file, "it is too short")));
     }
     let known = format.check(bytes, file);
-    if crc32c::crc32c(&bytes[..CHECKSUM_AT]) != four(bytes, CHECKSUM_AT) {
-        let wrong = format.unreadable(file, "its checksum does not match");
-        return Err(Fault::Torn(known.err().unwrap_or(wrong)));
+    if crc32c::crc32c(&bytes[..CHECKSUM_AT]) != u32_at(bytes, CHECKSUM_AT) {
+        let problem = format.unreadable(file, "its checksum does not match");
+        return Err(Fault::Torn(known.err().unwrap_or(problem)));
     }
     known.map_err(Fault::Other)?;
     let found = Identity {
-        cluster: ClusterId(eight(bytes, 16)),
-        node: NodeId(eight(bytes, 24)),
+        cluster: ClusterId(u64_at(bytes, 16)),
+        node: NodeId(u64_at(bytes, 24)),
     };
     if found != identity {
         return Err(Fault::Other(identity.foreign(found, file)));
     }
     let mut value = [0; 64];
     value.copy_from_slice(&bytes[VALUE_AT..VALUE_AT + 64]);
-    Ok((eight(bytes, 32), value))
+    Ok((u64_at(bytes, 32), value))
 }

@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 
 use super::segment::HEADER_BYTES;
 use super::*;
-use crate::crash_disk::{CrashDisk, Dice};
+use crate::crash_disk::{CrashDisk, Rng};
 
 mod crash;
 mod damage;
@@ -176,7 +176,7 @@ async fn queued_appends_share_one_sync() {
     assert_eq!(*order.lock(), (2..=60).map(|index| (index, true)).collect::<Vec<_>>());
     assert_eq!(log.flushed(), Some(Index(60)));
     assert_eq!(disk.syncs(&current) - before, 2);
-    let measures = log.measures();
+    let measures = log.metrics();
     assert_eq!((measures.sync.count(), measures.write.count()), (3, 3));
     assert!(measures.bytes.get() > 60 * 100, "{measures:?}");
     assert_eq!(log.segment_count(), 1);
@@ -248,7 +248,7 @@ async fn truncation_is_durable() {
         (log.last(), log.flushed()),
         (Some((Index(20), Term(1))), Some(Index(20)))
     );
-    let again = open(&disk.crash(&mut Dice(4))).log;
+    let again = open(&disk.crash(&mut Rng(4))).log;
     assert_eq!(all(&again), records(1..=20, 1));
     truncate(&again, None).await.unwrap();
     assert_eq!((all(&again), again.last()), (vec![], None));
@@ -279,7 +279,7 @@ async fn purge_frees_segments_and_is_durable() {
     purge(&log, 3, 0).await.unwrap();
     assert_eq!(log.first(), Index(451));
 
-    let again = open(&disk.crash(&mut Dice(9))).log;
+    let again = open(&disk.crash(&mut Rng(9))).log;
     assert_eq!(
         (again.first(), again.purged()),
         (Index(451), Some((Index(450), Term(4))))
@@ -302,7 +302,7 @@ async fn purge_frees_segments_and_is_durable() {
 async fn sizes_are_counted_in_whole_segments() {
     let disk = CrashDisk::default();
     let log = open(&disk).log;
-    assert_eq!(log.bytes_behind(Index(0)), 0);
+    assert_eq!(log.segment_bytes_after(Index(0)), 0);
     // Append ten records at a time. Depending on timing, the writer may add a `Durable` frame after each round, and
     // those frames count too.
     for first in (1..=400).step_by(10) {
@@ -311,14 +311,14 @@ async fn sizes_are_counted_in_whole_segments() {
     assert_eq!(log.bytes_after(Index(400)), 0);
     let (one, two) = (log.bytes_after(Index(399)), log.bytes_after(Index(398)));
     assert!(0 < one && one < two && two <= 3 * one, "{one} {two}");
-    let all = log.bytes_behind(Index(0));
+    let all = log.segment_bytes_after(Index(0));
     assert!(all > 400 * 132 && all <= 4 * 16 * 1024, "{all}");
-    let some = log.bytes_behind(Index(300));
+    let some = log.segment_bytes_after(Index(300));
     assert!(some >= 100 * 132 && some < all, "{some} of {all}");
-    assert_eq!(log.bytes_behind(Index(400)), 0);
-    assert_eq!(log.bytes_behind(Index(u64::MAX)), 0);
+    assert_eq!(log.segment_bytes_after(Index(400)), 0);
+    assert_eq!(log.segment_bytes_after(Index(u64::MAX)), 0);
     purge(&log, 300, 1).await.unwrap();
-    let left = log.bytes_behind(Index(0));
+    let left = log.segment_bytes_after(Index(0));
     assert!(left >= some && left < all, "{left} of {all}");
     log.shutdown().await;
 }
@@ -334,7 +334,7 @@ async fn purge_may_pass_end_of_log() {
         (Index(1001), Some((Index(1000), Term(6))), Some(Index(1000)))
     );
     assert_eq!(all(&log), []);
-    let again = open(&disk.crash(&mut Dice(1))).log;
+    let again = open(&disk.crash(&mut Rng(1))).log;
     assert_eq!(
         (again.first(), again.last()),
         (Index(1001), Some((Index(1000), Term(6))))
@@ -343,7 +343,7 @@ async fn purge_may_pass_end_of_log() {
     assert!(append(&log, records(51..=51, 1)).await.is_err());
     assert!(append(&log, records(1002..=1002, 7)).await.is_err());
     append(&log, records(1001..=1300, 7)).await.unwrap();
-    let again = open(&disk.crash(&mut Dice(2))).log;
+    let again = open(&disk.crash(&mut Rng(2))).log;
     assert_eq!(all(&again), records(1001..=1300, 7));
     again.shutdown().await;
     log.shutdown().await;
@@ -542,7 +542,7 @@ async fn vote_is_durable_and_commit_is_clamped() {
     };
     for term in 5..9 {
         log.save_vote(vote).unwrap();
-        let again = open(&disk.crash(&mut Dice(term))).log;
+        let again = open(&disk.crash(&mut Rng(term))).log;
         assert_eq!(again.read_vote(), Some(vote));
         vote = Vote {
             term: Term(term),
@@ -555,7 +555,7 @@ async fn vote_is_durable_and_commit_is_clamped() {
     assert_eq!(log.read_committed(), Some((Index(7), Term(1))));
     assert_eq!(open(&disk.kill()).log.read_committed(), Some((Index(7), Term(1))));
     for seed in 0..50 {
-        let found = open(&disk.crash(&mut Dice(seed))).log.read_committed();
+        let found = open(&disk.crash(&mut Rng(seed))).log.read_committed();
         assert!(found.is_none() || found == Some((Index(7), Term(1))), "{found:?}");
     }
     // A position past the end of the log is clamped to the last record.

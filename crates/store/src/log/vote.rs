@@ -2,7 +2,7 @@
 
 use machine::{Index, NodeId, Term};
 
-use super::record::eight;
+use super::record::u64_at;
 use super::slots::Value;
 
 /// The vote of a node.
@@ -28,8 +28,8 @@ impl Vote {
 
     pub(super) fn from_value(value: &Value) -> Vote {
         Vote {
-            term: Term(eight(value, 0)),
-            node: (value[16] != 0).then(|| NodeId(eight(value, 8))),
+            term: Term(u64_at(value, 0)),
+            node: (value[16] != 0).then(|| NodeId(u64_at(value, 8))),
             committed: value[17] != 0,
         }
     }
@@ -46,5 +46,5 @@ pub(super) fn committed_to_value(committed: Option<(Index, Term)>) -> Value {
 }
 
 pub(super) fn committed_from_value(value: &Value) -> Option<(Index, Term)> {
-    (value[16] != 0).then(|| (Index(eight(value, 0)), Term(eight(value, 8))))
+    (value[16] != 0).then(|| (Index(u64_at(value, 0)), Term(u64_at(value, 8))))
 }

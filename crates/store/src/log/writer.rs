@@ -10,7 +10,7 @@ use machine::{Index, Term};
 use parking_lot::Mutex;
 
 use super::files::Files;
-use super::measures::LogMeasures;
+use super::measures::LogMetrics;
 use super::memory::{Memory, Segment};
 use super::record::{Frame, Tag, frame_bytes};
 use super::segment::{self, HEADER_BYTES, Header};
@@ -23,7 +23,7 @@ pub(super) enum Operation {
     Truncate(Index, Flushed),
     Purge(Index, Term, Flushed),
     /// A rejected operation. It is queued so that callbacks run in order.
-    Refuse(io::Error, Flushed),
+    Reject(io::Error, Flushed),
     Shutdown(oneshot::Sender<()>),
 }
 
@@ -49,11 +49,11 @@ pub(super) struct Writer {
     pub buffer: Vec<u8>,
     /// Used only for metrics. No decision depends on it.
     pub clock: Arc<dyn Clock>,
-    pub measures: Arc<LogMeasures>,
+    pub metrics: Arc<LogMetrics>,
 }
 
 /// The effect of a written frame, which is recorded in memory once the frame is durable.
-pub(super) enum Placed {
+pub(super) enum WrittenFrame {
     Record(Index, u32),
     Truncation(Index),
     Purge(Index, Term),
@@ -108,12 +108,12 @@ impl Writer {
     async fn round(&mut self, round: Vec<Operation>, bytes: usize) {
         let failed = self.memory.lock().failed();
         let first = round.iter().find_map(Operation::first);
-        let room = match failed {
+        let space = match failed {
             Some(error) => Err(error),
             None if bytes == 0 => Ok(None),
-            None => self.room_for(first, bytes).await,
+            None => self.rotate_if_full(first, bytes).await,
         };
-        let result = room.and_then(|fresh| self.write(&round, fresh)).inspect_err(|error| {
+        let result = space.and_then(|fresh| self.write(&round, fresh)).inspect_err(|error| {
             let mut memory = self.memory.lock();
             if memory.failed().is_none() {
                 tracing::error!(%error, "the log could not be written");
@@ -122,7 +122,7 @@ impl Writer {
         });
         for operation in round {
             match (operation, &result) {
-                (Operation::Refuse(error, flushed), _) => flushed(Err(error)),
+                (Operation::Reject(error, flushed), _) => flushed(Err(error)),
                 (
                     Operation::Append(_, flushed) | Operation::Truncate(_, flushed) | Operation::Purge(_, _, flushed),
                     Ok(()),
@@ -147,9 +147,9 @@ impl Writer {
 
     /// Writes and syncs a round, and then updates the in-memory state that readers use.
     fn write(&mut self, round: &[Operation], fresh: Option<Segment>) -> io::Result<()> {
-        let waiting = round.iter().filter(|operation| operation.is_waited_for()).count();
+        let waiting = round.iter().filter(|operation| operation.is_tracked()).count();
         if round.iter().all(|operation| operation.bytes() == 0) {
-            self.memory.lock().settle(waiting);
+            self.memory.lock().mark_durable(waiting);
             return Ok(());
         }
         let Some(current) = &mut self.current else {
@@ -163,7 +163,7 @@ impl Writer {
         let written = self.clock.now();
         current.file.sync_data()?;
         let synced = self.clock.now();
-        self.measures.round(&placed, self.buffer.len(), begun, written, synced);
+        self.metrics.round(&placed, self.buffer.len(), begun, written, synced);
         current.end = start + self.buffer.len() as u32;
         current.durable = current.end;
         self.buffer.clear();
@@ -176,13 +176,13 @@ impl Writer {
         let mut purged = None;
         for placed in placed {
             match placed {
-                Placed::Record(index, offset) => memory.place(index, offset),
-                Placed::Truncation(from) => memory.displace(from),
-                Placed::Purge(index, term) => purged = Some((index, term)),
+                WrittenFrame::Record(index, offset) => memory.set_location(index, offset),
+                WrittenFrame::Truncation(from) => memory.clear_locations(from),
+                WrittenFrame::Purge(index, term) => purged = Some((index, term)),
             }
         }
         memory.set_end(current.end);
-        memory.settle(waiting);
+        memory.mark_durable(waiting);
         if let Some((index, term)) = purged {
             self.purged = Some((index, term));
             self.files.remove(memory.drop_purged(index));
@@ -192,7 +192,7 @@ impl Writer {
 
     /// Switches to the next segment if the round does not fit in the current one. In that case, the buffer contains the
     /// new segment's header.
-    async fn room_for(&mut self, first: Option<Index>, bytes: usize) -> io::Result<Option<Segment>> {
+    async fn rotate_if_full(&mut self, first: Option<Index>, bytes: usize) -> io::Result<Option<Segment>> {
         if let Some(current) = &self.current
             && (current.end as usize + bytes <= self.segment_bytes as usize)
         {
@@ -217,7 +217,7 @@ impl Writer {
             durable: 0,
         });
         if let Some(full) = full {
-            self.files.forget(full.file);
+            self.files.evict(full.file);
         }
         self.files.prepare(prepared.sequence + 1);
         Ok(Some(Segment::new(
@@ -234,8 +234,8 @@ impl Writer {
         let Some(current) = &mut self.current else {
             return Ok(());
         };
-        let room = current.end as usize + frame_bytes(0) <= self.segment_bytes as usize;
-        if !room || current.durable < current.end {
+        let space = current.end as usize + frame_bytes(0) <= self.segment_bytes as usize;
+        if !space || current.durable < current.end {
             return Ok(());
         }
         self.buffer.clear();
@@ -249,7 +249,7 @@ impl Writer {
 }
 
 /// Appends the frames of a round to the buffer, which may already contain the segment's header.
-fn encode(round: &[Operation], current: &Current, buffer: &mut Vec<u8>) -> Vec<Placed> {
+fn encode(round: &[Operation], current: &Current, buffer: &mut Vec<u8>) -> Vec<WrittenFrame> {
     let start = if buffer.is_empty() { current.end } else { 0 };
     let mut placed = Vec::new();
     for operation in round {
@@ -259,18 +259,18 @@ fn encode(round: &[Operation], current: &Current, buffer: &mut Vec<u8>) -> Vec<P
                 for record in records {
                     let at = start + buffer.len() as u32;
                     Frame::of(record, current.durable).encode(&record.payload, current.salt, at, buffer);
-                    placed.push(Placed::Record(record.index, at));
+                    placed.push(WrittenFrame::Record(record.index, at));
                 }
             }
             Operation::Truncate(from, _) => {
                 Frame::mark(Tag::Truncate, *from, Term(0), current.durable).encode(&[], current.salt, at, buffer);
-                placed.push(Placed::Truncation(*from));
+                placed.push(WrittenFrame::Truncation(*from));
             }
             Operation::Purge(index, term, _) => {
                 Frame::mark(Tag::Purge, *index, *term, current.durable).encode(&[], current.salt, at, buffer);
-                placed.push(Placed::Purge(*index, *term));
+                placed.push(WrittenFrame::Purge(*index, *term));
             }
-            Operation::Refuse(..) | Operation::Shutdown(_) => {}
+            Operation::Reject(..) | Operation::Shutdown(_) => {}
         }
     }
     placed
@@ -282,22 +282,22 @@ impl Operation {
         match self {
             Operation::Append(records, _) => records.iter().map(|record| frame_bytes(record.payload.len())).sum(),
             Operation::Truncate(..) | Operation::Purge(..) => frame_bytes(0),
-            Operation::Refuse(..) | Operation::Shutdown(_) => 0,
+            Operation::Reject(..) | Operation::Shutdown(_) => 0,
         }
     }
 
     fn first(&self) -> Option<Index> {
         match self {
             Operation::Append(records, _) => records.first().map(|record| record.index),
-            Operation::Truncate(..) | Operation::Purge(..) | Operation::Refuse(..) | Operation::Shutdown(_) => None,
+            Operation::Truncate(..) | Operation::Purge(..) | Operation::Reject(..) | Operation::Shutdown(_) => None,
         }
     }
 
     /// Returns whether [`Memory`] tracks this operation as pending.
-    fn is_waited_for(&self) -> bool {
+    fn is_tracked(&self) -> bool {
         match self {
             Operation::Append(..) | Operation::Truncate(..) | Operation::Purge(..) => true,
-            Operation::Refuse(..) | Operation::Shutdown(_) => false,
+            Operation::Reject(..) | Operation::Shutdown(_) => false,
         }
     }
 
@@ -306,7 +306,7 @@ impl Operation {
             Operation::Append(_, flushed)
             | Operation::Truncate(_, flushed)
             | Operation::Purge(_, _, flushed)
-            | Operation::Refuse(_, flushed) => Ok(flushed),
+            | Operation::Reject(_, flushed) => Ok(flushed),
             Operation::Shutdown(done) => Err(done),
         }
     }

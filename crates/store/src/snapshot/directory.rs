@@ -104,15 +104,15 @@ impl Snapshots {
     /// # Errors
     /// Returns [`Error::Disk`] on an I/O error.
     pub fn newest(&self) -> Result<(Option<Header>, Vec<Error>), Error> {
-        let mut wrong = Vec::new();
+        let mut errors = Vec::new();
         for index in self.list()?.into_iter().rev() {
             match Reader::open(&*self.disk, &self.path(index)) {
-                Ok(reader) => return Ok((Some(reader.header().clone()), wrong)),
+                Ok(reader) => return Ok((Some(reader.header().clone()), errors)),
                 Err(error @ Error::Disk { .. }) => return Err(error),
-                Err(error) => wrong.push(error),
+                Err(error) => errors.push(error),
             }
         }
-        Ok((None, wrong))
+        Ok((None, errors))
     }
 
     /// Reads and verifies a whole snapshot.

@@ -39,7 +39,7 @@ impl Codec for Header {
         digest.encode(out);
         members.encode(out);
         streams.encode(out);
-        group.encode_behind(out);
+        group.encode_trailing(out);
     }
     fn decode(reader: &mut Reader<'_>) -> Result<Self, Error> {
         Ok(Header {
@@ -49,7 +49,7 @@ impl Codec for Header {
             digest: Codec::decode(reader)?,
             members: Codec::decode(reader)?,
             streams: Codec::decode(reader)?,
-            group: GroupId::behind(reader)?,
+            group: GroupId::decode_trailing(reader)?,
         })
     }
 }

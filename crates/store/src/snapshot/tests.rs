@@ -169,7 +169,7 @@ fn newest_skips_corrupt_and_partial_snapshots() {
     assert_eq!(snapshots.list().unwrap(), [Index(9)]);
 }
 
-mod hostile {
+mod fuzz {
     use proptest::prelude::*;
 
     use super::*;

@@ -66,7 +66,7 @@ pub trait Backend: Send + Sync {
     fn write(&self, batch: Vec<Write>) -> Result<(), Error>;
 
     /// Returns a cheap estimate of the number of rows.
-    fn rows_about(&self) -> u64;
+    fn approximate_rows(&self) -> u64;
 
     /// Returns a snapshot of all rows that later writes do not affect. The space of those rows cannot be reclaimed
     /// while the view exists.

@@ -186,7 +186,7 @@ mod tests {
         cache.take(&key(b"k"));
         assert_eq!(cache.get(&key(b"k")), None);
         // The same applies if the previous value is in the old generation.
-        for last in [Cache::forget_it, Cache::outgrow_it] {
+        for last in [Cache::remove_key, Cache::set_oversized_value] {
             cache.set(&key(b"k"), row(1));
             let shard = shard_of(&key(b"k"));
             for number in 0_u32.. {
@@ -206,11 +206,11 @@ mod tests {
     }
 
     impl Cache {
-        fn forget_it(&mut self) {
+        fn remove_key(&mut self) {
             self.take(&key(b"k"));
         }
 
-        fn outgrow_it(&mut self) {
+        fn set_oversized_value(&mut self) {
             self.set(&key(b"k"), row(100_000));
         }
     }

@@ -21,12 +21,13 @@ use machine::{Row, Shape, StateError, StateRead, TableId};
 use parking_lot::Mutex;
 
 use super::backend::{Walk, Write};
-use super::key::{TABLE_BYTES, WholeKey};
+use super::key::{FullKey, TABLE_BYTES};
 use super::{Backend, Error, View};
 use crate::durable;
 use crate::format::STATE;
 use crate::limits::{
-    FJALL_APART_BYTES, FJALL_APART_STALE, FJALL_CACHE_BYTES, FJALL_FILES_MAX, FJALL_FILES_OPEN, FJALL_MEMTABLE_BYTES,
+    FJALL_BLOB_STALE_RATIO, FJALL_CACHE_BYTES, FJALL_FILES_MAX, FJALL_FILES_OPEN, FJALL_MEMTABLE_BYTES,
+    FJALL_SEPARATION_BYTES,
 };
 use errors::guarded;
 use files::KnownFiles;
@@ -116,7 +117,7 @@ impl FjallBackend {
         let mut files = self.rows.start_ingestion()?;
         let mut stored = Vec::new();
         for (table, key, row) in batch {
-            let key = WholeKey::new(table, &key);
+            let key = FullKey::new(table, &key);
             match row {
                 Some(row) => {
                     stored_row(&row, &mut stored);
@@ -147,7 +148,7 @@ impl FjallBackend {
             .durability(Some(PersistMode::SyncAll));
         let mut stored = Vec::new();
         for (table, key, row) in batch {
-            let key = WholeKey::new(table, &key);
+            let key = FullKey::new(table, &key);
             match row {
                 Some(row) => {
                     stored_row(&row, &mut stored);
@@ -195,8 +196,8 @@ fn open_rows(database: &Database, directory: &Path) -> fjall::Result<Keyspace> {
             .max_memtable_size(FJALL_MEMTABLE_BYTES)
             .with_kv_separation(Some(
                 KvSeparationOptions::default()
-                    .separation_threshold(FJALL_APART_BYTES)
-                    .staleness_threshold(FJALL_APART_STALE),
+                    .separation_threshold(FJALL_SEPARATION_BYTES)
+                    .staleness_threshold(FJALL_BLOB_STALE_RATIO),
             ))
     })?;
     // fjall does not sync the directory entries of the database or of its keyspaces.
@@ -246,7 +247,7 @@ fn scan_range(
 
 /// Returns the stored key bounds for a range of one table.
 fn bounds(table: TableId, start: &[u8], end: Option<&[u8]>) -> Bounds {
-    let stored_key = |table, key| fjall::Slice::from(&*WholeKey::new(table, key));
+    let stored_key = |table, key| fjall::Slice::from(&*FullKey::new(table, key));
     let to = match (end, table.0.checked_add(1)) {
         (Some(end), _) => Bound::Excluded(stored_key(table, end)),
         (None, Some(next)) => Bound::Excluded(stored_key(TableId(next), &[])),
@@ -264,7 +265,7 @@ fn stored_row(row: &Row, stored: &mut Vec<u8>) {
 
 impl Backend for FjallBackend {
     fn get(&self, table: TableId, key: &[u8]) -> Result<Option<Row>, Error> {
-        let found = guarded(&self.directory, || self.rows.get(&*WholeKey::new(table, key)))?;
+        let found = guarded(&self.directory, || self.rows.get(&*FullKey::new(table, key)))?;
         found.map(|value| to_row(&self.directory, &value)).transpose()
     }
 
@@ -327,7 +328,7 @@ impl Backend for FjallBackend {
         })
     }
 
-    fn rows_about(&self) -> u64 {
+    fn approximate_rows(&self) -> u64 {
         self.rows.approximate_len() as u64
     }
 
@@ -346,7 +347,7 @@ impl Backend for FjallBackend {
 
 impl StateRead for FjallView {
     fn get(&self, table: TableId, key: &[u8]) -> Result<Option<Row>, StateError> {
-        let key = WholeKey::new(table, key);
+        let key = FullKey::new(table, key);
         let found = guarded(&self.directory, || self.snapshot.get(&self.rows, &*key))?;
         Ok(found.map(|value| to_row(&self.directory, &value)).transpose()?)
     }
@@ -392,7 +393,10 @@ mod tests {
     fn lost_blob_file_is_damage() {
         let directory = tempfile::tempdir().unwrap();
         let backend = FjallBackend::open(directory.path(), FjallOptions::default()).unwrap();
-        backend.rows.insert("key", vec![7; FJALL_APART_BYTES as usize]).unwrap();
+        backend
+            .rows
+            .insert("key", vec![7; FJALL_SEPARATION_BYTES as usize])
+            .unwrap();
         backend.rows.rotate_memtable_and_wait().unwrap();
         let mut blobs = std::fs::read_dir(backend.rows.path().join(files::LARGE_ROWS)).unwrap();
         drop(backend);

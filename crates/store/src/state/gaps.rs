@@ -43,7 +43,7 @@ impl KeyRange {
     }
 
     /// Removes `key` and everything before it in scan order from the range.
-    pub(super) fn begin_behind(&mut self, key: &[u8], reverse: bool) {
+    pub(super) fn start_after(&mut self, key: &[u8], reverse: bool) {
         match (reverse, &mut self.end) {
             (false, _) => set_after(&mut self.start, key),
             (true, Some(end)) => {
@@ -189,10 +189,10 @@ impl Gaps {
         if removed < STATE_GAP_ROWS_MIN || start == key {
             gaps.remove(&start);
         }
-        let mut behind = KeyRange { start: Vec::new(), end };
-        behind.begin_behind(key, false);
-        if removed >= STATE_GAP_ROWS_MIN && !behind.is_empty() {
-            let KeyRange { start, end } = behind;
+        let mut upper = KeyRange { start: Vec::new(), end };
+        upper.start_after(key, false);
+        if removed >= STATE_GAP_ROWS_MIN && !upper.is_empty() {
+            let KeyRange { start, end } = upper;
             gaps.insert(start, Gap { end, removed });
         }
     }

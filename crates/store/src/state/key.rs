@@ -12,22 +12,22 @@ pub(super) const TABLE_BYTES: usize = 4;
 /// Keys up to this length are built without a heap allocation.
 const SHORT_KEY_BYTES: usize = 124;
 /// Full keys up to this length are stored inline in a map.
-const WITHIN_BYTES: usize = 38;
+const INLINE_BYTES: usize = 38;
 
 // The hasher has a fixed seed, so that behavior is the same in every run.
 const HASHER: FixedState = FixedState::with_seed(0);
 
 /// A row's full key: its table id followed by its key. The id is big-endian, so that a table is one range.
-pub(super) struct WholeKey {
+pub(super) struct FullKey {
     short: [u8; TABLE_BYTES + SHORT_KEY_BYTES],
     bytes: usize,
     /// Used instead of `short` if the key does not fit.
     long: Vec<u8>,
 }
 
-impl WholeKey {
-    pub(super) fn new(table: TableId, key: &[u8]) -> WholeKey {
-        let mut whole = WholeKey {
+impl FullKey {
+    pub(super) fn new(table: TableId, key: &[u8]) -> FullKey {
+        let mut whole = FullKey {
             short: [0; TABLE_BYTES + SHORT_KEY_BYTES],
             bytes: TABLE_BYTES + key.len(),
             long: Vec::new(),
@@ -42,7 +42,7 @@ impl WholeKey {
     }
 }
 
-impl Deref for WholeKey {
+impl Deref for FullKey {
     type Target = [u8];
 
     fn deref(&self) -> &[u8] {
@@ -55,13 +55,13 @@ impl Deref for WholeKey {
 
 /// A full key with its hash, which is computed once for all map lookups.
 pub(super) struct HashedKey {
-    whole: WholeKey,
+    whole: FullKey,
     hash: u64,
 }
 
 impl HashedKey {
     pub(super) fn new(table: TableId, key: &[u8]) -> HashedKey {
-        let whole = WholeKey::new(table, key);
+        let whole = FullKey::new(table, key);
         let hash = HASHER.hash_one(&*whole);
         HashedKey { whole, hash }
     }
@@ -81,59 +81,59 @@ impl Deref for HashedKey {
 
 /// A full key that is stored in a map. Short keys are stored inline, so comparing them needs no pointer dereference.
 #[derive(Clone)]
-pub(super) enum KeptKey {
-    Within(u8, [u8; WITHIN_BYTES]),
-    Apart(Bytes),
+pub(super) enum StoredKey {
+    Inline(u8, [u8; INLINE_BYTES]),
+    Heap(Bytes),
 }
 
-impl KeptKey {
+impl StoredKey {
     /// Creates a stored key. `copy` is called to copy a key that is too long to store inline.
-    pub(super) fn new(whole: &[u8], copy: impl FnOnce(&[u8]) -> Bytes) -> KeptKey {
-        let mut within = [0; WITHIN_BYTES];
+    pub(super) fn new(whole: &[u8], copy: impl FnOnce(&[u8]) -> Bytes) -> StoredKey {
+        let mut within = [0; INLINE_BYTES];
         match within.get_mut(..whole.len()) {
             Some(place) => {
                 place.copy_from_slice(whole);
-                KeptKey::Within(whole.len() as u8, within)
+                StoredKey::Inline(whole.len() as u8, within)
             }
-            None => KeptKey::Apart(copy(whole)),
+            None => StoredKey::Heap(copy(whole)),
         }
     }
 }
 
-impl Deref for KeptKey {
+impl Deref for StoredKey {
     type Target = [u8];
 
     fn deref(&self) -> &[u8] {
         match self {
-            KeptKey::Within(bytes, within) => &within[..usize::from(*bytes)],
-            KeptKey::Apart(whole) => whole,
+            StoredKey::Inline(bytes, within) => &within[..usize::from(*bytes)],
+            StoredKey::Heap(whole) => whole,
         }
     }
 }
 
 // Lookups, equality and ordering use the key's bytes.
-impl Borrow<[u8]> for KeptKey {
+impl Borrow<[u8]> for StoredKey {
     fn borrow(&self) -> &[u8] {
         self
     }
 }
 
-impl PartialEq for KeptKey {
-    fn eq(&self, other: &KeptKey) -> bool {
+impl PartialEq for StoredKey {
+    fn eq(&self, other: &StoredKey) -> bool {
         **self == **other
     }
 }
 
-impl Eq for KeptKey {}
+impl Eq for StoredKey {}
 
-impl Ord for KeptKey {
-    fn cmp(&self, other: &KeptKey) -> Ordering {
+impl Ord for StoredKey {
+    fn cmp(&self, other: &StoredKey) -> Ordering {
         (**self).cmp(&**other)
     }
 }
 
-impl PartialOrd for KeptKey {
-    fn partial_cmp(&self, other: &KeptKey) -> Option<Ordering> {
+impl PartialOrd for StoredKey {
+    fn partial_cmp(&self, other: &StoredKey) -> Option<Ordering> {
         Some(self.cmp(other))
     }
 }
@@ -153,10 +153,10 @@ mod tests {
 
     #[test]
     fn stored_keys_compare_like_their_bytes() {
-        let kept = |whole: &[u8]| KeptKey::new(whole, Bytes::copy_from_slice);
-        let mut keys: Vec<Vec<u8>> = (0..2 * WITHIN_BYTES).map(|length| vec![7; length]).collect();
-        keys.extend((0..2 * WITHIN_BYTES).map(|length| [&vec![7; length][..], &[0]].concat()));
-        let mut map: std::collections::BTreeMap<KeptKey, usize> = std::collections::BTreeMap::new();
+        let kept = |whole: &[u8]| StoredKey::new(whole, Bytes::copy_from_slice);
+        let mut keys: Vec<Vec<u8>> = (0..2 * INLINE_BYTES).map(|length| vec![7; length]).collect();
+        keys.extend((0..2 * INLINE_BYTES).map(|length| [&vec![7; length][..], &[0]].concat()));
+        let mut map: std::collections::BTreeMap<StoredKey, usize> = std::collections::BTreeMap::new();
         map.extend(keys.iter().enumerate().map(|(at, whole)| (kept(whole), at)));
         for (at, whole) in keys.iter().enumerate() {
             assert_eq!(map.get(&whole[..]), Some(&at), "{whole:?}");
@@ -165,14 +165,14 @@ mod tests {
                 assert_eq!(kept(whole).cmp(&kept(other)), whole.cmp(other), "{whole:?} {other:?}");
             }
         }
-        assert_eq!(size_of::<KeptKey>(), WITHIN_BYTES + 2);
+        assert_eq!(size_of::<StoredKey>(), INLINE_BYTES + 2);
     }
 
     #[test]
     fn full_keys_split_into_table_and_key() {
         for length in [0, 1, SHORT_KEY_BYTES, SHORT_KEY_BYTES + 1, 2000] {
             let key = vec![7; length];
-            let whole = WholeKey::new(TableId(3), &key);
+            let whole = FullKey::new(TableId(3), &key);
             assert_eq!(whole.len(), TABLE_BYTES + length);
             assert_eq!(parts(&whole), (TableId(3), &key[..]), "{length}");
         }

@@ -6,15 +6,15 @@ use machine::{Row, RowHash, TableId};
 use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use super::backend::Write;
-use super::key::{HashedKey, KeptKey, TABLE_BYTES, WholeKey, parts};
-use super::packed::Packed;
+use super::key::{FullKey, HashedKey, StoredKey, TABLE_BYTES, parts};
+use super::packed::Arena;
 use crate::limits::STATE_ROW_OVERHEAD_BYTES;
 
 /// A row with its hash, which is needed when the row is replaced.
 pub(super) type Hashed = (Row, RowHash);
 
 /// Full keys and rows, in the order in which each key was first written. `None` is a deleted row.
-type Entries = Vec<(KeptKey, Option<Hashed>)>;
+type Entries = Vec<(StoredKey, Option<Hashed>)>;
 
 /// The last row that was written under each key between two checkpoints.
 ///
@@ -25,7 +25,7 @@ pub(super) struct Layer {
     rows: Entries,
     bytes: usize,
     /// The storage for documents and long keys.
-    packed: Packed,
+    packed: Arena,
     order: RwLock<Order>,
 }
 
@@ -35,7 +35,7 @@ struct Order {
     /// The sorted positions of the rows that existed at the last full sort.
     early: Vec<usize>,
     /// The positions of the rows that were added since then, by full key.
-    late: BTreeMap<KeptKey, usize>,
+    late: BTreeMap<StoredKey, usize>,
 }
 
 /// A view of a layer's rows in key order.
@@ -46,31 +46,31 @@ pub(super) struct Ordered<'a> {
 
 impl Layer {
     /// Returns whether the row at the given position has the key `whole`.
-    pub(super) fn has(&self, place: u32, whole: &HashedKey) -> bool {
-        let found = self.rows.get(place as usize);
+    pub(super) fn has(&self, position: u32, whole: &HashedKey) -> bool {
+        let found = self.rows.get(position as usize);
         found.is_some_and(|(kept, _)| **kept == **whole)
     }
 
     /// Returns the row at a position, or `None` if it is deleted.
-    pub(super) fn row(&self, place: u32) -> Option<&Hashed> {
-        self.rows.get(place as usize)?.1.as_ref()
+    pub(super) fn row(&self, position: u32) -> Option<&Hashed> {
+        self.rows.get(position as usize)?.1.as_ref()
     }
 
     /// Adds a row for a key that is not yet in this layer, and returns its position.
     pub(super) fn push(&mut self, whole: &HashedKey, row: Option<Hashed>) -> u32 {
         self.bytes += cost(whole, row.as_ref());
-        let key = KeptKey::new(whole, |whole| self.packed.copy(whole, self.bytes));
+        let key = StoredKey::new(whole, |whole| self.packed.copy(whole, self.bytes));
         let row = packed(&mut self.packed, row, self.bytes);
         self.rows.push((key, row));
         (self.rows.len() - 1) as u32
     }
 
     /// Replaces the row at its key's position, and returns the hash of the previous row.
-    pub(super) fn replace(&mut self, place: u32, whole: &HashedKey, row: Option<Hashed>) -> Option<RowHash> {
-        let (_, there) = self.rows.get_mut(place as usize)?;
+    pub(super) fn replace(&mut self, position: u32, whole: &HashedKey, row: Option<Hashed>) -> Option<RowHash> {
+        let (_, slot) = self.rows.get_mut(position as usize)?;
         self.bytes += cost(whole, row.as_ref());
-        self.bytes -= cost(whole, there.as_ref());
-        let before = std::mem::replace(there, packed(&mut self.packed, row, self.bytes));
+        self.bytes -= cost(whole, slot.as_ref());
+        let before = std::mem::replace(slot, packed(&mut self.packed, row, self.bytes));
         before.map(|(_, hash)| hash)
     }
 
@@ -95,10 +95,10 @@ impl Layer {
     /// Returns all writes, ordered by table and key.
     pub(super) fn writes(&self) -> Vec<Write> {
         let ordered = self.ordered();
-        let places = Places::new(&self.rows, &ordered.order, None, None, false);
-        let mut keys = Packed::default();
-        places
-            .filter_map(|place| self.rows.get(place))
+        let positions = Positions::new(&self.rows, &ordered.order, None, None, false);
+        let mut keys = Arena::default();
+        positions
+            .filter_map(|position| self.rows.get(position))
             .map(|(whole, row)| {
                 let (table, key) = parts(whole);
                 let row = row.as_ref().map(|(row, _)| row.clone());
@@ -116,7 +116,7 @@ impl Layer {
         }
         drop(order);
         let mut order = self.order.write();
-        order.learn(&self.rows);
+        order.update(&self.rows);
         Ordered {
             layer: self,
             order: RwLockWriteGuard::downgrade(order),
@@ -125,7 +125,7 @@ impl Layer {
 }
 
 /// Returns the row with its document copied into the layer's storage.
-fn packed(packed: &mut Packed, row: Option<Hashed>, wanted: usize) -> Option<Hashed> {
+fn packed(packed: &mut Arena, row: Option<Hashed>, wanted: usize) -> Option<Hashed> {
     row.map(|(row, hash)| {
         let document = packed.copy(&row.document, wanted);
         (Row { document, ..row }, hash)
@@ -139,7 +139,7 @@ impl Order {
     }
 
     /// Adds the rows that were written since the last call to the order.
-    fn learn(&mut self, rows: &Entries) {
+    fn update(&mut self, rows: &Entries) {
         let known = self.known();
         // Scans wait for this, and apply may wait for the scans. If there are many new rows, a full sort is used, which
         // avoids an allocation per row.
@@ -148,7 +148,8 @@ impl Order {
             self.late.clear();
         } else {
             let late = rows.iter().enumerate().skip(known);
-            self.late.extend(late.map(|(place, (whole, _))| (whole.clone(), place)));
+            self.late
+                .extend(late.map(|(position, (whole, _))| (whole.clone(), position)));
         }
     }
 }
@@ -160,30 +161,30 @@ impl Order {
 fn in_order(rows: &Entries) -> Vec<usize> {
     let keys = || rows.iter().map(|(whole, _)| whole);
     let first = keys().next().map(|whole| whole.to_vec()).unwrap_or_default();
-    let common = keys().fold(first.len(), |common, whole| alike(&first[..common], whole));
-    let mut places: Vec<(u128, usize)> = keys()
+    let common = keys().fold(first.len(), |common, whole| common_prefix_len(&first[..common], whole));
+    let mut positions: Vec<(u128, usize)> = keys()
         .enumerate()
-        .map(|(place, whole)| (sixteen(whole, common), place))
+        .map(|(position, whole)| (sort_prefix(whole, common), position))
         .collect();
-    places.sort_unstable_by(|one, other| match one.0.cmp(&other.0) {
+    positions.sort_unstable_by(|one, other| match one.0.cmp(&other.0) {
         Ordering::Equal => key_at(rows, one.1).cmp(&key_at(rows, other.1)),
         order => order,
     });
-    places.into_iter().map(|(_, place)| place).collect()
+    positions.into_iter().map(|(_, position)| position).collect()
 }
 
-fn key_at(rows: &Entries, place: usize) -> Option<&[u8]> {
-    rows.get(place).map(|(whole, _)| &**whole)
+fn key_at(rows: &Entries, position: usize) -> Option<&[u8]> {
+    rows.get(position).map(|(whole, _)| &**whole)
 }
 
 /// Returns the length of the common prefix.
-fn alike(one: &[u8], other: &[u8]) -> usize {
+fn common_prefix_len(one: &[u8], other: &[u8]) -> usize {
     one.iter().zip(other).take_while(|(one, other)| one == other).count()
 }
 
 /// Returns 16 bytes of the key from `at` on, zero-padded, as a number. The numbers sort like the keys, but keys that
 /// differ only in later bytes or in trailing zeros compare as equal.
-fn sixteen(whole: &[u8], at: usize) -> u128 {
+fn sort_prefix(whole: &[u8], at: usize) -> u128 {
     let mut sixteen = [0; 16];
     let rest = whole.get(at..).unwrap_or_default();
     let rest = &rest[..rest.len().min(sixteen.len())];
@@ -195,22 +196,25 @@ impl Ordered<'_> {
     /// Returns a table's rows in key order, or in descending order if `reverse` is set. `start` is inclusive and `end`
     /// is exclusive. Without `end`, the range extends to the end of the table.
     pub(super) fn range(&self, table: TableId, start: &[u8], end: Option<&[u8]>, reverse: bool) -> Range<'_> {
-        let start = WholeKey::new(table, start);
+        let start = FullKey::new(table, start);
         let end = match (end, table.0.checked_add(1)) {
-            (Some(end), _) => Some(WholeKey::new(table, end)),
-            (None, Some(next)) => Some(WholeKey::new(TableId(next), &[])),
+            (Some(end), _) => Some(FullKey::new(table, end)),
+            (None, Some(next)) => Some(FullKey::new(TableId(next), &[])),
             (None, None) => None,
         };
         let rows = &self.layer.rows;
-        let places = Places::new(rows, &self.order, Some(&start), end.as_deref(), reverse);
-        Range { rows, places }
+        let positions = Positions::new(rows, &self.order, Some(&start), end.as_deref(), reverse);
+        Range {
+            rows,
+            places: positions,
+        }
     }
 }
 
 /// An iterator over a key range of a layer. It yields each key, without its table id, and its row.
 pub(super) struct Range<'a> {
     rows: &'a Entries,
-    places: Places<'a>,
+    places: Positions<'a>,
 }
 
 /// A key and its row, or `None` if the row is deleted.
@@ -228,31 +232,35 @@ impl<'a> Iterator for Range<'a> {
 }
 
 /// An iterator over row positions in key order, which merges the two parts of an [`Order`].
-struct Places<'a> {
+struct Positions<'a> {
     rows: &'a Entries,
     early: &'a [usize],
-    late: btree_map::Range<'a, KeptKey, usize>,
+    late: btree_map::Range<'a, StoredKey, usize>,
     /// The next position from `late`.
     next_late: Option<usize>,
     reverse: bool,
 }
 
-impl<'a> Places<'a> {
+impl<'a> Positions<'a> {
     /// `start` and `end` are full keys. `None` means unbounded.
     fn new(rows: &'a Entries, order: &'a Order, start: Option<&[u8]>, end: Option<&[u8]>, reverse: bool) -> Self {
-        let before = |bound: &[u8]| order.early.partition_point(|place| key_at(rows, *place) < Some(bound));
+        let before = |bound: &[u8]| {
+            order
+                .early
+                .partition_point(|position| key_at(rows, *position) < Some(bound))
+        };
         let (from, until) = (start.map_or(0, before), end.map_or(order.early.len(), before));
         let start = start.map_or(Bound::Unbounded, Bound::Included);
         let end = end.map_or(Bound::Unbounded, Bound::Excluded);
-        let mut places = Places {
+        let mut positions = Positions {
             rows,
             early: order.early.get(from..until).unwrap_or_default(),
             late: order.late.range::<[u8], _>((start, end)),
             next_late: None,
             reverse,
         };
-        places.advance_late();
-        places
+        positions.advance_late();
+        positions
     }
 
     fn advance_late(&mut self) {
@@ -261,11 +269,11 @@ impl<'a> Places<'a> {
         } else {
             self.late.next()
         };
-        self.next_late = next.map(|(_, place)| *place);
+        self.next_late = next.map(|(_, position)| *position);
     }
 }
 
-impl Iterator for Places<'_> {
+impl Iterator for Positions<'_> {
     type Item = usize;
 
     fn next(&mut self) -> Option<usize> {
@@ -307,8 +315,8 @@ mod tests {
         let table = TableId(table);
         let row = row.map(|row| (row.clone(), RowHash::of(table, key, &row)));
         let whole = HashedKey::new(table, key);
-        match (0..layer.len() as u32).find(|place| layer.has(*place, &whole)) {
-            Some(place) => drop(layer.replace(place, &whole, row)),
+        match (0..layer.len() as u32).find(|position| layer.has(*position, &whole)) {
+            Some(position) => drop(layer.replace(position, &whole, row)),
             None => drop(layer.push(&whole, row)),
         }
     }

@@ -50,7 +50,7 @@ impl Backend for MemoryBackend {
         Ok(())
     }
 
-    fn rows_about(&self) -> u64 {
+    fn approximate_rows(&self) -> u64 {
         self.tables.read().values().map(|rows| rows.len() as u64).sum()
     }
 

@@ -182,7 +182,7 @@ impl State {
     /// Returns the approximate size of the rows that the next checkpoint would write.
     #[must_use]
     pub fn dirty_bytes(&self) -> usize {
-        self.rows.new_ones().bytes()
+        self.rows.dirty().bytes()
     }
 
     /// Returns the hits and misses of the read cache since the state was opened. Reads of recently written rows count
@@ -194,8 +194,8 @@ impl State {
 
     /// Returns the approximate number of rows in the backend. Deleted and overwritten rows may still be counted.
     #[must_use]
-    pub fn rows_about(&self) -> u64 {
-        self.backend.rows_about()
+    pub fn approximate_rows(&self) -> u64 {
+        self.backend.approximate_rows()
     }
 
     /// Returns whether a checkpoint is in progress, which prevents another from starting.
@@ -278,7 +278,7 @@ impl StateRead for State {
         }
         // The rows of earlier checkpoints are already in the backend.
         let layers = [
-            Some(self.rows.new_ones().ordered()),
+            Some(self.rows.dirty().ordered()),
             self.frozen.as_ref().map(|frozen| frozen.ordered()),
         ];
         let scan = Scan {

@@ -3,7 +3,7 @@ use bytes::{Bytes, BytesMut};
 /// Size of one arena block, in bytes.
 const BLOCK_BYTES: usize = 64 << 10;
 /// Larger values get their own allocation, which limits the unused space at the end of a block.
-const PIECE_BYTES_MAX: usize = BLOCK_BYTES / 16;
+const VALUE_BYTES_MAX: usize = BLOCK_BYTES / 16;
 /// Number of bytes that the arena may hold in addition to twice the live bytes.
 const STALE_BYTES: usize = 8 << 20;
 
@@ -13,7 +13,7 @@ const STALE_BYTES: usize = 8 << 20;
 ///
 /// A block stays allocated as long as any value in it is referenced.
 #[derive(Default)]
-pub(super) struct Packed {
+pub(super) struct Arena {
     block: BytesMut,
     bytes: usize,
     /// Blocks with no space left.
@@ -22,22 +22,22 @@ pub(super) struct Packed {
     empty: Vec<BytesMut>,
 }
 
-impl Packed {
-    /// Copies `piece` into the arena.
+impl Arena {
+    /// Copies `value` into the arena.
     ///
-    /// `wanted` is the number of arena bytes that are still in use. If repeated overwrites have made the arena much
+    /// `live_bytes` is the number of arena bytes that are still in use. If repeated overwrites have made the arena much
     /// larger than that, the copy gets its own allocation, so that it does not keep a block alive.
-    pub(super) fn copy(&mut self, piece: &[u8], wanted: usize) -> Bytes {
-        if piece.len() > PIECE_BYTES_MAX || self.bytes / 2 > wanted + STALE_BYTES / 2 {
-            return Bytes::copy_from_slice(piece);
+    pub(super) fn copy(&mut self, value: &[u8], live_bytes: usize) -> Bytes {
+        if value.len() > VALUE_BYTES_MAX || self.bytes / 2 > live_bytes + STALE_BYTES / 2 {
+            return Bytes::copy_from_slice(value);
         }
-        if self.block.capacity() < piece.len() {
+        if self.block.capacity() < value.len() {
             let next = self.empty.pop();
             let next = next.unwrap_or_else(|| BytesMut::with_capacity(BLOCK_BYTES));
             self.full.push(std::mem::replace(&mut self.block, next));
         }
-        self.bytes += piece.len();
-        self.block.extend_from_slice(piece);
+        self.bytes += value.len();
+        self.block.extend_from_slice(value);
         self.block.split().freeze()
     }
 
@@ -63,38 +63,38 @@ mod tests {
 
     #[test]
     fn only_small_values_share_a_block() {
-        let mut packed = Packed::default();
-        let wanted = usize::MAX / 2;
+        let mut packed = Arena::default();
+        let live_bytes = usize::MAX / 2;
         let pieces: Vec<Vec<u8>> = (0..2_000_u32).map(|at| vec![at as u8; at as usize % 300]).collect();
-        let copies: Vec<Bytes> = pieces.iter().map(|piece| packed.copy(piece, wanted)).collect();
-        assert!(copies.iter().zip(&pieces).all(|(copy, piece)| copy == piece));
+        let copies: Vec<Bytes> = pieces.iter().map(|value| packed.copy(value, live_bytes)).collect();
+        assert!(copies.iter().zip(&pieces).all(|(copy, value)| copy == value));
         let neighbours = copies.windows(2).filter(|two| next_to(&two[0], &two[1])).count();
         assert!(neighbours > 1_900, "{neighbours} of 2,000");
-        let large = packed.copy(&[7; PIECE_BYTES_MAX + 1], wanted);
-        let small = packed.copy(b"behind", wanted);
-        assert!(!next_to(&large, &small) && large.len() > PIECE_BYTES_MAX);
+        let large = packed.copy(&[7; VALUE_BYTES_MAX + 1], live_bytes);
+        let small = packed.copy(b"behind", live_bytes);
+        assert!(!next_to(&large, &small) && large.len() > VALUE_BYTES_MAX);
     }
 
     #[test]
     fn unreferenced_blocks_are_reused() {
-        let mut packed = Packed::default();
+        let mut packed = Arena::default();
         let mut fill = || -> Vec<Bytes> { (0..200).map(|at| packed.copy(&[at; 1_000], usize::MAX / 2)).collect() };
         let first = fill();
         let kept = first[100].clone();
-        let places: Vec<*const u8> = first.iter().map(|piece| piece.as_ptr()).collect();
+        let places: Vec<*const u8> = first.iter().map(|value| value.as_ptr()).collect();
         drop(first);
         packed.clear();
         let blocks = packed.empty.len();
         assert_eq!(blocks, 3, "one of the four blocks is still referenced");
         let second: Vec<Bytes> = (0..200).map(|_| packed.copy(&[255; 1_000], usize::MAX / 2)).collect();
         assert_eq!(kept, vec![100; 1_000]);
-        let again = second.iter().filter(|piece| places.contains(&piece.as_ptr())).count();
+        let again = second.iter().filter(|value| places.contains(&value.as_ptr())).count();
         assert!(again >= 130, "{again} of 200 values reuse an earlier address");
     }
 
     #[test]
     fn repeated_overwrites_bypass_the_arena() {
-        let mut packed = Packed::default();
+        let mut packed = Arena::default();
         let mut copies = 0;
         let mut last = packed.copy(&[0; 1_000], 1_000);
         for at in 1..20_000_u32 {

@@ -14,18 +14,18 @@ const SHARDS: usize = 64;
 ///
 /// A single index lookup finds the latest row for a key, whichever layer contains it.
 pub(super) struct Rows {
-    index: Vec<HashTable<Place>>,
+    index: Vec<HashTable<RowLocation>>,
     /// Rows written since the last checkpoint began.
     new: Layer,
     /// One frozen layer for each earlier checkpoint, oldest first. The layers still contain rows that were later
     /// overwritten.
-    taken: VecDeque<Arc<Layer>>,
+    frozen: VecDeque<Arc<Layer>>,
     /// Sequence number of the oldest layer. Later layers are numbered consecutively.
     oldest: u32,
 }
 
 /// Location of the latest row for a key. The location is stale if its layer has been evicted.
-struct Place {
+struct RowLocation {
     hash: u64,
     layer: u32,
     /// Position within the layer. A layer with `u32::MAX` rows would not fit in memory.
@@ -37,7 +37,7 @@ impl Default for Rows {
         Rows {
             index: (0..SHARDS).map(|_| HashTable::new()).collect(),
             new: Layer::default(),
-            taken: VecDeque::new(),
+            frozen: VecDeque::new(),
             oldest: 0,
         }
     }
@@ -46,68 +46,76 @@ impl Default for Rows {
 impl Rows {
     /// Returns the latest write to a key, or `None` if it is not in memory. `Some(None)` means that the row was
     /// deleted.
-    pub(super) fn get(&self, whole: &HashedKey) -> Option<Option<&Hashed>> {
-        let Rows { new, taken, oldest, .. } = self;
-        let is_it = |place: &Place| place.is_of(whole, new, taken, *oldest);
-        let place = self.index[shard_of(whole.hash())].find(whole.hash(), is_it)?;
-        Some(layer(new, taken, place.layer.wrapping_sub(*oldest))?.row(place.at))
+    pub(super) fn get(&self, key: &HashedKey) -> Option<Option<&Hashed>> {
+        let Rows {
+            new,
+            frozen: taken,
+            oldest,
+            ..
+        } = self;
+        let is_it = |location: &RowLocation| location.matches_key(key, new, taken, *oldest);
+        let location = self.index[shard_of(key.hash())].find(key.hash(), is_it)?;
+        Some(layer(new, taken, location.layer.wrapping_sub(*oldest))?.row(location.at))
     }
 
     /// Sets or deletes the row for a key, and returns the hash of the previous row. If the key is not in memory, calls
     /// `below` to get that hash. If `below` fails, nothing is changed.
     pub(super) fn replace<E>(
         &mut self,
-        whole: &HashedKey,
+        key: &HashedKey,
         row: Option<Hashed>,
         below: impl FnOnce() -> Result<Option<RowHash>, E>,
     ) -> Result<Option<RowHash>, E> {
         let Rows {
             index,
             new,
-            taken,
+            frozen: taken,
             oldest,
         } = self;
-        let index = &mut index[shard_of(whole.hash())];
+        let index = &mut index[shard_of(key.hash())];
         let newest = oldest.wrapping_add(taken.len() as u32);
-        let Some(place) = index.find_mut(whole.hash(), |place| place.is_of(whole, new, taken, *oldest)) else {
+        let Some(location) = index.find_mut(key.hash(), |location| location.matches_key(key, new, taken, *oldest))
+        else {
             let before = below()?;
-            make_room(index, |place| place.layer.wrapping_sub(*oldest) as usize <= taken.len());
-            let place = Place {
-                hash: whole.hash(),
+            reserve_one(index, |location| {
+                location.layer.wrapping_sub(*oldest) as usize <= taken.len()
+            });
+            let location = RowLocation {
+                hash: key.hash(),
                 layer: newest,
-                at: new.push(whole, row),
+                at: new.push(key, row),
             };
-            index.insert_unique(whole.hash(), place, |place| place.hash);
+            index.insert_unique(key.hash(), location, |location| location.hash);
             return Ok(before);
         };
-        if place.layer == newest {
-            return Ok(new.replace(place.at, whole, row));
+        if location.layer == newest {
+            return Ok(new.replace(location.at, key, row));
         }
-        let before = layer(new, taken, place.layer.wrapping_sub(*oldest)).and_then(|layer| layer.row(place.at));
+        let before = layer(new, taken, location.layer.wrapping_sub(*oldest)).and_then(|layer| layer.row(location.at));
         let before = before.map(|(_, hash)| *hash);
-        (place.layer, place.at) = (newest, new.push(whole, row));
+        (location.layer, location.at) = (newest, new.push(key, row));
         Ok(before)
     }
 
     /// Returns the rows written since the last checkpoint began.
-    pub(super) fn new_ones(&self) -> &Layer {
+    pub(super) fn dirty(&self) -> &Layer {
         &self.new
     }
 
     /// Freezes the dirty layer for a checkpoint and returns it. Later writes go to `next`.
     pub(super) fn take(&mut self, next: Layer) -> Arc<Layer> {
         let taken = Arc::new(std::mem::replace(&mut self.new, next));
-        self.taken.push_back(taken.clone());
+        self.frozen.push_back(taken.clone());
         taken
     }
 
     /// Evicts the oldest frozen layers until the remaining ones use at most `bytes_max` bytes. Returns the evicted
     /// layers.
     pub(super) fn shrink(&mut self, bytes_max: usize) -> Vec<Arc<Layer>> {
-        let mut bytes: usize = self.taken.iter().map(|layer| layer.bytes()).sum();
+        let mut bytes: usize = self.frozen.iter().map(|layer| layer.bytes()).sum();
         let mut gone = Vec::new();
         while bytes > bytes_max
-            && let Some(layer) = self.taken.pop_front()
+            && let Some(layer) = self.frozen.pop_front()
         {
             bytes -= layer.bytes();
             self.oldest = self.oldest.wrapping_add(1);
@@ -117,10 +125,10 @@ impl Rows {
     }
 }
 
-impl Place {
-    fn is_of(&self, whole: &HashedKey, new: &Layer, taken: &VecDeque<Arc<Layer>>, oldest: u32) -> bool {
-        self.hash == whole.hash()
-            && layer(new, taken, self.layer.wrapping_sub(oldest)).is_some_and(|layer| layer.has(self.at, whole))
+impl RowLocation {
+    fn matches_key(&self, key: &HashedKey, new: &Layer, taken: &VecDeque<Arc<Layer>>, oldest: u32) -> bool {
+        self.hash == key.hash()
+            && layer(new, taken, self.layer.wrapping_sub(oldest)).is_some_and(|layer| layer.has(self.at, key))
     }
 }
 
@@ -133,14 +141,14 @@ fn layer<'a>(new: &'a Layer, taken: &'a VecDeque<Arc<Layer>>, at: u32) -> Option
 }
 
 /// Reserves capacity for one more index entry. Entries for evicted layers are removed only by this function, in bulk.
-fn make_room(index: &mut HashTable<Place>, is_live: impl Fn(&Place) -> bool) {
+fn reserve_one(index: &mut HashTable<RowLocation>, is_live: impl Fn(&RowLocation) -> bool) {
     if index.len() < index.capacity() {
         return;
     }
-    index.retain(|place| is_live(place));
+    index.retain(|location| is_live(location));
     // If few entries were removed, grow the table so that the next cleanup is not needed again soon.
     if index.len() > index.capacity() / 2 {
-        index.reserve(index.len() + 1, |place| place.hash);
+        index.reserve(index.len() + 1, |location| location.hash);
     }
 }
 
@@ -181,7 +189,7 @@ mod tests {
         assert!(first.is_none() && put(&mut rows, 1, b"second").is_some());
         drop(rows.take(Layer::default()));
         assert_eq!(document(&rows, 1), Some(&b"second"[..]));
-        let bytes_of_one = rows.taken[1].bytes();
+        let bytes_of_one = rows.frozen[1].bytes();
         assert_eq!(rows.shrink(bytes_of_one).len(), 1);
         assert_eq!((document(&rows, 1), document(&rows, 2)), (Some(&b"second"[..]), None));
         assert_eq!(

@@ -28,27 +28,27 @@ impl Scan<'_> {
             scan: self,
             visit,
             rest: KeyRange::default(),
-            beside_gap: false,
-            to_gap: false,
+            gap_before: false,
+            gap_after: false,
             rows: 0,
             removed: 0,
             removed_below: 0,
-            has_enough: false,
+            stopped: false,
         };
         loop {
             let gaps = self.gaps.lock();
-            walk.beside_gap = gaps.cut(self.table, &mut range, self.reverse);
+            walk.gap_before = gaps.cut(self.table, &mut range, self.reverse);
             let gap = gaps.first(self.table, &range, self.reverse);
             drop(gaps);
             if range.is_empty() {
                 return Ok(());
             }
-            walk.to_gap = gap.is_some();
-            let behind = gap.map(|gap| range.split_off(&gap, self.reverse));
+            walk.gap_after = gap.is_some();
+            let after_gap = gap.map(|gap| range.split_off(&gap, self.reverse));
             walk.rest.clone_from(&range);
             self.pass_all(&range, &mut walk)?;
-            match behind {
-                Some(behind) if !walk.has_enough => range = behind,
+            match after_gap {
+                Some(after_gap) if !walk.stopped => range = after_gap,
                 Some(_) | None => return Ok(()),
             }
         }
@@ -67,7 +67,7 @@ impl Scan<'_> {
             match item {
                 Some((key, row)) => walk.pass(key, overlay.take(key).unwrap_or(Some(row))),
                 None => {
-                    walk.note(None);
+                    walk.record_gap(None);
                     false
                 }
             }
@@ -83,14 +83,14 @@ struct Walk<'a, 'v> {
     /// The key range from the last visited row to the next gap.
     rest: KeyRange,
     /// Whether a gap directly precedes `rest`, and whether a gap directly follows it.
-    beside_gap: bool,
-    to_gap: bool,
+    gap_before: bool,
+    gap_after: bool,
     rows: usize,
     /// Tombstones skipped since the last row: the count in the layers, and an estimate for the backend.
     removed: u64,
     removed_below: u64,
     /// Whether the visitor has stopped the scan.
-    has_enough: bool,
+    stopped: bool,
 }
 
 impl Walk<'_, '_> {
@@ -100,20 +100,20 @@ impl Walk<'_, '_> {
             self.removed += 1;
             return true;
         };
-        self.note(Some(key));
-        self.has_enough = !(self.visit)(key, row);
+        self.record_gap(Some(key));
+        self.stopped = !(self.visit)(key, row);
         self.rows += 1;
         if self.rows < STATE_SCAN_NOTED_ROWS {
-            self.rest.begin_behind(key, self.scan.reverse);
+            self.rest.start_after(key, self.scan.reverse);
         }
-        !self.has_enough
+        !self.stopped
     }
 
     /// Records the range from the last row to `until` (or to the end) as a gap, if it contains enough tombstones or
     /// extends an existing gap.
-    fn note(&mut self, until: Option<&[u8]>) {
+    fn record_gap(&mut self, until: Option<&[u8]>) {
         let removed = std::mem::take(&mut self.removed) + self.removed_below;
-        let grows = std::mem::take(&mut self.beside_gap) || (until.is_none() && self.to_gap);
+        let grows = std::mem::take(&mut self.gap_before) || (until.is_none() && self.gap_after);
         let least = if grows { 1 } else { STATE_GAP_ROWS_MIN };
         if removed < least || self.rows >= STATE_SCAN_NOTED_ROWS {
             return;

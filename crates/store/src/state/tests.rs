@@ -492,13 +492,13 @@ fn checkpoint_contains_rows_as_of_freeze() {
 
 /// A backend that counts reads and can be made to fail.
 #[derive(Default)]
-struct Watched {
+struct InstrumentedBackend {
     inner: MemoryBackend,
     reads: Mutex<usize>,
     broken: Mutex<bool>,
 }
 
-impl Watched {
+impl InstrumentedBackend {
     fn check(&self) -> Result<(), Error> {
         if *self.broken.lock() {
             return Err(Error::Store {
@@ -510,7 +510,7 @@ impl Watched {
     }
 }
 
-impl Backend for Watched {
+impl Backend for InstrumentedBackend {
     fn get(&self, table: TableId, key: &[u8]) -> Result<Option<Row>, Error> {
         self.check()?;
         *self.reads.lock() += 1;
@@ -534,8 +534,8 @@ impl Backend for Watched {
         self.inner.write(batch)
     }
 
-    fn rows_about(&self) -> u64 {
-        self.inner.rows_about()
+    fn approximate_rows(&self) -> u64 {
+        self.inner.approximate_rows()
     }
 
     fn view(&self) -> Arc<dyn View> {
@@ -549,7 +549,7 @@ impl Backend for Watched {
 
 #[test]
 fn rows_and_their_absence_are_cached() {
-    let watched = Arc::new(Watched::default());
+    let watched = Arc::new(InstrumentedBackend::default());
     watched.write(vec![(TableId(1), key("a"), Some(row(1, "x")))]).unwrap();
     let mut state = State::open(watched.clone(), StateOptions { cache_bytes: 1 << 20 });
     for _ in 0..3 {
@@ -557,7 +557,7 @@ fn rows_and_their_absence_are_cached() {
         assert_eq!(state.get(TableId(1), b"none").unwrap(), None);
     }
     assert_eq!(state.cache_hits_and_misses(), (4, 2));
-    assert_eq!(state.rows_about(), 1);
+    assert_eq!(state.approximate_rows(), 1);
     assert_eq!(*watched.reads.lock(), 2);
     // Rows that a checkpoint wrote are also served without a backend read.
     state.put(TableId(1), b"b", row(1, "y"));
@@ -569,7 +569,7 @@ fn rows_and_their_absence_are_cached() {
 
 #[test]
 fn backend_failure_preserves_rows_in_memory() {
-    let watched = Arc::new(Watched::default());
+    let watched = Arc::new(InstrumentedBackend::default());
     let mut state = State::open(watched.clone(), StateOptions { cache_bytes: 0 });
     state.put(TableId(1), b"a", row(1, "x"));
     let checkpoint = state.freeze().unwrap();

@@ -149,7 +149,7 @@ fn put_varint(value: i64, out: &mut Vec<u8>) {
 /// Returns the total size of the batch at the start of `bytes`, according to its length field. Returns `None` if
 /// `bytes` is too short to contain that field.
 #[must_use]
-pub fn whole_bytes(bytes: &[u8]) -> Option<Result<usize, &'static str>> {
+pub fn total_size(bytes: &[u8]) -> Option<Result<usize, &'static str>> {
     let length = i32::from_be_bytes(*bytes.get(8..)?.first_chunk()?);
     let whole = usize::try_from(length).ok().map(|length| length + UNCOUNTED_BYTES);
     Some(match whole {
@@ -232,7 +232,7 @@ pub fn decode(batch: &Bytes) -> Result<Vec<Event>, &'static str> {
     };
     let mut events = Vec::new();
     for at in 0..u64::from(header.count) {
-        let record = reader.counted()?;
+        let record = reader.length_prefixed()?;
         let mut record = Reader { bytes: record };
         record.take(1)?; // attributes
         let time_delta = record.varint()?;
@@ -243,7 +243,7 @@ pub fn decode(batch: &Bytes) -> Result<Vec<Event>, &'static str> {
             -1 => None,
             length => Some(batch.slice_ref(record.take(usize::try_from(length).map_err(|_| LENGTH)?)?)),
         };
-        let value = batch.slice_ref(record.counted()?);
+        let value = batch.slice_ref(record.length_prefixed()?);
         let version = match record.bytes {
             // Fast path: almost all records have no headers.
             [0] => EVENT_VERSION_FIRST,
@@ -308,17 +308,17 @@ impl<'a> Reader<'a> {
             1 => {}
             _ => return Err("record has an unsupported number of headers"),
         }
-        if self.counted()? != VERSION_HEADER {
+        if self.length_prefixed()? != VERSION_HEADER {
             return Err("record has an unknown header");
         }
-        let text = std::str::from_utf8(self.counted()?).map_err(|_| VERSION)?;
+        let text = std::str::from_utf8(self.length_prefixed()?).map_err(|_| VERSION)?;
         match text.parse() {
             Ok(version) if version > EVENT_VERSION_FIRST => Ok(version),
             Ok(_) | Err(_) => Err(VERSION),
         }
     }
 
-    fn counted(&mut self) -> Result<&'a [u8], &'static str> {
+    fn length_prefixed(&mut self) -> Result<&'a [u8], &'static str> {
         let length = usize::try_from(self.varint()?).map_err(|_| LENGTH)?;
         self.take(length)
     }
@@ -367,7 +367,7 @@ mod tests {
         let mut bytes = Vec::new();
         encode(TimeMs(1_700_000_000_000), events.iter().map(Event::view), &mut bytes);
         let bytes = Bytes::from(bytes);
-        assert_eq!(whole_bytes(&bytes), Some(Ok(bytes.len())));
+        assert_eq!(total_size(&bytes), Some(Ok(bytes.len())));
         assert_eq!(decode(&bytes), Ok(events));
     }
 
@@ -421,7 +421,7 @@ mod tests {
         let says = |whole: usize| {
             let mut bytes = [0; 12];
             bytes[8..].copy_from_slice(&i32::try_from(whole - UNCOUNTED_BYTES).unwrap().to_be_bytes());
-            whole_bytes(&bytes).unwrap()
+            total_size(&bytes).unwrap()
         };
         let most = crate::limits::STREAM_BATCH_BYTES_MAX;
         assert_eq!(says(most), Ok(most));

@@ -23,7 +23,7 @@ pub struct KnownDigests(BTreeMap<PathBuf, (u64, u128)>);
 #[derive(Debug, Clone, Default)]
 pub struct Listing {
     streams: BTreeMap<String, Listed>,
-    _held: Arc<()>,
+    _guard: Arc<()>,
 }
 
 #[derive(Debug, Clone, Default)]
@@ -41,7 +41,7 @@ impl Streams {
         let streams = self.shared.streams.read();
         let listed = streams.iter().map(|(name, published)| {
             let extent = published.extent.read();
-            let gone = trim::gone(&extent.segments, extent.start, extent.end);
+            let gone = trim::obsolete_count(&extent.segments, extent.start, extent.end);
             let segments = extent.segments.iter().skip(gone);
             let segments = segments.map(|segment| (segment.base, segment.path.clone(), segment.bytes));
             let listed = Listed {
@@ -52,7 +52,7 @@ impl Streams {
         });
         Listing {
             streams: listed.collect(),
-            _held: self.listed.clone(),
+            _guard: self.listed.clone(),
         }
     }
 }
@@ -184,9 +184,9 @@ pub fn place(
     }
     for (stream, extent) in wanted {
         check_name(stream)?;
-        let home = directory.join(stream);
-        disk.create_dir_all(&home).map_err(Error::disk(&home))?;
-        for entry in disk.list(&home).map_err(Error::disk(&home))? {
+        let stream_dir = directory.join(stream);
+        disk.create_dir_all(&stream_dir).map_err(Error::disk(&stream_dir))?;
+        for entry in disk.list(&stream_dir).map_err(Error::disk(&stream_dir))? {
             if entry.is_dir {
                 disk.remove_dir_all(&entry.path).map_err(Error::disk(&entry.path))?;
                 continue;
@@ -200,20 +200,20 @@ pub fn place(
         for segment in &extent.segments {
             let known = synced.iter().find(|known| known.base == segment.base);
             let unsynced = known.map_or(0, |known| known.bytes)..segment.bytes;
-            let path = path(&home, segment.base);
+            let path = path(&stream_dir, segment.base);
             if !unsynced.is_empty() && disk.exists(&path).map_err(Error::disk(&path))? {
                 let rewritten = disk.open(&path).and_then(|file| durable::rewrite(&*file, unsynced));
                 rewritten.map_err(Error::disk(&path))?;
             }
-            place_one(disk, &home, segment, &segment_path(from, stream, segment.base))?;
+            place_one(disk, &stream_dir, segment, &segment_path(from, stream, segment.base))?;
         }
-        disk.sync_dir(&home).map_err(Error::disk(&home))?;
+        disk.sync_dir(&stream_dir).map_err(Error::disk(&stream_dir))?;
     }
     disk.sync_dir(directory).map_err(Error::disk(directory))
 }
 
-fn place_one(disk: &dyn Disk, home: &Path, segment: &SegmentExtent, from: &Path) -> Result<(), Error> {
-    let to = path(home, segment.base);
+fn place_one(disk: &dyn Disk, stream_dir: &Path, segment: &SegmentExtent, from: &Path) -> Result<(), Error> {
+    let to = path(stream_dir, segment.base);
     if !holds(disk, &to, segment)? {
         if !holds(disk, from, segment)? {
             return Err(Error::damaged(

@@ -36,7 +36,7 @@ pub use trim::{Removal, Trimmed};
 
 use crate::durable;
 use crate::limits::{STREAM_SEGMENT_BYTES, STREAMS_OPEN_MAX};
-use reader::{Extent, Published, Shared};
+use reader::{Extent, Shared, SharedStream};
 use segment::{HEADER_BYTES, Index, Segment};
 
 /// Storage options for streams. All replicas in a cluster must use the same options.
@@ -64,7 +64,7 @@ pub struct Streams {
     /// Start offsets of the streams that do not start at 0.
     starts: Arc<BTreeMap<String, Offset>>,
     /// Whether the start offsets have changed since the last checkpoint captured them.
-    trimmed_anew: bool,
+    starts_changed: bool,
     /// Reference count that is shared with every live [`Listing`].
     listed: Arc<()>,
     /// Deletions that were postponed because a listing was in use.
@@ -87,21 +87,21 @@ struct Unsynced {
 
 /// Write state of one stream.
 struct Tail {
-    published: Arc<Published>,
+    published: Arc<SharedStream>,
     directory: PathBuf,
     /// Offset of the next event, counting buffered events.
     next: Offset,
     /// Byte position in the current segment after the buffered data, or `None` if the stream has no segment.
     position: Option<u64>,
-    pieces: Vec<Piece>,
+    pending: Vec<PendingWrite>,
     /// See [`STREAMS_OPEN_MAX`].
     stays_open: bool,
 }
 
 /// Buffered batches for one segment.
-struct Piece {
+struct PendingWrite {
     /// Whether these batches start a new segment.
-    fresh: bool,
+    starts_segment: bool,
     base: Offset,
     next: Offset,
     bytes: Vec<u8>,
@@ -128,7 +128,7 @@ impl Streams {
         let disk = environment.disk.clone();
         disk.create_dir_all(directory).map_err(Error::disk(directory))?;
         durable::sync_parent(&*disk, directory).map_err(Error::disk(directory))?;
-        recover::remove_unnamed(&*disk, directory, positions)?;
+        recover::remove_unknown_streams(&*disk, directory, positions)?;
         let shared = Arc::new(Shared {
             disk: disk.clone(),
             streams: RwLock::default(),
@@ -145,7 +145,7 @@ impl Streams {
             starts: starts.clone(),
             listed: Arc::default(),
             postponed: Trimmed::default(),
-            trimmed_anew: false,
+            starts_changed: false,
             forgotten: BTreeSet::new(),
             touched: BTreeSet::new(),
             unsynced: Unsynced::default(),
@@ -247,13 +247,13 @@ impl Streams {
     pub fn flush(&mut self) -> Result<(), Error> {
         for stream in std::mem::take(&mut self.touched) {
             if let Some(tail) = self.tails.get_mut(&stream) {
-                let bytes: usize = tail.pieces.iter().map(|piece| piece.bytes.len()).sum();
+                let bytes: usize = tail.pending.iter().map(|write| write.bytes.len()).sum();
                 self.shared.bytes.add(bytes as u64);
                 tail.flush(&*self.disk, &self.directory, &mut self.unsynced)?;
             }
         }
-        if self.trimmed_anew {
-            self.show_starts();
+        if self.starts_changed {
+            self.publish_starts();
         }
         Ok(())
     }
@@ -279,7 +279,7 @@ impl Streams {
 
     fn add(&mut self, stream: &str, start: Offset, end: Offset, segments: Vec<Segment>) {
         let position = segments.last().map(|segment| segment.bytes);
-        let published = Arc::new(Published {
+        let published = Arc::new(SharedStream {
             extent: RwLock::new(Extent { start, end, segments }),
             changed: Notify::new(),
         });
@@ -290,7 +290,7 @@ impl Streams {
             directory: self.directory.join(stream),
             next: end,
             position,
-            pieces: Vec::new(),
+            pending: Vec::new(),
             stays_open: self.tails.len() < STREAMS_OPEN_MAX,
         };
         self.tails.insert(stream.to_owned(), tail);
@@ -309,20 +309,20 @@ impl Drop for Streams {
 
 impl Tail {
     fn append(&mut self, options: &StreamOptions, header: batch::Header, bytes: Vec<u8>) {
-        let room = self
+        let position_if_fits = self
             .position
-            .filter(|position| segment::has_room(options, *position, bytes.len()));
+            .filter(|position| segment::fits(options, *position, bytes.len()));
         let batch_bytes = bytes.len() as u64;
         let (base, next, time) = (header.base, header.next, header.time_max);
-        let position = room.unwrap_or(HEADER_BYTES as u64);
-        match self.pieces.last_mut().filter(|_| room.is_some()) {
-            Some(piece) => {
-                piece.bytes.extend_from_slice(&bytes);
-                piece.batches.push((base, position, time));
-                piece.next = next;
+        let position = position_if_fits.unwrap_or(HEADER_BYTES as u64);
+        match self.pending.last_mut().filter(|_| position_if_fits.is_some()) {
+            Some(write) => {
+                write.bytes.extend_from_slice(&bytes);
+                write.batches.push((base, position, time));
+                write.next = next;
             }
-            None => self.pieces.push(Piece {
-                fresh: room.is_none(),
+            None => self.pending.push(PendingWrite {
+                starts_segment: position_if_fits.is_none(),
                 base,
                 next,
                 batches: vec![(base, position, time)],
@@ -334,11 +334,11 @@ impl Tail {
     }
 
     fn flush(&mut self, disk: &dyn Disk, root: &Path, unsynced: &mut Unsynced) -> Result<(), Error> {
-        for piece in std::mem::take(&mut self.pieces) {
-            if piece.fresh {
-                self.begin_segment(disk, root, &piece, unsynced)?;
+        for write in std::mem::take(&mut self.pending) {
+            if write.starts_segment {
+                self.begin_segment(disk, root, &write, unsynced)?;
             }
-            self.extend_segment(disk, &piece, unsynced)?;
+            self.extend_segment(disk, &write, unsynced)?;
         }
         self.published.changed.notify_waiters();
         Ok(())
@@ -348,17 +348,17 @@ impl Tail {
         &mut self,
         disk: &dyn Disk,
         root: &Path,
-        piece: &Piece,
+        write: &PendingWrite,
         unsynced: &mut Unsynced,
     ) -> Result<(), Error> {
-        let path = segment::path(&self.directory, piece.base);
+        let path = segment::path(&self.directory, write.base);
         if self.published.extent.read().segments.is_empty() {
             disk.create_dir_all(&self.directory)
                 .map_err(Error::disk(&self.directory))?;
             unsynced.directories.insert(root.to_owned());
         }
         let file: Arc<dyn File> = Arc::from(disk.create_new(&path).map_err(Error::disk(&path))?);
-        file.write_all_at(&segment::header(piece.base), 0)
+        file.write_all_at(&segment::header(write.base), 0)
             .map_err(Error::disk(&path))?;
         unsynced.directories.insert(self.directory.clone());
         let mut extent = self.published.extent.write();
@@ -366,7 +366,7 @@ impl Tail {
             before.file = None;
         }
         extent.segments.push(Segment {
-            base: piece.base,
+            base: write.base,
             path,
             file: Some(file),
             bytes: HEADER_BYTES as u64,
@@ -376,7 +376,7 @@ impl Tail {
         Ok(())
     }
 
-    fn extend_segment(&mut self, disk: &dyn Disk, piece: &Piece, unsynced: &mut Unsynced) -> Result<(), Error> {
+    fn extend_segment(&mut self, disk: &dyn Disk, write: &PendingWrite, unsynced: &mut Unsynced) -> Result<(), Error> {
         let (path, file, at) = {
             let mut extent = self.published.extent.write();
             let Some(segment) = extent.segments.last_mut() else {
@@ -392,15 +392,15 @@ impl Tail {
             };
             (segment.path.clone(), file, segment.bytes)
         };
-        file.write_all_at(&piece.bytes, at).map_err(Error::disk(&path))?;
+        file.write_all_at(&write.bytes, at).map_err(Error::disk(&path))?;
         unsynced.files.insert(path, self.stays_open.then_some(file));
         let mut extent = self.published.extent.write();
-        extent.end = piece.next;
+        extent.end = write.next;
         if let Some(segment) = extent.segments.last_mut() {
             segment.file.take_if(|_| !self.stays_open);
-            segment.bytes += piece.bytes.len() as u64;
-            for (base, position, time) in &piece.batches {
-                segment.index.note(*base, *position, segment.last);
+            segment.bytes += write.bytes.len() as u64;
+            for (base, position, time) in &write.batches {
+                segment.index.record(*base, *position, segment.last);
                 segment.last = segment.last.max(*time);
             }
         }

@@ -46,7 +46,7 @@ pub struct SegmentSpan {
 /// State shared by the writer and all readers.
 pub(super) struct Shared {
     pub disk: Arc<dyn Disk>,
-    pub streams: RwLock<BTreeMap<String, Arc<Published>>>,
+    pub streams: RwLock<BTreeMap<String, Arc<SharedStream>>>,
     /// Notified when a stream is created or the writer is dropped.
     pub changed: Notify,
     pub closed: AtomicBool,
@@ -55,7 +55,7 @@ pub(super) struct Shared {
 }
 
 /// The state of one stream that is visible to readers.
-pub(super) struct Published {
+pub(super) struct SharedStream {
     pub extent: RwLock<Extent>,
     /// Notified when the stream grows or the writer is dropped.
     pub changed: Notify,
@@ -69,15 +69,15 @@ pub(super) struct Extent {
 }
 
 /// The result of looking up an offset in a stream.
-struct Found {
+struct Lookup {
     start: Offset,
     end: Offset,
     /// `None` if the offset is at or after the end of the stream.
-    place: Option<Place>,
+    place: Option<ReadPosition>,
 }
 
 /// The position in a segment at which a read starts.
-struct Place {
+struct ReadPosition {
     path: PathBuf,
     file: Option<Arc<dyn File>>,
     position: u64,
@@ -93,7 +93,7 @@ impl StreamReader {
     /// # Errors
     /// [`Error::Trimmed`], [`Error::Disk`], [`Error::Damaged`].
     pub fn read(&self, stream: &str, from: Offset, bytes_max: usize) -> Result<Option<EventPage>, Error> {
-        let Some(Found { start, end, place }) = self.find(stream, from)? else {
+        let Some(Lookup { start, end, place }) = self.find(stream, from)? else {
             return Ok(None);
         };
         let mut events = Vec::new();
@@ -135,7 +135,7 @@ impl StreamReader {
         bytes_max: usize,
     ) -> Result<Option<BatchPage>, Error> {
         let from = range.start;
-        let Some(Found { start, end, place }) = self.find(stream, from)? else {
+        let Some(Lookup { start, end, place }) = self.find(stream, from)? else {
             return Ok(None);
         };
         let Fetched { batches, next } = match place {
@@ -198,7 +198,7 @@ impl StreamReader {
     #[must_use]
     pub fn spans(&self) -> BTreeMap<String, StreamSpan> {
         let streams = self.shared.streams.read();
-        let extent = |published: &Published| {
+        let extent = |published: &SharedStream| {
             let extent = published.extent.read();
             StreamSpan {
                 start: extent.start,
@@ -252,7 +252,7 @@ impl StreamReader {
         }
     }
 
-    fn find(&self, stream: &str, from: Offset) -> Result<Option<Found>, Error> {
+    fn find(&self, stream: &str, from: Offset) -> Result<Option<Lookup>, Error> {
         let published = self.shared.streams.read().get(stream).cloned();
         let Some(published) = published else {
             return Ok(None);
@@ -271,7 +271,7 @@ impl StreamReader {
             .filter(|_| from < extent.end);
         let place = segment.map(|segment| {
             let (base, position) = segment.index.find(from).unwrap_or((segment.base, HEADER_BYTES as u64));
-            Place {
+            ReadPosition {
                 path: segment.path.clone(),
                 file: segment.file.clone(),
                 position,
@@ -279,7 +279,7 @@ impl StreamReader {
                 stop: segment.bytes,
             }
         });
-        Ok(Some(Found {
+        Ok(Some(Lookup {
             start: extent.start,
             end: extent.end,
             place,
@@ -291,7 +291,7 @@ impl StreamReader {
     fn fetch(
         &self,
         stream: &str,
-        place: &Place,
+        place: &ReadPosition,
         range: Range<Offset>,
         bytes_max: usize,
     ) -> Result<(u64, Fetched), Error> {
@@ -302,7 +302,7 @@ impl StreamReader {
         }
     }
 
-    fn fetch_at(&self, place: &Place, range: &Range<Offset>, bytes_max: usize) -> Result<(u64, Fetched), Error> {
+    fn fetch_at(&self, place: &ReadPosition, range: &Range<Offset>, bytes_max: usize) -> Result<(u64, Fetched), Error> {
         let file: Arc<dyn File> = match &place.file {
             Some(file) => file.clone(),
             None => Arc::from(self.shared.disk.open(&place.path).map_err(Error::disk(&place.path))?),
@@ -312,8 +312,8 @@ impl StreamReader {
         let mut wanted = bytes_max.min(STREAM_READ_BYTES) + STREAM_INDEX_BYTES as usize;
         loop {
             let left = usize::try_from(place.stop.saturating_sub(at)).unwrap_or(usize::MAX);
-            let asked = wanted.min(left);
-            let buffer = file.read_vec_at(asked, at).map_err(Error::disk(&place.path))?;
+            let requested = wanted.min(left);
+            let buffer = file.read_vec_at(requested, at).map_err(Error::disk(&place.path))?;
             let read = buffer.len();
             let damaged = |cursor: usize, detail: &str| Error::damaged(&place.path, at + cursor as u64, detail);
             let part = part(&buffer, base, range, bytes_max).map_err(|(cursor, detail)| damaged(cursor, detail))?;
@@ -322,7 +322,7 @@ impl StreamReader {
                 let next = part.next;
                 return Ok((at + part.start as u64, Fetched { batches, next }));
             }
-            if read == left || read < asked {
+            if read == left || read < requested {
                 return Err(damaged(part.stop, "the file ends in the middle of a batch"));
             }
             at += part.stop as u64;
@@ -384,7 +384,7 @@ fn part(bytes: &[u8], base: Offset, range: &Range<Offset>, bytes_max: usize) -> 
     };
     loop {
         let rest = &bytes[part.stop..];
-        part.needed = match batch::whole_bytes(rest) {
+        part.needed = match batch::total_size(rest) {
             Some(whole) => whole.map_err(|detail| (part.stop, detail))?,
             None => batch::HEADER_BYTES,
         };

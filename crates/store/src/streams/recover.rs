@@ -11,7 +11,7 @@ use super::Error;
 use super::segment::{self, Segment};
 
 /// Removes the directories of streams that are not in `positions`.
-pub(super) fn remove_unnamed(
+pub(super) fn remove_unknown_streams(
     disk: &dyn Disk,
     directory: &Path,
     positions: &BTreeMap<String, Offset>,
@@ -37,7 +37,12 @@ pub(super) fn recover(disk: &dyn Disk, directory: &Path, start: Offset, end: Off
     // An empty stream has no segments.
     let mut reached = if start == end { end } else { Offset(0) };
     if disk.exists(directory).map_err(Error::disk(directory))? {
-        let bases = drop_whole(disk, directory, start..end, cut_whole(disk, directory, end)?)?;
+        let bases = remove_trimmed_segments(
+            disk,
+            directory,
+            start..end,
+            remove_segments_after(disk, directory, end)?,
+        )?;
         // The first segment may begin before `start`, but not after it.
         reached = bases.first().map_or(reached, |base| start.min(*base));
         for (at, base) in bases.iter().enumerate() {
@@ -51,9 +56,9 @@ pub(super) fn recover(disk: &dyn Disk, directory: &Path, start: Offset, end: Off
             let (segment, next) = segment::scan(disk, &path, *base, end)?;
             reached = next;
             if bases.get(at + 1).is_some() {
-                whole(disk, &segment)?;
+                check_no_trailing_data(disk, &segment)?;
             } else {
-                cut(disk, &segment)?;
+                truncate(disk, &segment)?;
             }
             segments.push(segment);
         }
@@ -71,7 +76,7 @@ pub(super) fn recover(disk: &dyn Disk, directory: &Path, start: Offset, end: Off
 }
 
 /// Deletes the segments that start at or after `end`, and returns the base offsets of the others.
-fn cut_whole(disk: &dyn Disk, directory: &Path, end: Offset) -> Result<Vec<Offset>, Error> {
+fn remove_segments_after(disk: &dyn Disk, directory: &Path, end: Offset) -> Result<Vec<Offset>, Error> {
     let mut bases = Vec::new();
     let mut removed = false;
     for entry in disk.list(directory).map_err(Error::disk(directory))? {
@@ -94,7 +99,7 @@ fn cut_whole(disk: &dyn Disk, directory: &Path, end: Offset) -> Result<Vec<Offse
 
 /// Deletes the segments whose events have all been trimmed, and returns the base offsets of the others. Any subset of
 /// the trimmed segments may remain after a crash.
-fn drop_whole(
+fn remove_trimmed_segments(
     disk: &dyn Disk,
     directory: &Path,
     events: Range<Offset>,
@@ -115,7 +120,7 @@ fn drop_whole(
 }
 
 /// Verifies that a segment has no data after its last batch. This is required of every segment except the last.
-fn whole(disk: &dyn Disk, segment: &Segment) -> Result<(), Error> {
+fn check_no_trailing_data(disk: &dyn Disk, segment: &Segment) -> Result<(), Error> {
     let file = disk.open(&segment.path).map_err(Error::disk(&segment.path))?;
     if file.len().map_err(Error::disk(&segment.path))? == segment.bytes {
         return Ok(());
@@ -128,7 +133,7 @@ fn whole(disk: &dyn Disk, segment: &Segment) -> Result<(), Error> {
 }
 
 /// Truncates the file after its last valid batch.
-fn cut(disk: &dyn Disk, segment: &Segment) -> Result<(), Error> {
+fn truncate(disk: &dyn Disk, segment: &Segment) -> Result<(), Error> {
     let file = disk.open(&segment.path).map_err(Error::disk(&segment.path))?;
     if file.len().map_err(Error::disk(&segment.path))? != segment.bytes {
         file.set_len(segment.bytes).map_err(Error::disk(&segment.path))?;

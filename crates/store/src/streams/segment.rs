@@ -49,7 +49,7 @@ pub(super) struct Index(Vec<(Offset, u64, TimeMs)>);
 
 impl Index {
     /// Adds a batch to the index if it is at least `STREAM_INDEX_BYTES` after the previous entry.
-    pub(super) fn note(&mut self, base: Offset, position: u64, latest: TimeMs) {
+    pub(super) fn record(&mut self, base: Offset, position: u64, latest: TimeMs) {
         if self
             .0
             .last()
@@ -100,7 +100,7 @@ pub(super) fn base_of(path: &Path) -> Option<Offset> {
 }
 
 /// Returns whether a batch of `batch_bytes` fits in a segment at `position`. Any batch fits in an empty segment.
-pub(super) fn has_room(options: &StreamOptions, position: u64, batch_bytes: usize) -> bool {
+pub(super) fn fits(options: &StreamOptions, position: u64, batch_bytes: usize) -> bool {
     position == HEADER_BYTES as u64 || position + batch_bytes as u64 <= options.segment_bytes
 }
 
@@ -137,7 +137,7 @@ pub(super) fn scan(disk: &dyn Disk, path: &Path, base: Offset, end: Offset) -> R
             );
             return Err(Error::damaged(path, position, detail));
         }
-        index.note(batch.base, position, last);
+        index.record(batch.base, position, last);
         position += batch.bytes as u64;
         next = batch.next;
         last = last.max(batch.time_max);
@@ -175,8 +175,8 @@ impl<'a> Window<'a> {
 
     /// Returns `count` bytes starting at `position`, or fewer at the end of the file.
     fn at(&mut self, position: u64, count: usize) -> Result<&[u8], Error> {
-        let held = self.start + self.buffer.len() as u64;
-        if position < self.start || position + count as u64 > held {
+        let buffered_end = self.start + self.buffer.len() as u64;
+        if position < self.start || position + count as u64 > buffered_end {
             let left = self.length.saturating_sub(position);
             let bytes = usize::try_from(left)
                 .unwrap_or(usize::MAX)
@@ -197,7 +197,7 @@ impl<'a> Window<'a> {
     fn batch(&mut self, position: u64) -> Result<Header, Error> {
         let path = self.path;
         let damaged = |detail: &str| Error::damaged(path, position, detail);
-        let whole = batch::whole_bytes(self.at(position, batch::HEADER_BYTES)?);
+        let whole = batch::total_size(self.at(position, batch::HEADER_BYTES)?);
         let whole = whole
             .ok_or_else(|| damaged("the file ends in the middle of a batch"))?
             .map_err(damaged)?;

@@ -10,7 +10,7 @@ use environment::channel::oneshot;
 mod trim;
 
 use super::*;
-use crate::crash_disk::{CrashDisk, Dice};
+use crate::crash_disk::{CrashDisk, Rng};
 
 const DIRECTORY: &str = "data/streams";
 const OPTIONS: StreamOptions = StreamOptions { segment_bytes: 4 << 10 };
@@ -328,7 +328,7 @@ async fn corruption_error_reports_file_and_offset() {
 
 fn is_epoch(bytes: &[u8], at: usize) -> bool {
     let mut start = HEADER_BYTES;
-    while let Some(Ok(whole)) = super::batch::whole_bytes(&bytes[start..]) {
+    while let Some(Ok(whole)) = super::batch::total_size(&bytes[start..]) {
         if (start..start + whole).contains(&at) {
             return (12..16).contains(&(at - start));
         }
@@ -372,21 +372,21 @@ async fn newer_format_is_reported() {
 #[tokio::test]
 async fn synced_events_survive_any_crash() {
     for seed in 0..80 {
-        let mut dice = Dice(seed);
+        let mut rng = Rng(seed);
         let mut disk = CrashDisk::default();
         let mut synced = 0;
         for _ in 0..4 {
             let positions: Vec<(&str, u64)> = if synced > 0 { vec![(STREAM, synced)] } else { vec![] };
             let mut streams = open(&disk, &positions).unwrap();
             assert_eq!(all_or_none(&streams.reader()), expected(0..synced), "seed {seed}");
-            for _ in 0..dice.below(5) {
-                let to = streams.next(STREAM).0 + 3 * dice.below(30);
+            for _ in 0..rng.below(5) {
+                let to = streams.next(STREAM).0 + 3 * rng.below(30);
                 fill(&mut streams, STREAM, to);
                 let job = streams.begin_sync();
                 let end = streams.next(STREAM).0;
                 // Write more events while the sync is pending.
-                fill(&mut streams, STREAM, end + 3 * dice.below(10));
-                if dice.flip() {
+                fill(&mut streams, STREAM, end + 3 * rng.below(10));
+                if rng.flip() {
                     job.run().unwrap();
                     synced = end;
                 } else {
@@ -394,7 +394,7 @@ async fn synced_events_survive_any_crash() {
                     break;
                 }
             }
-            disk = disk.crash(&mut dice);
+            disk = disk.crash(&mut rng);
         }
     }
 }
@@ -559,7 +559,7 @@ async fn placed_segments_survive_failed_fsync() {
         let wanted = extents(&streams);
         drop(streams);
         place(&disk, Path::new(DIRECTORY), &wanted, Path::new("incoming"), &synced).unwrap();
-        let streams = open(&disk.crash(&mut Dice(1)), &[(STREAM, 300)]).unwrap();
+        let streams = open(&disk.crash(&mut Rng(1)), &[(STREAM, 300)]).unwrap();
         assert_eq!(all(&streams.reader(), STREAM, 1000), expected(0..300));
     }
 }
@@ -576,7 +576,7 @@ async fn replay_rewrites_events_after_failed_fsync() {
     let mut streams = open(&restarted, &[(STREAM, 99)]).unwrap();
     fill(&mut streams, STREAM, 300);
     streams.sync().unwrap();
-    let streams = open(&restarted.crash(&mut Dice(1)), &[(STREAM, 300)]).unwrap();
+    let streams = open(&restarted.crash(&mut Rng(1)), &[(STREAM, 300)]).unwrap();
     assert_eq!(all(&streams.reader(), STREAM, 1000), expected(0..300));
 }
 
@@ -653,7 +653,7 @@ async fn streams_beyond_open_limit_are_synced() {
     );
     streams.sync().unwrap();
     let ends: Vec<_> = names.iter().map(|name| (name.as_str(), 2)).collect();
-    let again = open(&disk.crash(&mut Dice(7)), &ends).unwrap();
+    let again = open(&disk.crash(&mut Rng(7)), &ends).unwrap();
     assert_eq!(all(&again.reader(), &names[STREAMS_OPEN_MAX + 1], 1 << 20), batch(0..2));
 }
 
@@ -673,7 +673,7 @@ async fn large_entry_is_split_into_batches() {
         }
         (0..5).for_each(|offset| txn.emit(STREAM, event(offset, 9, STREAM_BATCH_BYTES / 2).view()));
         txn.append_events(TimeMs(9), &mut streams).unwrap();
-        let batches = streams.tails[STREAM].pieces.iter().map(|piece| piece.next.0);
+        let batches = streams.tails[STREAM].pending.iter().map(|piece| piece.next.0);
         assert_eq!(batches.collect::<Vec<_>>(), ends);
     }
 }

@@ -58,7 +58,7 @@ impl Removal {
 
 /// Returns the number of leading segments that a stream with the range `start..end` does not need. An empty stream
 /// needs none of its earlier segments, because its next event starts a new one.
-pub(super) fn gone(segments: &[Segment], start: Offset, end: Offset) -> usize {
+pub(super) fn obsolete_count(segments: &[Segment], start: Offset, end: Offset) -> usize {
     if start == end {
         return segments.partition_point(|segment| segment.base < end);
     }
@@ -94,11 +94,11 @@ impl Streams {
                 .extend(self.tails.remove(stream).map(|tail| tail.directory));
         }
         self.starts = starts.clone();
-        self.trimmed_anew = true;
+        self.starts_changed = true;
     }
 
     /// Makes the start offsets visible to readers.
-    pub(super) fn show_starts(&self) {
+    pub(super) fn publish_starts(&self) {
         for (stream, start) in &*self.starts {
             if let Some(tail) = self.tails.get(stream) {
                 let mut extent = tail.published.extent.write();
@@ -110,14 +110,14 @@ impl Streams {
 
     /// Returns whether any stream was trimmed since the last call to [`Streams::trimmed`].
     #[must_use]
-    pub fn is_trimmed_anew(&self) -> bool {
-        self.trimmed_anew
+    pub fn has_new_trims(&self) -> bool {
+        self.starts_changed
     }
 
     /// Returns the current ranges of the trimmed streams. Call this when starting the checkpoint that makes them
     /// durable.
     pub fn trimmed(&mut self) -> Trimmed {
-        self.trimmed_anew = false;
+        self.starts_changed = false;
         let extents = self.starts.keys().filter_map(|stream| {
             let extent = self.tails.get(stream)?.published.extent.read();
             Some((stream.clone(), (extent.start, extent.end)))
@@ -163,7 +163,7 @@ impl Streams {
                 continue;
             };
             let mut extent = tail.published.extent.write();
-            let gone = gone(&extent.segments, *start, *end);
+            let gone = obsolete_count(&extent.segments, *start, *end);
             if gone > 0 {
                 removal
                     .files

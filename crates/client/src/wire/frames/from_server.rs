@@ -207,8 +207,8 @@ impl FromServer {
     /// Returns [`FrameError::Length`] if the frame is too large. `out` is then unchanged.
     pub fn encode(&self, correlation: u64, out: &mut Vec<u8>) -> Result<(), FrameError> {
         match self {
-            FromServer::HelloAnswer(answer) => {
-                encode(kind::HELLO_ANSWER, correlation, out, |out| answer.encode_body(out))
+            FromServer::HelloAnswer(hello) => {
+                encode(kind::HELLO_ANSWER, correlation, out, |out| hello.encode_body(out))
             }
             FromServer::Reply(reply) => encode(kind::REPLY, correlation, out, |out| reply.encode_body(out)),
             FromServer::SessionOpened(session) => {

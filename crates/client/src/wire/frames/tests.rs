@@ -100,51 +100,51 @@ fn from_server() -> impl Strategy<Value = FromServer> {
 }
 
 /// Decodes frames from bytes that arrive in chunks, as they would from a socket.
-fn frames_of(bytes: &[u8], piece: usize) -> Result<Vec<RawFrame>, FrameError> {
+fn frames_of(bytes: &[u8], chunk: usize) -> Result<Vec<RawFrame>, FrameError> {
     let mut buffer = BytesMut::new();
     let mut frames = Vec::new();
-    for piece in bytes.chunks(piece.max(1)) {
-        buffer.extend_from_slice(piece);
+    for chunk in bytes.chunks(chunk.max(1)) {
+        buffer.extend_from_slice(chunk);
         while let Some(frame) = decode(&mut buffer)? {
             frames.push(frame);
         }
-        assert!(buffer.capacity() <= 2 * (limits::FRAME_BYTES_MAX + 64 + piece.len()));
+        assert!(buffer.capacity() <= 2 * (limits::FRAME_BYTES_MAX + 64 + chunk.len()));
     }
     Ok(frames)
 }
 
 proptest! {
     #[test]
-    fn client_frames_round_trip(said in proptest::collection::vec((any::<u64>(), from_client()), 0..6), piece in 1..80_usize) {
+    fn client_frames_round_trip(sent in proptest::collection::vec((any::<u64>(), from_client()), 0..6), chunk in 1..80_usize) {
         let mut out = Vec::new();
-        for (correlation, frame) in &said {
+        for (correlation, frame) in &sent {
             frame.encode(*correlation, &mut out).unwrap();
         }
-        let heard: Vec<_> = frames_of(&out, piece)
+        let received: Vec<_> = frames_of(&out, chunk)
             .unwrap()
             .iter()
             .map(|raw| (raw.correlation, FromClient::decode(raw).unwrap()))
             .collect();
-        prop_assert_eq!(heard, said);
+        prop_assert_eq!(received, sent);
     }
 
     #[test]
-    fn server_frames_round_trip(said in proptest::collection::vec((any::<u64>(), from_server()), 0..6), piece in 1..80_usize) {
+    fn server_frames_round_trip(sent in proptest::collection::vec((any::<u64>(), from_server()), 0..6), chunk in 1..80_usize) {
         let mut out = Vec::new();
-        for (correlation, frame) in &said {
+        for (correlation, frame) in &sent {
             frame.encode(*correlation, &mut out).unwrap();
         }
-        let heard: Vec<_> = frames_of(&out, piece)
+        let received: Vec<_> = frames_of(&out, chunk)
             .unwrap()
             .iter()
             .map(|raw| (raw.correlation, FromServer::decode(raw).unwrap()))
             .collect();
-        prop_assert_eq!(heard, said);
+        prop_assert_eq!(received, sent);
     }
 
     #[test]
-    fn garbage_does_not_cause_a_panic(garbage in proptest::collection::vec(any::<u8>(), 0..400), kind in 0..9_u8, piece in 1..80_usize) {
-        let _ = frames_of(&garbage, piece);
+    fn garbage_does_not_cause_a_panic(garbage in proptest::collection::vec(any::<u8>(), 0..400), kind in 0..9_u8, chunk in 1..80_usize) {
+        let _ = frames_of(&garbage, chunk);
         let raw = RawFrame { kind, correlation: 1, body: garbage.into() };
         let _ = FromClient::decode(&raw);
         let _ = FromServer::decode(&raw);
@@ -313,19 +313,19 @@ fn first(bytes: &[u8]) -> RawFrame {
 
 #[test]
 fn long_detail_is_truncated_or_rejected() {
-    for (letters, kept) in [
+    for (letters, expected_len) in [
         (limits::DETAIL_BYTES_MAX, limits::DETAIL_BYTES_MAX),
         (limits::DETAIL_BYTES_MAX + 1, limits::DETAIL_BYTES_MAX),
     ] {
-        let said = FromServer::Error(ErrorAnswer {
+        let sent = FromServer::Error(ErrorAnswer {
             code: Code::Internal,
             detail: "x".repeat(letters),
             leader_http: None,
         });
         let mut out = Vec::new();
-        said.encode(0, &mut out).unwrap();
+        sent.encode(0, &mut out).unwrap();
         match FromServer::decode(&first(&out)).unwrap() {
-            FromServer::Error(error) => assert_eq!(error.detail.len(), kept),
+            FromServer::Error(error) => assert_eq!(error.detail.len(), expected_len),
             other => panic!("{other:?}"),
         }
     }

@@ -117,7 +117,7 @@ impl RecordBatch {
             bytes: &self.batch[self.at..],
         };
         let mut record = Cursor {
-            bytes: cursor.counted()?,
+            bytes: cursor.length_prefixed()?,
         };
         record.take(1)?; // attributes
         let time_ms = self.time_ms.wrapping_add(record.varint()? as u64);
@@ -128,7 +128,7 @@ impl RecordBatch {
             -1 => None,
             length => Some(record.take(usize::try_from(length).map_err(|_| LENGTH)?)?),
         };
-        let value = record.counted()?;
+        let value = record.length_prefixed()?;
         let version = record.version()?;
         let event = EventRecord {
             offset: self.next,
@@ -197,7 +197,7 @@ impl<'a> Cursor<'a> {
     fn version(&mut self) -> Result<u16, &'static str> {
         let mut version = 1;
         for _ in 0..self.varint()?.max(0) {
-            let (key, value) = (self.counted()?, self.counted()?);
+            let (key, value) = (self.length_prefixed()?, self.length_prefixed()?);
             if key == b"version" {
                 let text = std::str::from_utf8(value).ok();
                 version = text
@@ -208,7 +208,7 @@ impl<'a> Cursor<'a> {
         Ok(version)
     }
 
-    fn counted(&mut self) -> Result<&'a [u8], &'static str> {
+    fn length_prefixed(&mut self) -> Result<&'a [u8], &'static str> {
         let length = usize::try_from(self.varint()?).map_err(|_| LENGTH)?;
         self.take(length)
     }

@@ -13,13 +13,13 @@ use client::wire::{AccessRequest, SettingRequest, TlsRequest};
 use machine::codec::Codec;
 use machine::limits::{ADDRESS_BYTES_MAX, NAME_BYTES_MAX, REASON_BYTES_MAX, ZONE_BYTES_MAX};
 use machine::{
-    Beside, Body, Catalog, ChangeAccess, ChangeId, ChangeSetting, ChangeStep, Code, DOCUMENTS, Digest, GoOnWithout,
-    Manifest, MemberNote, MeterNumber, NoteMember, Offset, PlanApplication, PlanGuarded, PlanMembers, PlanSecurity,
-    PurgeApplication, PurgeTable, RegisterNode, RemoveApplication, ResolveTimers, Safeguards, Setting, SteerConversion,
-    SwitchFeed, TimerAction, TrimStreams, Version, Way,
+    Body, Catalog, ChangeAccess, ChangeId, ChangeSetting, ChangeStep, Code, ControlConversion, DOCUMENTS, Digest,
+    GoOnWithout, Manifest, MemberNote, MembershipOptions, MeterNumber, NoteMember, Offset, PlanApplication,
+    PlanGuarded, PlanMembers, PlanSecurity, PurgeApplication, PurgeTable, RegisterNode, RemoveApplication,
+    ResolveTimers, Safeguards, Setting, SwitchFeed, TimerAction, TrimStreams, Version, Way,
 };
 
-use crate::http::takes::Asked;
+use crate::http::takes::RequestTarget;
 use crate::http::{changes, collections, members, parse, tls};
 
 /// The maximum length of a name from the request's path that an entry retains, in bytes. The audit stream shows a
@@ -40,9 +40,9 @@ pub(in crate::http) enum Operation {
     ChangeTls,
     DisableFeed,
     EnableFeed,
-    GoOnWithout,
+    ProceedWithoutNodes,
     HoldLevel,
-    NoteMember,
+    UpdateMember,
     PurgeApplication,
     PurgeTable,
     RaiseLevel,
@@ -51,7 +51,7 @@ pub(in crate::http) enum Operation {
     RetryTimers,
     SetAccess,
     SetSetting,
-    SteerConversion,
+    ControlConversion,
     TakeStep,
     TrimStream,
     UnsetSetting,
@@ -67,14 +67,14 @@ impl Operation {
     }
 
     /// Returns the entry that records the request, or `None` if its arguments describe no operation.
-    pub(super) fn entry(self, asked: &Asked, body: &Bytes, catalog: &Catalog) -> Option<Body> {
+    pub(super) fn entry(self, route: &RequestTarget, body: &Bytes, catalog: &Catalog) -> Option<Body> {
         let name = |parameter| {
-            let name = asked.value(parameter);
+            let name = route.value(parameter);
             name[..name.floor_char_boundary(NAME_KEPT_BYTES_MAX)].to_owned()
         };
         let (application, table) = (name("{app}"), name("{table}"));
-        let change = asked.value("{change}").parse().ok().map(ChangeId);
-        let setting = |value| Setting::named(asked.value("{name}")).map(|setting| ChangeSetting { setting, value });
+        let change = route.value("{change}").parse().ok().map(ChangeId);
+        let setting = |value| Setting::named(route.value("{name}")).map(|setting| ChangeSetting { setting, value });
         Some(match self {
             // These entries are the requested operation.
             Operation::ChangeTls => security_plan(catalog, parse(body, "").ok()?)?,
@@ -91,7 +91,7 @@ impl Operation {
             Operation::UnsetSetting => Body::ChangeSetting(setting(None)?),
             Operation::TakeStep => Body::ChangeStep(ChangeStep {
                 change: change?,
-                step: changes::step_named(asked.value("{step}")).ok()?,
+                step: changes::step_named(route.value("{step}")).ok()?,
                 reason: String::new(),
             }),
             // These entries are invalid.
@@ -99,7 +99,7 @@ impl Operation {
             Operation::RetryTimers => no_timers(application, TimerAction::Retry),
             Operation::ChangeCollections => invalid_documents_plan(catalog),
             Operation::ChangeMembers => invalid_members_plan(catalog),
-            Operation::GoOnWithout => Body::GoOnWithout(GoOnWithout {
+            Operation::ProceedWithoutNodes => Body::GoOnWithout(GoOnWithout {
                 change: change?,
                 nodes: BTreeSet::new(),
             }),
@@ -107,8 +107,8 @@ impl Operation {
             Operation::ReleaseLevel => invalid_registration(catalog, catalog.release_level().pop()),
             // An earlier release stops at an entry that names a level it does not know, even if the entry is rejected.
             Operation::RaiseLevel => Body::RaiseLevel(catalog.cluster.level),
-            Operation::NoteMember => Body::NoteMember(NoteMember {
-                node: members::named(catalog, &[name("{member}")]).ok()?.pop_first()?,
+            Operation::UpdateMember => Body::NoteMember(NoteMember {
+                node: members::resolve_names(catalog, &[name("{member}")]).ok()?.pop_first()?,
                 what: MemberNote::Zone {
                     name: longer_than(ZONE_BYTES_MAX),
                 },
@@ -117,7 +117,7 @@ impl Operation {
                 application,
                 reason: longer_than(REASON_BYTES_MAX),
             }),
-            Operation::SteerConversion => Body::SteerConversion(SteerConversion {
+            Operation::ControlConversion => Body::SteerConversion(ControlConversion {
                 application,
                 paused: None,
                 rate: Some(0),
@@ -136,7 +136,7 @@ fn longer_than(bytes_max: usize) -> String {
 /// Returns the requested plan. If its certificates are too large, returns a plan that changes nothing, which apply rejects.
 fn security_plan(catalog: &Catalog, request: TlsRequest) -> Option<Body> {
     let (before, finalize) = (&catalog.cluster.security, request.finalize);
-    let after = tls::changed(before.clone(), request).ok()?;
+    let after = tls::updated_security(before.clone(), request).ok()?;
     let is_small = after.to_bytes().len() <= before.to_bytes().len() + AUTHORITIES_KEPT_BYTES_MAX;
     let security = if is_small { after } else { before.clone() };
     Some(Body::PlanSecurity(PlanSecurity { security, finalize }))
@@ -169,7 +169,7 @@ fn invalid_documents_plan(catalog: &Catalog) -> Body {
         finalize: true,
     };
     // The handler's entry is of the second kind if any collection has rules after the change. The current rules approximate that.
-    let active = catalog.in_force(DOCUMENTS);
+    let active = catalog.active_version(DOCUMENTS);
     match active.and_then(|version| catalog.contract(DOCUMENTS, version.manifest.version)) {
         None => Body::PlanApplication(plan),
         Some(_) => Body::PlanGuarded(PlanGuarded {
@@ -186,9 +186,9 @@ fn invalid_members_plan(catalog: &Catalog) -> Body {
         voters: catalog.voters.clone(),
         degrade: true,
         reason: String::new(),
-        beside: Beside {
+        beside: MembershipOptions {
             way: Way::BeforeData,
-            ..Beside::default()
+            ..MembershipOptions::default()
         },
     })
 }

@@ -11,35 +11,35 @@ use environment::channel::mpsc;
 use futures::future::poll_fn;
 use futures::stream;
 
-use crate::codes::Refusal;
+use crate::codes::ApiError;
 use crate::http::feed;
 use crate::limits::BATCH_CHUNK_BYTES;
 
 /// The streaming response body of a batch. Polling the body drives the batch. If the client disconnects, commands that
 /// are already in the log still run, but no further attempts are made.
-pub(super) struct Answers {
-    course: Option<BoxFuture<'static, ()>>,
-    waiting: mpsc::Receiver<Result<BatchAnswer, Refusal>>,
+pub(super) struct ResultStream {
+    submission: Option<BoxFuture<'static, ()>>,
+    waiting: mpsc::Receiver<Result<BatchAnswer, ApiError>>,
 }
 
-impl Answers {
+impl ResultStream {
     pub fn new(
-        course: impl Future<Output = ()> + Send + 'static,
-        waiting: mpsc::Receiver<Result<BatchAnswer, Refusal>>,
+        submission: impl Future<Output = ()> + Send + 'static,
+        waiting: mpsc::Receiver<Result<BatchAnswer, ApiError>>,
     ) -> Self {
-        Answers {
-            course: Some(Box::pin(course)),
+        ResultStream {
+            submission: Some(Box::pin(submission)),
             waiting,
         }
     }
 
     /// Starts the response when the first outcome is known. Returns an error if the batch failed before producing any
     /// result.
-    pub async fn response(mut self) -> Result<Response, Refusal> {
+    pub async fn response(mut self) -> Result<Response, ApiError> {
         let first = match poll_fn(|context| self.poll_chunk(context)).await {
             Some(first) => first?,
             None => {
-                return Err(Refusal::new(
+                return Err(ApiError::new(
                     Code::Internal,
                     "the batch ended without a result: please report this bug",
                 ));
@@ -52,7 +52,7 @@ impl Answers {
         let first = stream::once(async { Ok(first) });
         let chunks = futures::StreamExt::chain(first, rest);
         // An error response is possible only before the first result. A later error aborts the connection.
-        let chunks = futures::TryStreamExt::map_err(chunks, |refusal: Refusal| refusal.0.detail);
+        let chunks = futures::TryStreamExt::map_err(chunks, |refusal: ApiError| refusal.0.detail);
         let headers = [
             (header::CONTENT_TYPE, BATCH_MEDIA_TYPE),
             (header::CACHE_CONTROL, "no-store"),
@@ -61,20 +61,20 @@ impl Answers {
     }
 
     /// Returns the results that are currently available, as NDJSON lines.
-    fn poll_chunk(&mut self, context: &mut Context<'_>) -> Poll<Option<Result<Bytes, Refusal>>> {
+    fn poll_chunk(&mut self, context: &mut Context<'_>) -> Poll<Option<Result<Bytes, ApiError>>> {
         let mut chunk = Vec::new();
         loop {
-            if let Some(course) = &mut self.course
-                && Pin::new(course).poll(context).is_ready()
+            if let Some(submission) = &mut self.submission
+                && Pin::new(submission).poll(context).is_ready()
             {
-                self.course = None;
+                self.submission = None;
             }
             let before = chunk.len();
             let ended = loop {
                 match self.waiting.poll_recv(context) {
                     Poll::Ready(Some(Ok(answer))) => {
                         if let Err(error) = serde_json::to_writer(&mut chunk, &answer) {
-                            return Poll::Ready(Some(Err(Refusal::new(Code::Internal, error.to_string()))));
+                            return Poll::Ready(Some(Err(ApiError::new(Code::Internal, error.to_string()))));
                         }
                         chunk.push(b'\n');
                         if chunk.len() >= BATCH_CHUNK_BYTES {

@@ -18,17 +18,17 @@ use axum::extract::{Request, State};
 use axum::response::Response;
 use client::wire::{BATCH_MEDIA_TYPE, BatchAnswer, BatchCommand, Code};
 use environment::channel::mpsc;
-use machine::{Feature, Right, Wish};
+use machine::{Action, Feature, Right};
 
 use super::body::{self, Media};
 use super::extract::UrlPath;
 use super::problems::{WRITE, problems};
 use super::{Api, commands};
-use crate::codes::Refusal;
+use crate::codes::ApiError;
 use crate::limits;
 
-use answers::Answers;
-use course::Course;
+use answers::ResultStream;
+use course::Submission;
 
 problems!(BatchProblems: WRITE, &[Code::UnknownApplication]);
 
@@ -64,34 +64,34 @@ pub(super) async fn submit(
     State(api): State<Arc<Api>>,
     UrlPath(application): UrlPath<String>,
     request: Request,
-) -> Result<Response, Refusal> {
+) -> Result<Response, ApiError> {
     commands::check_name(Code::UnknownApplication, "an application", &application)?;
-    let claim = commands::claim_of(request.headers())?;
+    let claim = commands::idempotency_key(request.headers())?;
     body::check_media(request.headers(), Media::Lines)?;
-    let request = api.take(request, limits::BATCH_BYTES_MAX, "a batch").await?;
+    let request = api.buffer_request(request, limits::BATCH_BYTES_MAX, "a batch").await?;
     let catalog = api.cluster.catalog();
     let caller = request.caller(&catalog);
     let (name, sender, lines) = (application.clone(), caller.clone(), request.body.clone());
     let parsing = move || parse::batch(&name, claim, sender.as_ref(), &lines);
     let batch = api.workers.run_if_large(request.body.len(), parsing).await?;
-    let asker = request.asker();
+    let principal = request.principal();
     for alike in batch
         .commands
         .chunk_by(|a, b| a.request.needs_same_permission(&b.request))
     {
         let first = &alike[0].request;
         let permission = catalog.permission_to_send(caller.as_deref(), (&application, &first.command), &first.payload);
-        let wish = permission.wish();
-        let whole_command = Wish::within(Right::Send, &application, &first.command);
+        let wish = permission.action();
+        let whole_command = Action::within(Right::Send, &application, &first.command);
         if !catalog.has(Feature::CollectionGrants) && catalog.allows(caller.as_deref(), &whole_command) {
             // At this level, apply checks only the command's name, and would accept a line that uses another principal's file.
-            api.require(&catalog, &asker, &wish)?;
+            api.require(&catalog, &principal, &wish)?;
         } else {
             // Apply rejects each line separately, and does not record these rejections in the audit stream.
-            api.doorkeeper.note_lack(&asker, &wish);
+            api.authenticator.record_denial(&principal, &wish);
         }
     }
-    let (answer, waiting) = mpsc::channel(limits::BATCH_ANSWERS_WAITING_MAX);
-    let course = Course::new(api, batch, request, answer);
-    Answers::new(course.run(), waiting).response().await
+    let (answer, waiting) = mpsc::channel(limits::BATCH_REPLIES_WAITING_MAX);
+    let course = Submission::new(api, batch, request, answer);
+    ResultStream::new(course.run(), waiting).response().await
 }

@@ -4,9 +4,9 @@ use bytes::Bytes;
 use client::wire::BatchCommand;
 use machine::limits::COMMAND_BYTES_MAX;
 use machine::manifest::is_name;
-use machine::{Caller, Claim, Request, Sequence};
+use machine::{Caller, IdempotencyKey, Request, Sequence};
 
-use crate::codes::Refusal;
+use crate::codes::ApiError;
 use crate::limits::BATCH_COMMANDS_MAX;
 
 /// A fully parsed batch.
@@ -27,10 +27,10 @@ pub(super) struct Command {
 /// Parses the lines of a batch. `first` is the idempotency key of the first command.
 pub(super) fn batch(
     application: &str,
-    first: Option<Claim>,
+    first: Option<IdempotencyKey>,
     caller: Option<&Arc<Caller>>,
     body: &Bytes,
-) -> Result<Batch, Refusal> {
+) -> Result<Batch, ApiError> {
     // Splitting stops just past the limit, so that a body of line breaks cannot allocate 16 times its size.
     let mut lines: Vec<&[u8]> = body.splitn(BATCH_COMMANDS_MAX + 2, |byte| *byte == b'\n').collect();
     // Allow a trailing newline.
@@ -38,13 +38,13 @@ pub(super) fn batch(
         lines.pop();
     }
     if lines.is_empty() {
-        return Err(Refusal::malformed(
+        return Err(ApiError::malformed(
             "the batch is empty, so the request had no effect: send one command per line, as {\"command\": NAME, \
                  \"payload\": JSON}",
         ));
     }
     if lines.len() > BATCH_COMMANDS_MAX {
-        return Err(Refusal::new(
+        return Err(ApiError::new(
             client::wire::Code::TooLarge,
             format!(
                 "a batch can contain at most {BATCH_COMMANDS_MAX} commands; the request had no effect: split the \
@@ -55,15 +55,16 @@ pub(super) fn batch(
     let commands = lines
         .into_iter()
         .enumerate()
-        .map(|(place, line)| {
-            let command = read(application, claim_at(first, place)?, line);
-            let (number, rest) = (place + 1, "no command of the batch was applied");
-            let mut request = command.map_err(|why| Refusal::malformed(format!("line {number}: {why}; {rest}")))?;
+        .map(|(position, line)| {
+            let command = read(application, idempotency_key_at(first, position)?, line);
+            let (number, rest) = (position + 1, "no command of the batch was applied");
+            let mut request =
+                command.map_err(|reason| ApiError::malformed(format!("line {number}: {reason}; {rest}")))?;
             request.caller = caller.cloned();
             let line = body.slice_ref(line);
             Ok(Command { request, line })
         })
-        .collect::<Result<_, Refusal>>()?;
+        .collect::<Result<_, ApiError>>()?;
     Ok(Batch {
         commands,
         repeatable: first.is_some(),
@@ -71,22 +72,22 @@ pub(super) fn batch(
 }
 
 /// Returns the idempotency key of the command at a zero-based position. Sequence numbers are consecutive from `first`.
-fn claim_at(first: Option<Claim>, place: usize) -> Result<Option<Claim>, Refusal> {
+fn idempotency_key_at(first: Option<IdempotencyKey>, position: usize) -> Result<Option<IdempotencyKey>, ApiError> {
     let Some(first) = first else {
         return Ok(None);
     };
-    match first.sequence.0.checked_add(place as u64) {
-        Some(sequence) => Ok(Some(Claim {
+    match first.sequence.0.checked_add(position as u64) {
+        Some(sequence) => Ok(Some(IdempotencyKey {
             sequence: Sequence(sequence),
             ..first
         })),
-        None => Err(Refusal::malformed(
+        None => Err(ApiError::malformed(
             "the batch's sequence numbers would overflow, so the request had no effect: open a new session",
         )),
     }
 }
 
-fn read(application: &str, claim: Option<Claim>, line: &[u8]) -> Result<Request, String> {
+fn read(application: &str, claim: Option<IdempotencyKey>, line: &[u8]) -> Result<Request, String> {
     if line.trim_ascii().is_empty() {
         return Err("the line is empty: remove it".to_owned());
     }

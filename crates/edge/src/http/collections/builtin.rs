@@ -9,7 +9,7 @@ use machine::{Catalog, Digest, Feature, TIMERS};
 use serde_json::{Map, Value};
 
 use super::{APPLICATION, expiry, has};
-use crate::codes::Refusal;
+use crate::codes::ApiError;
 use crate::http::{Api, apps};
 
 /// The prefix of the configuration members that tell the module which collections have an index.
@@ -37,7 +37,7 @@ impl Release {
 
     /// Returns whether the cluster runs this module.
     pub fn is_active(&self, catalog: &Catalog) -> bool {
-        let code = catalog.in_force(APPLICATION).map(|version| &version.code);
+        let code = catalog.active_version(APPLICATION).map(|version| &version.code);
         matches!(code, Some(machine::Code::Wasm { module, .. }) if *module == self.digest)
     }
 
@@ -93,13 +93,16 @@ impl Documents {
 
     /// Returns whether a user has installed another application under the name.
     fn is_foreign(&self, catalog: &Catalog) -> bool {
-        let active = catalog.in_force(APPLICATION);
+        let active = catalog.active_version(APPLICATION);
         active.is_some_and(|version| version.manifest.about != self.current.manifest.about)
     }
 
     /// Returns the tables and configuration of the active version, in the built-in manifest. Reads no other version.
-    fn active_manifest(&self, catalog: &Catalog) -> Result<Option<Manifest>, Refusal> {
-        let Some(active) = catalog.in_force(APPLICATION).filter(|_| !self.is_foreign(catalog)) else {
+    fn active_manifest(&self, catalog: &Catalog) -> Result<Option<Manifest>, ApiError> {
+        let Some(active) = catalog
+            .active_version(APPLICATION)
+            .filter(|_| !self.is_foreign(catalog))
+        else {
             return Ok(None);
         };
         let contract = catalog.contract(APPLICATION, active.manifest.version);
@@ -124,14 +127,14 @@ impl Documents {
         &self,
         catalog: &Catalog,
         alter: &(dyn Fn(&mut Manifest) + Send + Sync),
-    ) -> Result<Option<Manifest>, Refusal> {
+    ) -> Result<Option<Manifest>, ApiError> {
         if !catalog.has(Feature::Config) {
-            let why = format!(
+            let detail = format!(
                 "collections require cluster level {}, so the request had no effect: raise the level first \
                      (seachange level raise)",
                 Feature::Config.level()
             );
-            return Err(Refusal::new(Code::ChangeRefused, why));
+            return Err(ApiError::new(Code::ChangeRefused, detail));
         }
         self.check_origin(catalog)?;
         let release = self.release(catalog);
@@ -163,11 +166,11 @@ impl Documents {
     }
 
     /// Fails if a user has installed another application under the name.
-    pub(super) fn check_origin(&self, catalog: &Catalog) -> Result<(), Refusal> {
+    pub(super) fn check_origin(&self, catalog: &Catalog) -> Result<(), ApiError> {
         if self.is_foreign(catalog) {
-            let why =
+            let detail =
                 "a user-installed application is named documents and will not be modified; the request had no effect";
-            return Err(Refusal::new(Code::ChangeRefused, why));
+            return Err(ApiError::new(Code::ChangeRefused, detail));
         }
         Ok(())
     }
@@ -185,12 +188,12 @@ fn list_indexed(manifest: &mut Manifest) {
 }
 
 /// Parses a stored configuration. Treating an unreadable one as empty would drop every rule at the next change.
-pub(super) fn parse_config(config: &str) -> Result<Map<String, Value>, Refusal> {
+pub(super) fn parse_config(config: &str) -> Result<Map<String, Value>, ApiError> {
     if config.is_empty() {
         return Ok(Map::new());
     }
     json::parse_object(config).map_err(|error| {
-        Refusal::new(
+        ApiError::new(
             Code::Internal,
             format!("cannot read the rules of the collections: {error}"),
         )
@@ -207,16 +210,16 @@ pub(in crate::http) fn next_version(catalog: &Catalog) -> u32 {
 }
 
 impl Api {
-    pub(super) fn builtin(&self) -> Result<&Documents, Refusal> {
+    pub(super) fn builtin(&self) -> Result<&Documents, ApiError> {
         self.documents.as_ref().ok_or_else(|| {
-            let why = "this binary does not include the documents application, so the request had no effect: use a node \
+            let detail = "this binary does not include the documents application, so the request had no effect: use a node \
                  that includes it";
-            Refusal::new(Code::NotFound, why)
+            ApiError::new(Code::NotFound, detail)
         })
     }
 
     /// Returns the manifest that defines the collections, or `None` if the application is not installed.
-    pub(super) fn collections_manifest(&self, catalog: &Catalog) -> Result<Option<Manifest>, Refusal> {
+    pub(super) fn collections_manifest(&self, catalog: &Catalog) -> Result<Option<Manifest>, ApiError> {
         let documents = self.documents.as_ref();
         documents.map_or(Ok(None), |documents| documents.active_manifest(catalog))
     }

@@ -16,8 +16,10 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use super::builtin::parse_config;
-use super::{APPLICATION, Changed, change, has, is_own, may_read, put_collection, read_query, require_module};
-use crate::codes::Refusal;
+use super::{
+    APPLICATION, Changed, change, has, is_internal_table, may_read, put_collection, read_query, require_module,
+};
+use crate::codes::ApiError;
 use crate::http::Api;
 use crate::limits::REROUTE_PAUSE;
 
@@ -46,7 +48,7 @@ pub(super) async fn set_rules(
     rules: &CollectionRules,
     before: Option<u64>,
     confirmed: bool,
-) -> Result<Changed, Refusal> {
+) -> Result<Changed, ApiError> {
     let catalog = api.cluster.catalog();
     let exists = super::exists(&catalog, name);
     let is_new_rule = before != rules.expire_after_ms;
@@ -115,7 +117,7 @@ fn leave_alone(impact: &mut ExpiryImpact, shows_counts: bool) -> String {
     )
 }
 
-fn unconfirmed(name: &str, impact: &ExpiryImpact, shows_counts: bool) -> Refusal {
+fn unconfirmed(name: &str, impact: &ExpiryImpact, shows_counts: bool) -> ApiError {
     let effect = if shows_counts {
         format!(
             "{} documents of {name} would expire earlier, {} of them immediately ({} would expire later, and {} with their own \
@@ -127,11 +129,12 @@ fn unconfirmed(name: &str, impact: &ExpiryImpact, shows_counts: bool) -> Refusal
             "documents of {name} would expire earlier, possibly immediately (counting them requires `read documents {name}`)"
         )
     };
-    let why = format!("the rule was not changed: {effect}. To confirm, repeat the request with ?shorten_expiry=true");
-    Refusal::new(Code::ChangeRefused, why)
+    let detail =
+        format!("the rule was not changed: {effect}. To confirm, repeat the request with ?shorten_expiry=true");
+    ApiError::new(Code::ChangeRefused, detail)
 }
 
-async fn preview(api: &Api, name: &str, rule: Option<u64>) -> Result<ExpiryImpact, Refusal> {
+async fn preview(api: &Api, name: &str, rule: Option<u64>) -> Result<ExpiryImpact, ApiError> {
     #[derive(Deserialize)]
     struct Page {
         #[serde(flatten)]
@@ -159,7 +162,7 @@ async fn preview(api: &Api, name: &str, rule: Option<u64>) -> Result<ExpiryImpac
 }
 
 /// Waits until the collection's timer has processed its last page. Returns `false` if that takes too long.
-async fn wait_for_recomputation(api: &Api, name: &str) -> Result<bool, Refusal> {
+async fn wait_for_recomputation(api: &Api, name: &str) -> Result<bool, ApiError> {
     let deadline = api.environment.clock.now() + api.limits.hold_max;
     let read = Read::Get {
         application: APPLICATION.to_owned(),
@@ -218,7 +221,7 @@ pub(super) fn adopt_history(catalog: &Catalog, next: &mut Manifest) {
 
 fn collections(manifest: &Manifest) -> Vec<String> {
     let names = manifest.tables.iter().map(|table| &table.name);
-    names.filter(|name| !is_own(name)).cloned().collect()
+    names.filter(|name| !is_internal_table(name)).cloned().collect()
 }
 
 fn rule(config: &Map<String, Value>, collection: &str, name: &str) -> Option<u64> {

@@ -23,7 +23,7 @@ use super::{
     APPLICATION, Changed, HISTORY, change, expiry, has, plan, put_collection, remove_collection, require_module,
     unknown, upgrade,
 };
-use crate::codes::{self, Refusal};
+use crate::codes::{self, ApiError};
 use crate::http::{Api, commands, documents, inner, internal_commands, tables};
 use crate::limits::REROUTE_PAUSE;
 
@@ -37,7 +37,7 @@ pub(super) fn is_marker(rules: &Value) -> bool {
 
 /// Returns the collections that were dropped and whose tables still exist.
 fn pending(catalog: &Catalog) -> Vec<String> {
-    let active = catalog.in_force(APPLICATION);
+    let active = catalog.active_version(APPLICATION);
     let contract = active.and_then(|active| catalog.contract(APPLICATION, active.manifest.version));
     // Every request for a document calls this, and the configuration rarely has a marker.
     let config = contract.filter(|contract| contract.config.contains(MARKER));
@@ -56,20 +56,20 @@ pub(super) fn is_any_pending(catalog: &Catalog) -> bool {
 }
 
 /// Rejects a manifest that would end a pending drop, and so leave some of the data behind.
-pub(super) fn check_preserved(catalog: &Catalog, next: &Manifest) -> Result<(), Refusal> {
+pub(super) fn check_preserved(catalog: &Catalog, next: &Manifest) -> Result<(), ApiError> {
     let is_ended = |name: &String| !next.config.get(name).is_some_and(is_marker);
     let ended = pending(catalog).into_iter().find(is_ended);
     ended.map_or(Ok(()), |name| Err(still_deleting(&name)))
 }
 
-fn still_deleting(name: &str) -> Refusal {
-    let why =
+fn still_deleting(name: &str) -> ApiError {
+    let detail =
         format!("the dropped collection {name} is still being deleted, so the request had no effect: retry later");
-    Refusal::new(Code::Unavailable, why)
+    ApiError::new(Code::Unavailable, detail)
 }
 
 /// Drops a collection with its documents, versions and files.
-pub(super) async fn run(api: &Arc<Api>, headers: &HeaderMap, name: &str) -> Result<Changed, Refusal> {
+pub(super) async fn run(api: &Arc<Api>, headers: &HeaderMap, name: &str) -> Result<Changed, ApiError> {
     require_module(api, headers).await?;
     if !api.cluster.catalog().has(Feature::DocumentsUpgrade) {
         return run_at_level_2(api, headers, name).await;
@@ -100,7 +100,7 @@ fn timer_key(name: &str) -> String {
 }
 
 /// Waits until the name is free for a new collection.
-pub(super) async fn require_finished(api: &Arc<Api>, headers: &HeaderMap, name: &str) -> Result<(), Refusal> {
+pub(super) async fn require_finished(api: &Arc<Api>, headers: &HeaderMap, name: &str) -> Result<(), ApiError> {
     if wait(api, headers, name).await {
         return Ok(());
     }
@@ -131,9 +131,12 @@ async fn wait(api: &Arc<Api>, headers: &HeaderMap, name: &str) -> bool {
 }
 
 /// Plans the next step of the pending drops. Runs on the leader.
-pub(super) async fn finish_pending(api: &Api) -> Result<(), Refusal> {
+pub(super) async fn finish_pending(api: &Api) -> Result<(), ApiError> {
     // A new leader may still be replaying its log.
-    api.cluster.fresh().await.map_err(|error| codes::of_read(&error))?;
+    api.cluster
+        .fresh()
+        .await
+        .map_err(|error| codes::from_read_error(&error))?;
     let catalog = api.cluster.catalog();
     let release = api.builtin()?.release(&catalog);
     if release.is_active(&catalog)
@@ -200,20 +203,20 @@ async fn is_empty(api: &Api, table: &str, prefix: &str) -> bool {
 }
 
 /// Returns the error with which apply would reject the manifest.
-fn check_plan(api: &Api, catalog: &Catalog, manifest: Manifest) -> Result<(), Refusal> {
+fn check_plan(api: &Api, catalog: &Catalog, manifest: Manifest) -> Result<(), ApiError> {
     let (plan, safeguards) = internal_commands::read_plan(api.builtin()?.release(catalog).plan(manifest), api)?;
     let checks = preview(catalog, &plan, &safeguards).checks;
     let mut refused = checks
         .iter()
         .filter(|check| check.verdict == machine::change::Verdict::Refused);
     refused.next().map_or(Ok(()), |check| {
-        Err(codes::of_refused(check.code.unwrap_or(check.name), &check.what))
+        Err(codes::from_rejection(check.code.unwrap_or(check.name), &check.what))
     })
 }
 
-async fn run_at_level_2(api: &Arc<Api>, headers: &HeaderMap, name: &str) -> Result<Changed, Refusal> {
+async fn run_at_level_2(api: &Arc<Api>, headers: &HeaderMap, name: &str) -> Result<Changed, ApiError> {
     let remove = |manifest: &mut Manifest| remove_collection(manifest, name);
-    let (_, catalog) = api.decided_catalog().await?;
+    let (_, catalog) = api.fresh_catalog().await?;
     let manifest = api.builtin()?.next_manifest(&catalog, &remove)?;
     check_plan(api, &catalog, manifest.ok_or_else(|| unknown(name))?)?;
     if !clear_page(api, headers, name).await? {
@@ -225,17 +228,17 @@ async fn run_at_level_2(api: &Arc<Api>, headers: &HeaderMap, name: &str) -> Resu
         change(api, headers, &remove).await
     };
     finish.await.map_err(|refusal| {
-        let why = format!(
+        let detail = format!(
             "the drop of {name} was interrupted by the error {} after some or all of its documents were deleted: repeat the \
              request to complete it",
             refusal.code()
         );
-        Refusal::new(Code::OutcomeUnknown, why)
+        ApiError::new(Code::OutcomeUnknown, detail)
     })
 }
 
 /// Deletes one page of a collection's data. Returns whether it deleted anything.
-async fn clear_page(api: &Arc<Api>, headers: &HeaderMap, name: &str) -> Result<bool, Refusal> {
+async fn clear_page(api: &Arc<Api>, headers: &HeaderMap, name: &str) -> Result<bool, ApiError> {
     let mut headers = headers.clone();
     for name in [SESSION_HEADER, SEQUENCE_HEADER] {
         headers.remove(name);
@@ -244,10 +247,10 @@ async fn clear_page(api: &Arc<Api>, headers: &HeaderMap, name: &str) -> Result<b
     let path = format!("/v1/apps/{APPLICATION}/commands/clear");
     let request = inner::request(&headers, (Method::POST, &path), ("application/json", payload))?;
     let names = (APPLICATION.to_owned(), "clear".to_owned());
-    let response = commands::submit_first(State(api.clone()), names, request).await?;
-    let reply: CommandReply = inner::answer(response).await?;
+    let response = commands::submit_v1(State(api.clone()), names, request).await?;
+    let reply: CommandReply = inner::parse_response(response).await?;
     if reply.outcome == CommandOutcome::Refused {
-        return Err(documents::refusal_of(&reply.reply));
+        return Err(documents::error_from_refusal(&reply.reply));
     }
     Ok(&*reply.reply != b"false")
 }

@@ -7,7 +7,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use super::{APPLICATION, HISTORY, SHAPE, exists, may_read, read_query};
-use crate::codes::Refusal;
+use crate::codes::ApiError;
 use crate::http::Api;
 
 /// The reply to the query `misfits`.
@@ -25,7 +25,7 @@ struct Misfit {
 
 /// Rejects a schema that is not supported, or that a stored document violates. This includes the retained documents of a dropped
 /// collection, which return when it is created again.
-pub(super) async fn check(api: &Api, headers: &HeaderMap, name: &str, schema: &Value) -> Result<(), Refusal> {
+pub(super) async fn check(api: &Api, headers: &HeaderMap, name: &str, schema: &Value) -> Result<(), ApiError> {
     let catalog = api.cluster.catalog();
     let is_dropped = catalog.kept_table(APPLICATION, name).is_some();
     // The query needs a table, and this range of the history is empty. It therefore checks only the schema.
@@ -42,8 +42,8 @@ pub(super) async fn check(api: &Api, headers: &HeaderMap, name: &str, schema: &V
                 continue;
             }
             Err(refusal) if is_exhausted(&refusal) => {
-                let why = explain_exhausted(api, headers, name, after.as_deref(), is_dropped).await;
-                return Err(Refusal::new(Code::FuelExhausted, why));
+                let detail = explain_exhausted(api, headers, name, after.as_deref(), is_dropped).await;
+                return Err(ApiError::new(Code::FuelExhausted, detail));
             }
             found => found?,
         };
@@ -64,7 +64,7 @@ async fn find_misfits(
     table: &str,
     after: Option<&str>,
     limit: Option<usize>,
-) -> Result<Misfits, Refusal> {
+) -> Result<Misfits, ApiError> {
     let payload = json!({"collection": table, "schema": schema, "after": after, "limit": limit});
     let read = Read::QueryWithKeptTable {
         application: APPLICATION.to_owned(),
@@ -77,7 +77,7 @@ async fn find_misfits(
 }
 
 /// Returns whether a call of the module ran out of fuel or memory. A module that runs out of memory traps.
-pub(in crate::http) fn is_exhausted(refusal: &Refusal) -> bool {
+pub(in crate::http) fn is_exhausted(refusal: &ApiError) -> bool {
     matches!(refusal.code(), Code::FuelExhausted | Code::ApplicationTrapped)
 }
 
@@ -139,13 +139,13 @@ async fn next_id(api: &Api, name: &str, after: Option<&str>) -> Option<String> {
     pairs.first().map(|(id, _)| String::from_utf8_lossy(id).into_owned())
 }
 
-fn violated(name: &str, is_dropped: bool, listed: Option<&[Misfit]>) -> Refusal {
+fn violated(name: &str, is_dropped: bool, listed: Option<&[Misfit]>) -> ApiError {
     let describe = |misfit: &Misfit| format!("{:?}: {}", misfit.id, misfit.why);
     let details = listed.map_or_else(
         || format!("listing them requires `read documents {name}`"),
         |misfits| misfits.iter().map(describe).collect::<Vec<_>>().join("; "),
     );
-    let why = if is_dropped {
+    let detail = if is_dropped {
         format!(
             "some documents of the dropped collection {name} violate the schema ({details}): create the \
                  collection without the schema, then fix the documents or drop it with ?for_good=true; the request \
@@ -157,5 +157,5 @@ fn violated(name: &str, is_dropped: bool, listed: Option<&[Misfit]>) -> Refusal 
                  request had no effect"
         )
     };
-    Refusal::new(Code::DocumentInvalid, why)
+    ApiError::new(Code::DocumentInvalid, detail)
 }

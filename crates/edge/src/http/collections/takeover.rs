@@ -7,7 +7,7 @@ use client::wire::{ApplicationInfo, Code, CollectionRules, Manifest};
 use machine::{Catalog, Feature};
 
 use super::{change, collections_of, expiry, put_collection};
-use crate::codes::Refusal;
+use crate::codes::ApiError;
 use crate::http::{Api, coming, served};
 
 /// A collection of the source cluster whose documents are copied unchanged.
@@ -30,7 +30,7 @@ pub(in crate::http) async fn adopt_rules(
     source: &ApplicationInfo,
     followed: &[Followed],
     replace: bool,
-) -> Result<(), Refusal> {
+) -> Result<(), ApiError> {
     let can_recompute = api.cluster.catalog().has(Feature::DocumentsUpgrade);
     let mut versions = source.versions.iter();
     let active = versions.find(|version| Some(version.manifest.version) == source.in_force);
@@ -59,7 +59,7 @@ pub(in crate::http) async fn adopt_rules(
                 continue;
             };
             if replace {
-                put_collection(manifest, &own.name, &coming::both(&collection.rules, &own.rules));
+                put_collection(manifest, &own.name, &coming::merge_rules(&collection.rules, &own.rules));
             }
             // With another rule, the takeover is refused.
             if can_recompute && (replace || own.rules.expire_after_ms == collection.rules.expire_after_ms) {
@@ -75,15 +75,15 @@ pub(in crate::http) async fn adopt_rules(
     if change(api, headers, &alter).await?.done {
         return Ok(());
     }
-    let why = "the source's rules are still being applied to the collections. Try again later";
-    Err(Refusal::new(Code::Unavailable, why))
+    let detail = "the source's rules are still being applied to the collections. Try again later";
+    Err(ApiError::new(Code::Unavailable, detail))
 }
 
 /// Fails if another cluster has taken over since the request arrived. Its change may then have been applied to either cluster.
-pub(super) fn require_serving(catalog: &Catalog, headers: &HeaderMap) -> Result<(), Refusal> {
+pub(super) fn require_serving(catalog: &Catalog, headers: &HeaderMap) -> Result<(), ApiError> {
     if catalog.cluster.service.successor().is_some() && !served::is_local(headers) {
-        let why = "another cluster took over during this request, and may not have the change. Repeat the request";
-        return Err(Refusal::new(Code::OutcomeUnknown, why));
+        let detail = "another cluster took over during this request, and may not have the change. Repeat the request";
+        return Err(ApiError::new(Code::OutcomeUnknown, detail));
     }
     Ok(())
 }

@@ -15,7 +15,7 @@ use machine::limits::MODULE_CHUNK_BYTES;
 use machine::{Body, Catalog, Decision, Feature, ModuleChunk, PlanGuarded};
 
 use super::{APPLICATION, Documents, permanent_drop};
-use crate::codes::{self, Refusal};
+use crate::codes::{self, ApiError};
 use crate::http::{Api, internal_commands};
 
 /// Interval at which a node checks whether the upgrade is due.
@@ -28,7 +28,7 @@ pub(crate) fn start(api: &Arc<Api>) {
     let task = api.clone();
     api.environment.spawn("documents-upgrade", async move {
         if let Some(documents) = &task.documents {
-            task.stopping.unless_said(run(&task, documents)).await;
+            task.stopping.unless_triggered(run(&task, documents)).await;
         }
     });
 }
@@ -77,9 +77,12 @@ fn is_due(documents: &Documents, catalog: &Catalog) -> bool {
 }
 
 /// Uploads the module and plans the change, unless current state shows that the upgrade is no longer due.
-async fn propose(api: &Api, documents: &Documents) -> Result<(), Refusal> {
+async fn propose(api: &Api, documents: &Documents) -> Result<(), ApiError> {
     // A new leader may still be replaying its log.
-    api.cluster.fresh().await.map_err(|error| codes::of_read(&error))?;
+    api.cluster
+        .fresh()
+        .await
+        .map_err(|error| codes::from_read_error(&error))?;
     if !is_due(documents, &api.cluster.catalog()) {
         return Ok(());
     }
@@ -100,7 +103,7 @@ async fn propose(api: &Api, documents: &Documents) -> Result<(), Refusal> {
         return Ok(());
     }
     let Some(manifest) = documents.next_manifest(&catalog, &|_| ())? else {
-        return Err(Refusal::new(Code::Internal, "this binary embeds no newer module"));
+        return Err(ApiError::new(Code::Internal, "this binary embeds no newer module"));
     };
     propose_plan(api, release.plan(manifest)).await?;
     tracing::info!(module = %release.digest, "planned the upgrade of the documents module");
@@ -108,7 +111,7 @@ async fn propose(api: &Api, documents: &Documents) -> Result<(), Refusal> {
 }
 
 /// Plans a change with the leader's own authority.
-pub(super) async fn propose_plan(api: &Api, plan: ExtendedPlanRequest) -> Result<(), Refusal> {
+pub(super) async fn propose_plan(api: &Api, plan: ExtendedPlanRequest) -> Result<(), ApiError> {
     let (plan, safeguards) = internal_commands::read_plan(plan, api)?;
     let body = if safeguards.is_none() {
         Body::PlanApplication(plan)
@@ -118,10 +121,10 @@ pub(super) async fn propose_plan(api: &Api, plan: ExtendedPlanRequest) -> Result
     commit(api, body).await
 }
 
-async fn commit(api: &Api, body: Body) -> Result<(), Refusal> {
+async fn commit(api: &Api, body: Body) -> Result<(), ApiError> {
     let decision = api.cluster.propose(body).await;
-    if let Decision::Refused { code, reason } = decision.map_err(|error| codes::of_submit(&error))? {
-        return Err(codes::of_refused(code, &reason));
+    if let Decision::Refused { code, reason } = decision.map_err(|error| codes::from_submit_error(&error))? {
+        return Err(codes::from_rejection(code, &reason));
     }
     Ok(())
 }

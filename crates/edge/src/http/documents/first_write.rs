@@ -8,14 +8,14 @@ use client::wire::{Code, DocumentHow, DocumentWrite};
 use machine::limits::DOCUMENT_BYTES_MAX;
 
 use super::input::invalid;
-use crate::codes::Refusal;
+use crate::codes::ApiError;
 use crate::http::collections;
 
 /// A first version's row without its document.
 const ROW_METADATA: &str = r#"{"version":1,"etag":"0123456789abcdef","changed_ms":1000000000000,"document":}"#;
 
 /// Returns the error of writes to a collection that does not exist, or `Ok` if they should create it.
-pub(super) fn check(collection: &str, writes: &[DocumentWrite], is_file: bool) -> Result<(), Refusal> {
+pub(super) fn check(collection: &str, writes: &[DocumentWrite], is_file: bool) -> Result<(), ApiError> {
     if writes.iter().all(|write| write.how == DocumentHow::Delete) {
         return Err(collections::unknown(collection));
     }
@@ -42,7 +42,7 @@ pub(super) fn check(collection: &str, writes: &[DocumentWrite], is_file: bool) -
     Ok(())
 }
 
-fn check_state(collection: &str, write: &DocumentWrite, exists: bool) -> Result<(), Refusal> {
+fn check_state(collection: &str, write: &DocumentWrite, exists: bool) -> Result<(), ApiError> {
     // The ETag of a document that this request creates is random, so only `*` can match it.
     let matches = |tags: &Vec<String>| exists && tags.iter().any(|tag| tag == "*");
     let (code, problem) = match (write.how, exists) {
@@ -54,22 +54,22 @@ fn check_state(collection: &str, write: &DocumentWrite, exists: bool) -> Result<
         _ => return Ok(()),
     };
     let id = write.id.as_deref().unwrap_or_default();
-    let why = format!("document {id:?} of {collection} {problem}; the request had no effect");
-    Err(Refusal::new(code, why))
+    let detail = format!("document {id:?} of {collection} {problem}; the request had no effect");
+    Err(ApiError::new(code, detail))
 }
 
-fn check_document(write: &DocumentWrite) -> Result<(), Refusal> {
+fn check_document(write: &DocumentWrite) -> Result<(), ApiError> {
     let document = write.document.as_ref().map(|document| document.get());
     let Some(document) = document.filter(|document| *document != "null") else {
         return Err(invalid("the document is missing or null"));
     };
     let bytes = ROW_METADATA.len() + document.len();
     if bytes > DOCUMENT_BYTES_MAX {
-        let why = format!(
+        let detail = format!(
             "the document has {bytes} bytes with its metadata, but the limit is {DOCUMENT_BYTES_MAX}: store it \
                  as a file; the request had no effect"
         );
-        return Err(Refusal::new(Code::TooLarge, why));
+        return Err(ApiError::new(Code::TooLarge, detail));
     }
     Ok(())
 }

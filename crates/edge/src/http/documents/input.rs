@@ -7,18 +7,18 @@ use axum::http::{HeaderMap, header};
 use client::wire::{Code, CollectionRules, DocumentHow, DocumentWrite};
 use machine::limits::KEY_BYTES_MAX;
 
-use crate::codes::Refusal;
+use crate::codes::ApiError;
 use crate::http::{Api, collections};
 use crate::limits::{BULK_WRITES_MAX, CONTENT_TYPE_BYTES_MAX, DOCUMENT_DEPTH_MAX, EXPIRES_AT_MS_MIN, SCHEMA_DEPTH_MAX};
 
-pub(super) fn invalid(why: &str) -> Refusal {
-    Refusal::new(Code::DocumentInvalid, format!("{why}; the request had no effect"))
+pub(super) fn invalid(detail: &str) -> ApiError {
+    ApiError::new(Code::DocumentInvalid, format!("{detail}; the request had no effect"))
 }
 
 /// Validates new rules. A schema that the collection already has is exempt.
-pub(in crate::http) fn check_rules(rules: &CollectionRules, active: &CollectionRules) -> Result<(), Refusal> {
+pub(in crate::http) fn check_rules(rules: &CollectionRules, active: &CollectionRules) -> Result<(), ApiError> {
     if rules.expire_after_ms == Some(0) && active.expire_after_ms != Some(0) {
-        return Err(Refusal::malformed(
+        return Err(ApiError::malformed(
             "expire_after_ms=0 would delete every document as it is written: omit the rule to keep documents; \
                  the request had no effect",
         ));
@@ -33,27 +33,27 @@ pub(in crate::http) fn check_rules(rules: &CollectionRules, active: &CollectionR
 }
 
 /// Validates the content type that is stored with a file.
-pub(super) fn check_content_type(headers: &HeaderMap) -> Result<(), Refusal> {
+pub(super) fn check_content_type(headers: &HeaderMap) -> Result<(), ApiError> {
     let bytes = headers.get(header::CONTENT_TYPE).map_or(0, |media| media.len());
     if bytes > CONTENT_TYPE_BYTES_MAX {
-        let why = format!(
+        let detail = format!(
             "the content type has {bytes} bytes, but the limit is {CONTENT_TYPE_BYTES_MAX}; the request had no \
                  effect"
         );
-        return Err(Refusal::new(Code::UnsupportedMediaType, why));
+        return Err(ApiError::new(Code::UnsupportedMediaType, detail));
     }
     Ok(())
 }
 
 /// Validates the id and the expiry time of a write.
-pub(super) fn check_target(id: Option<&str>, expires_at_ms: Option<u64>) -> Result<(), Refusal> {
+pub(super) fn check_target(id: Option<&str>, expires_at_ms: Option<u64>) -> Result<(), ApiError> {
     if let Some(bytes) = id.map(str::len).filter(|bytes| *bytes > KEY_BYTES_MAX) {
         return Err(invalid(&format!(
             "the id has {bytes} bytes, and the limit is {KEY_BYTES_MAX}"
         )));
     }
     if let Some(at_ms) = expires_at_ms.filter(|at_ms| *at_ms < EXPIRES_AT_MS_MIN) {
-        return Err(Refusal::malformed(format!(
+        return Err(ApiError::malformed(format!(
             "expires_at_ms={at_ms} is in 1973 or earlier, and looks like seconds: use milliseconds since the \
                  Unix epoch; the request had no effect"
         )));
@@ -62,13 +62,13 @@ pub(super) fn check_target(id: Option<&str>, expires_at_ms: Option<u64>) -> Resu
 }
 
 /// Validates the writes of a bulk request.
-pub(super) fn check_bulk(writes: &[DocumentWrite]) -> Result<(), Refusal> {
+pub(super) fn check_bulk(writes: &[DocumentWrite]) -> Result<(), ApiError> {
     if writes.len() > BULK_WRITES_MAX {
-        let why = format!(
+        let detail = format!(
             "the request has {} writes, but the limit is {BULK_WRITES_MAX}: split it; the request had no effect",
             writes.len()
         );
-        return Err(Refusal::new(Code::TooLarge, why));
+        return Err(ApiError::new(Code::TooLarge, detail));
     }
     let mut stored = writes.iter().filter(|write| write.how != DocumentHow::Delete);
     stored.try_for_each(|write| check_target(write.id.as_deref(), write.expires_at_ms))
@@ -82,7 +82,7 @@ pub(super) fn check_documents<'a>(
     api: &Api,
     collection: &str,
     writes: impl Iterator<Item = &'a DocumentWrite>,
-) -> Result<(), Refusal> {
+) -> Result<(), ApiError> {
     let mut has_duplicate_key = false;
     for document in writes.filter_map(|write| write.document.as_ref()) {
         let structure = inspect(document.get(), DOCUMENT_DEPTH_MAX);

@@ -10,8 +10,8 @@ use futures::{StreamExt, stream};
 use machine::limits::{KEY_BYTES_MAX, SCAN_ROWS_MAX};
 use machine::{Consistency, Read, ReadValue};
 
-use super::{Document, DocumentList, Stored, read_row, without_application};
-use crate::codes::{self, Refusal};
+use super::{Document, DocumentList, Stored, as_unknown_collection, read_row};
+use crate::codes::{self, ApiError};
 use crate::http::collections::{APPLICATION, HISTORY};
 use crate::http::cursor::{self, Range};
 use crate::http::{Api, tables};
@@ -40,7 +40,7 @@ pub(super) async fn read_earlier(
     collection: &str,
     id: &str,
     version: u64,
-) -> Result<Option<Stored>, Refusal> {
+) -> Result<Option<Stored>, ApiError> {
     let key = format!("{}{version:0VERSION_DIGITS$x}", prefix(collection, id));
     Ok(read_row(api, HISTORY, &key, Consistency::Stale).await?.1)
 }
@@ -70,13 +70,13 @@ impl History {
     }
 
     /// Reads the first page, or the page after `cursor`.
-    pub async fn read_page(&self, api: &Api, cursor: Option<&str>, limit: Option<usize>) -> Result<Page, Refusal> {
+    pub async fn read_page(&self, api: &Api, cursor: Option<&str>, limit: Option<usize>) -> Result<Page, ApiError> {
         let start = Bytes::from(prefix(&self.collection, &self.id));
         let key_bytes = start.len() + VERSION_DIGITS;
         let end = tables::after_prefix(&start);
         let mut range = Range { start, end };
         if let Some(cursor) = cursor {
-            range = cursor::behind(cursor, range, true)?;
+            range = cursor::remaining_range(cursor, range, true)?;
         }
         let read = Read::Scan {
             application: APPLICATION.to_owned(),
@@ -87,7 +87,7 @@ impl History {
             reverse: true,
         };
         let answer = api.read(read, Consistency::Stale).await;
-        let answer = answer.map_err(|refusal| without_application(refusal, &self.collection))?;
+        let answer = answer.map_err(|refusal| as_unknown_collection(refusal, &self.collection))?;
         let ReadValue::Pairs { pairs, more } = answer.value else {
             return Err(codes::wrong_value());
         };

@@ -14,8 +14,8 @@ use machine::{Cause, Consistency, Failure, Index};
 use serde::Serialize;
 use serde_json::Value;
 
-use super::{first_write, input, read_row, refusal_of, without_application};
-use crate::codes::{self, Refusal};
+use super::{as_unknown_collection, error_from_refusal, first_write, input, read_row};
+use crate::codes::{self, ApiError};
 use crate::http::blobs::Upload;
 use crate::http::collections::{self, APPLICATION, schema};
 use crate::http::{Api, commands, inner};
@@ -27,9 +27,9 @@ pub(super) async fn run(
     collection: &str,
     writes: &[DocumentWrite],
     file: Option<&Upload>,
-) -> Result<(Index, Vec<DocumentWritten>), Refusal> {
+) -> Result<(Index, Vec<DocumentWritten>), ApiError> {
     input::check_documents(api, collection, writes.iter())?;
-    let is_in_session = commands::claim_of(headers)?.is_some();
+    let is_in_session = commands::idempotency_key(headers)?.is_some();
     let payload = encode(collection, writes, file.map(|file| &file.blob))?;
     let check_first = || first_write::check(collection, writes, file.is_some());
     let mut may_succeed = true;
@@ -63,7 +63,7 @@ pub(super) async fn run(
     }
 }
 
-fn encode(collection: &str, writes: &[DocumentWrite], value: Option<&Blob>) -> Result<Vec<u8>, Refusal> {
+fn encode(collection: &str, writes: &[DocumentWrite], value: Option<&Blob>) -> Result<Vec<u8>, ApiError> {
     #[derive(Serialize)]
     struct Writes<'a> {
         writes: Vec<InCollection<'a>>,
@@ -85,23 +85,23 @@ fn encode(collection: &str, writes: &[DocumentWrite], value: Option<&Blob>) -> R
     let payload = serde_json::to_vec(&Writes {
         writes: writes.collect(),
     });
-    let payload = payload.map_err(|error| Refusal::malformed(error.to_string()))?;
+    let payload = payload.map_err(|error| ApiError::malformed(error.to_string()))?;
     if payload.len() > COMMAND_BYTES_MAX {
-        let why = format!(
+        let detail = format!(
             "the request has {} bytes with its metadata, but the limit is {COMMAND_BYTES_MAX}: split a bulk \
                  request, or store a large document as a file; the request had no effect",
             payload.len()
         );
-        return Err(Refusal::new(Code::TooLarge, why));
+        return Err(ApiError::new(Code::TooLarge, detail));
     }
     Ok(payload)
 }
 
-async fn submit(api: &Arc<Api>, headers: &HeaderMap, payload: Vec<u8>) -> Result<CommandReply, Refusal> {
+async fn submit(api: &Arc<Api>, headers: &HeaderMap, payload: Vec<u8>) -> Result<CommandReply, ApiError> {
     let path = format!("/v1/apps/{APPLICATION}/commands/write");
     let request = inner::request(headers, (Method::POST, &path), ("application/json", payload))?;
     let names = (APPLICATION.to_owned(), "write".to_owned());
-    inner::answer(commands::submit_first(State(api.clone()), names, request).await?).await
+    inner::parse_response(commands::submit_v1(State(api.clone()), names, request).await?).await
 }
 
 fn has_precondition(write: &DocumentWrite) -> bool {
@@ -125,18 +125,18 @@ async fn violates_precondition(api: &Api, collection: &str, write: &DocumentWrit
     write.how == DocumentHow::Create || !write.if_match.as_ref().is_none_or(matches)
 }
 
-fn is_missing_collection(refusal: &Refusal, collection: &str) -> bool {
+fn is_missing_collection(refusal: &ApiError, collection: &str) -> bool {
     // The module of 0.2.0 fails with the same code for a key or row past its limit.
     let name = collection.to_owned();
-    let missing_table = Failure::from(Cause::UnnamedTable { name }).to_string();
+    let missing_table = Failure::from(Cause::UndeclaredTable { name }).to_string();
     refusal.code() == Code::UnknownApplication
         || (refusal.code() == Code::ApplicationMisuse && refusal.0.detail == missing_table)
 }
 
-fn explain_failure(api: &Api, collection: &str, writes: &[DocumentWrite], refusal: Refusal) -> Refusal {
+fn explain_failure(api: &Api, collection: &str, writes: &[DocumentWrite], refusal: ApiError) -> ApiError {
     let catalog = api.cluster.catalog();
     if !collections::exists(&catalog, collection) {
-        return without_application(refusal, collection);
+        return as_unknown_collection(refusal, collection);
     }
     let has_schema =
         || matches!(collections::rules_of(api, &catalog, collection), Ok(Some(rules)) if rules.schema.is_some());
@@ -144,28 +144,28 @@ fn explain_failure(api: &Api, collection: &str, writes: &[DocumentWrite], refusa
         return refusal;
     }
     // The caller supplied the id, so naming it reveals nothing.
-    let why = match writes {
+    let detail = match writes {
         [write] => schema::too_expensive(collection, write.id.as_deref()),
         _ => format!(
             "the writes exceed the fuel or memory limit of one command, which includes validation against the \
                  schema of {collection}: split the request; the request had no effect"
         ),
     };
-    let explained = Refusal::new(Code::FuelExhausted, why);
+    let explained = ApiError::new(Code::FuelExhausted, detail);
     match refusal.0.index {
         Some(index) => explained.at(Index(index)),
         None => explained,
     }
 }
 
-fn explain_refusal(reply: &[u8], writes: &[DocumentWrite]) -> Refusal {
+fn explain_refusal(reply: &[u8], writes: &[DocumentWrite]) -> ApiError {
     // The chunks were skipped because the precondition was false, and a concurrent write then made it true.
     let lacks_chunks = serde_json::from_slice::<Value>(reply).is_ok_and(|reply| reply["code"] == "incomplete");
     if lacks_chunks && writes.iter().any(has_precondition) {
-        let why = "the document changed during the upload: read it again; the request had no effect";
-        return Refusal::new(Code::PreconditionFailed, why);
+        let detail = "the document changed during the upload: read it again; the request had no effect";
+        return ApiError::new(Code::PreconditionFailed, detail);
     }
-    refusal_of(reply)
+    error_from_refusal(reply)
 }
 
 #[cfg(test)]

@@ -16,11 +16,11 @@ use crate::http::migrations::other_cluster;
 /// Returns an error if the proposal fails or the destination's level cannot be read.
 pub(super) async fn propose_unless_lossy<F: Future<Output = Result<Decision, SubmitError>>>(
     api: &Api,
-    asked: HandOver,
+    requested: HandOver,
     propose: impl Fn(HandOver) -> F,
 ) -> Result<Decision, SubmitError> {
     let catalog = api.cluster.catalog();
-    match (&asked.step, &catalog.cluster.service.serving) {
+    match (&requested.step, &catalog.cluster.service.serving) {
         (HandoverStep::Fence { addresses, .. }, Serving::Here) => {
             if let Some(reason) = loss(api, addresses).await? {
                 return Ok(refused("handover_invalid", reason));
@@ -28,13 +28,17 @@ pub(super) async fn propose_unless_lossy<F: Future<Output = Result<Decision, Sub
         }
         // A timer can fail between the first check and the fence.
         (HandoverStep::Commit { fence: index }, Serving::Fenced { fence })
-            if (fence.to, fence.index) == (asked.to, *index) =>
+            if (fence.to, fence.index) == (requested.to, *index) =>
         {
             if let Some(reason) = loss(api, &fence.addresses).await? {
                 // The destination gives up after a refused commit, so the refusal must be final: only the log may decide it.
                 let step = HandoverStep::Lift { fence: Some(*index) };
-                propose(HandOver { step, ..asked.clone() }).await?;
-                return Ok(match propose(asked).await? {
+                propose(HandOver {
+                    step,
+                    ..requested.clone()
+                })
+                .await?;
+                return Ok(match propose(requested).await? {
                     Decision::Refused { code, .. } => refused(code, reason),
                     decision => decision,
                 });
@@ -42,7 +46,7 @@ pub(super) async fn propose_unless_lossy<F: Future<Output = Result<Decision, Sub
         }
         _ => {}
     }
-    propose(asked).await
+    propose(requested).await
 }
 
 /// Describes the timers that the cluster at `addresses` would lose.
@@ -50,7 +54,7 @@ async fn loss(api: &Api, addresses: &[String]) -> Result<Option<String>, SubmitE
     let Some(timers) = timers_of_level_3(api).await? else {
         return Ok(None);
     };
-    let unknown = |why: String| SubmitError::Unavailable(format!("cannot read the destination's level: {why}"));
+    let unknown = |reason: String| SubmitError::Unavailable(format!("cannot read the destination's level: {reason}"));
     let destination = other_cluster(api, addresses).map_err(|refusal| unknown(refusal.0.detail))?;
     let info = destination.level().await;
     let level = Level(info.map_err(|error| unknown(error.to_string()))?.level);
@@ -64,7 +68,11 @@ async fn timers_of_level_3(api: &Api) -> Result<Option<String>, SubmitError> {
     if !catalog.has(Feature::FailedTimers) {
         return Ok(None);
     }
-    for name in catalog.applications.keys().filter(|it| catalog.in_force(it).is_some()) {
+    for name in catalog
+        .applications
+        .keys()
+        .filter(|it| catalog.active_version(it).is_some())
+    {
         if has_rows(api, name, FAILED_TIMERS).await? {
             return Ok(Some(format!(
                 "the failed timers of {name}. Retry or cancel them (seachange app timers failed {name})"

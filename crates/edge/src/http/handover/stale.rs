@@ -29,7 +29,7 @@ enum Verdict {
 /// Returns an error if this node is not a confirmed leader, or if the sender cannot be queried.
 pub(super) async fn check(
     api: &Api,
-    asked: &HandOver,
+    requested: &HandOver,
     known_fence: Option<Index>,
 ) -> Result<Result<HandOver, Decision>, SubmitError> {
     let status = api.cluster.status();
@@ -38,11 +38,11 @@ pub(super) async fn check(
     }
     let fresh = api.cluster.fresh().await;
     fresh.map_err(|_| SubmitError::NotLeader { leader: None })?;
-    let change = match judge(&api.cluster.catalog(), asked, known_fence) {
+    let change = match judge(&api.cluster.catalog(), requested, known_fence) {
         Verdict::Accept(change) => change,
-        Verdict::AskSender if is_in_progress(api, asked).await? => asked.change,
+        Verdict::AskSender if is_in_progress(api, requested).await? => requested.change,
         Verdict::AskSender | Verdict::Reject => {
-            let (change, sender) = (asked.change, asked.to.name());
+            let (change, sender) = (requested.change, requested.to.name());
             tracing::info!(%change, sender, "rejected a stale handover request");
             let reason = format!("takeover {change} of cluster {sender} has ended; the request had no effect");
             return Ok(Err(refused("takeover_passed", reason)));
@@ -50,24 +50,26 @@ pub(super) async fn check(
     };
     Ok(Ok(HandOver {
         change,
-        ..asked.clone()
+        ..requested.clone()
     }))
 }
 
-fn judge(catalog: &Catalog, asked: &HandOver, known_fence: Option<Index>) -> Verdict {
-    let accept = Verdict::Accept(asked.change);
+fn judge(catalog: &Catalog, requested: &HandOver, known_fence: Option<Index>) -> Verdict {
+    let accept = Verdict::Accept(requested.change);
     let successor = catalog.cluster.service.successor();
-    let successor = successor.filter(|fence| fence.to == asked.to);
-    let same_change = successor.is_some_and(|fence| fence.change == asked.change);
+    let successor = successor.filter(|fence| fence.to == requested.to);
+    let same_change = successor.is_some_and(|fence| fence.change == requested.change);
     let same_fence = successor.filter(|fence| Some(fence.index) == known_fence);
-    match asked.step {
+    match requested.step {
         HandoverStep::Fence { .. } if same_change => accept,
         // A sender that already knows its fence is updating its addresses. That must never create a fence.
         HandoverStep::Fence { .. } if known_fence.is_some() => same_fence.map_or(Verdict::Reject, |_| accept),
-        HandoverStep::Fence { .. } if Some(asked.change) <= last_completed(catalog, asked.to) => Verdict::AskSender,
+        HandoverStep::Fence { .. } if Some(requested.change) <= last_completed(catalog, requested.to) => {
+            Verdict::AskSender
+        }
         // The fence identifies the handover. A leader of release 0.2.0 may have replaced its change id with a stale one.
         HandoverStep::Commit { .. } | HandoverStep::Lift { .. } => {
-            Verdict::Accept(same_fence.map_or(asked.change, |fence| fence.change))
+            Verdict::Accept(same_fence.map_or(requested.change, |fence| fence.change))
         }
         HandoverStep::Fence { .. } | HandoverStep::Announce { .. } | HandoverStep::Reopen => accept,
     }
@@ -88,15 +90,15 @@ fn last_completed(catalog: &Catalog, sender: ClusterId) -> Option<ChangeId> {
 }
 
 /// Asks the sending cluster whether its takeover is waiting for a fence.
-async fn is_in_progress(api: &Api, asked: &HandOver) -> Result<bool, SubmitError> {
-    let HandoverStep::Fence { addresses, .. } = &asked.step else {
+async fn is_in_progress(api: &Api, requested: &HandOver) -> Result<bool, SubmitError> {
+    let HandoverStep::Fence { addresses, .. } = &requested.step else {
         return Ok(false);
     };
-    let unverified = |why: String| {
+    let unverified = |cause: String| {
         SubmitError::Unavailable(format!(
-            "takeover {} seems to have ended, and cluster {} did not confirm that it is in progress ({why})",
-            asked.change,
-            asked.to.name()
+            "takeover {} seems to have ended, and cluster {} did not confirm that it is in progress ({cause})",
+            requested.change,
+            requested.to.name()
         ))
     };
     let sender = other_cluster(api, addresses).map_err(|refusal| unverified(refusal.0.detail))?;
@@ -104,7 +106,7 @@ async fn is_in_progress(api: &Api, asked: &HandOver) -> Result<bool, SubmitError
     let record = sender.handover().await.map_err(|error| unverified(error.to_string()))?;
     let list = sender.takeovers().await;
     let list = list.map_err(|error| unverified(error.to_string()))?;
-    if record.cluster != asked.to.name() {
+    if record.cluster != requested.to.name() {
         return Err(unverified(format!("its address belongs to cluster {}", record.cluster)));
     }
     if list.index < record.index {
@@ -112,5 +114,5 @@ async fn is_in_progress(api: &Api, asked: &HandOver) -> Result<bool, SubmitError
     }
     let own = api.cluster.catalog().cluster.id.name();
     let mut takeovers = list.takeovers.iter();
-    Ok(takeovers.any(|one| one.id == asked.change.0 && one.cluster == own && one.stage == Stage::Preparing))
+    Ok(takeovers.any(|one| one.id == requested.change.0 && one.cluster == own && one.stage == Stage::Preparing))
 }

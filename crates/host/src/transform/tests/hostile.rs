@@ -14,7 +14,7 @@ fn end(program: &str, document: &[u8]) -> Trap {
     };
     let trap = end();
     assert_eq!(trap, end(), "{program}");
-    assert_eq!(fixture.given(".a", r#"{"a":1}"#).0, "1", "after {program}");
+    assert_eq!(fixture.run(".a", r#"{"a":1}"#).0, "1", "after {program}");
     trap
 }
 
@@ -87,7 +87,7 @@ fn maximum_application_nesting_is_supported() {
     // An application's own JSON parser accepts at most 128 levels of nesting.
     let document = ["[".repeat(128), "]".repeat(128)].concat();
     let mut fixture = Fixture::new();
-    assert_eq!(fixture.given(".", &document).0, document);
-    assert_eq!(fixture.given("[.] | tojson | length", &document).0, "258");
-    assert_eq!(fixture.given("[..] | length", &document).0, "128");
+    assert_eq!(fixture.run(".", &document).0, document);
+    assert_eq!(fixture.run("[.] | tojson | length", &document).0, "258");
+    assert_eq!(fixture.run("[..] | length", &document).0, "128");
 }

@@ -90,7 +90,7 @@ pub(super) struct Call<'a> {
     pub(super) args: &'a [i32],
     pub(super) budget: i64,
     pub(super) depth: i32,
-    pub(super) twin: bool,
+    pub(super) is_reference: bool,
 }
 
 impl<'a> Call<'a> {
@@ -110,7 +110,7 @@ impl<'a> Call<'a> {
             args,
             budget: BUDGET,
             depth: DEPTH,
-            twin: false,
+            is_reference: false,
         }
     }
 
@@ -121,7 +121,7 @@ impl<'a> Call<'a> {
             &self.engine,
             Host {
                 calls: 0,
-                charges: self.twin,
+                charges: self.is_reference,
             },
         );
         // Only the default test engine counts its own fuel, so that a broken meter fails a test instead of hanging it.
@@ -201,20 +201,20 @@ fn linker(engine: &Engine) -> Linker<Host> {
             "put",
             |mut caller: Caller<Host>, _: i32, key: i32, _: i32, value: i32| {
                 let bytes = u64::from(key as u32) + u64::from(value as u32);
-                called(&mut caller, 100 + 3 * bytes as i64)
+                record_host_call(&mut caller, 100 + 3 * bytes as i64)
             },
         )
         .expect("put");
     linker
         .func_wrap("app_1", "tick", |mut caller: Caller<Host>| {
-            called(&mut caller, 50).map(|()| 7)
+            record_host_call(&mut caller, 50).map(|()| 7)
         })
         .expect("tick");
     linker
 }
 
 /// Counts a host call, and charges for it if the guest is the reference implementation.
-fn called(caller: &mut Caller<Host>, cost: i64) -> wasmtime::Result<()> {
+fn record_host_call(caller: &mut Caller<Host>, cost: i64) -> wasmtime::Result<()> {
     if caller.data().charges {
         let Some(Extern::Global(budget)) = caller.get_export(BUDGET_GLOBAL) else {
             panic!("exported")

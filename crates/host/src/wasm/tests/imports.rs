@@ -129,7 +129,7 @@ fn time_index_and_random_come_from_context() {
     let mut memory = Memory {
         time: TimeMs(u64::MAX),
         index: Index(7),
-        chance: 40,
+        random_counter: 40,
         ..Memory::default()
     };
     assert_eq!(run(&result_and("(call $time)", 0), b"", &mut memory), answer(-1, b""));

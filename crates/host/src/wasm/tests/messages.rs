@@ -4,7 +4,7 @@ use machine::{CallOutcome, Trap};
 
 use super::{apply, guest, guest_with};
 use crate::testing::Memory;
-use crate::told::{Told, Trapped};
+use crate::told::{Diagnostics, TrapDetails};
 use crate::wasm::engine::with_guest_stack;
 use crate::wasm::{Instance, Module};
 
@@ -14,12 +14,12 @@ const MESSAGES: &str = r#"(global (export "app_1_messages") i32 (i32.const 60000
     (data (i32.const 60100) "one\0atwo\1b[1m\0a") (data (i32.const 60200) "panicked at src/lib.rs:7:9:\0aout of fees")
     (func $charge unreachable)"#;
 
-fn run(text: &str) -> (CallOutcome, Told) {
+fn run(text: &str) -> (CallOutcome, Diagnostics) {
     let module = Module::prepare(&wat::parse_str(text).expect("valid WAT")).expect("accepted");
     with_guest_stack(|| {
         let mut instance = Instance::fresh(&module).expect("instantiates");
         let outcome = instance.call(&apply(b""), &mut Memory::default()).expect("called");
-        let told = instance.told(&outcome, &module);
+        let told = instance.diagnostics(&outcome, &module);
         (outcome, told)
     })
 }
@@ -29,8 +29,8 @@ fn panic_reports_message_and_backtrace() {
     let (outcome, told) = run(&guest_with("(call $charge) (i64.const 0)", MESSAGES));
     let why = "panicked at src/lib.rs:7:9: out of fees";
     assert_eq!(outcome, CallOutcome::Trapped(Trap::Panic(why.into())));
-    let Some(Trapped {
-        why: told_why,
+    let Some(TrapDetails {
+        reason: told_why,
         functions,
     }) = told.trap
     else {
@@ -53,7 +53,7 @@ fn trap_without_message_reports_engine_reason() {
     assert_eq!(outcome, CallOutcome::Trapped(Trap::Guest));
     assert!(
         told.trap
-            .is_some_and(|trap| trap.why.contains("integer divide by zero"))
+            .is_some_and(|trap| trap.reason.contains("integer divide by zero"))
     );
     // An out-of-bounds address yields no messages.
     let outside = r#"(global (export "app_1_messages") i32 (i32.const -4))"#;

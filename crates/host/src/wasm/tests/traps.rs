@@ -2,7 +2,7 @@
 
 use machine::{CallError, CallOutcome, FailureCode, Misuse, Stop, Trap, limits};
 
-use super::{ANSWER, Ready, apply, done, guest, guest_with, run};
+use super::{OUTPUT_ADDRESS, Ready, apply, done, guest, guest_with, run};
 use crate::testing::Memory;
 use crate::wasm::engine::{Engine, Reservation, with_guest_stack};
 use crate::wasm::{Instance, Module, instrument};
@@ -317,5 +317,5 @@ fn undersized_input_buffer_traps() {
 
 #[test]
 fn output_address_matches_guest_template() {
-    assert!(guest("").contains(&(ANSWER.parse::<u64>().expect("a number") << 32).to_string()));
+    assert!(guest("").contains(&(OUTPUT_ADDRESS.parse::<u64>().expect("a number") << 32).to_string()));
 }

@@ -10,7 +10,7 @@ use bytes::Bytes;
 
 use super::CommandContext;
 use super::expiry::expiry_time;
-use crate::indexes::place_of;
+use crate::indexes::position_of;
 use crate::timers::{TIMER_TABLE, key_of, owner_of_rows};
 use crate::{Cause, Feature, Misuse, Row, TableId, TimeMs, limits};
 
@@ -175,7 +175,7 @@ impl CommandContext<'_> {
         }
         self.filtered(index, bounds, (limit, reverse), |entries| {
             for (place, length) in std::mem::take(entries) {
-                if !self.look_up_expired(table, &place_of(&place, &length.document).1)? {
+                if !self.look_up_expired(table, &position_of(&place, &length.document).1)? {
                     entries.insert(place, length);
                 }
             }
@@ -222,7 +222,7 @@ impl CommandContext<'_> {
         for (table, key) in rows {
             if self.is_expired(table, &key)? {
                 self.effects.writes.insert(table, &key, None);
-                self.forget_expiry(table, &key)?;
+                self.clear_expiry(table, &key)?;
                 self.note_write(table, &key);
                 has_deleted = true;
             }

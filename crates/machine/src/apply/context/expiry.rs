@@ -17,7 +17,7 @@ pub(crate) fn expiry_time(timer: &[u8]) -> Option<TimeMs> {
 
 impl CommandContext<'_> {
     /// If `table` names a virtual expiry table, returns the id of the underlying table.
-    pub(super) fn names_expiry(&self, table: &str) -> Option<TableId> {
+    pub(super) fn expiry_table(&self, table: &str) -> Option<TableId> {
         let table = table.strip_prefix(EXPIRY)?;
         let (id, _) = self.tables.find(table).ok()?;
         self.tables.catalog.has(Feature::Timers).then_some(id)
@@ -50,7 +50,7 @@ impl CommandContext<'_> {
         let at = match at {
             Some(at) => {
                 let at = std::str::from_utf8(at).ok().and_then(|at| at.parse().ok());
-                Some(TimeMs(at.ok_or(Misuse::Failed(Cause::UnreadTimer.into()))?))
+                Some(TimeMs(at.ok_or(Misuse::Failed(Cause::InvalidTimer.into()))?))
             }
             None => None,
         };
@@ -69,7 +69,7 @@ impl CommandContext<'_> {
     }
 
     /// Clears the expiry time of a row that is being rewritten or deleted.
-    pub(super) fn forget_expiry(&mut self, table: TableId, key: &[u8]) -> Result<(), Misuse> {
+    pub(super) fn clear_expiry(&mut self, table: TableId, key: &[u8]) -> Result<(), Misuse> {
         match self.has_expiring(table) {
             true => self.put_expiry(table, key, None),
             false => Ok(()),
@@ -77,7 +77,7 @@ impl CommandContext<'_> {
     }
 
     /// Copies a row's expiry time to its counterpart on the other side of a move.
-    pub(super) fn carry_expiry(
+    pub(super) fn copy_expiry(
         &mut self,
         one: &StoredMove,
         back: bool,

@@ -8,7 +8,7 @@ use bytes::Bytes;
 
 use super::CommandContext;
 use super::moves::PartChange;
-use crate::indexes::{Listing, News, Unfit, place_of, range};
+use crate::indexes::{Listing, RowViolation, ViolationDelta, position_of, range};
 use crate::json::quoted;
 use crate::{
     ApplicationVersion, CallOutcome, Cause, Feature, Misuse, Pair, Row, Shape, Stop, StoredIndex, TableId, Trap,
@@ -29,13 +29,13 @@ pub(crate) struct Indexing {
     /// Rows that conflict with a written row in a unique index, and may have expired.
     conflicts: Vec<(TableId, Bytes)>,
     /// Changes to the failure and duplicate counts of indexes, by the id of the index's storage table.
-    pub(crate) news: BTreeMap<TableId, News>,
+    pub(crate) news: BTreeMap<TableId, ViolationDelta>,
     /// Written rows that a move must propagate to another version's tables.
     pub(super) moved: Vec<(TableId, Bytes)>,
     /// Rows to propagate again, each with its move's number, because a conflicting row has vacated their target key.
     pub(super) again: Vec<(usize, Bytes)>,
     /// Changes to the failure and duplicate counts of moves, by move number.
-    pub(crate) moves: BTreeMap<usize, News>,
+    pub(crate) moves: BTreeMap<usize, ViolationDelta>,
     /// Whether any timer was set or cancelled.
     pub(crate) timers: bool,
     /// Tables in which the command has set an expiry time.
@@ -43,7 +43,7 @@ pub(crate) struct Indexing {
 }
 
 /// An index that a scan has requested by name.
-struct Asked<'a> {
+struct ResolvedIndex<'a> {
     /// The table that stores the index, or `None` if it has no storage yet.
     id: Option<TableId>,
     fields: usize,
@@ -56,14 +56,14 @@ impl<'a> CommandContext<'a> {
     /// Records a written row. Indexes are updated before the next index scan, or at the end of the command.
     pub(super) fn note_write(&mut self, table: TableId, key: &[u8]) {
         self.note_indexed(table, key);
-        if self.tables.carries(table) {
+        if self.tables.is_move_source(table) {
             let indexing = self.indexing.get_or_insert_default();
             indexing.moved.push((table, Bytes::copy_from_slice(key)));
         }
     }
 
     pub(super) fn note_indexed(&mut self, table: TableId, key: &[u8]) {
-        if self.tables.indexes().is_some_and(|indexes| indexes.lists(table)) {
+        if self.tables.indexes().is_some_and(|indexes| indexes.has_index_on(table)) {
             let indexing = self.indexing.get_or_insert_default();
             indexing.written.push((table, Bytes::copy_from_slice(key)));
         }
@@ -73,10 +73,10 @@ impl<'a> CommandContext<'a> {
     #[inline]
     pub(crate) fn index(&mut self, outcome: &mut CallOutcome) {
         if self.indexing.is_some() && matches!(outcome, CallOutcome::Done(_)) {
-            let done = self.index_writes(true).and_then(|()| self.carry());
+            let done = self.index_writes(true).and_then(|()| self.propagate());
             match done.and_then(|()| self.duplicate()) {
                 Ok(None) => {}
-                Ok(Some(why)) => *outcome = CallOutcome::Refused(why),
+                Ok(Some(reason)) => *outcome = CallOutcome::Refused(reason),
                 Err(misuse) => *outcome = CallOutcome::Trapped(Trap::Misuse(misuse)),
             }
         }
@@ -133,10 +133,10 @@ impl<'a> CommandContext<'a> {
     ) -> Result<(), Misuse> {
         let listing_key = Listing::key(key);
         let before = self.row(id, &listing_key)?.map(|row| Listing(row.document));
-        let (now, why) = match row {
+        let (now, reason) = match row {
             Some(row) => {
-                let (listing, why) = self.listing(index, key, row)?;
-                (Some(listing), why)
+                let (listing, reason) = self.listing(index, key, row)?;
+                (Some(listing), reason)
             }
             None => (None, None),
         };
@@ -145,24 +145,24 @@ impl<'a> CommandContext<'a> {
         }
         let indexing = self.indexing.as_ref();
         // Reporting an update costs a copy of the catalog, and an active index can have duplicates indefinitely.
-        let is_sampled = || index.needs_samples() || index.samples.iter().any(|sample| sample.names(key));
-        let affects_samples = index.has_unfit() && (!self.has_fingerprints() || is_sampled());
+        let is_sampled = || index.needs_samples() || index.samples.iter().any(|sample| sample.refers_to(key));
+        let affects_samples = index.has_violations() && (!self.has_fingerprints() || is_sampled());
         if affects_samples || indexing.is_some_and(|indexing| indexing.news.contains_key(&id)) {
             self.news(id).forget(key);
         }
         if let Some(before) = before {
-            self.unlist((id, index), key, &before)?;
+            self.remove_entry((id, index), key, &before)?;
         }
         let document = now.as_ref().map(|now| now.0.clone());
         if let Some(now) = &now {
-            self.list((id, index), key, now, why)?;
+            self.add_entry((id, index), key, now, reason)?;
         }
         self.write_index(id, &listing_key, document);
         Ok(())
     }
 
     /// Updates a table's indexes for a row whose stored form has changed, although readers see the same document.
-    pub(crate) fn list_again(&mut self, table: TableId, key: &[u8], row: &Row) -> Result<(), Stop> {
+    pub(crate) fn reindex_row(&mut self, table: TableId, key: &[u8], row: &Row) -> Result<(), Stop> {
         let stored = self.tables.indexes().into_iter().flat_map(|indexes| &indexes.stored);
         for (id, index) in stored.filter(|(_, index)| index.rows_of == table) {
             match self.index_row((*id, index), key, Some(row)) {
@@ -174,7 +174,7 @@ impl<'a> CommandContext<'a> {
         Ok(())
     }
 
-    fn news(&mut self, id: TableId) -> &mut News {
+    fn news(&mut self, id: TableId) -> &mut ViolationDelta {
         let indexing = self.indexing.get_or_insert_default();
         indexing.news.entry(id).or_default()
     }
@@ -186,32 +186,37 @@ impl<'a> CommandContext<'a> {
         self.effects.writes.insert(id, key, row);
     }
 
-    fn unlist(&mut self, (id, index): (TableId, &StoredIndex), key: &[u8], before: &Listing) -> Result<(), Misuse> {
-        if before.is_unfit() {
+    fn remove_entry(
+        &mut self,
+        (id, index): (TableId, &StoredIndex),
+        key: &[u8],
+        before: &Listing,
+    ) -> Result<(), Misuse> {
+        if before.is_unconvertible() {
             self.news(id).failed -= 1;
             return Ok(());
         }
-        self.write_index(id, &before.place(key), None);
+        self.write_index(id, &before.value_key(key), None);
         if index.spec.unique {
             self.release_value((id, index), key, before)?;
         }
         Ok(())
     }
 
-    fn list(
+    fn add_entry(
         &mut self,
         (id, index): (TableId, &StoredIndex),
         key: &[u8],
         now: &Listing,
-        why: Option<String>,
+        reason: Option<String>,
     ) -> Result<(), Misuse> {
-        if now.is_unfit() {
+        if now.is_unconvertible() {
             let news = self.news(id);
             news.failed += 1;
-            news.tell(Unfit {
+            news.add_sample(RowViolation {
                 key: Bytes::copy_from_slice(key),
-                like: None,
-                why: Unconverted::new(Bytes::new(), why.unwrap_or_default()).why,
+                duplicate_of: None,
+                why: Unconverted::new(Bytes::new(), reason.unwrap_or_default()).why,
             });
             return Ok(());
         }
@@ -221,7 +226,7 @@ impl<'a> CommandContext<'a> {
         // Store the length of the indexed values. The rest of the entry's key is the row's key.
         let length = u16::try_from(now.values().len()).unwrap_or(u16::MAX);
         let length = Bytes::copy_from_slice(&length.to_be_bytes());
-        self.write_index(id, &now.place(key), Some(length));
+        self.write_index(id, &now.value_key(key), Some(length));
         Ok(())
     }
 
@@ -243,8 +248,8 @@ impl<'a> CommandContext<'a> {
         let reader = self.reader_of(table, index.shape).unwrap_or(self.tables.version);
         match self.convert(reader, table, key, &row.document, (row.shape, index.shape)) {
             Ok(document) => Ok((listing_of(&index.spec, &document), None)),
-            Err(Misuse::Failed(failure)) if index.ahead.is_some() || !self.binds(index) => {
-                Ok((Listing::unfit(), Some(failure.to_string())))
+            Err(Misuse::Failed(failure)) if index.pending_change.is_some() || !self.is_enforced(index) => {
+                Ok((Listing::unconvertible(), Some(failure.to_string())))
             }
             Err(misuse) => Err(misuse),
         }
@@ -261,7 +266,7 @@ impl<'a> CommandContext<'a> {
 
     /// Returns whether an index is enforced for the running version, because that version or its revert target declares
     /// it. Indexes of other versions, such as an upcoming one, never make a command fail.
-    fn binds(&self, index: &StoredIndex) -> bool {
+    fn is_enforced(&self, index: &StoredIndex) -> bool {
         let tables = self.tables;
         let declares = |version: &ApplicationVersion| {
             let manifest = &version.manifest;
@@ -285,7 +290,7 @@ impl<'a> CommandContext<'a> {
         let news = self.indexing.iter().flat_map(|indexing| &indexing.news);
         for (id, news) in news.filter(|(_, news)| !news.growth.is_empty()) {
             let index = stored.and_then(|stored| stored.get(id));
-            let Some(index) = index.filter(|index| self.binds(index)) else {
+            let Some(index) = index.filter(|index| self.is_enforced(index)) else {
                 continue;
             };
             let Some(rows) = self.violation(news) else {
@@ -297,22 +302,22 @@ impl<'a> CommandContext<'a> {
             let (catalog, application) = (self.tables.catalog, &self.tables.version.manifest.application);
             let is_hidden = !is_import && catalog.hides_documents(self.caller.as_deref(), application, table);
             let rows = if is_hidden { "two rows" } else { &rows };
-            let why = format!("{rows} of table {table} would have the same values in its unique index {name}");
+            let reason = format!("{rows} of table {table} would have the same values in its unique index {name}");
             return Ok(Some(
-                format!("{{\"code\":\"duplicate\",\"reason\":{}}}", quoted(&why)).into(),
+                format!("{{\"code\":\"duplicate\",\"reason\":{}}}", quoted(&reason)).into(),
             ));
         }
         Ok(None)
     }
 
     /// Resolves an index name of the form `TABLE/INDEX`, if the running version declares that index.
-    fn asked(&self, name: &str) -> Option<Asked<'a>> {
+    fn resolve_index(&self, name: &str) -> Option<ResolvedIndex<'a>> {
         let tables = self.tables;
         let (table, index) = name.split_once('/')?;
         let mut declared = tables.contract()?.indexes.iter();
         let spec = declared.find(|spec| spec.table == table && spec.name == index)?;
         let (rows_of, shape) = tables.find(table).ok()?;
-        Some(Asked {
+        Some(ResolvedIndex {
             id: tables
                 .indexes()
                 .and_then(|indexes| indexes.find(spec, (rows_of, shape))),
@@ -332,20 +337,20 @@ impl<'a> CommandContext<'a> {
         limit: usize,
         reverse: bool,
     ) -> Result<(Vec<Pair>, bool), Misuse> {
-        let Some(asked) = self.asked(name) else {
-            return Err(Misuse::Failed(Cause::unnamed_table(name)));
+        let Some(resolved) = self.resolve_index(name) else {
+            return Err(Misuse::Failed(Cause::undeclared_table(name)));
         };
-        let Some(range) = range(start, end, asked.fields) else {
+        let Some(range) = range(start, end, resolved.fields) else {
             let index = name.to_owned();
-            return Err(Misuse::Failed(Cause::UnreadBounds { index }.into()));
+            return Err(Misuse::Failed(Cause::InvalidBounds { index }.into()));
         };
-        let Some(id) = asked.id.filter(|_| range.start < range.end) else {
+        let Some(id) = resolved.id.filter(|_| range.start < range.end) else {
             return Ok((Vec::new(), false));
         };
         self.index_writes(true)?;
         let bounds = (&range.start[..], Some(&range.end[..]));
         let (found, mut more) =
-            self.live_index_entries((id, asked.rows_of), bounds, limit.saturating_add(1), reverse)?;
+            self.live_index_entries((id, resolved.rows_of), bounds, limit.saturating_add(1), reverse)?;
         more |= found.len() > limit;
         let ordered: Box<dyn Iterator<Item = (Bytes, Row)>> = match reverse {
             true => Box::new(found.into_iter().rev().take(limit)),
@@ -357,12 +362,12 @@ impl<'a> CommandContext<'a> {
                 more = true;
                 break;
             }
-            let (place, key) = place_of(&place, &length.document);
+            let (place, key) = position_of(&place, &length.document);
             // The row should exist, because it was written together with its index entry.
-            let Some(row) = self.row(asked.rows_of, &key)? else {
+            let Some(row) = self.row(resolved.rows_of, &key)? else {
                 continue;
             };
-            let document = self.in_shape(asked.table, &key, &row, asked.shape)?;
+            let document = self.in_shape(resolved.table, &key, &row, resolved.shape)?;
             bytes += place.len() + document.len();
             pairs.push((place, document));
         }

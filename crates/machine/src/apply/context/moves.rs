@@ -7,45 +7,45 @@ use bytes::Bytes;
 
 use super::{CommandContext, NoContext, Tables};
 use crate::failure::UnmovedRow;
-use crate::indexes::{News, Unfit};
+use crate::indexes::{RowViolation, ViolationDelta};
 use crate::json::{self, quoted};
 use crate::moves::links::{self, Pair};
-use crate::moves::{Direction, Moving, NoObject, Side, with_fields_of};
+use crate::moves::{Direction, NotAnObject, RunningMoves, Side, with_fields_of};
 use crate::{
-    ApplicationVersion, Applications, Call, CallOutcome, Cause, Failure, Miscast, Misuse, MoveProgram, NoDocument, Row,
-    Shape, StoredMove, TRANSFORM, TableId, Trap, Unconverted, limits,
+    ApplicationVersion, Applications, Call, CallOutcome, Cause, Failure, Misuse, MoveProgram, Row, Shape, StoredMove,
+    TRANSFORM, TableId, TransformError, TransformFailure, Trap, Unconverted, limits,
 };
 
 pub(super) use partial::PartChange;
 
 /// One move in one direction.
 #[derive(Clone, Copy)]
-pub(crate) struct Course<'a> {
-    pub(crate) moving: &'a Moving,
+pub(crate) struct DirectedMove<'a> {
+    pub(crate) moving: &'a RunningMoves,
     /// The position of the move in `moving.moves`.
     pub(crate) number: usize,
     pub(crate) back: bool,
 }
 
-impl<'a> Course<'a> {
-    fn one(self) -> &'a StoredMove {
+impl<'a> DirectedMove<'a> {
+    fn stored_move(self) -> &'a StoredMove {
         &self.moving.moves[self.number]
     }
 
     /// Returns the source and the target in this direction.
     fn sides(self) -> (Side<'a>, Side<'a>) {
-        self.one().sides(self.back)
+        self.stored_move().sides(self.back)
     }
 
     fn direction(self) -> &'a Direction {
-        self.one().direction(self.back)
+        self.stored_move().direction(self.back)
     }
 
-    fn with(self, number: usize) -> Course<'a> {
-        Course { number, ..self }
+    fn with(self, number: usize) -> DirectedMove<'a> {
+        DirectedMove { number, ..self }
     }
 
-    fn failed(self, key: &[u8], why: NoDocument) -> Misuse {
+    fn failed(self, key: &[u8], why: TransformFailure) -> Misuse {
         let (from, to) = self.sides();
         let row = UnmovedRow {
             from: from.name.to_owned(),
@@ -56,22 +56,22 @@ impl<'a> Course<'a> {
         Misuse::Failed(Cause::Unmoved { row }.into())
     }
 
-    fn said(self, key: &[u8], text: impl Into<String>) -> Misuse {
+    fn failed_with(self, key: &[u8], text: impl Into<String>) -> Misuse {
         let text = text.into();
-        self.failed(key, NoDocument::Said { text })
+        self.failed(key, TransformFailure::Message { text })
     }
 }
 
 impl<'a> Tables<'a> {
     /// Returns whether writes are propagated back to the previous version, instead of forward to an upcoming one.
-    fn carries_back(&self, moving: &Moving) -> bool {
+    fn propagates_back(&self, moving: &RunningMoves) -> bool {
         // A candidate that is tested before its switch must behave as it would after the switch.
         moving.switched || self.candidate.is_some()
     }
 
     /// Returns whether a move propagates this table's rows to another table.
-    pub(super) fn carries(&self, table: TableId) -> bool {
-        let is_source = |moving: &Moving| moving.is_source(table, self.carries_back(moving));
+    pub(super) fn is_move_source(&self, table: TableId) -> bool {
+        let is_source = |moving: &RunningMoves| moving.is_source(table, self.propagates_back(moving));
         self.moving().is_some_and(is_source)
     }
 }
@@ -81,19 +81,19 @@ impl<'a> CommandContext<'a> {
     ///
     /// The resulting writes do not count towards the command's size limit. A failure to propagate forward is only
     /// recorded. A failure to propagate back fails the command, because every write must be revertible.
-    pub(super) fn carry(&mut self) -> Result<(), Misuse> {
+    pub(super) fn propagate(&mut self) -> Result<(), Misuse> {
         let Some((moving, indexing)) = self.tables.moving().zip(self.indexing.as_mut()) else {
             return Ok(());
         };
         let mut moved = std::mem::take(&mut indexing.moved);
         moved.sort_unstable();
         moved.dedup();
-        let back = self.tables.carries_back(moving);
+        let back = self.tables.propagates_back(moving);
         for (table, key) in &moved {
             for number in 0..moving.moves.len() {
-                let course = Course { moving, number, back };
-                if course.sides().0.id == *table {
-                    self.carry_all(course, [key])?;
+                let directed = DirectedMove { moving, number, back };
+                if directed.sides().0.id == *table {
+                    self.propagate_rows(directed, [key])?;
                 }
             }
         }
@@ -105,26 +105,26 @@ impl<'a> CommandContext<'a> {
         };
         let sample = news.samples.first();
         let key = sample.map(|sample| sample.key.clone()).unwrap_or_default();
-        let text = sample.map_or_else(String::new, Unfit::to_string);
-        let course = Course {
+        let text = sample.map_or_else(String::new, RowViolation::to_string);
+        let directed = DirectedMove {
             moving,
             number: *number,
             back,
         };
-        Err(course.said(&key, format!("another one would have its place there: {text}")))
+        Err(directed.failed_with(&key, format!("another one would have its place there: {text}")))
     }
 
     /// Propagates the current state of the given rows through one move.
-    pub(crate) fn carry_all<'k>(
+    pub(crate) fn propagate_rows<'k>(
         &mut self,
-        course: Course<'a>,
+        directed: DirectedMove<'a>,
         keys: impl IntoIterator<Item = &'k Bytes>,
     ) -> Result<(), Misuse> {
         let own = std::mem::take(&mut self.effects.bytes);
-        let carried = keys.into_iter().try_for_each(|key| self.carry_row(course, key));
+        let carried = keys.into_iter().try_for_each(|key| self.propagate_row(directed, key));
         let carried = carried.and_then(|()| {
             while let Some((number, key)) = self.indexing.as_mut().and_then(|indexing| indexing.again.pop()) {
-                self.carry_row(course.with(number), &key)?;
+                self.propagate_row(directed.with(number), &key)?;
             }
             self.index_writes(false)
         });
@@ -132,63 +132,63 @@ impl<'a> CommandContext<'a> {
         carried
     }
 
-    fn carry_row(&mut self, course: Course<'a>, key: &[u8]) -> Result<(), Misuse> {
+    fn propagate_row(&mut self, directed: DirectedMove<'a>, key: &[u8]) -> Result<(), Misuse> {
         let carried = match self.effects.bytes > limits::EFFECTS_BYTES_MAX {
-            true => Err(course.said(key, "too much was written at once: write the row again, by itself")),
-            false => self.try_carry(course, key),
+            true => Err(directed.failed_with(key, "too much was written at once: write the row again, by itself")),
+            false => self.try_propagate(directed, key),
         };
         match carried {
-            Err(misuse) if course.back => Err(misuse),
+            Err(misuse) if directed.back => Err(misuse),
             Err(Misuse::Stop(stop)) => Err(Misuse::Stop(stop)),
             Err(Misuse::Failed(failure)) => {
-                self.leave_out(course, key)?;
-                self.note_moved(course, key, Some(&failure))
+                self.leave_out(directed, key)?;
+                self.note_moved(directed, key, Some(&failure))
             }
-            Ok(()) => self.note_moved(course, key, None),
+            Ok(()) => self.note_moved(directed, key, None),
         }
     }
 
-    fn try_carry(&mut self, course: Course<'a>, key: &[u8]) -> Result<(), Misuse> {
-        let document = self.document_at(course, !course.back, self.tables.version, key)?;
-        if !course.one().is_linked {
-            return self.put_moved(course, (key, document), key);
+    fn try_propagate(&mut self, directed: DirectedMove<'a>, key: &[u8]) -> Result<(), Misuse> {
+        let document = self.document_at(directed, !directed.back, self.tables.version, key)?;
+        if !directed.stored_move().is_linked {
+            return self.put_moved(directed, (key, document), key);
         }
         let place = match &document {
-            Some(document) => self.place(course, key, document)?,
+            Some(document) => self.target_key(directed, key, document)?,
             None => None,
         };
-        let before = self.partner(course, key)?;
+        let before = self.linked_key(directed, key)?;
         if before != place {
             if let Some(before) = before {
-                self.vacate(course, key, &before)?;
+                self.vacate(directed, key, &before)?;
             }
             if let Some(place) = &place {
-                if let Some((_, rival)) = self.rival(course, place)? {
-                    let news = self.news_of(course);
+                if let Some((_, rival)) = self.conflicting_row(directed, place)? {
+                    let news = self.news_of(directed);
                     news.duplicates += 1;
-                    news.tell(Unfit {
+                    news.add_sample(RowViolation {
                         key: Bytes::copy_from_slice(key),
-                        like: Some(rival),
+                        duplicate_of: Some(rival),
                         why: String::new(),
                     });
                 }
-                self.link(course, (key, place), true);
+                self.link(directed, (key, place), true);
             }
         }
         match place {
-            Some(place) => self.put_moved(course, (key, document), &place),
+            Some(place) => self.put_moved(directed, (key, document), &place),
             None => Ok(()),
         }
     }
 
     /// Removes a row from its target key `place`.
-    fn vacate(&mut self, course: Course<'a>, key: &[u8], place: &[u8]) -> Result<(), Misuse> {
-        self.link(course, (key, place), false);
-        let Some(rival) = self.rival(course, place)? else {
-            return self.put_moved(course, (key, None), place);
+    fn vacate(&mut self, directed: DirectedMove<'a>, key: &[u8], place: &[u8]) -> Result<(), Misuse> {
+        self.link(directed, (key, place), false);
+        let Some(rival) = self.conflicting_row(directed, place)? else {
+            return self.put_moved(directed, (key, None), place);
         };
         // The conflicting row now has one competitor fewer for the key, so it is propagated again.
-        let news = self.news_of(course);
+        let news = self.news_of(directed);
         news.duplicates -= 1;
         news.forget(key);
         self.indexing.get_or_insert_default().again.push(rival);
@@ -197,11 +197,11 @@ impl<'a> CommandContext<'a> {
 
     /// Removes the earlier result of a row that can no longer be moved. Otherwise, the stale result would appear to be
     /// current.
-    fn leave_out(&mut self, course: Course<'a>, key: &[u8]) -> Result<(), Misuse> {
-        let left = match course.one().is_linked {
-            false => self.put_moved(course, (key, None), key),
-            true => match self.partner(course, key)? {
-                Some(place) => self.vacate(course, key, &place),
+    fn leave_out(&mut self, directed: DirectedMove<'a>, key: &[u8]) -> Result<(), Misuse> {
+        let left = match directed.stored_move().is_linked {
+            false => self.put_moved(directed, (key, None), key),
+            true => match self.linked_key(directed, key)? {
+                Some(place) => self.vacate(directed, key, &place),
                 None => Ok(()),
             },
         };
@@ -214,66 +214,68 @@ impl<'a> CommandContext<'a> {
     /// Writes a row's result to the target key `place`. `document` is `None` if the source row was deleted.
     fn put_moved(
         &mut self,
-        course: Course<'a>,
+        directed: DirectedMove<'a>,
         (key, document): (&[u8], Option<Bytes>),
         place: &[u8],
     ) -> Result<(), Misuse> {
         if place.is_empty() || place.len() > limits::KEY_BYTES_MAX {
             let (bytes, most) = (place.len(), limits::KEY_BYTES_MAX);
-            return Err(course.said(
+            return Err(directed.failed_with(
                 key,
                 format!("its key there would have {bytes} bytes: 1 to {most} are allowed"),
             ));
         }
-        self.note_part(course, (key, place), document.is_some())?;
-        let (_, target) = course.sides();
+        self.note_part(directed, (key, place), document.is_some())?;
+        let (_, target) = directed.sides();
         // The reader is the version that owns the target table.
         let reader = self
             .tables
             .before
-            .filter(|_| course.back)
+            .filter(|_| directed.back)
             .unwrap_or(self.tables.version);
-        let lies = self.document_at(course, course.back, reader, place)?;
-        let sources = course.moving.moves.iter().map(|one| one.sides(course.back).1.id);
+        let existing = self.document_at(directed, directed.back, reader, place)?;
+        let sources = directed.moving.moves.iter().map(|one| one.sides(directed.back).1.id);
         let is_alone = sources.filter(|id| *id == target.id).count() == 1;
-        let document = match &course.direction().document {
+        let document = match &directed.direction().document {
             None => document,
             // No other move contributes to the target row.
             Some(_) if document.is_none() && is_alone => None,
-            Some(program) => self.make(course, program, (key, document.as_deref()), lies.as_deref())?,
+            Some(program) => {
+                self.target_document(directed, program, (key, document.as_deref()), existing.as_deref())?
+            }
         };
-        if document == lies {
-            return self.carry_expiry(course.one(), course.back, (key, place));
+        if document == existing {
+            return self.copy_expiry(directed.stored_move(), directed.back, (key, place));
         }
         if let Some(document) = document
             .as_ref()
             .filter(|document| document.len() > limits::DOCUMENT_BYTES_MAX)
         {
             let bytes = document.len() as u64;
-            return Err(course.failed(key, NoDocument::TooLarge { bytes }));
+            return Err(directed.failed(key, TransformFailure::TooLarge { bytes }));
         }
         self.effects.bytes += place.len() + document.as_ref().map_or(0, Bytes::len);
         let document = match document {
-            Some(document) if course.back => Some(self.in_later_shape(course, place, document, false)?),
+            Some(document) if directed.back => Some(self.in_later_shape(directed, place, document, false)?),
             document => document,
         };
         let shape = target.shape;
         let row = document.map(|document| Row { shape, document });
         self.effects.writes.insert(target.id, place, row);
         self.note_indexed(target.id, place);
-        self.carry_expiry(course.one(), course.back, (key, place))
+        self.copy_expiry(directed.stored_move(), directed.back, (key, place))
     }
 
     /// Reads a row on one side of a move, in that side's shape. A row on the old side is then converted to the new
     /// version's shape.
     fn document_at(
         &mut self,
-        course: Course<'a>,
+        directed: DirectedMove<'a>,
         is_before: bool,
         reader: &'a ApplicationVersion,
         key: &[u8],
     ) -> Result<Option<Bytes>, Misuse> {
-        let (before, after) = course.one().sides(false);
+        let (before, after) = directed.stored_move().sides(false);
         let side = if is_before { before } else { after };
         let Some(row) = self.row(side.id, key)? else {
             return Ok(None);
@@ -283,14 +285,20 @@ impl<'a> CommandContext<'a> {
             false => self.convert(reader, side.name, key, &row.document, (row.shape, side.shape))?,
         };
         match is_before {
-            true => self.in_later_shape(course, key, document, true).map(Some),
+            true => self.in_later_shape(directed, key, document, true).map(Some),
             false => Ok(Some(document)),
         }
     }
 
     /// Converts a document of the old side to the new version's shape if `up` is set, and back otherwise.
-    fn in_later_shape(&mut self, course: Course<'a>, key: &[u8], document: Bytes, up: bool) -> Result<Bytes, Misuse> {
-        let one = course.one();
+    fn in_later_shape(
+        &mut self,
+        directed: DirectedMove<'a>,
+        key: &[u8],
+        document: Bytes,
+        up: bool,
+    ) -> Result<Bytes, Misuse> {
+        let one = directed.stored_move();
         if !one.is_converted {
             return Ok(document);
         }
@@ -299,52 +307,57 @@ impl<'a> CommandContext<'a> {
         } else {
             (one.to_shape, one.from_shape)
         };
-        let version = self.tables.other(course.moving.to);
+        let version = self.tables.other_version(directed.moving.to);
         self.convert_by(version, &one.spec.to, key, &document, shapes)
     }
 
     /// Returns a row's key in the target table, or `None` if the key program filters the row out.
-    fn place(&mut self, course: Course<'a>, key: &[u8], document: &Bytes) -> Result<Option<Bytes>, Misuse> {
-        let Some(program) = &course.direction().key else {
+    fn target_key(
+        &mut self,
+        directed: DirectedMove<'a>,
+        key: &[u8],
+        document: &Bytes,
+    ) -> Result<Option<Bytes>, Misuse> {
+        let Some(program) = &directed.direction().key else {
             return Ok(Some(Bytes::copy_from_slice(key)));
         };
-        let question = question(key, Some(document), None);
-        let Some(said) = self.ask_program(course, key, program, question)? else {
+        let input = program_input(key, Some(document), None);
+        let Some(said) = self.run_program(directed, key, program, input)? else {
             return Ok(None);
         };
         match json::text(said.trim_ascii()) {
             Some(place) => Ok(Some(Bytes::from(place.into_owned()))),
             None => {
                 let said = String::from_utf8_lossy(&said);
-                Err(course.said(key, format!("its key there is to be a text or null, and is {said}")))
+                Err(directed.failed_with(key, format!("its key there is to be a text or null, and is {said}")))
             }
         }
     }
 
     /// Computes the target document from the source document and the existing target document `existing`. Returns
     /// `None` if the target row should not exist.
-    fn make(
+    fn target_document(
         &mut self,
-        course: Course<'a>,
+        directed: DirectedMove<'a>,
         program: &MoveProgram,
         (key, document): (&[u8], Option<&[u8]>),
-        lies: Option<&[u8]>,
+        existing: Option<&[u8]>,
     ) -> Result<Option<Bytes>, Misuse> {
         let (base, fields, from) = match program {
-            MoveProgram::Pick { fields } => (lies, fields, document),
-            MoveProgram::Keep { fields } => (document, fields, lies),
+            MoveProgram::Pick { fields } => (existing, fields, document),
+            MoveProgram::Keep { fields } => (document, fields, existing),
             MoveProgram::Jq { .. } | MoveProgram::Query { .. } => {
-                return self.ask_program(course, key, program, question(key, document, Some(lies)));
+                return self.run_program(directed, key, program, program_input(key, document, Some(existing)));
             }
         };
         let is_part = matches!(program, MoveProgram::Pick { .. });
-        let said = |why: NoObject| course.said(key, why.to_string());
-        let way = (course.number, course.back);
-        if let Some(field) = course.moving.left_behind(way, document).map_err(said)? {
+        let said = |why: NotAnObject| directed.failed_with(key, why.to_string());
+        let way = (directed.number, directed.back);
+        if let Some(field) = directed.moving.dropped_field(way, document).map_err(said)? {
             let why = format!(
                 "no move takes along its field {field}: name it under `fields`, or make the document by a program"
             );
-            return Err(course.said(key, why));
+            return Err(directed.failed_with(key, why));
         }
         let made = with_fields_of(base, from, fields, is_part).map_err(said)?;
         let is_nothing = made == b"{}" && (base.is_none() || is_part);
@@ -352,31 +365,31 @@ impl<'a> CommandContext<'a> {
     }
 
     /// Runs a move's program. Returns its output, or `None` if the output is null.
-    fn ask_program(
+    fn run_program(
         &mut self,
-        course: Course<'a>,
+        directed: DirectedMove<'a>,
         key: &[u8],
         program: &MoveProgram,
-        question: Option<Vec<u8>>,
+        input: Option<Vec<u8>>,
     ) -> Result<Option<Bytes>, Misuse> {
-        let question =
-            question.ok_or_else(|| course.said(key, "it is no JSON, or its key no text: no program can read it"))?;
-        let (tables, to) = (self.tables, course.moving.to);
+        let input = input
+            .ok_or_else(|| directed.failed_with(key, "it is no JSON, or its key no text: no program can read it"))?;
+        let (tables, to) = (self.tables, directed.moving.to);
         let ran = match program {
             MoveProgram::Query { name } => tables
-                .other(to)
-                .map(|version| ask(version, self.converter, name, &question)),
+                .other_version(to)
+                .map(|version| run_query(version, self.converter, name, &input)),
             MoveProgram::Jq { text } => {
                 let contract = tables.contract_of(to);
                 let transform = contract.and_then(|contract| tables.catalog.transform_of(contract));
-                transform.map(|transform| crate::transform(transform, self.converter, text, &question))
+                transform.map(|transform| crate::transform(transform, self.converter, text, &input))
             }
             // These programs produce documents, not keys.
             MoveProgram::Pick { .. } | MoveProgram::Keep { .. } => None,
         };
         let nobody = || {
             let application = TRANSFORM.to_owned();
-            Err(Miscast::Failed(NoDocument::NoTransform { application }))
+            Err(TransformError::Failed(TransformFailure::NoTransform { application }))
         };
         match ran.unwrap_or_else(nobody) {
             Ok(document) if document.trim_ascii() == b"null" => Ok(None),
@@ -385,57 +398,57 @@ impl<'a> CommandContext<'a> {
                     .iter()
                     .all(|name| json::member(&document, name).is_some()) =>
             {
-                Err(course.said(
+                Err(directed.failed_with(
                     key,
                     "the program gives back all that went in: the row is `.document` of that",
                 ))
             }
             Ok(document) => Ok(Some(document)),
-            Err(Miscast::Stop(stop)) => Err(Misuse::Stop(stop)),
-            Err(Miscast::Failed(why)) => Err(course.failed(key, why)),
+            Err(TransformError::Stop(stop)) => Err(Misuse::Stop(stop)),
+            Err(TransformError::Failed(why)) => Err(directed.failed(key, why)),
         }
     }
 
     /// Returns the key to which this move has linked a row on the other side.
-    fn partner(&self, course: Course<'_>, key: &[u8]) -> Result<Option<Bytes>, Misuse> {
-        let mut pairs = self.pairs(course, key, course.back)?.into_iter();
-        let ours = pairs.find(|pair| pair.number == course.number);
-        Ok(ours.map(|pair| if course.back { pair.old } else { pair.new }))
+    fn linked_key(&self, directed: DirectedMove<'_>, key: &[u8]) -> Result<Option<Bytes>, Misuse> {
+        let mut pairs = self.pairs(directed, key, directed.back)?.into_iter();
+        let ours = pairs.find(|pair| pair.number == directed.number);
+        Ok(ours.map(|pair| if directed.back { pair.old } else { pair.new }))
     }
 
     /// Returns a source row that already occupies the target key `place` and conflicts with this move, together with
     /// its move's number.
-    fn rival(&self, course: Course<'_>, place: &[u8]) -> Result<Option<(usize, Bytes)>, Misuse> {
-        let mut pairs = self.pairs(course, place, !course.back)?.into_iter();
-        let rival = pairs.find(|pair| course.moving.clash(pair.number, course.number));
-        Ok(rival.map(|pair| (pair.number, if course.back { pair.new } else { pair.old })))
+    fn conflicting_row(&self, directed: DirectedMove<'_>, place: &[u8]) -> Result<Option<(usize, Bytes)>, Misuse> {
+        let mut pairs = self.pairs(directed, place, !directed.back)?.into_iter();
+        let rival = pairs.find(|pair| directed.moving.clash(pair.number, directed.number));
+        Ok(rival.map(|pair| (pair.number, if directed.back { pair.new } else { pair.old })))
     }
 
     /// Returns the links of a row on the new side if `is_new` is set, and on the old side otherwise.
-    fn pairs(&self, course: Course<'_>, key: &[u8], is_new: bool) -> Result<Vec<Pair>, Misuse> {
-        let to = course.one().to;
+    fn pairs(&self, directed: DirectedMove<'_>, key: &[u8], is_new: bool) -> Result<Vec<Pair>, Misuse> {
+        let to = directed.stored_move().to;
         let range = match is_new {
             true => links::of_new_row(to, key),
-            false => links::of_old_row(course.number, key),
+            false => links::of_old_row(directed.number, key),
         };
-        let (found, _) = self.merged(course.moving.links, &range.start, Some(&range.end), PAIRS_MAX, false)?;
+        let (found, _) = self.merged(directed.moving.links, &range.start, Some(&range.end), PAIRS_MAX, false)?;
         let pair = |place: &Bytes| match is_new {
             true => Pair::by_new(to, key, place),
-            false => Pair::by_old(course.number, key, place),
+            false => Pair::by_old(directed.number, key, place),
         };
         Ok(found.keys().map(pair).collect())
     }
 
     /// Adds or removes the link between a row and its key on the other side.
-    fn link(&mut self, course: Course<'_>, (key, place): (&[u8], &[u8]), is_there: bool) {
-        let (old, new) = if course.back { (place, key) } else { (key, place) };
+    fn link(&mut self, directed: DirectedMove<'_>, (key, place): (&[u8], &[u8]), is_there: bool) {
+        let (old, new) = if directed.back { (place, key) } else { (key, place) };
         let pair = Pair {
-            number: course.number,
+            number: directed.number,
             old: Bytes::copy_from_slice(old),
             new: Bytes::copy_from_slice(new),
         };
-        for place in pair.places(course.one().to) {
-            self.note_link(course.moving.links, &place, is_there);
+        for place in pair.keys(directed.stored_move().to) {
+            self.note_link(directed.moving.links, &place, is_there);
         }
     }
 
@@ -449,46 +462,46 @@ impl<'a> CommandContext<'a> {
     }
 
     /// Records whether a row was moved. `why` is the failure, if any.
-    fn note_moved(&mut self, course: Course<'a>, key: &[u8], why: Option<&Failure>) -> Result<(), Misuse> {
+    fn note_moved(&mut self, directed: DirectedMove<'a>, key: &[u8], why: Option<&Failure>) -> Result<(), Misuse> {
         let news = self.indexing.iter().flat_map(|indexing| &indexing.moves);
-        let is_clean = course.one().failed == 0 && news.into_iter().all(|(_, news)| news.failed == 0);
-        if why.is_none() && (course.back || is_clean) {
+        let is_clean = directed.stored_move().failed == 0 && news.into_iter().all(|(_, news)| news.failed == 0);
+        if why.is_none() && (directed.back || is_clean) {
             return Ok(());
         }
-        let place = links::failed(course.number, key);
-        let had_failed = self.row(course.moving.links, &place)?.is_some();
+        let place = links::failed(directed.number, key);
+        let had_failed = self.row(directed.moving.links, &place)?.is_some();
         if why.is_none() && !had_failed {
             return Ok(());
         }
         let indexing = self.indexing.get_or_insert_default();
-        let news = indexing.moves.entry(course.number).or_default();
+        let news = indexing.moves.entry(directed.number).or_default();
         news.failed += i64::from(why.is_some()) - i64::from(had_failed);
         if had_failed {
             news.forget(key);
         }
         if let Some(failure) = why {
             let why = match failure {
-                Failure::Known(cause) => match &**cause {
+                Failure::Structured(cause) => match &**cause {
                     Cause::Unmoved { row } => row.why.to_string(),
                     other => other.to_string(),
                 },
-                Failure::Told { text, .. } => text.clone(),
+                Failure::Message { text, .. } => text.clone(),
             };
-            news.tell(Unfit {
+            news.add_sample(RowViolation {
                 key: Bytes::copy_from_slice(key),
-                like: None,
+                duplicate_of: None,
                 why: Unconverted::new(Bytes::new(), why).why,
             });
         }
-        self.note_link(course.moving.links, &place, why.is_some());
+        self.note_link(directed.moving.links, &place, why.is_some());
         Ok(())
     }
 
     /// Returns the counters for key conflicts. Conflicts are attributed to the first move that has the same target.
-    fn news_of(&mut self, course: Course<'_>) -> &mut News {
-        let first = (0..course.number).find(|first| course.moving.clash(*first, course.number));
+    fn news_of(&mut self, directed: DirectedMove<'_>) -> &mut ViolationDelta {
+        let first = (0..directed.number).find(|first| directed.moving.clash(*first, directed.number));
         let indexing = self.indexing.get_or_insert_default();
-        indexing.moves.entry(first.unwrap_or(course.number)).or_default()
+        indexing.moves.entry(first.unwrap_or(directed.number)).or_default()
     }
 }
 
@@ -497,31 +510,31 @@ const PAIRS_MAX: usize = limits::MOVES_MAX + 1;
 
 /// Builds a program's JSON input. `target` is omitted for key programs. Returns `None` if the key is not UTF-8 or a
 /// document is not JSON.
-pub(super) fn question(key: &[u8], document: Option<&[u8]>, target: Option<Option<&[u8]>>) -> Option<Vec<u8>> {
-    let mut question = format!("{{\"key\":{}", quoted(std::str::from_utf8(key).ok()?)).into_bytes();
+pub(super) fn program_input(key: &[u8], document: Option<&[u8]>, target: Option<Option<&[u8]>>) -> Option<Vec<u8>> {
+    let mut input = format!("{{\"key\":{}", quoted(std::str::from_utf8(key).ok()?)).into_bytes();
     for (name, value) in [("document", Some(document)), ("target", target)] {
         let Some(value) = value else {
             continue;
         };
         let value = value.unwrap_or(b"null");
-        if !json::is_one(value) {
+        if !json::is_single_value(value) {
             return None;
         }
-        question.extend_from_slice(format!(",\"{name}\":").as_bytes());
-        question.extend_from_slice(value);
+        input.extend_from_slice(format!(",\"{name}\":").as_bytes());
+        input.extend_from_slice(value);
     }
-    question.push(b'}');
-    Some(question)
+    input.push(b'}');
+    Some(input)
 }
 
 /// Runs a version's query to produce a document, as [`crate::transform`] does for a jq program.
-fn ask(
+fn run_query(
     version: &ApplicationVersion,
     applications: &mut dyn Applications,
     query: &str,
-    question: &[u8],
-) -> Result<Bytes, Miscast> {
-    let payload = question;
+    input: &[u8],
+) -> Result<Bytes, TransformError> {
+    let payload = input;
     match applications.call(
         &version.manifest,
         &version.code,
@@ -529,9 +542,11 @@ fn ask(
         &mut NoContext,
     ) {
         Ok(CallOutcome::Done(document)) => Ok(document),
-        Ok(CallOutcome::Refused(why)) => Err(Miscast::said(String::from_utf8_lossy(&why))),
-        Ok(CallOutcome::Trapped(Trap::Stop(stop) | Trap::Misuse(Misuse::Stop(stop)))) => Err(Miscast::Stop(stop)),
-        Ok(CallOutcome::Trapped(trap)) => Err(Miscast::Failed(trap.into())),
-        Err(error) => Err(Miscast::Stop(error.into())),
+        Ok(CallOutcome::Refused(why)) => Err(TransformError::message(String::from_utf8_lossy(&why))),
+        Ok(CallOutcome::Trapped(Trap::Stop(stop) | Trap::Misuse(Misuse::Stop(stop)))) => {
+            Err(TransformError::Stop(stop))
+        }
+        Ok(CallOutcome::Trapped(trap)) => Err(TransformError::Failed(trap.into())),
+        Err(error) => Err(TransformError::Stop(error.into())),
     }
 }

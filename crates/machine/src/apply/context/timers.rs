@@ -4,13 +4,13 @@ use bytes::Bytes;
 
 use super::CommandContext;
 use crate::failure::Oversize;
-use crate::indexes::all_behind;
+use crate::indexes::prefix_range;
 use crate::timers::{TIMER_TABLE, TIMERS, Timer, due_key, failure_key, key_of, parts, row_of, with_version};
 use crate::{Cause, Feature, Misuse, Pair, Row, Shape, TimeMs, limits};
 
 impl CommandContext<'_> {
     /// Returns whether `table` is the virtual timer table.
-    pub(super) fn names_timers(&self, table: &str) -> bool {
+    pub(super) fn is_timer_table(&self, table: &str) -> bool {
         table == TIMERS && self.tables.catalog.has(Feature::Timers)
     }
 
@@ -46,7 +46,7 @@ impl CommandContext<'_> {
                 return Err(Misuse::Failed(Oversize::Document { bytes }.failure()));
             }
             Some(document) => {
-                let timer = Timer::read(document).ok_or(Misuse::Failed(Cause::UnreadTimer.into()))?;
+                let timer = Timer::read(document).ok_or(Misuse::Failed(Cause::InvalidTimer.into()))?;
                 Some((timer.at, document))
             }
             None => None,
@@ -102,7 +102,7 @@ impl CommandContext<'_> {
         limit: usize,
         reverse: bool,
     ) -> Result<(Vec<Pair>, bool), Misuse> {
-        let all = all_behind(key_of(self.application(), b""));
+        let all = prefix_range(key_of(self.application(), b""));
         let start = [&all.start, start].concat();
         let end = end.map_or(all.end, |end| [&all.start, end].concat());
         let prefix = all.start.len();

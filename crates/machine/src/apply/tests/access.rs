@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use super::*;
 
-fn by(caller: Option<Caller>) -> Asker {
+fn by(caller: Option<Caller>) -> Requester {
     let from = "192.0.2.1:5".to_owned();
-    Asker { caller, from }
+    Requester { caller, from }
 }
 
 fn owner() -> Option<Caller> {
@@ -27,7 +27,7 @@ fn give(to: &str, role: &str) -> ChangeAccess {
 
 impl Run {
     fn asks(&mut self, caller: Option<Caller>, body: Body) -> &'static str {
-        match self.control(body.asked_by(by(caller))) {
+        match self.control(body.requested_by(by(caller))) {
             Decision::Refused { code, .. } => code,
             _ => "done",
         }
@@ -48,7 +48,7 @@ impl Run {
         run
     }
 
-    fn sends(&mut self, caller: Option<Caller>, claim: Option<Claim>) -> String {
+    fn sends(&mut self, caller: Option<Caller>, claim: Option<IdempotencyKey>) -> String {
         self.submits(Request {
             caller: caller.map(Arc::new),
             claim,
@@ -173,12 +173,12 @@ fn apply_enforces_collection_grants_from_level_3() {
 #[test]
 fn session_belongs_to_its_opener() {
     let mut run = Run::closed();
-    let opened = run.control(Body::OpenSession.asked_by(by(named("bob"))));
+    let opened = run.control(Body::OpenSession.requested_by(by(named("bob"))));
     let Decision::SessionOpened { session, .. } = opened else {
         panic!("{opened:?}");
     };
     let claim = |sequence| {
-        Some(Claim {
+        Some(IdempotencyKey {
             session,
             sequence: Sequence(sequence),
             settled: Sequence(0),
@@ -301,11 +301,11 @@ fn cluster_copy_drops_tokens_by_default() {
             document: run.machine.catalog().to_bytes().into(),
         };
         let (table, key) = (crate::machine::SYSTEM_TABLE, crate::machine::CATALOG_KEY);
-        let (row, _) = crate::refound(table, key, row, (ClusterId(5), keeps), &founder).unwrap();
+        let (row, _) = crate::restore_row(table, key, row, (ClusterId(5), keeps), &founder).unwrap();
         let access = Catalog::from_bytes(&row.document).unwrap().cluster.access;
-        let administer = Wish::to(Right::Administer);
+        let administer = Action::to(Right::Administer);
         assert_eq!(access.tokens.len(), tokens);
-        assert_eq!(access.judge(owner().as_ref(), &administer).is_yes(), owner_may);
+        assert_eq!(access.evaluate(owner().as_ref(), &administer).is_allowed(), owner_may);
         assert!(access.required);
     }
 }

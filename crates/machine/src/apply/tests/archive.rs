@@ -154,7 +154,7 @@ fn newest_version_with_a_downcast_stays() {
     }
     upgrade_through(&mut run, 4..=NEWEST);
     assert_eq!(in_catalog(&run)[..2], [3, NEWEST + 1 - RECENT_VERSIONS_KEPT as u32]);
-    assert!(run.machine.catalog().way_down("notes.log", 2, 1).is_some());
+    assert!(run.machine.catalog().downcast_chain("notes.log", 2, 1).is_some());
 }
 
 #[test]

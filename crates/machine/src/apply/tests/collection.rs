@@ -6,7 +6,7 @@ use super::*;
 
 impl Run {
     fn kept(&self) -> Vec<u32> {
-        let kept = self.machine.catalog().kept("notes");
+        let kept = self.machine.catalog().retained_versions("notes");
         kept.map(|version| version.manifest.version.0).collect()
     }
 
@@ -17,7 +17,7 @@ impl Run {
 
     /// Retires every eligible version, as the leader does in the background.
     fn let_go(&mut self) {
-        while let Some(asked) = self.machine.catalog().to_let_go() {
+        while let Some(asked) = self.machine.catalog().next_to_retire() {
             let version = asked.version;
             let decision = self.control(Body::LetGo(asked));
             assert!(matches!(decision, Decision::Done { .. }), "{decision:?}");
@@ -91,7 +91,7 @@ fn version_is_retired_after_finalize() {
     run.step(third, Step::Abort);
     assert_eq!(run.needed(), [2]);
     let catalog = run.machine.catalog();
-    assert!(catalog.is_let_go("notes", Version(1)));
+    assert!(catalog.is_retired("notes", Version(1)));
     assert_eq!(Catalog::from_bytes(&catalog.to_bytes()).as_ref(), Ok(&**catalog));
 }
 
@@ -102,7 +102,7 @@ fn callable_version_is_not_retired() {
     run.step(first, Step::Finalize);
     run.switched(2, 2, &[1]);
     let mut asked = |application: &str, version: u32| {
-        let asked = LetGo {
+        let asked = RetireVersion {
             application: application.to_owned(),
             version: Version(version),
         };
@@ -118,7 +118,7 @@ fn callable_version_is_not_retired() {
 }
 
 /// Returns a cluster in which version 2 wrote `rows` and was then reverted.
-fn taken_back(rows: &[&str]) -> Run {
+fn reverted(rows: &[&str]) -> Run {
     let mut run = Run::new();
     run.switched(1, 1, &[]);
     run.outcome("put", "a 1");
@@ -135,14 +135,14 @@ fn taken_back(rows: &[&str]) -> Run {
 
 #[test]
 fn reverted_version_is_retained_for_its_rows() {
-    let mut run = taken_back(&["b 2"]);
+    let mut run = reverted(&["b 2"]);
     run.convert_all();
     run.let_go();
     assert_eq!(run.kept(), [1]);
     assert_eq!(run.outcome("put", "b 4"), "applied 2");
 
     // A row that cannot be converted back retains its shape, so the version that reads it is still needed.
-    let mut run = taken_back(&["b 2"]);
+    let mut run = reverted(&["b 2"]);
     let id = run.machine.catalog().applications["notes"].tables["notes"];
     let unfit = Row {
         shape: Shape(2),
@@ -156,13 +156,13 @@ fn reverted_version_is_retained_for_its_rows() {
 
 #[test]
 fn later_versions_never_call_retired_code() {
-    let mut run = taken_back(&["b 2"]);
+    let mut run = reverted(&["b 2"]);
     run.convert_all();
     run.let_go();
     // The fixed version has the same shape as the reverted one.
-    let mended = run.switched(5, 2, &[1]);
+    let fixed = run.switched(5, 2, &[1]);
     assert_eq!(run.outcome("put", "b 5"), "applied 2/2");
-    run.step(mended, Step::Revert);
+    run.step(fixed, Step::Revert);
     run.let_go();
     assert_eq!(run.kept(), [1, 5]);
     assert_eq!(run.outcome("put", "b 6"), "applied 5");
@@ -205,7 +205,7 @@ fn removing_application_retires_its_versions() {
         application: "notes".into(),
     };
     run.control(Body::PurgeApplication(purge));
-    assert!(run.machine.catalog().let_go.is_empty());
+    assert!(run.machine.catalog().retired.is_empty());
 }
 
 /// An operation in a random sequence. Any order is valid, because a rejected operation has no effect.
@@ -286,7 +286,7 @@ proptest! {
         }
         // All existing rows must still be readable.
         run.let_go();
-        if run.machine.catalog().in_force("notes").is_some() {
+        if run.machine.catalog().active_version("notes").is_some() {
             for key in 0..7 {
                 let told = run.outcome("put", &format!("k{key} last"));
                 prop_assert!(told.starts_with("applied"), "{}", told);

@@ -164,7 +164,7 @@ fn failed_upcast_counts_as_trap() {
     };
     run.contracted(safeguards, vec![upcast(1, 3, "fail")]);
     assert_eq!(run.outcome("put", "a two"), "applied one");
-    assert_eq!(run.machine.catalog().applications["notes"].in_force, Some(Version(1)));
+    assert_eq!(run.machine.catalog().applications["notes"].active, Some(Version(1)));
 }
 
 #[test]

@@ -70,7 +70,7 @@ fn conversion_runs_in_batches_skipping_current_rows() {
     assert_eq!(run.conversion().done, None);
     assert!(run.batch(2).is_some());
     let Conversion {
-        looked,
+        examined: looked,
         converted,
         failed,
         done,
@@ -113,14 +113,14 @@ fn batch_is_limited_in_rows_and_bytes() {
     let mut run = Run::finalized(0);
     run.put_rows(crate::limits::CONVERT_ROWS_MAX + 1, b"x");
     run.batch(u64::MAX);
-    assert_eq!(run.conversion().looked, crate::limits::CONVERT_ROWS_MAX as u64);
+    assert_eq!(run.conversion().examined, crate::limits::CONVERT_ROWS_MAX as u64);
     run.batch(u64::MAX);
     assert_eq!(run.conversion().done, Some(run.machine.time()));
 
     let mut run = Run::finalized(0);
     run.put_rows(9, &vec![b'x'; crate::limits::CONVERT_BYTES_MAX / 4]);
     run.batch(u64::MAX);
-    assert_eq!(run.conversion().looked, 4);
+    assert_eq!(run.conversion().examined, 4);
 }
 
 #[test]
@@ -151,7 +151,7 @@ fn conversion_pauses_throttles_and_restarts_after_revert() {
     let mut run = Run::finalized(4);
     let steer = |run: &mut Run, paused, rate| {
         let application = "notes".into();
-        match run.control(Body::SteerConversion(SteerConversion {
+        match run.control(Body::SteerConversion(ControlConversion {
             application,
             paused,
             rate,
@@ -175,7 +175,7 @@ fn conversion_pauses_throttles_and_restarts_after_revert() {
     assert_eq!(run.shapes(), [1, 2, 1, 1]);
     assert_eq!(run.batch(1), None);
     assert_eq!(run.step(change, Step::Revert), "done");
-    assert_eq!((run.conversion().looked, run.conversion().rate), (0, 7));
+    assert_eq!((run.conversion().examined, run.conversion().rate), (0, 7));
     while run.batch(3).is_some() {}
     assert_eq!(run.shapes(), [2, 2, 2, 2]);
     assert_eq!(run.stored("k0"), "2/behind in shape 2");
@@ -229,7 +229,7 @@ fn batch_limit_counts_converted_size() {
     };
     run.machine.apply(index, &bytes, &mut world).unwrap();
     assert_eq!(
-        (run.conversion().looked, run.conversion().done, run.shapes()),
+        (run.conversion().examined, run.conversion().done, run.shapes()),
         (2, None, vec![2, 2, 1])
     );
 }

@@ -94,8 +94,8 @@ fn events_carry_emitter_version_and_downcast() {
     let catalog = run.machine.catalog().clone();
     assert_eq!(catalog.event_version(STREAM), 1);
     let down = |from, to| {
-        let way = catalog.way_down(STREAM, from, to)?;
-        way.bring(b"two", &mut Notes::default()).ok()
+        let way = catalog.downcast_chain(STREAM, from, to)?;
+        way.convert(b"two", &mut Notes::default()).ok()
     };
     assert_eq!(down(3, 1).as_deref(), Some(&b"two!?"[..]));
     assert_eq!(down(3, 2).as_deref(), Some(&b"two!"[..]));

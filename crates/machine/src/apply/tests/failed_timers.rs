@@ -237,7 +237,7 @@ fn automatic_revert_retries_failed_timers() {
         assert!(!run.timer_is_due());
         run.time += wait_ms;
         run.outcome("put", payload);
-        assert_eq!(run.machine.catalog().applications["notes"].in_force, Some(Version(1)));
+        assert_eq!(run.machine.catalog().applications["notes"].active, Some(Version(1)));
         assert!(run.timer_is_due(), "{payload}");
     }
 }

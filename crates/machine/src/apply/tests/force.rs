@@ -79,7 +79,7 @@ fn requests_are_readable_without_applying() {
     };
     let bytes = |body| Entry { time: TimeMs(1), body }.to_bytes();
     let requests = bytes(Body::Requests(vec![request.clone(), request.clone()]));
-    assert!(RequestView::is_of(&requests));
+    assert!(RequestView::is_request_entry(&requests));
     let seen = RequestView::all(&requests).unwrap().unwrap();
     assert_eq!(
         seen.iter().map(RequestView::to_request).collect::<Vec<_>>(),
@@ -87,6 +87,6 @@ fn requests_are_readable_without_applying() {
     );
     assert!(RequestView::all(&requests[..requests.len() - 1]).is_err());
     let tick = bytes(Body::Tick);
-    assert!(!RequestView::is_of(&tick) && RequestView::all(&tick).unwrap().is_none());
-    assert!(!RequestView::is_of(&[]));
+    assert!(!RequestView::is_request_entry(&tick) && RequestView::all(&tick).unwrap().is_none());
+    assert!(!RequestView::is_request_entry(&[]));
 }

@@ -49,7 +49,7 @@ impl Run {
         let mut run = self.fork();
         let row = run.rows.get(SYSTEM_TABLE, CATALOG_KEY).unwrap().unwrap();
         let cluster = run.machine.catalog().cluster.id.restored(random);
-        let (row, _) = refound(SYSTEM_TABLE, CATALOG_KEY, row, (cluster, false), &register(11, "a")).unwrap();
+        let (row, _) = restore_row(SYSTEM_TABLE, CATALOG_KEY, row, (cluster, false), &register(11, "a")).unwrap();
         *run.machine.catalog_mut() = Catalog::from_bytes(&row.document).unwrap();
         run
     }
@@ -169,7 +169,7 @@ fn only_lost_sessions_expire() {
     let lost: Vec<SessionId> = (0..4).map(|_| original.opened()).collect();
     recovered.issue();
     let mut is_expired = |session| {
-        let claim = Claim {
+        let claim = IdempotencyKey {
             session,
             sequence: Sequence(1),
             settled: Sequence(1),

@@ -10,7 +10,7 @@ use crate::mutations::{cases, mutated};
 fn entries() -> Vec<Vec<u8>> {
     let request = Request {
         caller: None,
-        claim: Some(Claim {
+        claim: Some(IdempotencyKey {
             session: SessionId(3),
             sequence: Sequence(1),
             settled: Sequence(1),

@@ -100,9 +100,9 @@ impl Run {
             for ((_, key), row) in of_table {
                 assert_eq!(row.shape, index.shape);
                 let listing = Listing::of(&index.spec, &row.document);
-                values.extend(listing.is_told().then(|| listing.values().to_vec()));
+                values.extend(listing.is_exact().then(|| listing.values().to_vec()));
                 let length = (listing.values().len() as u16).to_be_bytes();
-                expected.insert(listing.place(key), length.to_vec());
+                expected.insert(listing.value_key(key), length.to_vec());
                 expected.insert(Listing::key(key), listing.0.to_vec());
             }
             let there = self.rows.rows.iter().filter(|((table, _), _)| *table == id);

@@ -76,7 +76,7 @@ impl Run {
 fn batch(producer: u64, epoch: u16, first: u32) -> Operation {
     let (sequenced, load) = (
         Some(Sequenced { producer, epoch, first }),
-        Load::Batch {
+        ProducePayload::Batch {
             count: 2,
             bytes: "".into(),
         },
@@ -101,7 +101,7 @@ pub(super) fn keyed(topic: &str, sequenced: Option<Sequenced>, records: &[&str])
             ..Record::default()
         }
     });
-    let load = Load::Records {
+    let load = ProducePayload::Records {
         records: records.collect(),
     };
     Operation::Produce {
@@ -299,7 +299,7 @@ fn compacted_retention_counts_from_the_later_time() {
             topic: "t".into(),
             partition: 0,
             sequenced: None,
-            load: Load::Records {
+            load: ProducePayload::Records {
                 records: vec![record(0), record(run.time + 5000)],
             },
         };

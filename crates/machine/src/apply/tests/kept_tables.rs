@@ -37,7 +37,7 @@ impl Run {
 
     fn next_version(&self) -> u32 {
         let application = &self.machine.catalog().applications["notes"];
-        application.in_force.map_or(1, |version| version.0 + 1)
+        application.active.map_or(1, |version| version.0 + 1)
     }
 
     fn write_total(&mut self) {

@@ -38,7 +38,7 @@ impl Run {
     }
 
     /// Inserts rows directly into the state, as if commands had written them.
-    fn lay(&mut self, count: usize, document_bytes: usize) {
+    fn insert_rows(&mut self, count: usize, document_bytes: usize) {
         let id = self.machine.catalog().applications["notes"].tables["notes"];
         for nth in 0..count {
             let row = Row {
@@ -207,12 +207,12 @@ fn total_effects_are_bounded() {
 #[test]
 fn maximum_scan_reports_more_rows() {
     let mut run = installed();
-    run.lay(SCAN_ROWS_MAX, 1);
+    run.insert_rows(SCAN_ROWS_MAX, 1);
     for asked in [SCAN_ROWS_MAX, SCAN_ROWS_MAX + 1, usize::MAX] {
         let (pairs, more) = run.scan(None, asked, false);
         assert_eq!((pairs.len(), more), (SCAN_ROWS_MAX, false), "{asked}");
     }
-    run.lay(SCAN_ROWS_MAX + 1, 1);
+    run.insert_rows(SCAN_ROWS_MAX + 1, 1);
     for reverse in [false, true] {
         let (pairs, more) = run.scan(None, usize::MAX, reverse);
         assert_eq!((pairs.len(), more), (SCAN_ROWS_MAX, true), "{reverse}");
@@ -231,25 +231,25 @@ fn maximum_scan_reports_more_rows() {
 fn scan_byte_limit_applies_to_both_shapes() {
     let mut run = installed();
     let each = SCAN_BYTES_MAX / 8 - 8;
-    run.lay(8, each);
+    run.insert_rows(8, each);
     let (pairs, more) = run.scan(None, 100, false);
     assert_eq!(
         (pairs.len(), more),
         (8, true),
         "the last byte may have been the last row's"
     );
-    run.lay(20, each);
+    run.insert_rows(20, each);
     let (pairs, more) = run.scan(None, 100, true);
     assert_eq!((pairs.len(), more), (8, true));
 
     // First rows that are small when stored and large when converted, then the reverse.
     let mut run = installed();
-    run.lay(100, 1);
+    run.insert_rows(100, 1);
     run.switched(2, 2, &[1]);
     let (pairs, more) = run.scan(Some(SCAN_BYTES_MAX / 4), 100, false);
     assert_eq!((pairs.len(), more), (4, true));
     let mut run = installed();
-    run.lay(20, each);
+    run.insert_rows(20, each);
     run.switched(2, 2, &[1]);
     let (pairs, more) = run.scan(Some(1), 100, false);
     assert_eq!((pairs.len(), more), (8, true), "what is cut short says so");
@@ -259,7 +259,7 @@ fn scan_byte_limit_applies_to_both_shapes() {
 fn converted_document_size_is_bounded() {
     for (bytes, outcome) in [(DOCUMENT_BYTES_MAX, true), (DOCUMENT_BYTES_MAX + 1, false)] {
         let mut run = installed();
-        run.lay(1, 1);
+        run.insert_rows(1, 1);
         run.switched(2, 2, &[1]);
         let read = Read::Get {
             application: "notes".into(),

@@ -100,13 +100,13 @@ fn membership_plans_are_validated_and_abortable() {
 #[test]
 fn demoted_voter_stays_and_dropped_learner_leaves() {
     let mut run = Run::of_four();
-    let beside = |demoted: &[u64], dropped: &[u64], way| Beside {
+    let beside = |demoted: &[u64], dropped: &[u64], way| MembershipOptions {
         demoted: demoted.iter().copied().map(NodeId).collect(),
         dropped: dropped.iter().copied().map(NodeId).collect(),
         way,
-        ..Beside::default()
+        ..MembershipOptions::default()
     };
-    let plan = |run: &mut Run, voters: &[u64], beside: Beside| {
+    let plan = |run: &mut Run, voters: &[u64], beside: MembershipOptions| {
         let plan = PlanMembers {
             before: run.machine.catalog().voters.clone(),
             voters: voters.iter().copied().map(NodeId).collect(),
@@ -148,7 +148,7 @@ fn demoted_voter_stays_and_dropped_learner_leaves() {
     assert_eq!(catalog.changes[&change].stage, Stage::Finalized);
     assert!(catalog.was_removed(NodeId(4)) && !catalog.was_removed(NodeId(3)));
     assert!(
-        catalog.member_notes(NodeId(3)).learner,
+        catalog.member_attributes(NodeId(3)).learner,
         "it is not to be given its vote again"
     );
     assert_eq!(Catalog::from_bytes(&catalog.to_bytes()).as_ref(), Ok(&*catalog));
@@ -232,10 +232,10 @@ fn voter_can_be_added_before_it_exists() {
         let plan = PlanMembers {
             before: run.machine.catalog().voters.clone(),
             voters: [1, 2, 3].map(NodeId).into(),
-            beside: Beside {
+            beside: MembershipOptions {
                 way,
                 expected: vec![newcomer],
-                ..Beside::default()
+                ..MembershipOptions::default()
             },
             ..PlanMembers::default()
         };

@@ -43,14 +43,14 @@ impl Run {
         rows: &[(&str, Option<&str>)],
         reached: Option<u64>,
     ) -> String {
-        let rows = rows.iter().map(|(key, document)| ArrivedRow {
+        let rows = rows.iter().map(|(key, document)| ImportedRow {
             cursor: format!("{after}{key}"),
             key: Bytes::copy_from_slice(key.as_bytes()),
             shape: Shape(1),
             document: document.map(|document| Bytes::copy_from_slice(document.as_bytes())),
             until: None,
         });
-        let body = Body::TakeRows(TakeRows {
+        let body = Body::TakeRows(ImportRows {
             change,
             table: 0,
             after: after.to_owned(),
@@ -65,7 +65,7 @@ impl Run {
         }
     }
 
-    fn arrived(&self, change: ChangeId) -> (Stage, Arrived) {
+    fn arrived(&self, change: ChangeId) -> (Stage, TableProgress) {
         let change = &self.machine.catalog().changes[&change];
         match &change.subject {
             Subject::Migration(migration) => (change.stage, migration.tables[0].clone()),
@@ -132,12 +132,12 @@ fn failed_row_blocks_import_until_skipped() {
     assert_eq!((stage, one.read, one.reached), (Stage::Preparing, 1, None));
     assert!(one.stuck.is_some_and(|row| !row.why.is_empty()));
     assert_eq!(run.take(change, ("a", "r1"), &rows[1..], Some(7)), "no_filling");
-    let steer = SteerMigration {
+    let steer = ControlMigration {
         change,
         paused: Some(false),
         rate: None,
         skip: true,
-        trouble: None,
+        source_error: None,
     };
     assert!(matches!(
         run.control(Body::SteerMigration(steer)),

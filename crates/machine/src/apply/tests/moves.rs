@@ -10,7 +10,7 @@ use crate::json;
 
 /// Implements the move queries. They split notes `{"owner":…,"color":…}` into `notes` and `colors`, or change their
 /// keys.
-pub(super) fn asked(query: &str, payload: &[u8]) -> CallOutcome {
+pub(super) fn move_query(query: &str, payload: &[u8]) -> CallOutcome {
     let field = |pointer: &str| {
         let value = json::find(payload, pointer).map_or(&b"null"[..], json::value);
         String::from_utf8_lossy(value).into_owned()
@@ -63,7 +63,7 @@ fn one_move(from: &str, to: &str, documents: [&str; 2], keys: Option<[&str; 2]>)
         from: from.into(),
         to: to.into(),
         since: Version(2),
-        there: direction(0),
+        forward: direction(0),
         back: direction(1),
     }
 }
@@ -82,7 +82,7 @@ fn by_owner() -> Vec<TableMove> {
 
 fn plan_of(tables: &[&str], moves: Vec<TableMove>, finalize: bool) -> Body {
     let mut manifest = Run::manifest(2, 1, &[]);
-    let queries = moves.iter().flat_map(|one| [&one.there, &one.back]);
+    let queries = moves.iter().flat_map(|one| [&one.forward, &one.back]);
     let queries = queries.flat_map(|direction| direction.key.iter().chain(&direction.document));
     let name = |program: &MoveProgram| match program {
         MoveProgram::Query { name } => Some(name.clone()),
@@ -340,7 +340,7 @@ fn lossy_or_conflicting_moves_are_rejected() {
         from: from.into(),
         to: to.into(),
         since: Version(2),
-        there: Direction::default(),
+        forward: Direction::default(),
         back: Direction::default(),
     };
     for (tables, moves, code, words) in [
@@ -414,13 +414,13 @@ fn moves_convert_shapes_in_both_directions() {
             from: "notes".into(),
             to: "pages".into(),
             since: Version(2),
-            there: Direction::default(),
+            forward: Direction::default(),
             back: Direction::default(),
         };
         if !fields.is_empty() {
             let fields = fields.iter().map(|field| (*field).to_owned()).collect();
-            one.there.document = Some(MoveProgram::Pick { fields });
-            one.back = one.there.clone();
+            one.forward.document = Some(MoveProgram::Pick { fields });
+            one.back = one.forward.clone();
         }
         let Body::PlanGuarded(mut planned) = plan_of(&["pages"], vec![one], false) else {
             panic!("no plan");
@@ -483,7 +483,7 @@ fn move_rejects_occupied_target_and_removed_source() {
             from: from.into(),
             to: to.into(),
             since: Version(version),
-            there: Direction::default(),
+            forward: Direction::default(),
             back: Direction::default(),
         };
         let Body::PlanGuarded(mut planned) = plan_of(&[to], vec![one], true) else {
@@ -569,17 +569,17 @@ fn moved_rows_retain_expiry() {
 }
 
 #[derive(Debug, Clone)]
-enum Deed {
+enum TableOperation {
     Put(u8, u8),
     Delete(u8),
     Move(u64),
 }
 
-fn deed() -> impl Strategy<Value = Deed> {
+fn operation_strategy() -> impl Strategy<Value = TableOperation> {
     prop_oneof![
-        4 => (0_u8..6, 0_u8..4).prop_map(|(key, owner)| Deed::Put(key, owner)),
-        2 => (0_u8..6).prop_map(Deed::Delete),
-        2 => (1_u64..4).prop_map(Deed::Move),
+        4 => (0_u8..6, 0_u8..4).prop_map(|(key, owner)| TableOperation::Put(key, owner)),
+        2 => (0_u8..6).prop_map(TableOperation::Delete),
+        2 => (1_u64..4).prop_map(TableOperation::Move),
     ]
 }
 
@@ -588,14 +588,14 @@ proptest! {
     /// candidates.
     #[test]
     fn key_collisions_are_counted_under_concurrent_writes(
-        first in proptest::collection::vec(deed(), 0..12),
-        then in proptest::collection::vec(deed(), 0..24),
+        first in proptest::collection::vec(operation_strategy(), 0..12),
+        then in proptest::collection::vec(operation_strategy(), 0..24),
     ) {
         let mut run = Run::with_notes(&[]);
-        let write = |run: &mut Run, deed: &Deed| match deed {
-            Deed::Put(key, owner) => drop(run.outcome("put", &format!(r#"k{key} {{"owner":"o{owner}"}}"#))),
-            Deed::Delete(key) => drop(run.outcome("put", &format!("k{key} gone"))),
-            Deed::Move(rows) => drop(run.move_rows(*rows)),
+        let write = |run: &mut Run, deed: &TableOperation| match deed {
+            TableOperation::Put(key, owner) => drop(run.outcome("put", &format!(r#"k{key} {{"owner":"o{owner}"}}"#))),
+            TableOperation::Delete(key) => drop(run.outcome("put", &format!("k{key} gone"))),
+            TableOperation::Move(rows) => drop(run.move_rows(*rows)),
         };
         first.iter().for_each(|deed| write(&mut run, deed));
         run.plan_moves(&["notes"], by_owner(), false);

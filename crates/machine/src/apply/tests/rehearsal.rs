@@ -6,7 +6,7 @@ use super::*;
 
 /// A rehearser that runs trials as a node would, and records the results.
 #[derive(Default)]
-struct Understudy {
+struct RecordingRehearser {
     notes: Notes,
     converter: Notes,
     opened: Vec<(ChangeId, Index, BTreeSet<NodeId>)>,
@@ -18,7 +18,7 @@ struct Understudy {
     schedules: (Schedule, Schedule),
 }
 
-impl Rehearser for Understudy {
+impl Rehearser for RecordingRehearser {
     fn open(&mut self, change: ChangeId, index: Index, nodes: &BTreeSet<NodeId>, _: &RehearsalPlan) {
         self.opened.push((change, index, nodes.clone()));
     }
@@ -36,9 +36,13 @@ impl Rehearser for Understudy {
     fn tried(&mut self, trial: Trial<'_>) {
         if let Outcome::Failed(failure) = &trial.new.outcome {
             // Nodes of the first release compare the failure messages.
-            assert_eq!(matches!(failure, Failure::Told { .. }), !trial.wordless, "{failure:?}");
+            assert_eq!(
+                matches!(failure, Failure::Message { .. }),
+                !trial.wordless,
+                "{failure:?}"
+            );
         }
-        let show = |end: &End| {
+        let show = |end: &TrialResult| {
             let outcome = match &end.outcome {
                 Outcome::Applied(reply) => format!("applied {}", String::from_utf8_lossy(reply)),
                 Outcome::Refused(_) => "refused".to_owned(),
@@ -70,9 +74,9 @@ impl Rehearser for Understudy {
 }
 
 /// A test cluster with a rehearser.
-struct Theatre {
+struct RehearsalRun {
     run: Run,
-    understudy: Understudy,
+    rehearser: RecordingRehearser,
 }
 
 fn plan() -> RehearsalPlan {
@@ -85,16 +89,22 @@ fn plan() -> RehearsalPlan {
     }
 }
 
-impl Theatre {
+impl RehearsalRun {
     /// Creates a cluster in which version 1 is active, and version 2, which has another shape, is ready for rehearsal.
-    fn set() -> (Theatre, ChangeId) {
+    fn set_up() -> (RehearsalRun, ChangeId) {
         let mut run = Run::new();
         run.switched(1, 1, &[]);
         let change = planned(&mut run, plan());
         run.ready(1, change);
         run.ready(2, change);
-        let understudy = Understudy::default();
-        (Theatre { run, understudy }, change)
+        let understudy = RecordingRehearser::default();
+        (
+            RehearsalRun {
+                run,
+                rehearser: understudy,
+            },
+            change,
+        )
     }
 
     fn entry(&mut self, body: Body) -> Output {
@@ -107,7 +117,7 @@ impl Theatre {
             txn: &mut self.run.rows,
             applications: &mut self.run.notes,
             converter: &mut converter,
-            rehearser: Some(&mut self.understudy),
+            rehearser: Some(&mut self.rehearser),
             level_max: crate::LEVEL_MAX,
         };
         self.run.machine.apply(index, &bytes, &mut world).unwrap()
@@ -137,8 +147,8 @@ impl Theatre {
         }
     }
 
-    fn say(&mut self, change: ChangeId, window: Index, node: u64, findings: Findings) -> String {
-        let said = Rehearsed {
+    fn report(&mut self, change: ChangeId, window: Index, node: u64, findings: Findings) -> String {
+        let said = WindowReport {
             node: NodeId(node),
             change,
             window,
@@ -192,19 +202,19 @@ fn found(commands: u64, differed: u64, digest: u128) -> Findings {
 
 #[test]
 fn trial_uses_same_state_and_has_no_effects() {
-    let (mut stage, change) = Theatre::set();
-    stage.command("put", "a one");
-    assert!(stage.understudy.seen.is_empty(), "no window is open");
-    let before = stage.run.machine.digest();
-    let window = stage.open(change, Index(0)).unwrap();
-    assert_eq!(stage.understudy.opened, [(change, window, [NodeId(2)].into())]);
-    assert_eq!(stage.run.machine.digest().rows, before.rows);
-    stage.command("put", "a two");
+    let (mut fixture, change) = RehearsalRun::set_up();
+    fixture.command("put", "a one");
+    assert!(fixture.rehearser.seen.is_empty(), "no window is open");
+    let before = fixture.run.machine.digest();
+    let window = fixture.open(change, Index(0)).unwrap();
+    assert_eq!(fixture.rehearser.opened, [(change, window, [NodeId(2)].into())]);
+    assert_eq!(fixture.run.machine.digest().rows, before.rows);
+    fixture.command("put", "a two");
     // The new version reads shape 2. Its writes are reported in shape 1.
     let seen = "applied one rows notes/a=two events two | applied 2/one rows notes/a=two events two | 0 lossy";
-    assert_eq!(stage.understudy.seen, [seen]);
-    assert_eq!(stage.run.stored("a"), "two in shape 1");
-    assert_eq!(stage.run.rows.events.len(), 2);
+    assert_eq!(fixture.rehearser.seen, [seen]);
+    assert_eq!(fixture.run.stored("a"), "two in shape 1");
+    assert_eq!(fixture.run.rows.events.len(), 2);
 
     // A node that does not rehearse reaches the same state from the same log.
     let mut plain = Run::new();
@@ -220,25 +230,25 @@ fn trial_uses_same_state_and_has_no_effects() {
         nodes,
     }));
     plain.outcome("put", "a two");
-    assert_eq!(plain.machine.digest(), stage.run.machine.digest());
-    assert_eq!(plain.machine.catalog(), stage.run.machine.catalog());
+    assert_eq!(plain.machine.digest(), fixture.run.machine.digest());
+    assert_eq!(plain.machine.catalog(), fixture.run.machine.catalog());
 }
 
 #[test]
 fn new_version_failures_do_not_affect_commands() {
-    let (mut stage, change) = Theatre::set();
-    stage.open(change, Index(0)).unwrap();
-    assert_eq!(stage.command("put", "a boom"), Outcome::Applied(Bytes::new()));
+    let (mut fixture, change) = RehearsalRun::set_up();
+    fixture.open(change, Index(0)).unwrap();
+    assert_eq!(fixture.command("put", "a boom"), Outcome::Applied(Bytes::new()));
     assert_eq!(
-        stage.command("put", "a bad"),
+        fixture.command("put", "a bad"),
         Outcome::Applied(Bytes::from_static(b"boom"))
     );
     assert_eq!(
-        stage.command("put", "a more"),
+        fixture.command("put", "a more"),
         Outcome::Applied(Bytes::from_static(b"bad"))
     );
     assert_eq!(
-        stage.understudy.seen,
+        fixture.rehearser.seen,
         [
             "applied  rows notes/a=boom events boom | failed application_trapped rows  events  | 0 lossy",
             // The write fails because it cannot be converted back.
@@ -247,66 +257,66 @@ fn new_version_failures_do_not_affect_commands() {
         ]
     );
     // A failure of the node does not count as a difference of the version.
-    stage.understudy.notes.act = Some(|_| Err(StateError::Failed("the disk is gone".into()).into()));
+    fixture.rehearser.notes.act = Some(|_| Err(StateError::Failed("the disk is gone".into()).into()));
     assert_eq!(
-        stage.command("put", "a last"),
+        fixture.command("put", "a last"),
         Outcome::Applied(Bytes::from_static(b"more"))
     );
-    assert_eq!(stage.understudy.seen.len(), 3);
-    assert!(stage.understudy.failed[0].contains("the disk is gone"));
+    assert_eq!(fixture.rehearser.seen.len(), 3);
+    assert!(fixture.rehearser.failed[0].contains("the disk is gone"));
 }
 
 #[test]
 fn panic_ends_only_the_trial() {
-    let (mut stage, change) = Theatre::set();
-    stage.open(change, Index(0)).unwrap();
-    stage.understudy.notes.act = Some(|_| std::panic::resume_unwind(Box::new("a bug")));
-    assert_eq!(stage.command("put", "a one"), Outcome::Applied(Bytes::new()));
-    assert_eq!(stage.run.stored("a"), "one in shape 1");
-    assert_eq!(stage.understudy.failed, ["a panic: a bug"]);
+    let (mut fixture, change) = RehearsalRun::set_up();
+    fixture.open(change, Index(0)).unwrap();
+    fixture.rehearser.notes.act = Some(|_| std::panic::resume_unwind(Box::new("a bug")));
+    assert_eq!(fixture.command("put", "a one"), Outcome::Applied(Bytes::new()));
+    assert_eq!(fixture.run.stored("a"), "one in shape 1");
+    assert_eq!(fixture.rehearser.failed, ["a panic: a bug"]);
 }
 
 #[test]
 fn lossy_round_trip_is_reported() {
-    let (mut stage, change) = Theatre::set();
-    stage.open(change, Index(0)).unwrap();
-    stage.understudy.converter.grown_bytes = Some(3);
-    stage.command("put", "a one");
+    let (mut fixture, change) = RehearsalRun::set_up();
+    fixture.open(change, Index(0)).unwrap();
+    fixture.rehearser.converter.grown_bytes = Some(3);
+    fixture.command("put", "a one");
     assert_eq!(
-        stage.understudy.seen,
+        fixture.rehearser.seen,
         ["applied  rows notes/a=one events one | applied  rows notes/a=one events one | 1 lossy"]
     );
 }
 
 #[test]
 fn unreadable_round_trip_is_reported() {
-    let (mut stage, change) = Theatre::set();
-    assert_eq!(stage.run.step(change, Step::Abort), "done");
+    let (mut fixture, change) = RehearsalRun::set_up();
+    assert_eq!(fixture.run.step(change, Step::Abort), "done");
     let safeguards = Safeguards {
         rehearse: Some(plan()),
         ..Safeguards::default()
     };
-    let Decision::Planned(change) = stage.run.plan_guarded(4, 2, false, safeguards) else {
+    let Decision::Planned(change) = fixture.run.plan_guarded(4, 2, false, safeguards) else {
         panic!("not planned");
     };
-    stage.run.ready(1, change);
-    stage.run.ready(2, change);
-    stage.open(change, Index(0)).unwrap();
-    stage.command("put", "a one");
+    fixture.run.ready(1, change);
+    fixture.run.ready(2, change);
+    fixture.open(change, Index(0)).unwrap();
+    fixture.command("put", "a one");
     assert_eq!(
-        stage.understudy.seen,
+        fixture.rehearser.seen,
         ["applied  rows notes/a=one events one | applied  rows notes/a=one events one | 1 lossy"]
     );
-    let failure = &stage.understudy.unreadable[0];
+    let failure = &fixture.rehearser.unreadable[0];
     assert_eq!(failure.code(), FailureCode::MigrationFailed);
     assert!(failure.to_string().ends_with("version 4 trapped on it"), "{}", failure);
 }
 
 #[test]
 fn new_tables_start_empty_and_are_not_compared() {
-    let (mut stage, _) = Theatre::set();
-    let change = stage.run.machine.catalog().running_change("notes").unwrap().0;
-    assert_eq!(stage.run.step(change, Step::Abort), "done");
+    let (mut fixture, _) = RehearsalRun::set_up();
+    let change = fixture.run.machine.catalog().running_change("notes").unwrap().0;
+    assert_eq!(fixture.run.step(change, Step::Abort), "done");
     let mut manifest = Run::manifest(2, 1, &[]);
     manifest.tables.push(TableSpec {
         name: "extra".into(),
@@ -322,97 +332,97 @@ fn new_tables_start_empty_and_are_not_compared() {
         rehearse: Some(super::rehearsal::plan()),
         ..Safeguards::default()
     };
-    let Decision::Planned(change) = stage.run.control(Body::PlanGuarded(PlanGuarded { plan, safeguards })) else {
+    let Decision::Planned(change) = fixture.run.control(Body::PlanGuarded(PlanGuarded { plan, safeguards })) else {
         panic!("not planned");
     };
-    stage.run.ready(1, change);
-    stage.run.ready(2, change);
-    stage.open(change, Index(0)).unwrap();
-    stage.understudy.notes.act = Some(|context| {
+    fixture.run.ready(1, change);
+    fixture.run.ready(2, change);
+    fixture.open(change, Index(0)).unwrap();
+    fixture.rehearser.notes.act = Some(|context| {
         assert_eq!(context.get("extra", b"k")?, None);
         context.put("extra", b"k", b"v")?;
         assert_eq!(context.get("extra", b"k")?, Some(Bytes::from_static(b"v")));
         context.put("notes", b"a", b"new")
     });
-    stage.command("put", "a old");
+    fixture.command("put", "a old");
     assert_eq!(
-        stage.understudy.seen,
+        fixture.rehearser.seen,
         ["applied  rows notes/a=old events old | applied  rows notes/a=new events  | 0 lossy"]
     );
-    assert!(stage.run.rows.rows.keys().all(|(table, _)| table.0 < 100));
+    assert!(fixture.run.rows.rows.keys().all(|(table, _)| table.0 < 100));
 }
 
 #[test]
 fn switch_waits_for_enough_rehearsed_commands() {
-    let (mut stage, change) = Theatre::set();
+    let (mut fixture, change) = RehearsalRun::set_up();
     assert!(
-        stage.waits_for(change).contains("0 of 3 commands"),
+        fixture.waits_for(change).contains("0 of 3 commands"),
         "{}",
-        stage.waits_for(change)
+        fixture.waits_for(change)
     );
-    let next = change::next_window(stage.run.machine.catalog(), change, NodeId(1));
+    let next = change::next_window(fixture.run.machine.catalog(), change, NodeId(1));
     let expected = OpenWindow {
         change,
         after: Index(0),
         nodes: [NodeId(2)].into(),
     };
     assert_eq!(next, Some(expected), "node 1 leads");
-    assert_eq!(stage.run.step(change, Step::Switch), "change_blocked");
-    let first = stage.open(change, Index(0)).unwrap();
-    assert!(stage.open(change, Index(0)).unwrap_err().contains("another window"));
+    assert_eq!(fixture.run.step(change, Step::Switch), "change_blocked");
+    let first = fixture.open(change, Index(0)).unwrap();
+    assert!(fixture.open(change, Index(0)).unwrap_err().contains("another window"));
     assert_eq!(
-        stage.say(change, first, 2, found(2, 0, 9)),
+        fixture.report(change, first, 2, found(2, 0, 9)),
         "no_rehearsal",
         "it is still open"
     );
-    let second = stage.open(change, first).unwrap();
+    let second = fixture.open(change, first).unwrap();
     assert_eq!(
-        stage.say(change, first, 1, found(2, 0, 9)),
+        fixture.report(change, first, 1, found(2, 0, 9)),
         "no_rehearsal",
         "node 1 does not rehearse"
     );
-    assert_eq!(stage.say(change, first, 2, found(2, 0, 9)), "done");
+    assert_eq!(fixture.report(change, first, 2, found(2, 0, 9)), "done");
     assert!(
-        stage.waits_for(change).contains("2 of 3 commands, on node 2"),
+        fixture.waits_for(change).contains("2 of 3 commands, on node 2"),
         "{}",
-        stage.waits_for(change)
+        fixture.waits_for(change)
     );
     // A repeated report counts only once.
-    assert_eq!(stage.say(change, first, 2, found(2, 0, 9)), "done");
-    assert_eq!(stage.rehearsal(change).found.commands, 2);
-    stage.open(change, second).unwrap();
-    assert_eq!(stage.say(change, second, 2, found(1, 0, 9)), "done");
-    assert_eq!(stage.waits_for(change), "Some(Switch)");
+    assert_eq!(fixture.report(change, first, 2, found(2, 0, 9)), "done");
+    assert_eq!(fixture.rehearsal(change).found.commands, 2);
+    fixture.open(change, second).unwrap();
+    assert_eq!(fixture.report(change, second, 2, found(1, 0, 9)), "done");
+    assert_eq!(fixture.waits_for(change), "Some(Switch)");
     assert_eq!(
-        change::next_window(stage.run.machine.catalog(), change, NodeId(1)),
+        change::next_window(fixture.run.machine.catalog(), change, NodeId(1)),
         None
     );
-    let catalog = stage.run.machine.catalog();
+    let catalog = fixture.run.machine.catalog();
     assert_eq!(Catalog::from_bytes(&catalog.to_bytes()).as_ref(), Ok(&**catalog));
-    assert_eq!(stage.run.step(change, Step::Switch), "done");
-    assert!(!stage.run.machine.catalog().is_rehearsing());
-    assert!(stage.open(change, Index(0)).is_err());
+    assert_eq!(fixture.run.step(change, Step::Switch), "done");
+    assert!(!fixture.run.machine.catalog().is_rehearsing());
+    assert!(fixture.open(change, Index(0)).is_err());
 }
 
 #[test]
 fn differences_need_approval_and_nondeterminism_blocks() {
-    let (mut stage, change) = Theatre::set();
-    let first = stage.open(change, Index(0)).unwrap();
-    stage.open(change, first).unwrap();
-    assert_eq!(stage.say(change, first, 2, found(3, 1, 9)), "done");
-    let waits = stage.waits_for(change);
+    let (mut fixture, change) = RehearsalRun::set_up();
+    let first = fixture.open(change, Index(0)).unwrap();
+    fixture.open(change, first).unwrap();
+    assert_eq!(fixture.report(change, first, 2, found(3, 1, 9)), "done");
+    let waits = fixture.waits_for(change);
     assert!(
         waits.contains("of 3 commands 1 came out otherwise") && waits.contains("change approve"),
         "{waits}"
     );
-    assert_eq!(stage.run.step(change, Step::Approve), "done");
-    assert_eq!(stage.waits_for(change), "Some(Switch)");
+    assert_eq!(fixture.run.step(change, Step::Approve), "done");
+    assert_eq!(fixture.waits_for(change), "Some(Switch)");
 
     // Two nodes report different results for the same commands.
-    assert_eq!(stage.run.step(change, Step::Abort), "done");
-    let change = planned(&mut stage.run, plan());
-    stage.run.ready(1, change);
-    stage.run.ready(2, change);
+    assert_eq!(fixture.run.step(change, Step::Abort), "done");
+    let change = planned(&mut fixture.run, plan());
+    fixture.run.ready(1, change);
+    fixture.run.ready(2, change);
     let both: BTreeSet<NodeId> = [NodeId(1), NodeId(2)].into();
     let open = |after| {
         Body::OpenWindow(OpenWindow {
@@ -422,63 +432,67 @@ fn differences_need_approval_and_nondeterminism_blocks() {
         })
     };
     assert!(matches!(
-        stage.entry(open(Index(0))),
+        fixture.entry(open(Index(0))),
         Output::Decision(Decision::Done { .. })
     ));
-    let first = stage.rehearsal(change).open.unwrap();
-    stage.entry(open(first));
-    stage.say(change, first, 1, found(3, 0, 9));
-    assert_eq!(stage.rehearsal(change).found.commands, 0, "one of two has not said it");
-    stage.say(change, first, 2, found(3, 0, 8));
+    let first = fixture.rehearsal(change).open.unwrap();
+    fixture.entry(open(first));
+    fixture.report(change, first, 1, found(3, 0, 9));
+    assert_eq!(
+        fixture.rehearsal(change).found.commands,
+        0,
+        "one of two has not said it"
+    );
+    fixture.report(change, first, 2, found(3, 0, 8));
     assert!(
-        stage.waits_for(change).contains("not deterministic"),
+        fixture.waits_for(change).contains("not deterministic"),
         "{}",
-        stage.waits_for(change)
+        fixture.waits_for(change)
     );
     assert_eq!(
-        change::next_window(stage.run.machine.catalog(), change, NodeId(1)),
+        change::next_window(fixture.run.machine.catalog(), change, NodeId(1)),
         None
     );
-    assert_eq!(stage.run.step(change, Step::Approve), "step_refused");
-    assert_eq!(stage.run.step(change, Step::Switch), "change_blocked");
+    assert_eq!(fixture.run.step(change, Step::Approve), "step_refused");
+    assert_eq!(fixture.run.step(change, Step::Switch), "change_blocked");
 }
 
 #[test]
 fn unresponsive_node_is_replaced_in_rehearsal() {
-    let (mut stage, change) = Theatre::set();
-    let (index, voters) = (stage.run.machine.applied().next(), [NodeId(1), NodeId(2), NodeId(3)]);
-    stage
+    let (mut fixture, change) = RehearsalRun::set_up();
+    let (index, voters) = (fixture.run.machine.applied().next(), [NodeId(1), NodeId(2), NodeId(3)]);
+    fixture
         .run
         .machine
         .apply_members(index, voters.into(), Default::default());
-    stage.run.ready(3, change);
-    let next = |stage: &Theatre, leader| {
-        let next = change::next_window(stage.run.machine.catalog(), change, NodeId(leader));
+    fixture.run.ready(3, change);
+    let next = |fixture: &RehearsalRun, leader| {
+        let next = change::next_window(fixture.run.machine.catalog(), change, NodeId(leader));
         next.map(|open| open.nodes.iter().map(|node| node.0).collect::<Vec<_>>())
     };
-    assert_eq!(next(&stage, 1), Some(vec![2, 3]));
-    assert_eq!(next(&stage, 2), Some(vec![1, 3]));
+    assert_eq!(next(&fixture, 1), Some(vec![2, 3]));
+    assert_eq!(next(&fixture, 2), Some(vec![1, 3]));
     let mut open = Index(0);
     for _ in 0..3 {
-        open = stage.open(change, open).unwrap();
+        open = fixture.open(change, open).unwrap();
     }
     // Node 2 has not reported on two closed windows.
-    assert_eq!(next(&stage, 1), Some(vec![3]));
+    assert_eq!(next(&fixture, 1), Some(vec![3]));
     for _ in 0..crate::limits::REHEARSAL_WINDOWS_MAX + 3 {
-        open = stage.open(change, open).unwrap();
+        open = fixture.open(change, open).unwrap();
     }
     assert_eq!(
-        stage.rehearsal(change).windows.len(),
+        fixture.rehearsal(change).windows.len(),
         crate::limits::REHEARSAL_WINDOWS_MAX
     );
     // Old unreported windows are dropped, and the unresponsive node becomes eligible again.
-    stage.run.time += crate::limits::REHEARSAL_SILENCE_MS - 2;
-    open = stage.open(change, open).unwrap();
-    assert!(stage.rehearsal(change).windows.len() > 2);
-    stage.run.time += crate::limits::REHEARSAL_SILENCE_MS;
-    stage.open(change, open).unwrap();
-    assert_eq!(stage.rehearsal(change).windows.len(), 2);
-    assert_eq!(next(&stage, 1), Some(vec![2, 3]));
+    fixture.run.time += crate::limits::REHEARSAL_SILENCE_MS - 2;
+    open = fixture.open(change, open).unwrap();
+    assert!(fixture.rehearsal(change).windows.len() > 2);
+    fixture.run.time += crate::limits::REHEARSAL_SILENCE_MS;
+    fixture.open(change, open).unwrap();
+    assert_eq!(fixture.rehearsal(change).windows.len(), 2);
+    assert_eq!(next(&fixture, 1), Some(vec![2, 3]));
 }
 
 #[test]
@@ -503,13 +517,13 @@ fn invalid_rehearsal_plans_and_findings_are_rejected() {
             pointer: String::new(),
         });
     }));
-    let (mut stage, change) = Theatre::set();
+    let (mut fixture, change) = RehearsalRun::set_up();
     assert_eq!(
-        stage.run.step(change, Step::Approve),
+        fixture.run.step(change, Step::Approve),
         "step_refused",
         "nothing was found yet"
     );
-    let window = stage.open(change, Index(0)).unwrap();
+    let window = fixture.open(change, Index(0)).unwrap();
     let sample = |bytes: usize| Sample {
         index: Index(1),
         place: 0,
@@ -521,27 +535,27 @@ fn invalid_rehearsal_plans_and_findings_are_rejected() {
         ..Findings::default()
     };
     let long = with(vec![sample(crate::limits::SAMPLE_BYTES_MAX + 1)]);
-    assert_eq!(stage.say(change, window, 2, long), "no_rehearsal");
+    assert_eq!(fixture.report(change, window, 2, long), "no_rehearsal");
     let many = with(vec![sample(1); crate::limits::REHEARSAL_SAMPLES_MAX + 1]);
-    assert_eq!(stage.say(change, window, 2, many), "no_rehearsal");
+    assert_eq!(fixture.report(change, window, 2, many), "no_rehearsal");
 }
 
 /// Rehearses a command that holds a seat for a minute, and under the new version for a second and without a timer.
 fn rehearsed_hold(level: Level) -> (Schedule, Schedule) {
-    let (mut stage, change) = Theatre::set();
-    stage.run.machine.catalog_mut().cluster.level = level;
-    stage.open(change, Index(0)).unwrap();
-    stage.run.notes.act = Some(|context| {
+    let (mut fixture, change) = RehearsalRun::set_up();
+    fixture.run.machine.catalog_mut().cluster.level = level;
+    fixture.open(change, Index(0)).unwrap();
+    fixture.run.notes.act = Some(|context| {
         context.put("notes", b"seat", b"held")?;
         context.put("/until/notes", b"seat", b"60000")?;
         context.put(TIMERS, b"seat", br#"{"command":"put", "at_ms":60000, "payload":[7]}"#)
     });
-    stage.understudy.notes.act = Some(|context| {
+    fixture.rehearser.notes.act = Some(|context| {
         context.put("notes", b"seat", b"2/held")?;
         context.put("/until/notes", b"seat", b"2000")
     });
-    stage.command("put", "");
-    stage.understudy.schedules
+    fixture.command("put", "");
+    fixture.rehearser.schedules
 }
 
 #[test]
@@ -590,19 +604,22 @@ fn rehearsed_timer_payloads_are_upcast() {
     };
     run.ready(1, change);
     run.ready(2, change);
-    let understudy = Understudy::default();
-    let mut stage = Theatre { run, understudy };
-    stage.open(change, Index(0)).unwrap();
-    stage.run.notes.act = Some(|context| context.put(TIMERS, b"t", br#"{"at_ms":1,"command":"put","payload":7}"#));
-    stage.understudy.notes.act = Some(|context| {
+    let understudy = RecordingRehearser::default();
+    let mut fixture = RehearsalRun {
+        run,
+        rehearser: understudy,
+    };
+    fixture.open(change, Index(0)).unwrap();
+    fixture.run.notes.act = Some(|context| context.put(TIMERS, b"t", br#"{"at_ms":1,"command":"put","payload":7}"#));
+    fixture.rehearser.notes.act = Some(|context| {
         context.put(
             TIMERS,
             b"t",
             br#"{"at_ms":2,"command":"put","version":2,"payload":700}"#,
         )
     });
-    stage.command("put", "");
-    let (old, new) = &stage.understudy.schedules;
+    fixture.command("put", "");
+    let (old, new) = &fixture.rehearser.schedules;
     assert_eq!((old, old.timers.len()), (new, 1));
 }
 

@@ -73,7 +73,13 @@ impl Run {
     }
 
     fn in_force(&self) -> u32 {
-        self.machine.catalog().in_force("notes").unwrap().manifest.version.0
+        self.machine
+            .catalog()
+            .active_version("notes")
+            .unwrap()
+            .manifest
+            .version
+            .0
     }
 
     fn puts(&mut self, texts: &[&str]) -> Vec<String> {
@@ -289,7 +295,7 @@ fn retry_after_revert_returns_original_reply() {
     let Decision::SessionOpened { session, .. } = run.control(Body::OpenSession) else {
         panic!("no session");
     };
-    let claim = Claim {
+    let claim = IdempotencyKey {
         session,
         sequence: Sequence(1),
         settled: Sequence(1),

@@ -11,7 +11,7 @@ fn tls_only(finalize: bool) -> Body {
 }
 
 impl Run {
-    fn says(&mut self, node: u64, change: ChangeId, reason: &str) {
+    fn report_readiness(&mut self, node: u64, change: ChangeId, reason: &str) {
         let readiness = match reason {
             "" => Readiness::Ready {
                 instrumented: Digest([0; 32]),
@@ -26,7 +26,7 @@ impl Run {
         }));
     }
 
-    fn secured_by(&self, change: ChangeId) -> Vec<String> {
+    fn security_blockers(&self, change: ChangeId) -> Vec<String> {
         let report = change::report(self.machine.catalog(), change, TimeMs(self.time));
         report.blockers.iter().map(|blocker| blocker.what.to_string()).collect()
     }
@@ -42,19 +42,23 @@ fn tls_only_requires_ready_voters_and_reverts() {
     let Decision::Planned(change) = run.control(tls_only(false)) else {
         panic!("not planned");
     };
-    assert_eq!(run.secured_by(change).len(), 2);
-    run.says(1, change, "");
-    run.says(2, change, "10.0.0.7 speaks plaintext");
+    assert_eq!(run.security_blockers(change).len(), 2);
+    run.report_readiness(1, change, "");
+    run.report_readiness(2, change, "10.0.0.7 speaks plaintext");
     assert_eq!(run.step(change, Step::Switch), "change_blocked");
     assert!(
-        run.secured_by(change)[0].contains("10.0.0.7 speaks plaintext"),
+        run.security_blockers(change)[0].contains("10.0.0.7 speaks plaintext"),
         "{:?}",
-        run.secured_by(change)
+        run.security_blockers(change)
     );
-    run.says(2, change, "");
-    run.says(1, change, "10.0.0.8 speaks plaintext");
-    assert_eq!(run.secured_by(change).len(), 1, "it is asked again until the switch");
-    run.says(1, change, "");
+    run.report_readiness(2, change, "");
+    run.report_readiness(1, change, "10.0.0.8 speaks plaintext");
+    assert_eq!(
+        run.security_blockers(change).len(),
+        1,
+        "it is asked again until the switch"
+    );
+    run.report_readiness(1, change, "");
     let due = change::report(run.machine.catalog(), change, TimeMs(run.time)).due;
     assert_eq!(due, Some(Step::Switch));
     assert_eq!(
@@ -93,8 +97,8 @@ fn security_changes_run_one_at_a_time() {
     let Decision::Planned(change) = run.control(tls_only(true)) else {
         panic!("not planned");
     };
-    run.says(1, change, "");
-    run.says(2, change, "");
+    run.report_readiness(1, change, "");
+    run.report_readiness(2, change, "");
     assert_eq!(run.step(change, Step::Switch), "done");
     assert_eq!(
         run.step(change, Step::Revert),

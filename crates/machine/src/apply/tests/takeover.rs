@@ -64,7 +64,7 @@ impl Run {
     fn carry_from(&mut self, other: &Run, change: ChangeId) -> Result<Index, &'static str> {
         let mut after = Bytes::new();
         loop {
-            let (rows, more) = other.machine.carried(&after, &other.rows).unwrap();
+            let (rows, more) = other.machine.export_client_state(&after, &other.rows).unwrap();
             let next = rows.last().map(|row| row.key.clone()).unwrap_or_default();
             let step = TakeoverStep::Carry {
                 time: other.machine.time(),
@@ -119,9 +119,9 @@ fn done(decision: Decision) -> Result<Index, &'static str> {
     }
 }
 
-fn claim(session: SessionId, sequence: u64) -> Option<Claim> {
+fn claim(session: SessionId, sequence: u64) -> Option<IdempotencyKey> {
     let (sequence, settled) = (Sequence(sequence), Sequence(1));
-    Some(Claim {
+    Some(IdempotencyKey {
         session,
         sequence,
         settled,
@@ -294,7 +294,7 @@ fn takeover_merges_tokens_and_preserves_revocations() {
             ..Caller::named(OWNER)
         });
         let from = String::new();
-        done(run.control(Body::ChangeAccess(asked).asked_by(Asker { caller, from })))
+        done(run.control(Body::ChangeAccess(asked).requested_by(Requester { caller, from })))
     };
     let token = |name: &str| ChangeAccess::AddToken {
         scram: crate::ScramKeys {
@@ -344,14 +344,14 @@ fn copied_events_retain_offsets_and_times() {
     let Decision::Planned(change) = green.control(Body::PlanMigration(events_of(BLUE))) else {
         panic!("not planned");
     };
-    let event = ArrivedEvent {
+    let event = ImportedEvent {
         time: TimeMs(5),
         key: None,
         value: "x".into(),
         version: 2,
     };
     let mut take = |from: u64, count: usize| {
-        done(green.control(Body::TakeEvents(TakeEvents {
+        done(green.control(Body::TakeEvents(ImportEvents {
             change,
             stream: 0,
             from: Offset(from),
@@ -374,8 +374,8 @@ fn copied_events_retain_offsets_and_times() {
     assert_eq!(green.machine.stream_starts()[STREAM], Offset(40));
     assert_eq!(green.machine.catalog().changes[&change].stage, Stage::Ready);
     // The source trimmed the events before offset 50 before they were copied.
-    let mut take = |from: u64, events: Vec<ArrivedEvent>| {
-        done(green.control(Body::TakeEvents(TakeEvents {
+    let mut take = |from: u64, events: Vec<ImportedEvent>| {
+        done(green.control(Body::TakeEvents(ImportEvents {
             change,
             stream: 0,
             from: Offset(from),
@@ -424,7 +424,7 @@ fn fence_duration_successors_and_pages_are_bounded() {
             blue.request(claim(*session, sequence), "put", &format!("a {large}"));
         }
     }
-    let (rows, more) = blue.machine.carried(&[], &blue.rows).unwrap();
+    let (rows, more) = blue.machine.export_client_state(&[], &blue.rows).unwrap();
     assert!(more && rows.len() == 1, "{} rows", rows.len());
     assert!(rows[0].value.len() as u64 <= CARRIED_REPLY_BYTES_MAX);
     let mut sessions = crate::sessions::Sessions::default();
@@ -513,7 +513,7 @@ fn recovered_cluster_waits_for_ownership_resolution() {
             payload: "a two".into(),
         };
         assert_eq!(blue.entry(Body::Requests(vec![request])), Ok(Output::Void));
-        let Serving::Doubtful { index, .. } = blue.machine.catalog().cluster.service.serving else {
+        let Serving::Unresolved { index, .. } = blue.machine.catalog().cluster.service.serving else {
             panic!("it serves");
         };
         (blue, index)
@@ -536,7 +536,7 @@ fn recovered_cluster_waits_for_ownership_resolution() {
     let (mut blue, _) = lost();
     blue.hand_over(ChangeId(0), HandoverStep::Reopen).unwrap();
     let service = blue.machine.catalog().cluster.service.clone();
-    assert_eq!((service.serving, service.heirs.len()), (Serving::Here, 0));
+    assert_eq!((service.serving, service.successors.len()), (Serving::Here, 0));
 }
 
 #[test]
@@ -558,9 +558,12 @@ fn restored_cluster_must_query_its_successors() {
         document: blue.machine.catalog().to_bytes().into(),
     };
     let cluster = ClusterId(1234);
-    let (row, _) = crate::refound(SYSTEM_TABLE, CATALOG_KEY, row, (cluster, false), &founder).unwrap();
+    let (row, _) = crate::restore_row(SYSTEM_TABLE, CATALOG_KEY, row, (cluster, false), &founder).unwrap();
     let catalog = Catalog::from_bytes(&row.document).unwrap();
-    let Serving::Doubtful { unheard, own, .. } = &catalog.cluster.service.serving else {
+    let Serving::Unresolved {
+        pending: unheard, own, ..
+    } = &catalog.cluster.service.serving
+    else {
         panic!("it serves");
     };
     assert_eq!((unheard.keys().next(), *own), (Some(&GREEN), BLUE));
@@ -628,7 +631,7 @@ fn failed_timers_are_transferred() {
             keys: vec!["t".into()],
         };
         assert_eq!(done(blue.control(Body::ResolveTimers(cancel))), Err("not_serving"));
-        assert!(blue.machine.carried(b"", &blue.rows).unwrap().1);
+        assert!(blue.machine.export_client_state(b"", &blue.rows).unwrap().1);
         green.step_over(change, TakeoverStep::Fenced { fence }).unwrap();
         green.carry_from(&blue, change).unwrap();
         green.opens(change, fence);

@@ -9,7 +9,7 @@ fn usage_counts_commands_but_not_retries() {
     let Output::Decision(Decision::SessionOpened { session, .. }) = run.entry(Body::OpenSession).unwrap() else {
         panic!("no session");
     };
-    let claim = Some(Claim {
+    let claim = Some(IdempotencyKey {
         session,
         sequence: Sequence(1),
         settled: Sequence(1),

@@ -31,9 +31,9 @@ impl Run {
         self.control(Body::AssignVerification(AssignVerification { change, nodes }))
     }
 
-    fn say(&mut self, change: ChangeId, node: u64, rows: VerifiedRows) -> Decision {
+    fn report_verified(&mut self, change: ChangeId, node: u64, rows: VerifiedRows) -> Decision {
         let node = NodeId(node);
-        self.control(Body::Verified(Verified { node, change, rows }))
+        self.control(Body::Verified(VerificationReport { node, change, rows }))
     }
 
     fn verify(&self, change: ChangeId, converter: &mut Notes) -> VerifiedRows {
@@ -84,9 +84,9 @@ fn switch_waits_for_assigned_verifiers() {
     assert_eq!(run.waits(change).len(), 2);
     let rows = run.verify(change, &mut Notes::default());
     assert_eq!((rows.rows, rows.failed), (2, 0));
-    run.say(change, 1, rows.clone());
+    run.report_verified(change, 1, rows.clone());
     assert_eq!(run.waits(change).len(), 1);
-    run.say(change, 2, rows);
+    run.report_verified(change, 2, rows);
     assert!(run.waits(change).is_empty());
     let catalog = run.machine.catalog();
     assert_eq!(Catalog::from_bytes(&catalog.to_bytes()).as_ref(), Ok(&**catalog));
@@ -117,7 +117,7 @@ fn failed_rows_require_approval() {
         rows.samples[0].why.contains("to shape 2 and back: one and then xxx"),
         "{rows:?}"
     );
-    run.say(change, 2, rows);
+    run.report_verified(change, 2, rows);
     assert!(
         run.waits(change)[0].contains("3 of them did not come through"),
         "{:?}",

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use crate::change::settle_readiness;
 use crate::refusal::refused;
 use crate::{
-    Catalog, ChangeId, Code, Decision, Feature, GoOnWithout, Happened, Index, NodeId, Readiness, Stage, TimeMs,
+    Catalog, ChangeEventKind, ChangeId, Code, Decision, Feature, GoOnWithout, Index, NodeId, Readiness, Stage, TimeMs,
 };
 
 /// Returns the entry that lets a change proceed, if the change is waiting only for voters that are `down`.
@@ -28,7 +28,7 @@ pub fn next_without(catalog: &Catalog, id: ChangeId, down: &BTreeSet<NodeId>) ->
     }
     let is_ready = |voter: &NodeId| matches!(change.readiness.get(voter), Some(Readiness::Ready { .. }));
     let nodes: BTreeSet<NodeId> = catalog
-        .awaited(id)
+        .required_voters(id)
         .into_iter()
         .filter(|voter| !is_ready(voter))
         .collect();
@@ -38,8 +38,8 @@ pub fn next_without(catalog: &Catalog, id: ChangeId, down: &BTreeSet<NodeId>) ->
 }
 
 /// Stops a change from waiting for the given voters, or rejects the request.
-pub(crate) fn go_on_without(catalog: &mut Catalog, index: Index, time: TimeMs, asked: GoOnWithout) -> Decision {
-    let GoOnWithout { change: id, nodes } = asked;
+pub(crate) fn go_on_without(catalog: &mut Catalog, index: Index, time: TimeMs, request: GoOnWithout) -> Decision {
+    let GoOnWithout { change: id, nodes } = request;
     let Some(change) = catalog.changes.get(&id) else {
         return refused("unknown_change", format!("there is no change {id}"));
     };
@@ -50,7 +50,7 @@ pub(crate) fn go_on_without(catalog: &mut Catalog, index: Index, time: TimeMs, a
     if nodes.is_empty() {
         return refused("step_refused", "name the voters that it is to go on without");
     }
-    let awaited = catalog.awaited(id);
+    let awaited = catalog.required_voters(id);
     let heard = nodes
         .iter()
         .find(|node| !awaited.contains(node) || change.readiness.contains_key(node));
@@ -63,23 +63,23 @@ pub(crate) fn go_on_without(catalog: &mut Catalog, index: Index, time: TimeMs, a
         let reason = format!("without them change {id} would have no majority of the voters: start one of them");
         return refused("step_refused", reason);
     }
-    let what = Happened::GoesOnWithout {
+    let what = ChangeEventKind::GoesOnWithout {
         nodes: nodes.iter().map(|node| catalog.named(*node)).collect(),
     };
     catalog.absent.entry(id).or_default().extend(nodes);
-    catalog.note(id, (index, time), what);
+    catalog.record_event(id, (index, time), what);
     settle_readiness(catalog, index, time);
     Decision::Done { index }
 }
 
 fn leaves_majority(catalog: &Catalog, id: ChangeId, nodes: &BTreeSet<NodeId>) -> bool {
-    catalog.is_majority(catalog.awaited(id).difference(nodes).count())
+    catalog.is_majority(catalog.required_voters(id).difference(nodes).count())
 }
 
 impl Catalog {
     /// Returns the voters that must be ready before a change can switch.
     #[must_use]
-    pub fn awaited(&self, id: ChangeId) -> BTreeSet<NodeId> {
+    pub fn required_voters(&self, id: ChangeId) -> BTreeSet<NodeId> {
         let Some(absent) = self.absent.get(&id) else {
             return self.voters.clone();
         };

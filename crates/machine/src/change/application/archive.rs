@@ -80,7 +80,7 @@ impl ArchivedVersion {
 }
 
 /// Responds to a read of the archive. Returns `None` for any other read.
-pub(crate) fn answer(read: &Read, state: &dyn StateRead) -> Option<Result<ReadValue, ReadError>> {
+pub(crate) fn serve_read(read: &Read, state: &dyn StateRead) -> Option<Result<ReadValue, ReadError>> {
     let Read::Get {
         application,
         table,
@@ -133,14 +133,14 @@ impl Catalog {
         let callable = self.callable(name);
         let mut downcasts_kept: Vec<&[Downcast]> = Vec::new();
         let mut found = Vec::new();
-        for (age, version) in application.in_force_so_far().rev().enumerate() {
+        for (age, version) in application.activated_versions().rev().enumerate() {
             let number = version.manifest.version;
             let contract = self.contract(name, number);
             let downcasts = contract.map_or(&[][..], |contract| &contract.events.downcasts);
             // Event readers use the newest version that has a suitable downcast.
             if !downcasts.is_empty() && !downcasts_kept.contains(&downcasts) {
                 downcasts_kept.push(downcasts);
-            } else if age >= limits::RECENT_VERSIONS_KEPT && self.may_go(version, &callable) {
+            } else if age >= limits::RECENT_VERSIONS_KEPT && self.can_retire(version, &callable) {
                 found.push(number);
             }
         }
@@ -150,7 +150,7 @@ impl Catalog {
     /// Returns whether `name` still runs the built-in documents module of 0.2.0. Its upgrade reads all former expiry rules.
     fn awaits_documents_upgrade(&self, name: &str) -> bool {
         let is_old = |version: &ApplicationVersion| version.manifest.command("recompute_expiry").is_none();
-        self.is_builtin_documents(name) && self.in_force(name).is_some_and(is_old)
+        self.is_builtin_documents(name) && self.active_version(name).is_some_and(is_old)
     }
 
     /// Removes a version from the catalog and adds it to the summary.
@@ -161,7 +161,7 @@ impl Catalog {
         let switches = switches.map(|(index, _)| index).collect();
         let contract = self.contract(name, number).cloned();
         forget_contract(self, name, number);
-        super::collection::take_up(self, name, number);
+        super::collection::unretire(self, name, number);
         let summary = self.archived.entry(name.to_owned()).or_default();
         summary.newest = summary.newest.max(number);
         summary.streams.extend(version.manifest.streams.iter().cloned());
@@ -225,7 +225,7 @@ impl Machine {
 
     /// Deletes up to `count` archived versions of an application that is being purged, and returns how many it deleted.
     pub(crate) fn delete_archive(&mut self, name: &str, count: usize, world: &mut World<'_>) -> Result<usize, Stop> {
-        let range = crate::indexes::all_behind(row_key(name, b""));
+        let range = crate::indexes::prefix_range(row_key(name, b""));
         let mut keys = Vec::new();
         let mut collect = |key: &[u8], _: &Row| {
             keys.push(Bytes::copy_from_slice(key));

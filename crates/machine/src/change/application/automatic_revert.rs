@@ -1,33 +1,35 @@
 //! Automatic reverts, triggered by the safeguards in a change's plan.
 
-use crate::apply::{Keep, Tables, takes};
+use crate::apply::{Keep, Tables, required_upcasts};
 use crate::codec::Codec;
 use crate::entry::RequestView;
 use crate::machine::{Machine, Stop, World};
 use crate::{
-    AutomaticRevert, Catalog, ChangeId, Failure, FailureCode, Guarded, Index, Outcome, RevertCause, Trigger, Upcast,
-    Version, change,
+    AutomaticRevert, Catalog, ChangeId, Failure, FailureCode, Index, Outcome, RevertCause, SafeguardState, Trigger,
+    Upcast, Version, change,
 };
 
 impl Machine {
     /// Reverts every change whose confirmation deadline has passed. This runs before the entry at `index` is applied.
-    pub(crate) fn take_back_overdue(&mut self, index: Index) {
+    pub(crate) fn revert_overdue(&mut self, index: Index) {
         if self.deadline.is_none_or(|deadline| deadline > self.position.time) {
             return;
         }
         let at = AutomaticRevert { index, place: 0 };
         for id in change::overdue(&self.catalog, self.position.time) {
-            let asked = self.catalog.guarded.get(&id).map(|guarded| &guarded.safeguards);
-            let within = asked.and_then(|asked| asked.confirm_within_ms).unwrap_or_default();
+            let safeguards = self.catalog.guarded.get(&id).map(|guarded| &guarded.safeguards);
+            let within = safeguards
+                .and_then(|safeguards| safeguards.confirm_within_ms)
+                .unwrap_or_default();
             self.trail.clear();
-            self.take_back(id, at, Trigger::Unconfirmed, RevertCause::Unconfirmed(within));
+            self.revert_automatically(id, at, Trigger::Unconfirmed, RevertCause::Unconfirmed(within));
             self.position.digest.chain(&self.trail);
         }
     }
 
     /// Runs a failed command again under the previous version, if the change has `revert_on_trap`. If that version does
     /// not fail, reverts the change and returns that version's outcome. Otherwise, returns `None`.
-    pub(crate) fn answer_as_before(
+    pub(crate) fn retry_with_previous_version(
         &mut self,
         (index, place): (Index, usize),
         failure: &Failure,
@@ -35,7 +37,7 @@ impl Machine {
         world: &mut World<'_>,
     ) -> Result<Option<Outcome>, Stop> {
         let catalog = self.catalog.clone();
-        let Some(before) = Before::of(&catalog, request) else {
+        let Some(before) = PreviousVersion::of(&catalog, request) else {
             return Ok(None);
         };
         if !before.guarded.safeguards.revert_on_trap {
@@ -48,7 +50,7 @@ impl Machine {
             outcome @ (Outcome::Applied(_) | Outcome::Refused(_)) => outcome,
         };
         let id = before.change;
-        let (old, new) = (before.tables.version.manifest.version, to(&catalog, id));
+        let (old, new) = (before.tables.version.manifest.version, target_version(&catalog, id));
         let trigger = Trigger::Failed {
             new,
             old,
@@ -56,8 +58,8 @@ impl Machine {
             index,
         };
         let place = place as u64;
-        let cause = RevertCause::failed(request.command, failure.clone().kept(&catalog));
-        self.take_back(id, AutomaticRevert { index, place }, trigger, cause);
+        let cause = RevertCause::failed(request.command, failure.clone().into_stored(&catalog));
+        self.revert_automatically(id, AutomaticRevert { index, place }, trigger, cause);
         Ok(Some(outcome))
     }
 
@@ -71,7 +73,7 @@ impl Machine {
         world: &mut World<'_>,
     ) -> Result<Option<Outcome>, Stop> {
         let catalog = self.catalog.clone();
-        let Some(before) = Before::of(&catalog, request) else {
+        let Some(before) = PreviousVersion::of(&catalog, request) else {
             return Ok(None);
         };
         let Some(max) = before.guarded.safeguards.refusals_max else {
@@ -94,7 +96,7 @@ impl Machine {
         if !is_last {
             return Ok(None);
         }
-        let (old, new) = (before.tables.version.manifest.version, to(&catalog, id));
+        let (old, new) = (before.tables.version.manifest.version, target_version(&catalog, id));
         let trigger = Trigger::Refused {
             new,
             old,
@@ -104,16 +106,16 @@ impl Machine {
         };
         let place = place as u64;
         let cause = RevertCause::refused(request.command, reply);
-        self.take_back(id, AutomaticRevert { index, place }, trigger, cause);
+        self.revert_automatically(id, AutomaticRevert { index, place }, trigger, cause);
         Ok(Some(outcome))
     }
 
-    fn take_back(&mut self, id: ChangeId, at: AutomaticRevert, trigger: Trigger, cause: RevertCause) {
+    fn revert_automatically(&mut self, id: ChangeId, at: AutomaticRevert, trigger: Trigger, cause: RevertCause) {
         let time = self.position.time;
         let guarded = self.catalog.guarded.get(&id);
         // Older binaries do not record the cause. To produce the same history, record it only for `thorough` plans.
         let cause = Some(cause).filter(|_| guarded.is_some_and(|guarded| guarded.safeguards.thorough));
-        change::revert_by_itself(self.catalog_mut(), id, (at, time), trigger, cause);
+        change::revert_on_trigger(self.catalog_mut(), id, (at, time), trigger, cause);
         self.deadline = self.catalog.deadline();
         // Include the revert in the digest that the nodes compare.
         id.encode(&mut self.trail);
@@ -122,22 +124,22 @@ impl Machine {
 }
 
 /// The revertible change of an application, and the version that a revert would restore.
-struct Before<'c> {
+struct PreviousVersion<'c> {
     change: ChangeId,
-    guarded: &'c Guarded,
+    guarded: &'c SafeguardState,
     tables: Tables<'c>,
     /// The upcasts that the command needs for this version.
     upcasts: Vec<&'c Upcast>,
 }
 
-impl<'c> Before<'c> {
+impl<'c> PreviousVersion<'c> {
     /// Returns `None` if the previous version does not accept the command, because the two versions cannot be compared
     /// then.
-    fn of(catalog: &'c Catalog, request: &RequestView<'_>) -> Option<Before<'c>> {
+    fn of(catalog: &'c Catalog, request: &RequestView<'_>) -> Option<PreviousVersion<'c>> {
         let (change, guarded) = catalog.guard_of(request.application)?;
         let tables = Tables::before(catalog, change)?;
-        let upcasts = takes(&tables, request).ok()?;
-        Some(Before {
+        let upcasts = required_upcasts(&tables, request).ok()?;
+        Some(PreviousVersion {
             change,
             guarded,
             tables,
@@ -157,7 +159,7 @@ impl<'c> Before<'c> {
     }
 }
 
-fn to(catalog: &Catalog, change: ChangeId) -> Version {
+fn target_version(catalog: &Catalog, change: ChangeId) -> Version {
     catalog
         .upgrade(change)
         .map_or_else(Version::default, |upgrade| upgrade.to)

@@ -2,11 +2,11 @@
 
 use std::fmt;
 
-use super::preconditions::in_force;
+use super::preconditions::active_manifest;
 use crate::{Catalog, Contract, PlanApplication, Safeguards, TimeMs, moves, variants};
 
 /// The maximum number of event incompatibilities that are reported.
-const TOLD_MAX: usize = 8;
+const REPORTED_MAX: usize = 8;
 
 /// One breaking change of a version.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -106,7 +106,7 @@ pub(super) fn broken_events(catalog: &Catalog, plan: &PlanApplication, safeguard
             after,
         })
     });
-    unserved.chain(backwards).take(TOLD_MAX).collect()
+    unserved.chain(backwards).take(REPORTED_MAX).collect()
 }
 
 /// Returns the commands and payload versions that the active version accepts and the planned version does not.
@@ -128,7 +128,9 @@ pub fn tables_dropped<'c>(
 ) -> Vec<(&'c str, Option<TimeMs>)> {
     let moved = moves::planned(catalog, plan, safeguards);
     let ids = catalog.applications.get(&plan.manifest.application);
-    let tables = in_force(catalog, plan).into_iter().flat_map(|before| &before.tables);
+    let tables = active_manifest(catalog, plan)
+        .into_iter()
+        .flat_map(|before| &before.tables);
     let dropped = tables.filter(|table| {
         let name = &table.name;
         plan.manifest.table(name).is_none() && !moved.iter().any(|one| one.from == *name)
@@ -142,7 +144,7 @@ pub fn tables_dropped<'c>(
 /// Returns the name and payload version of every command that clients can send now, but not after the planned upgrade.
 #[must_use]
 pub fn dropped<'c>(catalog: &'c Catalog, plan: &PlanApplication, safeguards: &Safeguards) -> Vec<(&'c str, u16)> {
-    let Some(in_force) = in_force(catalog, plan) else {
+    let Some(in_force) = active_manifest(catalog, plan) else {
         return Vec::new();
     };
     let nothing = Contract::default();
@@ -156,9 +158,9 @@ pub fn dropped<'c>(catalog: &'c Catalog, plan: &PlanApplication, safeguards: &Sa
         .commands
         .iter()
         .flat_map(|command| command.versions.iter().map(|version| (command.name.as_str(), *version)));
-    let raised = before.into_iter().flat_map(|before| &before.upcasts);
+    let upcast_versions = before.into_iter().flat_map(|before| &before.upcasts);
     as_they_are
-        .chain(raised.map(|upcast| (upcast.command.as_str(), upcast.from)))
+        .chain(upcast_versions.map(|upcast| (upcast.command.as_str(), upcast.from)))
         .filter(|(name, version)| !taken(name, *version))
         .collect()
 }

@@ -18,11 +18,11 @@ use crate::{
 
 /// The leader's request to retire a version that can no longer be called.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct LetGo {
+pub struct RetireVersion {
     pub application: String,
     pub version: Version,
 }
-record!(LetGo { application, version });
+record!(RetireVersion { application, version });
 
 /// The leader's request to delete an unused module.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -35,23 +35,23 @@ record!(DropModule { module });
 impl Catalog {
     /// Returns whether a version is retired.
     #[must_use]
-    pub fn is_let_go(&self, name: &str, version: Version) -> bool {
-        self.let_go
+    pub fn is_retired(&self, name: &str, version: Version) -> bool {
+        self.retired
             .get(name)
             .is_some_and(|versions| versions.contains(&version))
     }
 
     /// Returns the application's versions that have been active and are not retired, in ascending order. Apply may call
     /// any of them.
-    pub(crate) fn kept(&self, name: &str) -> impl DoubleEndedIterator<Item = &ApplicationVersion> {
-        let gone = self.let_go.get(name);
+    pub(crate) fn retained_versions(&self, name: &str) -> impl DoubleEndedIterator<Item = &ApplicationVersion> {
+        let gone = self.retired.get(name);
         let is_gone = move |number: Version| gone.is_some_and(|versions| versions.contains(&number));
         let application = self.applications.get(name).into_iter();
         application
             .flat_map(|application| application.versions.values().map(move |version| (application, version)))
             .filter(move |(application, version)| {
                 let number = version.manifest.version;
-                !is_gone(number) && application.has_answered(number)
+                !is_gone(number) && application.was_ever_active(number)
             })
             .map(|(_, version)| version)
     }
@@ -68,7 +68,7 @@ impl Catalog {
         table: &str,
         (from, to): (Shape, Shape),
     ) -> Option<&'a ApplicationVersion> {
-        let kept = self.kept(&reader.manifest.application).rev();
+        let kept = self.retained_versions(&reader.manifest.application).rev();
         std::iter::once(reader).chain(candidate).chain(kept).find(|version| {
             version.manifest.table(table).is_some_and(|spec| {
                 (spec.shape == from && spec.converts.contains(&to))
@@ -87,7 +87,7 @@ impl Catalog {
         let of_change = running
             .into_iter()
             .flat_map(|upgrade| upgrade.from.into_iter().chain([upgrade.to]));
-        let mut callable: BTreeSet<Version> = application.in_force.into_iter().chain(of_change).collect();
+        let mut callable: BTreeSet<Version> = application.active.into_iter().chain(of_change).collect();
         let version = |number: &Version| application.versions.get(number);
         let candidate = running.and_then(|upgrade| version(&upgrade.to));
         let readers: Vec<&ApplicationVersion> = callable.iter().filter_map(version).collect();
@@ -108,20 +108,22 @@ impl Catalog {
 
     /// Returns the next version to retire, if any.
     #[must_use]
-    pub fn to_let_go(&self) -> Option<LetGo> {
+    pub fn next_to_retire(&self) -> Option<RetireVersion> {
         self.applications.keys().find_map(|name| {
-            let asked = |version: &ApplicationVersion| LetGo {
+            let request = |version: &ApplicationVersion| RetireVersion {
                 application: name.clone(),
                 version: version.manifest.version,
             };
             let callable = self.callable(name);
-            let found = self.kept(name).find(|version| self.may_go(version, &callable));
-            found.map(asked)
+            let found = self
+                .retained_versions(name)
+                .find(|version| self.can_retire(version, &callable));
+            found.map(request)
         })
     }
 
     /// Returns whether a retained version can be retired, given its application's callable versions.
-    pub(super) fn may_go(&self, version: &ApplicationVersion, callable: &BTreeSet<Version>) -> bool {
+    pub(super) fn can_retire(&self, version: &ApplicationVersion, callable: &BTreeSet<Version>) -> bool {
         !callable.contains(&version.manifest.version) && !self.runs_programs(version)
     }
 
@@ -140,7 +142,7 @@ impl Catalog {
         let (first, others): (Vec<_>, Vec<_>) = self.applications.iter().partition(|(name, _)| is_transform(name));
         first.into_iter().chain(others).flat_map(move |(name, application)| {
             let to_come = self.running_change(name).map(|(_, _, upgrade)| upgrade.to);
-            let is_needed = move |number: Version| to_come == Some(number) || !self.is_let_go(name, number);
+            let is_needed = move |number: Version| to_come == Some(number) || !self.is_retired(name, number);
             let versions = application.versions.iter();
             let needed = versions.filter(move |(number, _)| is_needed(**number));
             needed.map(|(_, version)| version)
@@ -184,12 +186,14 @@ impl Catalog {
         match whole {
             Some(conversion) => {
                 shapes.insert(conversion.to);
-                let now = self.in_force(name).and_then(|version| shape_of(&version.manifest));
+                let now = self
+                    .active_version(name)
+                    .and_then(|version| shape_of(&version.manifest));
                 shapes.extend(now);
             }
             None => {
                 let application = self.applications.get(name).into_iter();
-                let so_far = application.flat_map(Application::in_force_so_far);
+                let so_far = application.flat_map(Application::activated_versions);
                 shapes.extend(so_far.filter_map(|version| shape_of(&version.manifest)));
                 shapes.extend(self.archived_shapes(name, table).map(|(shape, _)| shape));
             }
@@ -206,47 +210,49 @@ impl Module {
 }
 
 /// Retires a version, or rejects the request.
-pub(crate) fn let_go(catalog: &mut Catalog, index: Index, asked: LetGo) -> Decision {
-    let LetGo { application, version } = asked;
-    let kept = catalog.kept(&application).find(|kept| kept.manifest.version == version);
+pub(crate) fn retire(catalog: &mut Catalog, index: Index, request: RetireVersion) -> Decision {
+    let RetireVersion { application, version } = request;
+    let kept = catalog
+        .retained_versions(&application)
+        .find(|kept| kept.manifest.version == version);
     let Some(kept) = kept else {
         let reason = format!("version {version} of {application} never answered, or was let go before");
         return refused("nothing_to_let_go", reason);
     };
-    if !catalog.may_go(kept, &catalog.callable(&application)) {
+    if !catalog.can_retire(kept, &catalog.callable(&application)) {
         let reason = format!("version {version} of {application} may still be called");
         return refused("version_needed", reason);
     }
-    catalog.let_go.entry(application).or_default().insert(version);
+    catalog.retired.entry(application).or_default().insert(version);
     Decision::Done { index }
 }
 
 /// Clears a version's retired mark, for example because it has become active again.
-pub(crate) fn take_up(catalog: &mut Catalog, application: &str, version: Version) {
-    if let Some(versions) = catalog.let_go.get_mut(application) {
+pub(crate) fn unretire(catalog: &mut Catalog, application: &str, version: Version) {
+    if let Some(versions) = catalog.retired.get_mut(application) {
         versions.remove(&version);
         if versions.is_empty() {
-            catalog.let_go.remove(application);
+            catalog.retired.remove(application);
         }
     }
 }
 
 /// Checks that a module can be deleted at log time `time`, and returns the rejection otherwise.
-pub(crate) fn may_drop(catalog: &Catalog, time: TimeMs, asked: &DropModule) -> Result<(), Decision> {
-    let Some(module) = catalog.modules.get(&asked.module) else {
+pub(crate) fn may_drop(catalog: &Catalog, time: TimeMs, request: &DropModule) -> Result<(), Decision> {
+    let Some(module) = catalog.modules.get(&request.module) else {
         return Err(refused(
             "unknown_module",
-            format!("module {} is not here", asked.module),
+            format!("module {} is not here", request.module),
         ));
     };
-    if catalog.modules_needed().contains(&asked.module) {
-        let reason = format!("module {} is needed by a version that may be called", asked.module);
+    if catalog.modules_needed().contains(&request.module) {
+        let reason = format!("module {} is needed by a version that may be called", request.module);
         return Err(refused("module_needed", reason));
     }
     if !module.is_idle(time) {
         let reason = format!(
             "module {} came a short time ago: somebody may be about to plan with it",
-            asked.module
+            request.module
         );
         return Err(refused("module_needed", reason));
     }

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use super::plan::{forget_contract, keep_contract};
-use super::steps::{abort, finalize, take_over};
+use super::plan::{forget_contract, store_contract};
+use super::steps::{abort, activate, finalize};
 use super::{collection, preconditions};
 use crate::refusal::refused;
 use crate::{
@@ -51,17 +51,17 @@ pub(crate) fn force(
         .map(|table| (table.clone(), catalog.shapes_stored(&name, &table, None)))
         .collect();
     match safeguards.contract {
-        Some(contract) => keep_contract(catalog, &name, to, *contract),
+        Some(contract) => store_contract(catalog, &name, to, *contract),
         // A different version may have used the same number.
         None => forget_contract(catalog, &name, to),
     }
-    collection::take_up(catalog, &name, to);
+    collection::unretire(catalog, &name, to);
     let application = catalog.applications.entry(name.clone());
     let application = application.or_insert_with(Application::planned);
     application.versions.insert(to, ApplicationVersion { manifest, code });
     application.reversible = None;
     let table_next = catalog.table_next;
-    take_over(catalog, &name, index, to);
+    activate(catalog, &name, index, to);
     indexes::settle(catalog, &name, TimeMs(0), table_next);
     check_readable(catalog, &name, &stored)?;
     Ok(refusals)
@@ -69,7 +69,7 @@ pub(crate) fn force(
 
 /// Checks that some version can convert every stored shape to the shape that the active version reads.
 fn check_readable(catalog: &Catalog, name: &str, stored: &[(String, BTreeSet<Shape>)]) -> Result<(), Decision> {
-    let Some(version) = catalog.in_force(name) else {
+    let Some(version) = catalog.active_version(name) else {
         return Ok(());
     };
     for (table, shapes) in stored {

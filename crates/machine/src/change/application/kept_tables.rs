@@ -54,7 +54,7 @@ impl Catalog {
         let mut catalog = self.clone();
         let application = catalog.applications.get_mut(application)?;
         application.tables.insert(table.clone(), id);
-        let active = application.versions.get_mut(&application.in_force?)?;
+        let active = application.versions.get_mut(&application.active?)?;
         active.manifest.tables.push(TableSpec {
             name: table.clone(),
             shape: *shape,
@@ -106,7 +106,7 @@ impl Catalog {
                 let now = &self.applications[&name].tables;
                 let is_taken = now.contains_key(&table) || kept.contains_key(&table);
                 let found_as = match is_taken {
-                    true => format!("{table}{}", earlier(id)),
+                    true => format!("{table}{}", id_suffix(id)),
                     false => table,
                 };
                 kept.insert(found_as, id);
@@ -151,12 +151,12 @@ impl Catalog {
         }
         let in_use = || self.applications.get(application)?.tables.get(table).copied();
         let id = self.kept_table(application, table).or_else(in_use)?;
-        table.strip_suffix(&earlier(id))
+        table.strip_suffix(&id_suffix(id))
     }
 }
 
 /// Returns the suffix for a table whose name was taken by a later table.
-fn earlier(id: TableId) -> String {
+fn id_suffix(id: TableId) -> String {
     format!("-{id}")
 }
 
@@ -173,7 +173,7 @@ impl Machine {
             return Ok(refused("table_not_kept", not_kept(&self.catalog, purge)));
         };
         if let Some(running) = self.catalog.running_change(application) {
-            return Ok(change::under_way(running));
+            return Ok(change::change_running(running));
         }
         if self.delete_rows(id, limits::PURGE_ROWS_MAX, world)? < limits::PURGE_ROWS_MAX {
             let catalog = self.catalog_mut();
@@ -191,7 +191,7 @@ impl Machine {
 /// Returns the message that explains why a table cannot be purged.
 fn not_kept(catalog: &Catalog, purge: &PurgeTable) -> String {
     let PurgeTable { application, table } = purge;
-    let in_force = catalog.in_force(application).map(|version| &version.manifest);
+    let in_force = catalog.active_version(application).map(|version| &version.manifest);
     let others: Vec<&str> = catalog.kept_tables(application).map(|(name, _)| name).collect();
     match in_force {
         Some(manifest) if manifest.table(table).is_some() => format!(

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use super::{breaks, preconditions};
 use crate::change::lifecycle;
 use crate::{
-    Application, ApplicationVersion, Catalog, Contract, Decision, Guarded, Happened, Index, PlanApplication,
-    PlanGuarded, Safeguards, Subject, TRANSFORM, TimeMs, Upgrade, Version,
+    Application, ApplicationVersion, Catalog, ChangeEventKind, Contract, Decision, Index, PlanApplication, PlanGuarded,
+    SafeguardState, Safeguards, Subject, TRANSFORM, TimeMs, Upgrade, Version,
 };
 
 /// Plans an upgrade without safeguards, or rejects it.
@@ -40,8 +40,8 @@ fn plan_with(
         .entry(name.clone())
         .or_insert_with(Application::planned);
     application.versions.insert(to, ApplicationVersion { manifest, code });
-    let from = application.in_force;
-    let what = Happened::Planned {
+    let from = application.active;
+    let what = ChangeEventKind::Planned {
         application: name.clone(),
         from,
         to,
@@ -73,11 +73,11 @@ pub(crate) fn plan_guarded(catalog: &mut Catalog, index: Index, time: TimeMs, pl
     let decision = plan_with(catalog, index, time, plan, &safeguards);
     if let Decision::Planned(id) = decision {
         if let Some(contract) = safeguards.contract.take() {
-            keep_contract(catalog, &name, version, *contract);
+            store_contract(catalog, &name, version, *contract);
         }
-        let guarded = Guarded {
+        let guarded = SafeguardState {
             safeguards,
-            ..Guarded::default()
+            ..SafeguardState::default()
         };
         catalog.guarded.insert(id, guarded);
     }
@@ -85,8 +85,10 @@ pub(crate) fn plan_guarded(catalog: &mut Catalog, index: Index, time: TimeMs, pl
 }
 
 /// Stores a version's contract, and records which version of the transform application runs its programs.
-pub(super) fn keep_contract(catalog: &mut Catalog, name: &str, version: Version, mut contract: Contract) {
-    let transform = catalog.in_force(TRANSFORM).map(|version| version.manifest.version);
+pub(super) fn store_contract(catalog: &mut Catalog, name: &str, version: Version, mut contract: Contract) {
+    let transform = catalog
+        .active_version(TRANSFORM)
+        .map(|version| version.manifest.version);
     contract.transform = transform.filter(|_| contract.programs().next().is_some());
     let versions = catalog.contracts.entry(name.to_owned()).or_default();
     versions.insert(version, contract);

@@ -20,7 +20,7 @@ pub(super) struct Precondition {
     pub(super) holds: &'static str,
     /// Whether replay may force a version that fails this check. Its results are still meaningful, although a real
     /// upgrade would be rejected.
-    pub(super) may_be_tried: bool,
+    pub(super) may_be_forced: bool,
     /// The check, which returns the rejection if the precondition is not met.
     pub(super) check: fn(&Catalog, &PlanApplication, &Safeguards) -> Result<(), Decision>,
 }
@@ -31,73 +31,73 @@ pub(super) const PRECONDITIONS: [Precondition; 12] = [
     Precondition {
         name: "manifest",
         holds: "the manifest is in order",
-        may_be_tried: false,
+        may_be_forced: false,
         check: check_manifest,
     },
     Precondition {
         name: "module",
         holds: "the code is here, and its meter is known",
-        may_be_tried: false,
+        may_be_forced: false,
         check: check_code,
     },
     Precondition {
         name: "no_other_change",
         holds: "no other change of the application is under way",
-        may_be_tried: false,
+        may_be_forced: false,
         check: check_running,
     },
     Precondition {
         name: "room",
         holds: "the cluster has room for the application",
-        may_be_tried: false,
-        check: check_room,
+        may_be_forced: false,
+        check: check_application_limit,
     },
     Precondition {
         name: "newer",
         holds: "its number is higher than that of the version in force",
-        may_be_tried: true,
+        may_be_forced: true,
         check: check_newer,
     },
     Precondition {
         name: "number",
         holds: "no other version in force had its number",
-        may_be_tried: true,
+        may_be_forced: true,
         check: check_number,
     },
     Precondition {
         name: "contract",
         holds: "its programs are in order, and there is what runs them",
-        may_be_tried: false,
+        may_be_forced: false,
         check: check_contract,
     },
     Precondition {
         name: "commands",
         holds: "it takes all that clients may send now",
-        may_be_tried: true,
+        may_be_forced: true,
         check: check_commands,
     },
     Precondition {
         name: "schemas",
         holds: "what a payload may be stays so under its number",
-        may_be_tried: true,
+        may_be_forced: true,
         check: check_schemas,
     },
     Precondition {
         name: "events",
         holds: "consumers get its events in the version that they know",
-        may_be_tried: true,
+        may_be_forced: true,
         check: check_events,
     },
     Precondition {
         name: "shapes",
         holds: "it reads rows of every shape that was ever written",
-        may_be_tried: true,
+        may_be_forced: true,
         check: check_shapes,
     },
     Precondition {
         name: "moves",
         holds: "no row is left behind where tables change",
-        may_be_tried: false,
+        may_be_forced: false,
         check: check_moves,
     },
 ];
@@ -120,7 +120,7 @@ pub(super) fn check_trial(
     for precondition in &PRECONDITIONS {
         match (precondition.check)(catalog, plan, safeguards) {
             Ok(()) => {}
-            Err(refusal) if precondition.may_be_tried => refusals.push(refusal),
+            Err(refusal) if precondition.may_be_forced => refusals.push(refusal),
             Err(refusal) => return Err(refusal),
         }
     }
@@ -133,7 +133,7 @@ pub(super) fn check_safeguards(
     plan: &PlanApplication,
     safeguards: &Safeguards,
 ) -> Result<(), Decision> {
-    if plan.finalize && safeguards.may_go_back() {
+    if plan.finalize && safeguards.may_revert() {
         let reason =
             "a change that is finalized as it switches cannot be taken back by itself: leave out one of the two";
         return Err(refused("plan_contradicts_itself", reason));
@@ -153,7 +153,7 @@ pub(super) fn check_safeguards(
         );
         return Err(refused("plan_contradicts_itself", reason));
     }
-    if in_force(catalog, plan).is_none() && (safeguards.rehearse.is_some() || safeguards.verify_data) {
+    if active_manifest(catalog, plan).is_none() && (safeguards.rehearse.is_some() || safeguards.verify_data) {
         let reason = "an installation has no commands to be rehearsed on and no rows to be looked at: leave that out";
         return Err(refused("plan_contradicts_itself", reason));
     }
@@ -183,7 +183,7 @@ fn check_rehearsal(plan: &RehearsalPlan) -> Result<(), Decision> {
         let reason = "one command in none is rehearsed: 1 stands for every one";
         return Err(refused("plan_contradicts_itself", reason));
     }
-    if plan.expected.len() > limits::EXPECTED_MAX || !plan.expected.iter().all(Expected::is_sound) {
+    if plan.expected.len() > limits::EXPECTED_MAX || !plan.expected.iter().all(Expected::is_valid) {
         let reason = format!(
             "a rehearsal may expect {} differences, each with a name and a JSON pointer of up to {} bytes",
             limits::EXPECTED_MAX,
@@ -195,9 +195,9 @@ fn check_rehearsal(plan: &RehearsalPlan) -> Result<(), Decision> {
 }
 
 /// Returns the manifest of the active version that the plan would replace.
-pub(super) fn in_force<'c>(catalog: &'c Catalog, plan: &PlanApplication) -> Option<&'c Manifest> {
+pub(super) fn active_manifest<'c>(catalog: &'c Catalog, plan: &PlanApplication) -> Option<&'c Manifest> {
     catalog
-        .in_force(&plan.manifest.application)
+        .active_version(&plan.manifest.application)
         .map(|version| &version.manifest)
 }
 
@@ -209,14 +209,14 @@ fn check_manifest(_: &Catalog, plan: &PlanApplication, _: &Safeguards) -> Result
 fn check_running(catalog: &Catalog, plan: &PlanApplication, _: &Safeguards) -> Result<(), Decision> {
     let name = &plan.manifest.application;
     match catalog.running_change(name) {
-        Some(running) => Err(under_way(running)),
+        Some(running) => Err(change_running(running)),
         None => Ok(()),
     }
 }
 
 /// Returns the rejection for an operation on an application that has a running change. The message names the steps that
 /// can end the change in its current stage.
-pub(crate) fn under_way((id, change, upgrade): (ChangeId, &Change, &Upgrade)) -> Decision {
+pub(crate) fn change_running((id, change, upgrade): (ChangeId, &Change, &Upgrade)) -> Decision {
     let ends_by_itself = upgrade.finalize || upgrade.from.is_none();
     let first = match change.stage {
         Stage::Preparing | Stage::Ready if ends_by_itself => "wait until it has switched, or abort it first",
@@ -233,7 +233,7 @@ pub(crate) fn under_way((id, change, upgrade): (ChangeId, &Change, &Upgrade)) ->
     refused("change_running", reason)
 }
 
-fn check_room(catalog: &Catalog, plan: &PlanApplication, _: &Safeguards) -> Result<(), Decision> {
+fn check_application_limit(catalog: &Catalog, plan: &PlanApplication, _: &Safeguards) -> Result<(), Decision> {
     let known = catalog.applications.contains_key(&plan.manifest.application);
     if known || catalog.applications.len() < limits::APPLICATIONS_MAX {
         return Ok(());
@@ -246,7 +246,7 @@ fn check_newer(catalog: &Catalog, plan: &PlanApplication, _: &Safeguards) -> Res
     let manifest = &plan.manifest;
     let name = &manifest.application;
     let application = catalog.applications.get(name);
-    let Some(in_force) = application.and_then(|application| application.in_force) else {
+    let Some(in_force) = application.and_then(|application| application.active) else {
         return Ok(());
     };
     if manifest.version > in_force {
@@ -276,19 +276,19 @@ fn check_number(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safeguar
     let mut history = application.history.iter();
     let was_in_force = history.any(|(_, version)| *version == manifest.version);
     let nothing = Contract::default();
-    let promised = |contract: Option<&Contract>| {
-        let mut promised = contract.unwrap_or(&nothing).clone();
+    let normalized = |contract: Option<&Contract>| {
+        let mut normalized = contract.unwrap_or(&nothing).clone();
         // These fields are determined at planning time, so they do not identify the version.
-        promised.transform = None;
-        promised
+        normalized.transform = None;
+        normalized
             .schemas
             .iter_mut()
             .for_each(|schema| schema.constraints = Digest([0; 32]));
-        promised
+        normalized
     };
-    let before = promised(catalog.contract(name, manifest.version));
+    let before = normalized(catalog.contract(name, manifest.version));
     let same = |kept: &ApplicationVersion| {
-        kept.code == plan.code && kept.manifest == *manifest && before == promised(safeguards.contract.as_deref())
+        kept.code == plan.code && kept.manifest == *manifest && before == normalized(safeguards.contract.as_deref())
     };
     if !was_in_force || kept.is_none_or(same) {
         return Ok(());
@@ -323,7 +323,7 @@ fn check_contract(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safegu
         return Err(refused("level_too_low", reason));
     }
     let runs = |version: &ApplicationVersion| version.manifest.queries.iter().any(|query| query == TRANSFORM);
-    if contract.programs().next().is_some() && !catalog.in_force(TRANSFORM).is_some_and(runs) {
+    if contract.programs().next().is_some() && !catalog.active_version(TRANSFORM).is_some_and(runs) {
         let reason = format!(
             "its manifest has programs, and no application {TRANSFORM} that runs them is installed: `seachange app upgrade` \
              installs it by itself"
@@ -363,7 +363,7 @@ fn check_commands(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safegu
         manifest.version,
         manifest.application,
         Break::commands(&dropped),
-        in_force(catalog, plan).map_or_else(Default::default, |manifest| manifest.version)
+        active_manifest(catalog, plan).map_or_else(Default::default, |manifest| manifest.version)
     );
     Err(refused("commands_dropped", reason))
 }
@@ -374,7 +374,7 @@ pub(super) fn changed_schema<'s>(
     plan: &PlanApplication,
     safeguards: &'s Safeguards,
 ) -> Option<&'s CommandSchema> {
-    let before = in_force(catalog, plan)?;
+    let before = active_manifest(catalog, plan)?;
     let before = catalog.contract(&before.application, before.version)?;
     safeguards.contract.as_ref()?.schemas.iter().find(|schema| {
         let known = before.schema(&schema.command, schema.version);

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::breaks::{Break, broken_events, dropped_commands, tables_dropped};
-use super::preconditions::{PRECONDITIONS, changed_schema, check_safeguards, in_force};
+use super::preconditions::{PRECONDITIONS, active_manifest, changed_schema, check_safeguards};
 use crate::{
     Aspect, Catalog, CommandSchema, Decision, Expected, Feature, Manifest, PlanApplication, RehearsalPlan, Safeguards,
     TableIndex, Upcast, Version, moves,
@@ -17,7 +17,7 @@ pub struct Preview {
     /// Preconditions and warnings, in evaluation order.
     pub checks: Vec<Check>,
     /// The steps that the change would take, in order.
-    pub steps: Vec<StepAhead>,
+    pub steps: Vec<PreviewStep>,
     /// The source and target table of each move.
     pub moves: Vec<(String, String)>,
 }
@@ -49,7 +49,7 @@ pub enum Verdict {
 
 /// A step that the change would take.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct StepAhead {
+pub struct PreviewStep {
     /// The machine-readable name: `plan`, `prepare`, `move`, `index`, `verify`, `rehearse`, `switch`, `keep` or
     /// `finalize`.
     pub name: &'static str,
@@ -76,18 +76,18 @@ pub fn preview(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safeguard
         "nothing that was asked for contradicts another",
         contradictions,
     ));
-    let before = in_force(catalog, plan);
+    let before = active_manifest(catalog, plan);
     if let Some(why) = &safeguards.allow_breaking {
-        tell_breaking(catalog, plan, safeguards, why, &mut checks);
+        report_breaking(catalog, plan, safeguards, why, &mut checks);
     }
     if let Some(before) = before {
         warn(before, plan, safeguards, &mut checks);
-        tell_dropped_tables(catalog, (plan, safeguards), &mut checks);
-        tell_upcasts(before, safeguards, &mut checks);
-        tell_events(catalog, plan, safeguards, &mut checks);
-        tell_unknown(before, plan, safeguards, &mut checks);
+        report_dropped_tables(catalog, (plan, safeguards), &mut checks);
+        report_upcasts(before, safeguards, &mut checks);
+        report_event_versions(catalog, plan, safeguards, &mut checks);
+        report_unknown_differences(before, plan, safeguards, &mut checks);
     }
-    tell_old_tables(catalog, &plan.manifest, &mut checks);
+    report_redeclared_tables(catalog, &plan.manifest, &mut checks);
     if catalog.voters.is_empty() {
         let what = "the cluster has no voters yet: nothing would switch before it has".to_owned();
         checks.push(warning("voters", what));
@@ -129,7 +129,7 @@ fn warning(name: &'static str, what: String) -> Check {
 }
 
 /// Adds a warning for each breaking change that the plan allows. `why` is the operator's reason.
-fn tell_breaking(
+fn report_breaking(
     catalog: &Catalog,
     plan: &PlanApplication,
     safeguards: &Safeguards,
@@ -179,7 +179,7 @@ fn tell_breaking(
 fn warn(before: &Manifest, plan: &PlanApplication, safeguards: &Safeguards, checks: &mut Vec<Check>) {
     let after = &plan.manifest;
     let (old, new) = (before.version, after.version);
-    let queries = gone(
+    let queries = removed_names(
         names(&before.queries, |query| query),
         names(&after.queries, |query| query),
     );
@@ -188,7 +188,7 @@ fn warn(before: &Manifest, plan: &PlanApplication, safeguards: &Safeguards, chec
             format!("version {new} does not answer {queries}, which version {old} answers: whoever asks is refused");
         checks.push(warning("queries", what));
     }
-    let streams = gone(
+    let streams = removed_names(
         names(&before.streams, |stream| stream),
         names(&after.streams, |stream| stream),
     );
@@ -207,7 +207,7 @@ fn warn(before: &Manifest, plan: &PlanApplication, safeguards: &Safeguards, chec
 }
 
 /// Adds a warning for tables that the active version declares and the new one does not.
-fn tell_dropped_tables(
+fn report_dropped_tables(
     catalog: &Catalog,
     (plan, safeguards): (&PlanApplication, &Safeguards),
     checks: &mut Vec<Check>,
@@ -236,7 +236,7 @@ fn tell_dropped_tables(
 }
 
 /// Adds a warning for each table that the new version declares again after an earlier version dropped it.
-fn tell_old_tables(catalog: &Catalog, after: &Manifest, checks: &mut Vec<Check>) {
+fn report_redeclared_tables(catalog: &Catalog, after: &Manifest, checks: &mut Vec<Check>) {
     let name = &after.application;
     let now = catalog.applications.get(name).map(|application| &application.tables);
     let to_come = after.tables.iter().map(|table| &table.name);
@@ -255,7 +255,7 @@ fn tell_old_tables(catalog: &Catalog, after: &Manifest, checks: &mut Vec<Check>)
 }
 
 /// Reports the streams whose event version increases, and the pinned consumers that downcasts continue to serve.
-fn tell_events(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safeguards, checks: &mut Vec<Check>) {
+fn report_event_versions(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safeguards, checks: &mut Vec<Check>) {
     let Some(contract) = &safeguards.contract else {
         return;
     };
@@ -287,7 +287,12 @@ fn tell_events(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safeguard
 }
 
 /// Adds a warning for each expected difference that names something that neither version has, which is usually a typo.
-fn tell_unknown(before: &Manifest, plan: &PlanApplication, safeguards: &Safeguards, checks: &mut Vec<Check>) {
+fn report_unknown_differences(
+    before: &Manifest,
+    plan: &PlanApplication,
+    safeguards: &Safeguards,
+    checks: &mut Vec<Check>,
+) {
     let has = |manifest: &Manifest, expected: &Expected| match expected.aspect {
         Aspect::Reply | Aspect::Timers => manifest.command(&expected.name).is_some(),
         Aspect::Events => manifest.streams.contains(&expected.name),
@@ -302,7 +307,7 @@ fn tell_unknown(before: &Manifest, plan: &PlanApplication, safeguards: &Safeguar
 }
 
 /// Reports the currently accepted payload versions that will be upcast.
-fn tell_upcasts(before: &Manifest, safeguards: &Safeguards, checks: &mut Vec<Check>) {
+fn report_upcasts(before: &Manifest, safeguards: &Safeguards, checks: &mut Vec<Check>) {
     let upcasts = safeguards.contract.iter().flat_map(|contract| &contract.upcasts);
     let sent_now = |cast: &&Upcast| {
         let command = before.command(&cast.command);
@@ -324,7 +329,7 @@ fn names<'m, T>(all: &'m [T], name: impl Fn(&'m T) -> &'m String) -> BTreeSet<&'
 }
 
 /// Returns the names that are in `before` but not in `after`, separated by commas.
-fn gone(before: BTreeSet<&str>, after: BTreeSet<&str>) -> String {
+fn removed_names(before: BTreeSet<&str>, after: BTreeSet<&str>) -> String {
     let gone: Vec<&str> = before.difference(&after).copied().collect();
     gone.join(", ")
 }
@@ -334,10 +339,10 @@ fn steps(
     before: Option<&Manifest>,
     plan: &PlanApplication,
     safeguards: &Safeguards,
-) -> Vec<StepAhead> {
+) -> Vec<PreviewStep> {
     let manifest = &plan.manifest;
     let (name, to) = (&manifest.application, manifest.version);
-    let step = |name, what: String, undo: &str| StepAhead {
+    let step = |name, what: String, undo: &str| PreviewStep {
         name,
         what,
         undo: undo.to_owned(),
@@ -350,22 +355,25 @@ fn steps(
         None => format!("one entry plans the installation of {name} version {to}"),
     };
     let abort = "abort it: nothing was changed";
-    let mut steps = vec![step("plan", what, abort), step("prepare", prepared(catalog, to), abort)];
-    steps.extend(move_rows(catalog, plan, safeguards).map(|what| step("move", what, abort)));
-    steps.extend(fill_indexes(catalog, plan, safeguards).map(|what| step("index", what, abort)));
+    let mut steps = vec![
+        step("plan", what, abort),
+        step("prepare", describe_preparation(catalog, to), abort),
+    ];
+    steps.extend(describe_moves(catalog, plan, safeguards).map(|what| step("move", what, abort)));
+    steps.extend(describe_backfill(catalog, plan, safeguards).map(|what| step("index", what, abort)));
     let Some(before) = before else {
         let what = format!("one entry brings version {to} in on every node, as soon as all voters are ready");
         steps.push(step("switch", what, "nothing: an installed application stays"));
         return steps;
     };
     if safeguards.verify_data {
-        let on = beside_leader(catalog);
+        let on = describe_test_nodes(catalog);
         let what = format!("every stored row is brought into the new shape and back, on {on}");
         steps.push(step("verify", what, abort));
     }
     let when = match &safeguards.rehearse {
         Some(rehearse) => {
-            let what = rehearsed(catalog, (before.version, to), rehearse);
+            let what = describe_rehearsal(catalog, (before.version, to), rehearse);
             steps.push(step("rehearse", what, abort));
             "as soon as that came out well"
         }
@@ -374,7 +382,7 @@ fn steps(
     };
     let what = format!(
         "one entry brings version {to} in on every node, {when}: the command behind it is its first{}",
-        reshaped(before, manifest)
+        describe_shape_changes(before, manifest)
     );
     if plan.finalize {
         steps.push(step("switch", what, "nothing: it is finalized in the same entry"));
@@ -385,7 +393,7 @@ fn steps(
         before.version
     );
     steps.push(step("switch", what, &undo));
-    if let Some(kept) = kept(before, plan, safeguards) {
+    if let Some(kept) = describe_safeguards(before, plan, safeguards) {
         let undo = match safeguards.confirm_within_ms {
             Some(_) => "confirm it, and there is no deadline any more; finalize it, and it stays",
             None => "finalize it, and it stays",
@@ -401,7 +409,7 @@ fn steps(
 }
 
 /// Describes the nodes on which a version is tested, as [`super::next_window`] chooses them.
-fn beside_leader(catalog: &Catalog) -> &'static str {
+fn describe_test_nodes(catalog: &Catalog) -> &'static str {
     match catalog.voters.union(&catalog.learners).count() {
         0 | 1 => "the leader, as there is no other node",
         2 => "the node beside the leader",
@@ -409,7 +417,7 @@ fn beside_leader(catalog: &Catalog) -> &'static str {
     }
 }
 
-fn rehearsed(catalog: &Catalog, (from, to): (Version, Version), plan: &RehearsalPlan) -> String {
+fn describe_rehearsal(catalog: &Catalog, (from, to): (Version, Version), plan: &RehearsalPlan) -> String {
     let commands = (plan.commands > 0).then(|| format!("{} commands", plan.commands));
     let time = (plan.for_ms > 0).then(|| format!("{} s", plan.for_ms.div_ceil(1000)));
     let enough: Vec<String> = commands.into_iter().chain(time).collect();
@@ -420,13 +428,13 @@ fn rehearsed(catalog: &Catalog, (from, to): (Version, Version), plan: &Rehearsal
     format!(
         "version {to} is tried on {each} that version {from} answers, on {}, and what it does is thrown away: {}, with at most \
          {} that come out otherwise, and none on which only version {to} fails",
-        beside_leader(catalog),
+        describe_test_nodes(catalog),
         enough.join(" and "),
         plan.differences_max
     )
 }
 
-fn prepared(catalog: &Catalog, to: Version) -> String {
+fn describe_preparation(catalog: &Catalog, to: Version) -> String {
     let nodes: Vec<String> = catalog.voters.iter().map(|voter| catalog.node_name(*voter)).collect();
     format!(
         "each voter ({}) compiles and tries version {to}, and says in the log what it found",
@@ -435,7 +443,7 @@ fn prepared(catalog: &Catalog, to: Version) -> String {
 }
 
 /// Describes the table moves before and after the switch.
-fn move_rows(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safeguards) -> Option<String> {
+fn describe_moves(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safeguards) -> Option<String> {
     let moved = moves::planned(catalog, plan, safeguards);
     let pairs: Vec<String> = moved.iter().map(|one| format!("{} to {}", one.from, one.to)).collect();
     let then = match plan.finalize {
@@ -452,7 +460,7 @@ fn move_rows(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safeguards)
 }
 
 /// Describes the backfill of new indexes.
-fn fill_indexes(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safeguards) -> Option<String> {
+fn describe_backfill(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safeguards) -> Option<String> {
     let name = &plan.manifest.application;
     let application = catalog.applications.get(name)?;
     let is_new = |index: &&TableIndex| {
@@ -474,7 +482,7 @@ fn fill_indexes(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safeguar
 }
 
 /// Describes the shape changes, as a suffix for the switch step.
-fn reshaped(before: &Manifest, after: &Manifest) -> String {
+fn describe_shape_changes(before: &Manifest, after: &Manifest) -> String {
     let reshaped: Vec<String> = after
         .tables
         .iter()
@@ -493,7 +501,7 @@ fn reshaped(before: &Manifest, after: &Manifest) -> String {
 }
 
 /// Describes the conditions for an automatic revert.
-fn kept(before: &Manifest, plan: &PlanApplication, safeguards: &Safeguards) -> Option<String> {
+fn describe_safeguards(before: &Manifest, plan: &PlanApplication, safeguards: &Safeguards) -> Option<String> {
     let to = plan.manifest.version;
     let trap = safeguards.revert_on_trap.then(|| {
         format!(

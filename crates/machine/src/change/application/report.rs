@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use crate::{
-    Awaited, Blocker, Catalog, Change, ChangeId, Digest, Feature, NodeId, Readiness, Stage, Step, TimeMs, Upgrade,
+    Blocker, BlockerKind, Catalog, Change, ChangeId, Digest, Feature, NodeId, Readiness, Stage, Step, TimeMs, Upgrade,
     indexes, moves,
 };
 
@@ -60,7 +60,7 @@ fn blockers(catalog: &Catalog, (id, change, upgrade): (ChangeId, &Change, &Upgra
     let planned = change.history.first().map_or(now, |event| event.time);
     let waited_s = now.0.saturating_sub(planned.0) / 1000;
     let mut blockers: Vec<Blocker> = Vec::new();
-    let mut block = |node, what: Awaited| {
+    let mut block = |node, what: BlockerKind| {
         blockers.push(Blocker {
             node,
             since: planned,
@@ -68,19 +68,19 @@ fn blockers(catalog: &Catalog, (id, change, upgrade): (ChangeId, &Change, &Upgra
         })
     };
     if catalog.voters.is_empty() {
-        block(None, Awaited::Voters);
+        block(None, BlockerKind::Voters);
     }
-    let awaited = catalog.awaited(id);
+    let awaited = catalog.required_voters(id);
     for voter in &awaited {
         let (node, version) = (catalog.named(*voter), upgrade.to);
         let what = match change.readiness.get(voter) {
             Some(Readiness::Ready { .. }) => continue,
-            Some(Readiness::Failed { reason }) => Awaited::Mending {
+            Some(Readiness::Failed { reason }) => BlockerKind::Mending {
                 node,
                 version,
                 reason: reason.clone(),
             },
-            None => Awaited::Report {
+            None => BlockerKind::Report {
                 node,
                 version,
                 waited_s,
@@ -93,7 +93,7 @@ fn blockers(catalog: &Catalog, (id, change, upgrade): (ChangeId, &Change, &Upgra
         blockers.push(Blocker {
             node: None,
             since: planned,
-            what: Awaited::SameModule,
+            what: BlockerKind::SameModule,
         });
     }
     blockers

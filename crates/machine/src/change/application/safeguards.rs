@@ -4,7 +4,7 @@
 use std::fmt;
 
 use crate::codec::{Codec, Error, Reader, put_varint};
-use crate::{Contract, Failure, Index, RehearsalPlan, TimeMs, both_ends, limits, record};
+use crate::{Contract, Failure, Index, RehearsalPlan, TimeMs, limits, record, truncate_middle};
 
 /// The safeguards requested in a plan. Each field is encoded with its own tag, so a binary that does not know a tag
 /// parks instead of ignoring the field.
@@ -45,7 +45,7 @@ impl Safeguards {
 
     /// Returns whether any safeguard can revert the change automatically.
     #[must_use]
-    pub fn may_go_back(&self) -> bool {
+    pub fn may_revert(&self) -> bool {
         self.confirm_within_ms.is_some() || self.revert_on_trap || self.refusals_max.is_some()
     }
 }
@@ -183,7 +183,7 @@ fn encode_later_parts(contract: &Contract, out: &mut Vec<u8>) {
 
 /// The safeguards of a change, and their current state.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Guarded {
+pub struct SafeguardState {
     /// The safeguards that the plan requested.
     pub safeguards: Safeguards,
     /// The log time at which the change is reverted, unless it is confirmed or ends first.
@@ -197,9 +197,9 @@ pub struct Guarded {
     pub cause: Option<RevertCause>,
 }
 
-impl Codec for Guarded {
+impl Codec for SafeguardState {
     fn encode(&self, out: &mut Vec<u8>) {
-        let Guarded {
+        let SafeguardState {
             safeguards,
             deadline,
             reverted,
@@ -218,7 +218,7 @@ impl Codec for Guarded {
 
     fn decode(reader: &mut Reader<'_>) -> Result<Self, Error> {
         let safeguards = Safeguards::decode(reader)?;
-        Ok(Guarded {
+        Ok(SafeguardState {
             deadline: Codec::decode(reader)?,
             reverted: Codec::decode(reader)?,
             refusals: Codec::decode(reader)?,
@@ -259,7 +259,7 @@ impl RevertCause {
     }
 
     pub(crate) fn refused(command: &str, reply: &[u8]) -> RevertCause {
-        let reply = both_ends(&String::from_utf8_lossy(reply), limits::CAUSE_BYTES_MAX);
+        let reply = truncate_middle(&String::from_utf8_lossy(reply), limits::CAUSE_BYTES_MAX);
         RevertCause::Refused(command.to_owned(), reply)
     }
 }
@@ -368,7 +368,7 @@ mod tests {
                                     from: "accounts".into(),
                                     to: "owners".into(),
                                     since: Version(2),
-                                    there: Direction::default(),
+                                    forward: Direction::default(),
                                     back: Direction::default(),
                                 })
                                 .into_iter()
@@ -406,17 +406,17 @@ mod tests {
             ),
             RevertCause::refused("put", b"no \xff"),
         ];
-        let before = Guarded::default();
+        let before = SafeguardState::default();
         for cause in causes {
-            let mut guarded = Guarded {
+            let mut guarded = SafeguardState {
                 cause: Some(cause),
-                ..Guarded::default()
+                ..SafeguardState::default()
             };
             assert_eq!(guarded.to_bytes(), before.to_bytes());
             assert_eq!(guarded.to_bytes(), [0; 4]);
             guarded.safeguards.thorough = true;
             assert!(guarded.to_bytes().len() < limits::CAUSE_BYTES_MAX + 100);
-            assert_eq!(Guarded::from_bytes(&guarded.to_bytes()), Ok(guarded));
+            assert_eq!(SafeguardState::from_bytes(&guarded.to_bytes()), Ok(guarded));
         }
         assert!(matches!(
             RevertCause::from_bytes(&[4]),

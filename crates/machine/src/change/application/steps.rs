@@ -8,16 +8,16 @@ use crate::change::lifecycle;
 use crate::moves::partial;
 use crate::refusal::refused;
 use crate::{
-    AutomaticRevert, Catalog, Change, ChangeId, Decision, Happened, Index, RevertCause, Stage, Step, TableId, TimeMs,
-    Trigger, Upgrade, Version, indexes,
+    AutomaticRevert, Catalog, Change, ChangeEventKind, ChangeId, Decision, Index, RevertCause, Stage, Step, TableId,
+    TimeMs, Trigger, Upgrade, Version, indexes,
 };
 
 /// Performs a step that the change's stage allows. Returns the history event, or the rejection.
-pub(in crate::change) fn take(
+pub(in crate::change) fn perform_step(
     catalog: &mut Catalog,
     (index, time): (Index, TimeMs),
     (id, step): (ChangeId, Step),
-) -> Result<Happened, Decision> {
+) -> Result<ChangeEventKind, Decision> {
     match step {
         Step::Switch => switch(catalog, index, time, id),
         Step::Finalize => finalize(catalog, time, id),
@@ -34,7 +34,7 @@ fn upgrade_of(catalog: &Catalog, id: ChangeId) -> Result<Upgrade, Decision> {
 }
 
 /// Switches to the new version. Every node checks the blockers again at this entry.
-fn switch(catalog: &mut Catalog, index: Index, time: TimeMs, id: ChangeId) -> Result<Happened, Decision> {
+fn switch(catalog: &mut Catalog, index: Index, time: TimeMs, id: ChangeId) -> Result<ChangeEventKind, Decision> {
     let blockers = report(catalog, id, time).blockers;
     if let Some(blocker) = blockers.first() {
         return Err(refused(
@@ -51,7 +51,7 @@ fn switch(catalog: &mut Catalog, index: Index, time: TimeMs, id: ChangeId) -> Re
         ..
     } = &upgrade;
     let table_next = catalog.table_next;
-    let tables_before = take_over(catalog, name, index, *to).ok_or_else(missing)?;
+    let tables_before = activate(catalog, name, index, *to).ok_or_else(missing)?;
     // An installation has no previous version to revert to.
     let ends_here = upgrade.finalize || from.is_none();
     if let Some(change) = catalog.changes.get_mut(&id) {
@@ -64,7 +64,7 @@ fn switch(catalog: &mut Catalog, index: Index, time: TimeMs, id: ChangeId) -> Re
     let application = catalog.applications.get_mut(name).ok_or_else(missing)?;
     application.reversible = (!ends_here).then_some(id);
     catalog.removed.remove(name);
-    collection::take_up(catalog, name, *to);
+    collection::unretire(catalog, name, *to);
     if let Some(guarded) = catalog.guarded.get_mut(&id).filter(|_| !ends_here) {
         let within = guarded.safeguards.confirm_within_ms;
         guarded.deadline = within.map(|within| TimeMs(time.0.saturating_add(within)));
@@ -75,7 +75,7 @@ fn switch(catalog: &mut Catalog, index: Index, time: TimeMs, id: ChangeId) -> Re
     if ends_here {
         conversion::begin(catalog, time, name, *from);
     }
-    Ok(Happened::Switched {
+    Ok(ChangeEventKind::Switched {
         to: *to,
         from_index: index.next(),
         finalized: ends_here,
@@ -83,7 +83,7 @@ fn switch(catalog: &mut Catalog, index: Index, time: TimeMs, id: ChangeId) -> Re
 }
 
 /// Makes a stored version active from the entry after `index`. Returns the previous version's tables.
-pub(super) fn take_over(
+pub(super) fn activate(
     catalog: &mut Catalog,
     name: &str,
     index: Index,
@@ -107,23 +107,26 @@ pub(super) fn take_over(
         }
         application.tables.insert(table.name.clone(), table_id);
     }
-    application.in_force = Some(to);
+    application.active = Some(to);
     application.history.push((index, to));
-    catalog.follow_names(name, index);
+    catalog.rebind_feeds(name, index);
     catalog.keep_tables(name, &before);
     Some(before)
 }
 
-fn approve(catalog: &mut Catalog, id: ChangeId) -> Result<Happened, Decision> {
-    let asked = catalog.safeguards(id).cloned();
+fn approve(catalog: &mut Catalog, id: ChangeId) -> Result<ChangeEventKind, Decision> {
+    let safeguards = catalog.safeguards(id).cloned();
     let moved = unmoved(catalog, id);
     let is_moved = moved.is_some();
     let rehearsal = catalog.rehearsals.entry(id).or_default();
-    if let Some(window) = rehearsal.unlike {
-        let reason = format!("{}: abort the change, and mend the version", rehearsal::unlike(window));
+    if let Some(window) = rehearsal.divergent_window {
+        let reason = format!(
+            "{}: abort the change, and mend the version",
+            rehearsal::divergence_message(window)
+        );
         return Err(refused("step_refused", reason));
     }
-    let differences = asked.is_some_and(|asked| rehearsal.waits_for_approval(&asked));
+    let differences = safeguards.is_some_and(|safeguards| rehearsal.waits_for_approval(&safeguards));
     let rows = rehearsal.data.has_failed() && !rehearsal.data.approved;
     if !differences && !rows && !is_moved {
         let reason =
@@ -135,7 +138,7 @@ fn approve(catalog: &mut Catalog, id: ChangeId) -> Result<Happened, Decision> {
     if let Some(moving) = moved.and_then(|name| catalog.moves.get_mut(&name)?.running.as_mut()) {
         moving.approved = true;
     }
-    Ok(Happened::Approved {
+    Ok(ChangeEventKind::Approved {
         rehearsal: differences,
         rows: rows || is_moved,
     })
@@ -149,7 +152,7 @@ fn unmoved(catalog: &Catalog, id: ChangeId) -> Option<String> {
     has_failed.then(|| name.clone())
 }
 
-pub(super) fn finalize(catalog: &mut Catalog, time: TimeMs, id: ChangeId) -> Result<Happened, Decision> {
+pub(super) fn finalize(catalog: &mut Catalog, time: TimeMs, id: ChangeId) -> Result<ChangeEventKind, Decision> {
     lifecycle::end(catalog, id, Stage::Finalized);
     let Upgrade {
         application: name,
@@ -162,13 +165,13 @@ pub(super) fn finalize(catalog: &mut Catalog, time: TimeMs, id: ChangeId) -> Res
     }
     indexes::settle(catalog, &name, time, indexes::NONE_EMPTY);
     conversion::begin(catalog, time, &name, from);
-    Ok(Happened::Finalized { to })
+    Ok(ChangeEventKind::Finalized { to })
 }
 
-fn revert(catalog: &mut Catalog, index: Index, time: TimeMs, id: ChangeId) -> Result<Happened, Decision> {
+fn revert(catalog: &mut Catalog, index: Index, time: TimeMs, id: ChangeId) -> Result<ChangeEventKind, Decision> {
     if let Some(problem) = partial::describe(catalog, id) {
         let text = format!("warning: the revert restores partial documents: {problem}");
-        catalog.note(id, (index, time), Happened::Told { text });
+        catalog.record_event(id, (index, time), ChangeEventKind::Told { text });
     }
     lifecycle::end(catalog, id, Stage::Reverted);
     let Upgrade {
@@ -184,11 +187,11 @@ fn revert(catalog: &mut Catalog, index: Index, time: TimeMs, id: ChangeId) -> Re
             format!("change {id} has nothing to go back to"),
         ));
     };
-    application.in_force = Some(from);
+    application.active = Some(from);
     let mut gone = std::mem::replace(&mut application.tables, tables);
     application.reversible = None;
     application.history.push((index, from));
-    catalog.follow_names(&name, index);
+    catalog.rebind_feeds(&name, index);
     // The target tables of moves need not be retained, because all of their rows were propagated back.
     let moving = catalog.moving(&name);
     gone.retain(|_, id| !moving.is_some_and(|moving| moving.is_target(*id)));
@@ -197,15 +200,15 @@ fn revert(catalog: &mut Catalog, index: Index, time: TimeMs, id: ChangeId) -> Re
         // At level 1, this is the only record of the tables that only the reverted version declared.
         upgrade.tables_before.extend(gone);
     }
-    conversion::begin_again(catalog, time, &name, reverted);
+    conversion::restart_after_revert(catalog, time, &name, reverted);
     indexes::settle(catalog, &name, time, indexes::NONE_EMPTY);
-    Ok(Happened::Reverted {
+    Ok(ChangeEventKind::Reverted {
         to: from,
         from_index: index.next(),
     })
 }
 
-pub(super) fn abort(catalog: &mut Catalog, time: TimeMs, id: ChangeId) -> Result<Happened, Decision> {
+pub(super) fn abort(catalog: &mut Catalog, time: TimeMs, id: ChangeId) -> Result<ChangeEventKind, Decision> {
     lifecycle::end(catalog, id, Stage::Aborted);
     let Upgrade {
         application: name, to, ..
@@ -224,11 +227,11 @@ pub(super) fn abort(catalog: &mut Catalog, time: TimeMs, id: ChangeId) -> Result
         forget_contract(catalog, &name, to);
     }
     indexes::settle(catalog, &name, time, indexes::NONE_EMPTY);
-    Ok(Happened::Aborted)
+    Ok(ChangeEventKind::Aborted)
 }
 
 /// Reverts a change because a safeguard was triggered, and records `cause` if it is given.
-pub(crate) fn revert_by_itself(
+pub(crate) fn revert_on_trigger(
     catalog: &mut Catalog,
     id: ChangeId,
     (at, time): (AutomaticRevert, TimeMs),
@@ -241,17 +244,17 @@ pub(crate) fn revert_by_itself(
         0 => Index(at.index.0.saturating_sub(1)),
         _ => at.index,
     };
-    let Ok(Happened::Reverted { to, from_index }) = revert(catalog, took_over, time, id) else {
+    let Ok(ChangeEventKind::Reverted { to, from_index }) = revert(catalog, took_over, time, id) else {
         return;
     };
-    let what = Happened::TakenBack {
+    let what = ChangeEventKind::TakenBack {
         trigger,
         cause: cause.clone(),
         to,
         from_index,
         place: at.place,
     };
-    catalog.note(id, (at.index, time), what);
+    catalog.record_event(id, (at.index, time), what);
     if let Some(guarded) = catalog.guarded.get_mut(&id) {
         guarded.reverted = Some(at);
         guarded.cause = cause;

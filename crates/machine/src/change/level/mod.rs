@@ -13,8 +13,8 @@ use std::collections::BTreeSet;
 use crate::change::lifecycle;
 use crate::refusal::refused;
 use crate::{
-    Awaited, Blocker, Catalog, Change, Decision, Feature, Happened, Index, Level, Node, NodeId, RaiseWithout,
-    RegisterNode, Stage, Subject, TimeMs,
+    Blocker, BlockerKind, Catalog, Change, ChangeEventKind, Decision, Feature, Index, Level, Node, NodeId,
+    RaiseWithout, RegisterNode, Stage, Subject, TimeMs,
 };
 
 /// The separator between a binary's version and its real maximum level, in the registration of a member that holds the
@@ -43,8 +43,8 @@ pub fn next_level(catalog: &Catalog, without: &BTreeSet<NodeId>, now: TimeMs) ->
         let node = known(id).filter(|node| node.level_max < level && !without.contains(id))?;
         let (level_max, named) = (node.level_max, catalog.named(*id));
         let what = match node.holds() {
-            Some(_) => Awaited::Release { node: named },
-            None => Awaited::Binary { node: named, level_max },
+            Some(_) => BlockerKind::Release { node: named },
+            None => BlockerKind::Binary { node: named, level_max },
         };
         Some(Blocker {
             node: Some(*id),
@@ -57,7 +57,7 @@ pub fn next_level(catalog: &Catalog, without: &BTreeSet<NodeId>, now: TimeMs) ->
         blockers.push(Blocker {
             node: None,
             since: now,
-            what: Awaited::Majority,
+            what: BlockerKind::Majority,
         });
     }
     Some(NextLevel { level, blockers })
@@ -69,8 +69,8 @@ fn leaves_majority(catalog: &Catalog, without: &BTreeSet<NodeId>) -> bool {
 
 /// Raises the level, or rejects the request. The members in `without` will need a newer binary before they can continue
 /// to apply entries.
-pub(crate) fn raise(catalog: &mut Catalog, (index, time): (Index, TimeMs), asked: RaiseWithout) -> Decision {
-    let RaiseWithout { level, without } = asked;
+pub(crate) fn raise(catalog: &mut Catalog, (index, time): (Index, TimeMs), request: RaiseWithout) -> Decision {
+    let RaiseWithout { level, without } = request;
     if level.0 != catalog.cluster.level.0 + 1 {
         let reason = format!(
             "the level is {}: it is raised one by one, and never lowered",
@@ -91,7 +91,7 @@ pub(crate) fn raise(catalog: &mut Catalog, (index, time): (Index, TimeMs), asked
         return refused("level_unknown_to_member", reason);
     }
     if !leaves_majority(catalog, &without) {
-        return refused("level_unknown_to_member", Awaited::Majority.to_string());
+        return refused("level_unknown_to_member", BlockerKind::Majority.to_string());
     }
     let from = catalog.cluster.level;
     let had_tables = catalog.has(Feature::KeptTables);
@@ -107,7 +107,7 @@ pub(crate) fn raise(catalog: &mut Catalog, (index, time): (Index, TimeMs), asked
     if !had_tables && catalog.has(Feature::KeptTables) {
         catalog.find_kept_tables();
     }
-    let what = Happened::LevelRaised {
+    let what = ChangeEventKind::LevelRaised {
         level,
         from_index: index.next(),
         without: without.iter().map(|node| catalog.named(*node)).collect(),

@@ -16,14 +16,14 @@ use super::lifecycle;
 use crate::codec::{Codec, Error, Reader};
 use crate::refusal::refused;
 use crate::{
-    Awaited, Blocker, Catalog, Change, ChangeId, Decision, Happened, Index, Named, NodeId, Report, Stage, Step,
-    Subject, TimeMs, limits, numbered, record,
+    Blocker, BlockerKind, Catalog, Change, ChangeEventKind, ChangeId, Decision, Index, NamedNode, NodeId, Report,
+    Stage, Step, Subject, TimeMs, limits, numbered, record,
 };
 
 pub use newcomers::Newcomer;
 pub(crate) use notes::note;
-pub use notes::{MemberCatalog, MemberNote, MemberNotes, NoteMember};
-pub use outlook::{Caution, Outlook, OutlookStep, When, may_fail};
+pub use notes::{MemberAttributes, MemberCatalog, MemberNote, NoteMember};
+pub use outlook::{Caution, FaultTolerance, FaultTolerancePhase, When, may_fail};
 pub(crate) use recovery::recover;
 pub use recovery::{Recover, Recovered};
 pub(crate) use registration::{found, register};
@@ -44,7 +44,7 @@ pub struct PlanMembers {
     /// The operator's reason.
     pub reason: String,
     /// Further options of the change.
-    pub beside: Beside,
+    pub beside: MembershipOptions,
 }
 
 impl Codec for PlanMembers {
@@ -53,7 +53,7 @@ impl Codec for PlanMembers {
         self.voters.encode(out);
         self.degrade.encode(out);
         self.reason.encode(out);
-        if self.beside != Beside::default() {
+        if self.beside != MembershipOptions::default() {
             self.beside.encode(out);
         }
     }
@@ -64,7 +64,7 @@ impl Codec for PlanMembers {
             degrade: Codec::decode(reader)?,
             reason: Codec::decode(reader)?,
             beside: match reader.left() {
-                0 => Beside::default(),
+                0 => MembershipOptions::default(),
                 _ => Codec::decode(reader)?,
             },
         })
@@ -82,9 +82,9 @@ impl PlanMembers {
             before: catalog.voters.clone(),
             voters,
             reason: reason.to_owned(),
-            beside: Beside {
+            beside: MembershipOptions {
                 dropped,
-                ..Beside::default()
+                ..MembershipOptions::default()
             },
             ..PlanMembers::default()
         }
@@ -93,7 +93,7 @@ impl PlanMembers {
 
 /// The options of a membership change, in addition to its set of voters.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Beside {
+pub struct MembershipOptions {
     /// Voters that become learners. All other former voters are removed from the cluster.
     pub demoted: BTreeSet<NodeId>,
     /// Learners that are removed from the cluster.
@@ -103,7 +103,7 @@ pub struct Beside {
     /// New voters whose nodes do not exist yet.
     pub expected: Vec<Newcomer>,
 }
-record!(Beside {
+record!(MembershipOptions {
     demoted,
     dropped,
     way,
@@ -135,25 +135,25 @@ record!(Roster { before, after });
 
 /// Returns the reason why apply would reject the plan, if it would.
 #[must_use]
-pub fn check_members(catalog: &Catalog, asked: &PlanMembers) -> Option<String> {
-    match check(catalog, asked) {
+pub fn check_members(catalog: &Catalog, request: &PlanMembers) -> Option<String> {
+    match check(catalog, request) {
         Err(Decision::Refused { reason, .. }) => Some(reason),
         _ => None,
     }
 }
 
 /// Plans a membership change, or rejects it.
-pub(crate) fn plan(catalog: &mut Catalog, at: (Index, TimeMs), asked: PlanMembers) -> Decision {
-    if let Err(refused) = check(catalog, &asked) {
+pub(crate) fn plan(catalog: &mut Catalog, at: (Index, TimeMs), request: PlanMembers) -> Decision {
+    if let Err(refused) = check(catalog, &request) {
         return refused;
     }
-    let after = asked.after(catalog);
-    catalog.expect(&asked.beside.expected);
+    let after = request.after(catalog);
+    catalog.expect(&request.beside.expected);
     let PlanMembers {
         before, reason, beside, ..
-    } = asked;
-    let names = |ids: BTreeSet<NodeId>| -> Vec<Named> { ids.into_iter().map(|id| catalog.named(id)).collect() };
-    let what = Happened::MembersPlanned {
+    } = request;
+    let names = |ids: BTreeSet<NodeId>| -> Vec<NamedNode> { ids.into_iter().map(|id| catalog.named(id)).collect() };
+    let what = ChangeEventKind::MembersPlanned {
         added: names(&after - &catalog.voters),
         removed: names(&(&(&catalog.voters - &after) - &beside.demoted) | &beside.dropped),
     };
@@ -166,21 +166,21 @@ pub(crate) fn plan(catalog: &mut Catalog, at: (Index, TimeMs), asked: PlanMember
     ))
 }
 
-fn check(catalog: &Catalog, asked: &PlanMembers) -> Result<(), Decision> {
+fn check(catalog: &Catalog, request: &PlanMembers) -> Result<(), Decision> {
     let invalid = |why: &str| Err(refused("members_invalid", why));
-    if asked.reason.len() > limits::REASON_BYTES_MAX {
+    if request.reason.len() > limits::REASON_BYTES_MAX {
         let detail = format!("a reason has {} bytes at most", limits::REASON_BYTES_MAX);
         return Err(refused("reason_too_long", detail));
     }
-    let (after, beside) = (asked.after(catalog), &asked.beside);
+    let (after, beside) = (request.after(catalog), &request.beside);
     if after.is_empty() {
         return invalid("a cluster needs a voter: name one at least");
     }
-    if let Some(stranger) = asked.voters.iter().find(|id| !catalog.cluster.nodes.contains_key(id)) {
+    if let Some(stranger) = request.voters.iter().find(|id| !catalog.cluster.nodes.contains_key(id)) {
         let detail = format!("there is no node {stranger}: start it with --join first");
         return Err(refused("unknown_node", detail));
     }
-    if asked.before != catalog.voters {
+    if request.before != catalog.voters {
         return invalid("the voters have changed meanwhile: look again");
     }
     if after == catalog.voters && beside.dropped.is_empty() {
@@ -198,8 +198,8 @@ fn check(catalog: &Catalog, asked: &PlanMembers) -> Result<(), Decision> {
     }
 }
 
-fn check_beside(catalog: &Catalog, after: &BTreeSet<NodeId>, beside: &Beside) -> Result<(), String> {
-    let Beside {
+fn check_beside(catalog: &Catalog, after: &BTreeSet<NodeId>, beside: &MembershipOptions) -> Result<(), String> {
+    let MembershipOptions {
         demoted, dropped, way, ..
     } = beside;
     let others = &catalog.voters - after;
@@ -221,20 +221,24 @@ fn check_beside(catalog: &Catalog, after: &BTreeSet<NodeId>, beside: &Beside) ->
 }
 
 /// Performs a step of a membership change whose Raft configuration has not started to change.
-pub(super) fn take(catalog: &mut Catalog, index: Index, (id, step): (ChangeId, Step)) -> Result<Happened, Decision> {
+pub(super) fn perform_step(
+    catalog: &mut Catalog,
+    index: Index,
+    (id, step): (ChangeId, Step),
+) -> Result<ChangeEventKind, Decision> {
     match step {
         Step::Abort => {
             lifecycle::end(catalog, id, Stage::Aborted);
-            catalog.expect_nobody();
-            catalog.cluster.members.beside = Beside::default();
-            Ok(Happened::Aborted)
+            catalog.remove_placeholders();
+            catalog.cluster.members.beside = MembershipOptions::default();
+            Ok(ChangeEventKind::Aborted)
         }
         Step::Switch => {
             if let Some(change) = catalog.changes.get_mut(&id) {
                 change.stage = Stage::Switched;
                 change.switch_index = Some(index);
             }
-            Ok(Happened::MembersSwitched)
+            Ok(ChangeEventKind::MembersSwitched)
         }
         Step::Approve | Step::Finalize | Step::Revert | Step::Confirm => Err(refused(
             "step_refused",
@@ -270,9 +274,9 @@ pub(crate) fn settle(catalog: &mut Catalog, at: (Index, TimeMs)) {
     for node in new {
         notes.entry(node).or_default().learner = false;
     }
-    notes.retain(|_, notes| *notes != MemberNotes::default());
+    notes.retain(|_, notes| *notes != MemberAttributes::default());
     lifecycle::end(catalog, id, Stage::Finalized);
-    catalog.note(id, at, Happened::MembersChanged);
+    catalog.record_event(id, at, ChangeEventKind::MembersChanged);
 }
 
 /// Returns the change's blockers. No step is ever reported as due, because only the leader knows when a node has caught
@@ -284,7 +288,7 @@ pub(super) fn report(catalog: &Catalog, change: &Change, roster: &Roster) -> Rep
     let blocker = |id: &NodeId| Blocker {
         node: Some(*id),
         since: planned,
-        what: Awaited::CaughtUp {
+        what: BlockerKind::CaughtUp {
             node: catalog.named(*id),
         },
     };
@@ -317,16 +321,16 @@ impl Catalog {
     #[must_use]
     pub fn namesake(&self, learner: NodeId) -> Option<NodeId> {
         let is_voter = |node: &NodeId| *node != learner && self.voters.contains(node);
-        let mut voters = self.called_as(learner).filter(is_voter);
+        let mut voters = self.members_with_same_name(learner).filter(is_voter);
         let only = voters.next()?;
         voters.next().is_none().then_some(only)
     }
 
     /// Returns all members with the same name as `node`, including `node`. Returns none if `node` only has the default
     /// name.
-    pub fn called_as(&self, node: NodeId) -> impl Iterator<Item = NodeId> + '_ {
+    pub fn members_with_same_name(&self, node: NodeId) -> impl Iterator<Item = NodeId> + '_ {
         let name = |node: &NodeId| self.cluster.nodes.get(node).map(|node| node.name.as_str());
-        let own = name(&node).filter(|own| *own != UNNAMED || self.member_notes(node).named);
+        let own = name(&node).filter(|own| *own != UNNAMED || self.member_attributes(node).named);
         let members = self.voters.union(&self.learners).copied();
         members.filter(move |other| own.is_some() && name(other) == own)
     }

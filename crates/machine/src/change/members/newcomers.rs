@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{Beside, PlanMembers, UNNAMED, Way};
+use super::{MembershipOptions, PlanMembers, UNNAMED, Way};
 use crate::{Catalog, Node, NodeId, limits, record};
 
 /// A member whose node does not exist yet.
@@ -17,10 +17,10 @@ pub struct Newcomer {
 record!(Newcomer { name, peer_address });
 
 /// The placeholder nonce of a member whose node has not registered yet.
-const NOT_YET: u64 = 0;
+const UNREGISTERED_NONCE: u64 = 0;
 
 /// Validates the members that a plan adds before their nodes exist.
-pub(super) fn check(catalog: &Catalog, beside: &Beside) -> Result<(), String> {
+pub(super) fn check(catalog: &Catalog, beside: &MembershipOptions) -> Result<(), String> {
     if beside.expected.is_empty() {
         return Ok(());
     }
@@ -66,7 +66,7 @@ impl Catalog {
     pub fn expect(&mut self, expected: &[Newcomer]) {
         for Newcomer { name, peer_address } in expected {
             let node = Node {
-                nonce: NOT_YET,
+                nonce: UNREGISTERED_NONCE,
                 name: name.clone(),
                 peer_address: peer_address.clone(),
                 http_address: String::new(),
@@ -82,14 +82,14 @@ impl Catalog {
     /// Returns the placeholder member that a node becomes when it first registers under `name`.
     pub(super) fn expected(&self, name: &str) -> Option<NodeId> {
         let mut nodes = self.cluster.nodes.iter();
-        let (id, _) = nodes.find(|(_, node)| node.nonce == NOT_YET && node.name == name)?;
+        let (id, _) = nodes.find(|(_, node)| node.nonce == UNREGISTERED_NONCE && node.name == name)?;
         Some(*id)
     }
 
     /// Removes the placeholder members of an aborted plan.
-    pub(super) fn expect_nobody(&mut self) {
+    pub(super) fn remove_placeholders(&mut self) {
         let voters = &self.voters;
         let nodes = &mut self.cluster.nodes;
-        nodes.retain(|id, node| node.nonce != NOT_YET || voters.contains(id));
+        nodes.retain(|id, node| node.nonce != UNREGISTERED_NONCE || voters.contains(id));
     }
 }

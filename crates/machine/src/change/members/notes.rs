@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::Beside;
+use super::MembershipOptions;
 use super::recovery::Recovered;
 use crate::refusal::refused;
 use crate::{Catalog, Decision, Index, NodeId, limits, record, variants};
@@ -11,11 +11,11 @@ use crate::{Catalog, Decision, Index, NodeId, limits, record, variants};
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct MemberCatalog {
     /// The attributes of each member. Members with only default values are omitted.
-    pub notes: BTreeMap<NodeId, MemberNotes>,
+    pub notes: BTreeMap<NodeId, MemberAttributes>,
     /// The latest leadership transfer request: its entry, and the member that should lead.
     pub asked_to_lead: Option<(Index, NodeId)>,
     /// The options of the running membership change.
-    pub beside: Beside,
+    pub beside: MembershipOptions,
     /// Every recovery from a lost quorum.
     pub recoveries: Vec<Recovered>,
 }
@@ -28,7 +28,7 @@ record!(MemberCatalog {
 
 /// The attributes of one member.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct MemberNotes {
+pub struct MemberAttributes {
     /// The member's zone, a failure domain. Empty if the member has not reported one.
     pub zone: String,
     /// Whether the member is a learner that must not be promoted automatically.
@@ -40,7 +40,7 @@ pub struct MemberNotes {
     /// The `HOST:PORT` of the member's Kafka listener, or an empty string if it has none.
     pub kafka: String,
 }
-record!(MemberNotes {
+record!(MemberAttributes {
     zone,
     learner,
     drained,
@@ -76,7 +76,7 @@ pub enum MemberNote {
     Named,
     /// Sets the address of the member's Kafka listener.
     Kafka {
-        /// See [`MemberNotes::kafka`].
+        /// See [`MemberAttributes::kafka`].
         address: String,
     },
 }
@@ -90,8 +90,8 @@ variants!(MemberNote {
 });
 
 /// Updates a member's attribute, or rejects the request.
-pub(crate) fn note(catalog: &mut Catalog, index: Index, asked: NoteMember) -> Decision {
-    let NoteMember { node, what } = asked;
+pub(crate) fn note(catalog: &mut Catalog, index: Index, request: NoteMember) -> Decision {
+    let NoteMember { node, what } = request;
     if !catalog.cluster.nodes.contains_key(&node) {
         return refused("unknown_node", format!("there is no node {node}"));
     }
@@ -136,14 +136,14 @@ pub(crate) fn note(catalog: &mut Catalog, index: Index, asked: NoteMember) -> De
             None
         }
     };
-    members.notes.retain(|_, notes| *notes != MemberNotes::default());
+    members.notes.retain(|_, notes| *notes != MemberAttributes::default());
     refusal.unwrap_or(Decision::Done { index })
 }
 
 impl Catalog {
     /// Returns a member's attributes.
     #[must_use]
-    pub fn member_notes(&self, node: NodeId) -> MemberNotes {
+    pub fn member_attributes(&self, node: NodeId) -> MemberAttributes {
         self.cluster.members.notes.get(&node).cloned().unwrap_or_default()
     }
 

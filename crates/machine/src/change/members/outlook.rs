@@ -6,29 +6,29 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use super::{PlanMembers, Way};
-use crate::change::history::{Named, all};
+use crate::change::history::{NamedNode, join_names};
 use crate::{Catalog, NodeId, numbered, record, variants};
 
 /// The cluster's fault tolerance in each phase of a plan. Without a plan, it covers only the current voters.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Outlook {
+pub struct FaultTolerance {
     /// The phases, in chronological order.
-    pub steps: Vec<OutlookStep>,
+    pub steps: Vec<FaultTolerancePhase>,
     /// Warnings about the voters of the last phase.
     pub cautions: Vec<Caution>,
 }
-record!(Outlook { steps, cautions });
+record!(FaultTolerance { steps, cautions });
 
 /// A phase during which the Raft configuration does not change.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct OutlookStep {
+pub struct FaultTolerancePhase {
     pub when: When,
     /// The sets of voters. A quorum of each set must agree.
     pub voters: Vec<BTreeSet<NodeId>>,
     /// The number of additional members that can fail, or `None` if there is no quorum.
     pub may_fail: Option<u64>,
 }
-record!(OutlookStep { when, voters, may_fail });
+record!(FaultTolerancePhase { when, voters, may_fail });
 
 /// A phase of a membership change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -60,9 +60,9 @@ pub enum Caution {
     /// A network partition into these two halves would leave neither with a quorum.
     Halves {
         /// One side.
-        one: Vec<Named>,
+        one: Vec<NamedNode>,
         /// The other side.
-        other: Vec<Named>,
+        other: Vec<NamedNode>,
     },
     /// Losing this zone would lose the quorum.
     Zone {
@@ -92,8 +92,8 @@ impl fmt::Display for Caution {
             Caution::Halves { one, other } => write!(
                 formatter,
                 "an even number of voters: if {} no longer reach {}, neither side takes commands; one voter fewer tolerates as much",
-                all(one),
-                all(other)
+                join_names(one),
+                join_names(other)
             ),
             Caution::Zone { zone } => write!(
                 formatter,
@@ -107,10 +107,10 @@ impl fmt::Display for Caution {
 #[must_use]
 pub fn may_fail<'g>(
     groups: impl IntoIterator<Item = &'g BTreeSet<NodeId>>,
-    lives: impl Fn(NodeId) -> bool,
+    is_alive: impl Fn(NodeId) -> bool,
 ) -> Option<u64> {
     let spare = |group: &BTreeSet<NodeId>| {
-        let alive = group.iter().filter(|node| lives(**node)).count() as u64;
+        let alive = group.iter().filter(|node| is_alive(**node)).count() as u64;
         alive.checked_sub(majority(group.len()))
     };
     groups.into_iter().map(spare).min().flatten()
@@ -120,19 +120,19 @@ fn majority(voters: usize) -> u64 {
     voters as u64 / 2 + 1
 }
 
-impl Outlook {
+impl FaultTolerance {
     /// Computes the fault tolerance of a plan, given which nodes are alive. New voters count as alive because the
     /// change waits for them, unless they vote before they have the data.
     #[must_use]
-    pub fn of(catalog: &Catalog, plan: Option<&PlanMembers>, lives: impl Fn(NodeId) -> bool) -> Outlook {
+    pub fn of(catalog: &Catalog, plan: Option<&PlanMembers>, is_alive: impl Fn(NodeId) -> bool) -> FaultTolerance {
         let before = &catalog.voters;
-        let mut steps = vec![OutlookStep {
+        let mut steps = vec![FaultTolerancePhase {
             when: When::Before,
             voters: vec![before.clone()],
-            may_fail: may_fail([before], &lives),
+            may_fail: may_fail([before], &is_alive),
         }];
         let Some(plan) = plan else {
-            return Outlook {
+            return FaultTolerance {
                 steps,
                 cautions: cautions(catalog, before),
             };
@@ -144,22 +144,22 @@ impl Outlook {
             catalog.to_mut().expect(&plan.beside.expected);
         }
         let counts = |node: NodeId| match before.contains(&node) {
-            true => lives(node),
+            true => is_alive(node),
             false => plan.beside.way != Way::BeforeData,
         };
         if after != before && plan.beside.way != Way::OneStep {
-            steps.push(OutlookStep {
+            steps.push(FaultTolerancePhase {
                 when: When::During,
                 voters: vec![before.clone(), after.clone()],
                 may_fail: may_fail([before, after], counts),
             });
         }
-        steps.push(OutlookStep {
+        steps.push(FaultTolerancePhase {
             when: When::After,
             voters: vec![after.clone()],
             may_fail: may_fail([after], counts),
         });
-        Outlook {
+        FaultTolerance {
             steps,
             cautions: cautions(&catalog, after),
         }
@@ -227,7 +227,10 @@ fn halves(catalog: &Catalog, voters: &BTreeSet<NodeId>, zones: &BTreeMap<&str, V
     // Limit the search to 16 zones. With more, there is about one voter per zone anyway.
     let choices = 1_u32 << groups.len().min(16);
     let chosen = |choice: u32| -> BTreeSet<NodeId> {
-        let taken = groups.iter().enumerate().filter(|(place, _)| choice >> place & 1 == 1);
+        let taken = groups
+            .iter()
+            .enumerate()
+            .filter(|(position, _)| choice >> position & 1 == 1);
         taken.flat_map(|(_, nodes)| nodes.iter().copied()).collect()
     };
     let between_zones = (1..choices).map(chosen).find(|side| side.len() == half);
@@ -241,7 +244,7 @@ fn halves(catalog: &Catalog, voters: &BTreeSet<NodeId>, zones: &BTreeMap<&str, V
 mod tests {
     use super::*;
     use crate::codec::Codec;
-    use crate::{ClusterCatalog, MemberNotes};
+    use crate::{ClusterCatalog, MemberAttributes};
 
     /// Returns every subset of the first `count` nodes.
     fn subsets(count: u64) -> impl Iterator<Item = BTreeSet<NodeId>> {
@@ -295,9 +298,9 @@ mod tests {
     fn catalog(voters: u64, zones: &[&str]) -> Catalog {
         let mut cluster = ClusterCatalog::default();
         for (node, zone) in (1..).zip(zones) {
-            let notes = MemberNotes {
+            let notes = MemberAttributes {
                 zone: (*zone).to_owned(),
-                ..MemberNotes::default()
+                ..MemberAttributes::default()
             };
             cluster.members.notes.insert(NodeId(node), notes);
         }
@@ -311,8 +314,8 @@ mod tests {
     #[test]
     fn even_voters_and_two_zones_cause_warnings() {
         let told = |voters, zones: &[&str]| {
-            let outlook = Outlook::of(&catalog(voters, zones), None, |_| true);
-            assert_eq!(Outlook::from_bytes(&outlook.to_bytes()).as_ref(), Ok(&outlook));
+            let outlook = FaultTolerance::of(&catalog(voters, zones), None, |_| true);
+            assert_eq!(FaultTolerance::from_bytes(&outlook.to_bytes()).as_ref(), Ok(&outlook));
             let texts = outlook
                 .cautions
                 .iter()
@@ -326,7 +329,7 @@ mod tests {
             "if zone x is lost, the others are no majority"
         );
         assert_eq!(told(4, &[]), "an even number of voters");
-        let halves = Outlook::of(&catalog(4, &["x", "y", "x", "y"]), None, |_| true).cautions;
+        let halves = FaultTolerance::of(&catalog(4, &["x", "y", "x", "y"]), None, |_| true).cautions;
         assert!(
             halves[0]
                 .to_string()
@@ -345,10 +348,10 @@ mod tests {
                 ..PlanMembers::default()
             };
             let plan = PlanMembers {
-                beside: super::super::Beside { way, ..plan.beside },
+                beside: super::super::MembershipOptions { way, ..plan.beside },
                 ..plan
             };
-            let outlook = Outlook::of(&catalog(3, &[]), Some(&plan), |node| node != NodeId(3));
+            let outlook = FaultTolerance::of(&catalog(3, &[]), Some(&plan), |node| node != NodeId(3));
             (
                 outlook.steps.iter().map(|step| step.may_fail).collect::<Vec<_>>(),
                 outlook.least(),

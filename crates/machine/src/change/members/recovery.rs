@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use crate::change::lifecycle;
-use crate::{Catalog, Decision, Happened, Index, NodeId, Stage, TimeMs, limits, record};
+use crate::{Catalog, ChangeEventKind, Decision, Index, NodeId, Stage, TimeMs, limits, record};
 
 /// The recovery entry. It is written to the survivor's log while the node is stopped, after the entry that makes the
 /// survivor the only voter.
@@ -56,21 +56,21 @@ record!(Recovered { index, time, how });
 pub(crate) fn recover(catalog: &mut Catalog, (index, time): (Index, TimeMs), how: Recover) -> Decision {
     if let Some((id, ..)) = catalog.members_change() {
         lifecycle::end(catalog, id, Stage::Aborted);
-        catalog.note(id, (index, time), Happened::Aborted);
+        catalog.record_event(id, (index, time), ChangeEventKind::Aborted);
     }
     catalog.cluster.nodes.retain(|node, _| !how.dead.contains(node));
     // Nodes may have registered in the lost entries, so skip the ids that they could have received.
     catalog.cluster.node_next.0 += limits::NODES_MAX as u64;
     let members = &mut catalog.cluster.members;
     members.notes.retain(|node, _| !how.dead.contains(node));
-    members.beside = super::Beside::default();
+    members.beside = super::MembershipOptions::default();
     members.recoveries.push(Recovered { index, time, how });
     // Positions after the survivor's last entry are reused for different writes, so every feed reader must start again.
     for feed in catalog.feeds.values_mut().flat_map(|feeds| feeds.values_mut()) {
         feed.since = index;
     }
     let own = catalog.cluster.id;
-    catalog.cluster.service.doubt(own, index);
+    catalog.cluster.service.mark_unresolved(own, index);
     Decision::Done { index }
 }
 

@@ -78,7 +78,7 @@ pub(crate) fn register(catalog: &mut Catalog, register: RegisterNode) -> Decisio
 
 impl Catalog {
     /// Applies only the membership information of an entry. This is for callers that cannot apply the log.
-    pub fn hear(&mut self, index: Index, body: Body) {
+    pub fn apply_membership_only(&mut self, index: Index, body: Body) {
         match body {
             Body::Genesis(genesis) if self.cluster.level == Level(0) => found(self, genesis),
             Body::RegisterNode(node) => drop(register(self, node)),

@@ -3,14 +3,14 @@
 
 use bytes::Bytes;
 
-use super::{Arrived, MigrationTable, settle};
-use crate::apply::{Author, CommandContext, Tables, ended};
+use super::{MigrationTable, TableProgress, settle};
+use crate::apply::{CommandContext, Tables, WriteOrigin, command_outcome};
 use crate::codec::Codec;
 use crate::machine::{Machine, Stop, World};
 use crate::refusal::refused;
 use crate::{
-    CallOutcome, ChangeId, Decision, Index, Misuse, Outcome, Reply, RequestView, Shape, TRANSFORM, TimeMs, Trap,
-    Unconverted, Unfit, record,
+    CallOutcome, ChangeId, Decision, Index, Misuse, Outcome, Reply, RequestView, RowViolation, Shape, TRANSFORM,
+    TimeMs, Trap, Unconverted, record,
 };
 
 /// The command name that a table's feed reports for imported rows.
@@ -18,7 +18,7 @@ const MIGRATE: &str = "migrate";
 
 /// An entry that imports the next batch of one table's rows and writes.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct TakeRows {
+pub struct ImportRows {
     /// The migration.
     pub change: ChangeId,
     /// The table's position in the plan.
@@ -26,13 +26,13 @@ pub struct TakeRows {
     /// The cursor that the table must have reached. This makes an outdated batch from a former leader a no-op.
     pub after: String,
     /// The rows, in the source's order.
-    pub rows: Vec<ArrivedRow>,
+    pub rows: Vec<ImportedRow>,
     /// The cursor after the whole batch, including any source positions that yielded no row.
     pub next: String,
     /// The source index up to which the table is complete after this batch, if the initial copy has finished.
     pub reached: Option<Index>,
 }
-record!(TakeRows {
+record!(ImportRows {
     change,
     table,
     after,
@@ -43,7 +43,7 @@ record!(TakeRows {
 
 /// A row of the source cluster, either from the initial copy or as written by a later command.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ArrivedRow {
+pub struct ImportedRow {
     /// The source's cursor after this row.
     pub cursor: String,
     pub key: Bytes,
@@ -54,7 +54,7 @@ pub struct ArrivedRow {
     /// The row's expiry time, if it has one.
     pub until: Option<TimeMs>,
 }
-record!(ArrivedRow {
+record!(ImportedRow {
     cursor,
     key,
     shape,
@@ -64,7 +64,7 @@ record!(ArrivedRow {
 
 /// The result of importing one row.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Taken {
+pub(crate) enum ImportResult {
     Written,
     Deleted,
     /// The program produced no document for the row, or an operator skipped it.
@@ -74,7 +74,7 @@ pub(crate) enum Taken {
 }
 
 /// Returns the message for an outcome that did not import its row.
-fn why_not(outcome: &Outcome) -> String {
+fn failure_message(outcome: &Outcome) -> String {
     match outcome {
         Outcome::Applied(reply) | Outcome::Refused(reply) => String::from_utf8_lossy(reply).into_owned(),
         Outcome::Failed(failure) => failure.to_string(),
@@ -83,10 +83,10 @@ fn why_not(outcome: &Outcome) -> String {
 }
 
 /// Builds the record of a row that cannot be imported, with a truncated reason.
-fn unfit(key: &Bytes, why: String) -> Unfit {
-    Unfit {
+fn unfit(key: &Bytes, why: String) -> RowViolation {
+    RowViolation {
         key: key.clone(),
-        like: None,
+        duplicate_of: None,
         why: Unconverted::new(Bytes::new(), why).why,
     }
 }
@@ -94,60 +94,60 @@ fn unfit(key: &Bytes, why: String) -> Unfit {
 impl Machine {
     /// Checks that all code needed to import the migration's rows is available, before any row is written.
     pub(crate) fn require_code_for(&self, id: ChangeId, world: &mut World<'_>) -> Result<(), Stop> {
-        let Some((.., migration)) = self.catalog.migrations().find(|(one, ..)| *one == id) else {
+        let Some((.., migration)) = self.catalog.migrations().find(|(progress, ..)| *progress == id) else {
             return Ok(());
         };
         self.require_code_of(&migration.plan.application, world)?;
         let has_programs = migration.plan.tables.iter().any(|table| !table.program.is_empty());
-        let transform = self.catalog.in_force(TRANSFORM).filter(|_| has_programs);
+        let transform = self.catalog.active_version(TRANSFORM).filter(|_| has_programs);
         let ready = transform.map(|version| world.applications.ready(&version.manifest, &version.code));
         ready.transpose().map(drop).map_err(Stop::from)
     }
 
     /// Imports a batch of rows, and stops at the first one that fails.
-    pub(crate) fn take_rows(
+    pub(crate) fn import_rows(
         &mut self,
         index: Index,
-        asked: &TakeRows,
+        request: &ImportRows,
         world: &mut World<'_>,
     ) -> Result<Decision, Stop> {
         let catalog = self.catalog.clone();
-        let migration = catalog.migrations().find(|(id, ..)| *id == asked.change);
-        let place = usize::try_from(asked.table).unwrap_or(usize::MAX);
-        let is_next = |one: &&Arrived| one.cursor == asked.after && one.stuck.is_none();
+        let migration = catalog.migrations().find(|(id, ..)| *id == request.change);
+        let position = usize::try_from(request.table).unwrap_or(usize::MAX);
+        let is_next = |progress: &&TableProgress| progress.cursor == request.after && progress.stuck.is_none();
         let found = migration
             .filter(|(.., migration)| !migration.paused)
             .and_then(|(.., migration)| {
-                let one = migration.tables.get(place).filter(is_next)?;
+                let progress = migration.tables.get(position).filter(is_next)?;
                 let tables = Tables::of(&catalog, &migration.plan.application)?;
-                Some((migration.plan.tables.get(place)?, one, tables))
+                Some((migration.plan.tables.get(position)?, progress, tables))
             });
-        let Some((spec, one, tables)) = found else {
+        let Some((spec, progress, tables)) = found else {
             let reason = format!(
                 "these rows are not what migration {} takes next: something came in between",
-                asked.change
+                request.change
             );
             return Ok(refused("no_filling", reason));
         };
-        let mut one = one.clone();
+        let mut progress = progress.clone();
         self.trail.clear();
-        for (place, row) in asked.rows.iter().enumerate() {
-            let taken = match one.skip.take_if(|key| *key == row.key) {
-                Some(_) => Ok(Taken::LeftOut),
-                None => self.take_row((index, place), (&tables, spec), row, world)?,
+        for (position, row) in request.rows.iter().enumerate() {
+            let taken = match progress.skip.take_if(|key| *key == row.key) {
+                Some(_) => Ok(ImportResult::LeftOut),
+                None => self.import_row((index, position), (&tables, spec), row, world)?,
             };
             match taken {
-                Ok(Taken::Written) => one.written += 1,
-                Ok(Taken::Deleted) => one.deleted += 1,
-                Ok(Taken::LeftOut) => one.left_out += 1,
-                Ok(Taken::Same) => {}
+                Ok(ImportResult::Written) => progress.written += 1,
+                Ok(ImportResult::Deleted) => progress.deleted += 1,
+                Ok(ImportResult::LeftOut) => progress.left_out += 1,
+                Ok(ImportResult::Same) => {}
                 Err(why) => {
-                    one.stuck = Some(unfit(&row.key, why));
+                    progress.stuck = Some(unfit(&row.key, why));
                     break;
                 }
             }
-            one.read += 1;
-            one.cursor.clone_from(&row.cursor);
+            progress.read += 1;
+            progress.cursor.clone_from(&row.cursor);
         }
         world.applications.end_entry();
         world.converter.end_entry();
@@ -156,63 +156,67 @@ impl Machine {
         {
             rehearser.end_entry();
         }
-        if one.stuck.is_none() {
-            one.cursor.clone_from(&asked.next);
-            one.reached = asked.reached.or(one.reached);
-            one.skip = one.skip.filter(|_| asked.reached.is_none());
+        if progress.stuck.is_none() {
+            progress.cursor.clone_from(&request.next);
+            progress.reached = request.reached.or(progress.reached);
+            progress.skip = progress.skip.filter(|_| request.reached.is_none());
         }
         self.position.digest.chain(&self.trail);
         // The progress is part of the digest that the nodes compare. The human-readable reason is not.
-        let mut said = one.clone();
-        if let Some(row) = &mut said.stuck {
+        let mut compared = progress.clone();
+        if let Some(row) = &mut compared.stuck {
             row.why.clear();
         }
-        self.position.digest.chain(&said.to_bytes());
-        self.keep_arrived((asked.change, place), one, index);
+        self.position.digest.chain(&compared.to_bytes());
+        self.store_progress((request.change, position), progress, index);
         Ok(Decision::Done { index })
     }
 
     /// Stores a table's progress.
-    fn keep_arrived(&mut self, (change, place): (ChangeId, usize), one: Arrived, index: Index) {
+    fn store_progress(&mut self, (change, position): (ChangeId, usize), progress: TableProgress, index: Index) {
         let time = self.position.time;
         let catalog = self.catalog_mut();
         if let Some(migration) = catalog.migration_mut(change) {
-            migration.trouble.clear();
-            if let Some(stored) = migration.tables.get_mut(place) {
-                *stored = one;
+            migration.source_error.clear();
+            if let Some(stored) = migration.tables.get_mut(position) {
+                *stored = progress;
             }
         }
         settle(catalog, change, (index, time));
     }
 
     /// Imports one row. The inner error is the reason why it cannot be imported.
-    fn take_row(
+    fn import_row(
         &mut self,
         (index, place): (Index, usize),
         (tables, spec): (&Tables<'_>, &MigrationTable),
-        row: &ArrivedRow,
+        row: &ImportedRow,
         world: &mut World<'_>,
-    ) -> Result<Result<Taken, String>, Stop> {
+    ) -> Result<Result<ImportResult, String>, Stop> {
         if !spec.command.is_empty() {
             return self.send_row((index, place), (tables, spec), row, world);
         }
         let seed = (index.0, place as u64);
         let read = &*world.txn;
         let mut context = CommandContext::writing(tables, read, world.converter, self.position.time, index, seed);
-        let (taken, mut outcome) = match context.arrive(spec, row) {
+        let (taken, mut outcome) = match context.import_row(spec, row) {
             Ok(taken) => (taken, CallOutcome::Done(Bytes::new())),
-            Err(misuse) => (Taken::Same, CallOutcome::Trapped(Trap::Misuse(misuse))),
+            Err(misuse) => (ImportResult::Same, CallOutcome::Trapped(Trap::Misuse(misuse))),
         };
         context.index(&mut outcome);
         let (indexing, mut effects) = (context.take_indexing(), context.into_effects());
-        match ended(outcome, true)? {
+        match command_outcome(outcome, true)? {
             Outcome::Applied(_) => {
                 let command = MIGRATE;
-                let author = Author { index, place, command };
-                self.take_effects((&mut effects, indexing), tables, &author, world.txn)?;
+                let author = WriteOrigin {
+                    index,
+                    position: place,
+                    command,
+                };
+                self.commit_effects((&mut effects, indexing), tables, &author, world.txn)?;
                 Ok(Ok(taken))
             }
-            outcome => Ok(Err(why_not(&outcome))),
+            outcome => Ok(Err(failure_message(&outcome))),
         }
     }
 
@@ -220,17 +224,17 @@ impl Machine {
     /// not succeed.
     fn send_row(
         &mut self,
-        (index, place): (Index, usize),
+        (index, position): (Index, usize),
         (tables, spec): (&Tables<'_>, &MigrationTable),
-        row: &ArrivedRow,
+        row: &ImportedRow,
         world: &mut World<'_>,
-    ) -> Result<Result<Taken, String>, Stop> {
+    ) -> Result<Result<ImportResult, String>, Stop> {
         let read = &*world.txn;
-        let seed = (index.0, place as u64);
+        let seed = (index.0, position as u64);
         let mut context = CommandContext::writing(tables, read, world.converter, self.position.time, index, seed);
         let payload = match context.payload_of(spec, row) {
             Ok(Some(payload)) => payload,
-            Ok(None) => return Ok(Ok(Taken::LeftOut)),
+            Ok(None) => return Ok(Ok(ImportResult::LeftOut)),
             Err(Misuse::Stop(stop)) => return Err(stop),
             Err(Misuse::Failed(failure)) => return Ok(Err(failure.to_string())),
         };
@@ -242,12 +246,12 @@ impl Machine {
             version: 1,
             payload: &payload,
         };
-        let outcome = self.run(index, place, &request, world)?.kept(&self.catalog);
+        let outcome = self.run(index, position, &request, world)?.into_stored(&self.catalog);
         let reply = Reply { index, outcome };
-        reply.compared(&self.catalog, &mut self.trail);
+        reply.encode_for_digest(&self.catalog, &mut self.trail);
         Ok(match reply.outcome {
-            Outcome::Applied(_) => Ok(Taken::Written),
-            outcome => Err(why_not(&outcome)),
+            Outcome::Applied(_) => Ok(ImportResult::Written),
+            outcome => Err(failure_message(&outcome)),
         })
     }
 }

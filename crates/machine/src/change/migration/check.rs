@@ -23,7 +23,7 @@ pub(super) fn check(catalog: &Catalog, plan: &PlanMigration) -> Result<(), Strin
                 .to_owned(),
         );
     }
-    let Some(version) = catalog.in_force(application) else {
+    let Some(version) = catalog.active_version(application) else {
         return Err(format!(
             "application {application:?} does not answer here: install it first"
         ));
@@ -51,13 +51,13 @@ pub(super) fn check(catalog: &Catalog, plan: &PlanMigration) -> Result<(), Strin
         return Err("no rows a second would come: give 1 or more, or pause it".to_owned());
     }
     let mut places = 0..tables.len();
-    places.try_for_each(|place| check_table(catalog, (plan, version), place))
+    places.try_for_each(|position| check_table(catalog, (plan, version), position))
 }
 
 fn check_table(
     catalog: &Catalog,
     (plan, version): (&PlanMigration, &ApplicationVersion),
-    place: usize,
+    position: usize,
 ) -> Result<(), String> {
     let PlanMigration {
         application, tables, ..
@@ -68,7 +68,7 @@ fn check_table(
         program,
         undo,
         command,
-    } = &tables[place];
+    } = &tables[position];
     let program_bytes = program.len().max(undo.len());
     if from.len().max(to.len()) > limits::NAME_BYTES_MAX || program_bytes > limits::MANIFEST_BYTES_MAX {
         return Err(format!("the name of table {to:?}, or its program, is too long"));
@@ -90,7 +90,7 @@ fn check_table(
             version.manifest.version
         ));
     }
-    if tables[..place].iter().any(|other| other.to == *to) {
+    if tables[..position].iter().any(|other| other.to == *to) {
         return Err(format!("the rows of two tables would go to table {to:?}"));
     }
     let fills = |(_, _, other): &(_, _, &Migration)| {

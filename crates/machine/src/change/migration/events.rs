@@ -10,17 +10,17 @@ use crate::{ChangeId, Decision, Index, Offset, TimeMs, record};
 
 /// The progress of one stream in a migration. The copy resumes at the local stream's end offset.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct ArrivedEvents {
+pub struct StreamProgress {
     /// The source index up to which the stream is complete. `None` until the initial copy has finished.
     pub reached: Option<Index>,
     /// The number of events copied.
     pub taken: u64,
 }
-record!(ArrivedEvents { reached, taken });
+record!(StreamProgress { reached, taken });
 
 /// An entry that imports the next batch of a stream's events.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct TakeEvents {
+pub struct ImportEvents {
     /// The migration.
     pub change: ChangeId,
     /// The stream's position in the plan.
@@ -31,11 +31,11 @@ pub struct TakeEvents {
     /// has trimmed the events in between.
     pub from: Offset,
     /// The events, in offset order.
-    pub events: Vec<ArrivedEvent>,
+    pub events: Vec<ImportedEvent>,
     /// The source index up to which the stream is complete after this batch, if the initial copy has finished.
     pub reached: Option<Index>,
 }
-record!(TakeEvents {
+record!(ImportEvents {
     change,
     stream,
     from,
@@ -45,7 +45,7 @@ record!(TakeEvents {
 
 /// An event of the source cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ArrivedEvent {
+pub struct ImportedEvent {
     /// The log time of the event's entry in the source cluster.
     pub time: TimeMs,
     /// The key, if any.
@@ -54,7 +54,7 @@ pub struct ArrivedEvent {
     /// The event version.
     pub version: u16,
 }
-record!(ArrivedEvent {
+record!(ImportedEvent {
     time,
     key,
     value,
@@ -63,42 +63,42 @@ record!(ArrivedEvent {
 
 impl Machine {
     /// Appends a batch of events, or rejects the entry.
-    pub(crate) fn take_events(&mut self, index: Index, asked: &TakeEvents, world: &mut World<'_>) -> Decision {
+    pub(crate) fn import_events(&mut self, index: Index, request: &ImportEvents, world: &mut World<'_>) -> Decision {
         let catalog = self.catalog.clone();
-        let place = usize::try_from(asked.stream).unwrap_or(usize::MAX);
-        let migration = catalog.migrations().find(|(id, ..)| *id == asked.change);
+        let place = usize::try_from(request.stream).unwrap_or(usize::MAX);
+        let migration = catalog.migrations().find(|(id, ..)| *id == request.change);
         let running = migration.filter(|(.., migration)| !migration.paused);
         let stream = running.and_then(|(.., migration)| migration.plan.streams.get(place));
         let end = |stream: &String| self.position.streams.get(stream).copied().unwrap_or_default();
-        let begins = |end: Offset| end < asked.from && asked.events.is_empty();
-        let fitting = stream.filter(|stream| end(stream) == asked.from || begins(end(stream)));
+        let begins = |end: Offset| end < request.from && request.events.is_empty();
+        let fitting = stream.filter(|stream| end(stream) == request.from || begins(end(stream)));
         let Some(stream) = fitting else {
             let reason = format!(
                 "these events are not what migration {} takes next: something came in between",
-                asked.change
+                request.change
             );
             return refused("no_filling", reason);
         };
-        if end(stream) != asked.from {
-            self.position.streams.insert(stream.clone(), asked.from);
-            self.stream_starts_mut().insert(stream.clone(), asked.from);
+        if end(stream) != request.from {
+            self.position.streams.insert(stream.clone(), request.from);
+            self.stream_starts_mut().insert(stream.clone(), request.from);
         }
         self.trail.clear();
-        for event in &asked.events {
+        for event in &request.events {
             let given = (event.key.as_deref(), &event.value[..]);
             self.emit_at(event.time, stream, given, event.version, world.txn);
         }
         self.position.digest.chain(&self.trail);
         let at = (index, self.position.time);
         let catalog = self.catalog_mut();
-        if let Some(migration) = catalog.migration_mut(asked.change) {
-            migration.trouble.clear();
+        if let Some(migration) = catalog.migration_mut(request.change) {
+            migration.source_error.clear();
             if let Some(one) = migration.streams.get_mut(place) {
-                one.taken += asked.events.len() as u64;
-                one.reached = asked.reached.or(one.reached);
+                one.taken += request.events.len() as u64;
+                one.reached = request.reached.or(one.reached);
             }
         }
-        settle(catalog, asked.change, at);
+        settle(catalog, request.change, at);
         Decision::Done { index }
     }
 }

@@ -16,13 +16,13 @@ use crate::kafka::replies_of;
 use crate::refusal::refused;
 use crate::timers::failed_timers_of;
 use crate::{
-    Awaited, Blocker, Catalog, Change, ChangeId, ClusterId, Decision, Happened, Index, Report, Stage, Step, Subject,
-    TimeMs, Unfit, limits, record,
+    Blocker, BlockerKind, Catalog, Change, ChangeEventKind, ChangeId, ClusterId, Decision, Index, Report, RowViolation,
+    Stage, Step, Subject, TimeMs, limits, record,
 };
 
-pub(crate) use arrival::Taken;
-pub use arrival::{ArrivedRow, TakeRows};
-pub use events::{ArrivedEvent, ArrivedEvents, TakeEvents};
+pub(crate) use arrival::ImportResult;
+pub use arrival::{ImportRows, ImportedRow};
+pub use events::{ImportEvents, ImportedEvent, StreamProgress};
 
 /// The plan of a migration.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -101,23 +101,23 @@ pub struct Migration {
     /// Whether an operator has paused the migration.
     pub paused: bool,
     /// A human-readable error that prevents the leader from reading the source, or an empty string.
-    pub trouble: String,
+    pub source_error: String,
     /// The progress of each table, in the plan's order.
-    pub tables: Vec<Arrived>,
+    pub tables: Vec<TableProgress>,
     /// The progress of each stream, in the plan's order.
-    pub streams: Vec<ArrivedEvents>,
+    pub streams: Vec<StreamProgress>,
 }
 record!(Migration {
     plan,
     paused,
-    trouble,
+    source_error,
     tables,
     streams
 });
 
 impl Migration {
     /// Returns whether the migration needs an operator, because it is paused or stuck on a row.
-    pub(crate) fn is_held_up(&self) -> bool {
+    pub(crate) fn needs_operator(&self) -> bool {
         self.paused || self.tables.iter().any(|one| one.stuck.is_some())
     }
 
@@ -132,7 +132,7 @@ impl Migration {
 
 /// The progress of one table in a migration.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Arrived {
+pub struct TableProgress {
     /// The source's cursor after the last imported row or write. Empty before the first one.
     pub cursor: String,
     /// The source index up to which the table is complete. `None` until the initial copy has finished.
@@ -146,11 +146,11 @@ pub struct Arrived {
     /// The number of rows that the program or an operator skipped.
     pub left_out: u64,
     /// A row that cannot be imported, and that blocks the following rows.
-    pub stuck: Option<Unfit>,
+    pub stuck: Option<RowViolation>,
     /// The key of a row that an operator chose to skip when it is retried.
     pub skip: Option<Bytes>,
 }
-record!(Arrived {
+record!(TableProgress {
     cursor,
     reached,
     read,
@@ -161,20 +161,20 @@ record!(Arrived {
     skip
 });
 
-impl Arrived {
-    fn since(entry: Option<Index>) -> Arrived {
-        Arrived {
+impl TableProgress {
+    fn since(entry: Option<Index>) -> TableProgress {
+        TableProgress {
             // This is the feed cursor syntax for a log index.
             cursor: entry.map(|entry| format!("e{entry}")).unwrap_or_default(),
             reached: entry,
-            ..Arrived::default()
+            ..TableProgress::default()
         }
     }
 }
 
 /// An entry that pauses, resumes or throttles a migration, or reports its status.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct SteerMigration {
+pub struct ControlMigration {
     /// The migration.
     pub change: ChangeId,
     /// The new paused state, if it changes. Resuming also retries a row that could not be imported.
@@ -184,30 +184,30 @@ pub struct SteerMigration {
     /// Whether to skip a row that cannot be imported.
     pub skip: bool,
     /// An error that prevents the leader from reading the source. `None` leaves the recorded error unchanged.
-    pub trouble: Option<String>,
+    pub source_error: Option<String>,
 }
-record!(SteerMigration {
+record!(ControlMigration {
     change,
     paused,
     rate,
     skip,
-    trouble
+    source_error
 });
 
 /// Plans a migration, or rejects it.
 pub(crate) fn plan(catalog: &mut Catalog, at: (Index, TimeMs), plan: PlanMigration) -> Decision {
-    if let Err(why) = check::check(catalog, &plan) {
-        return refused("migration_invalid", why);
+    if let Err(reason) = check::check(catalog, &plan) {
+        return refused("migration_invalid", reason);
     }
-    let what = Happened::MigrationPlanned {
+    let what = ChangeEventKind::MigrationPlanned {
         application: plan.application.clone(),
         cluster: plan.cluster,
     };
     let migration = Migration {
         paused: false,
-        trouble: String::new(),
-        tables: vec![Arrived::since(plan.since); plan.tables.len()],
-        streams: vec![ArrivedEvents::default(); plan.streams.len()],
+        source_error: String::new(),
+        tables: vec![TableProgress::since(plan.since); plan.tables.len()],
+        streams: vec![StreamProgress::default(); plan.streams.len()],
         plan,
     };
     let id = lifecycle::begin(catalog, at, Subject::Migration(migration), (what, ""));
@@ -216,24 +216,27 @@ pub(crate) fn plan(catalog: &mut Catalog, at: (Index, TimeMs), plan: PlanMigrati
 }
 
 /// Updates a running migration, or rejects the request.
-pub(crate) fn steer(catalog: &mut Catalog, index: Index, asked: SteerMigration) -> Decision {
-    let Some(migration) = catalog.migration_mut(asked.change) else {
-        return refused("unknown_change", format!("no migration {} is under way", asked.change));
+pub(crate) fn control(catalog: &mut Catalog, index: Index, request: ControlMigration) -> Decision {
+    let Some(migration) = catalog.migration_mut(request.change) else {
+        return refused(
+            "unknown_change",
+            format!("no migration {} is under way", request.change),
+        );
     };
-    let SteerMigration {
+    let ControlMigration {
         paused,
         rate,
         skip,
-        trouble,
+        source_error: trouble,
         ..
-    } = asked;
+    } = request;
     if rate == Some(0) {
         return refused("migration_invalid", "give 1 row a second or more, or pause it");
     }
     if let Some(trouble) = trouble {
-        migration.trouble = trouble;
-        let end = migration.trouble.floor_char_boundary(limits::REASON_BYTES_MAX);
-        migration.trouble.truncate(end);
+        migration.source_error = trouble;
+        let end = migration.source_error.floor_char_boundary(limits::REASON_BYTES_MAX);
+        migration.source_error.truncate(end);
     }
     let goes_on = skip || paused == Some(false);
     migration.paused = paused.unwrap_or(migration.paused && !skip);
@@ -246,7 +249,7 @@ pub(crate) fn steer(catalog: &mut Catalog, index: Index, asked: SteerMigration) 
 }
 
 /// Performs a step of a running migration.
-pub(super) fn take(catalog: &mut Catalog, id: ChangeId, step: Step) -> Result<Happened, Decision> {
+pub(super) fn perform_step(catalog: &mut Catalog, id: ChangeId, step: Step) -> Result<ChangeEventKind, Decision> {
     match step {
         Step::Abort => {
             let cluster = catalog.migration_mut(id).map(|migration| migration.plan.cluster);
@@ -256,7 +259,7 @@ pub(super) fn take(catalog: &mut Catalog, id: ChangeId, step: Step) -> Result<Ha
                 return Err(refused("step_refused", reason));
             }
             lifecycle::end(catalog, id, Stage::Aborted);
-            Ok(Happened::MigrationStopped)
+            Ok(ChangeEventKind::MigrationStopped)
         }
         Step::Switch | Step::Approve | Step::Finalize | Step::Revert | Step::Confirm => Err(refused(
             "step_refused",
@@ -269,7 +272,7 @@ pub(super) fn take(catalog: &mut Catalog, id: ChangeId, step: Step) -> Result<Ha
 pub(crate) fn end_from(catalog: &mut Catalog, cluster: ClusterId, at: (Index, TimeMs)) {
     let ended: Vec<ChangeId> = catalog.migrations_from(cluster).map(|(id, ..)| id).collect();
     for migration in ended {
-        catalog.note(migration, at, Happened::MigrationStopped);
+        catalog.record_event(migration, at, ChangeEventKind::MigrationStopped);
         lifecycle::end(catalog, migration, Stage::Finalized);
     }
 }
@@ -286,7 +289,7 @@ fn settle(catalog: &mut Catalog, id: ChangeId, at: (Index, TimeMs)) {
         migration.plan.follow,
         migration.tables.iter().map(|one| one.written).sum(),
     );
-    catalog.note(id, at, Happened::MigrationComplete { rows, follows });
+    catalog.record_event(id, at, ChangeEventKind::MigrationComplete { rows, follows });
     match follows {
         true => {
             if let Some(change) = catalog.changes.get_mut(&id) {
@@ -302,15 +305,15 @@ pub(super) fn report(change: &Change, migration: &Migration) -> Report {
     let since = change.history.last().map_or(TimeMs(0), |event| event.time);
     let tables = migration.plan.tables.iter().zip(&migration.tables);
     let ahead = tables.filter(|(_, one)| one.reached.is_none() || one.stuck.is_some());
-    let blocker = |(spec, one): (&MigrationTable, &Arrived)| Blocker {
+    let blocker = |(spec, one): (&MigrationTable, &TableProgress)| Blocker {
         node: None,
         since,
-        what: Awaited::Arrival {
-            ahead: ArrivalAhead {
+        what: BlockerKind::Arrival {
+            ahead: PendingImport {
                 table: spec.to.clone(),
                 read: one.read,
                 paused: migration.paused,
-                trouble: migration.trouble.clone(),
+                source_error: migration.source_error.clone(),
                 stuck: one.stuck.clone(),
             },
         },
@@ -326,7 +329,7 @@ pub(super) fn report(change: &Change, migration: &Migration) -> Report {
 
 /// The status of a table whose copy is incomplete or stuck.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ArrivalAhead {
+pub struct PendingImport {
     /// The table's name in this cluster.
     pub table: String,
     /// The number of rows and writes processed.
@@ -334,19 +337,19 @@ pub struct ArrivalAhead {
     /// Whether an operator has paused the migration.
     pub paused: bool,
     /// The error that prevents the leader from reading the source, or an empty string.
-    pub trouble: String,
+    pub source_error: String,
     /// A row that cannot be imported.
-    pub stuck: Option<Unfit>,
+    pub stuck: Option<RowViolation>,
 }
 
 /// Describes the status and any remedy.
-impl fmt::Display for ArrivalAhead {
+impl fmt::Display for PendingImport {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let ArrivalAhead {
+        let PendingImport {
             table,
             read,
             paused,
-            trouble,
+            source_error: trouble,
             stuck,
         } = self;
         match stuck {
@@ -378,7 +381,7 @@ impl Catalog {
 
     /// Returns the applications that are being migrated as a whole, each with its change. They accept no commands on
     /// this cluster until the migration ends.
-    pub(crate) fn arriving(&self) -> impl Iterator<Item = (&str, ChangeId)> {
+    pub(crate) fn importing_applications(&self) -> impl Iterator<Item = (&str, ChangeId)> {
         let whole = self.migrations().filter(|(.., migration)| migration.plan.whole);
         whole.map(|(id, _, migration)| (migration.plan.application.as_str(), id))
     }

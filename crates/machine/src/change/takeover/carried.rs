@@ -16,13 +16,13 @@ use crate::{Access, Consumer, Row, SessionId, Shape, StateError, StateRead, limi
 
 /// One item of transferred client state.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct CarriedRow {
+pub struct ClientStateRow {
     /// The item's kind and identity. Items are read in key order.
     pub key: Bytes,
     /// The item, encoded as it is in the state.
     pub value: Bytes,
 }
-record!(CarriedRow { key, value });
+record!(ClientStateRow { key, value });
 
 /// The key prefix of a session. The session's id follows.
 const SESSION: u8 = 1;
@@ -46,14 +46,20 @@ impl Machine {
     ///
     /// # Errors
     /// Fails on a disk error.
-    pub fn carried(&self, behind: &[u8], state: &dyn StateRead) -> Result<(Vec<CarriedRow>, bool), StateError> {
+    pub fn export_client_state(
+        &self,
+        after: &[u8],
+        state: &dyn StateRead,
+    ) -> Result<(Vec<ClientStateRow>, bool), StateError> {
         let mut page = Page::default();
-        let (kind, rest) = behind.split_first().unwrap_or((&0, &[]));
+        let (kind, rest) = after.split_first().unwrap_or((&0, &[]));
         if *kind <= SESSION {
             let id = rest.try_into().map(u64::from_be_bytes).map(SessionId);
             let start = id.map_or(Bound::Unbounded, Bound::Excluded);
-            for (id, session) in self.sessions.behind(start) {
-                if !page.add([&[SESSION], &id.0.to_be_bytes()[..]].concat(), || session.carried()) {
+            for (id, session) in self.sessions.iter_from(start) {
+                if !page.add([&[SESSION], &id.0.to_be_bytes()[..]].concat(), || {
+                    session.encode_for_transfer()
+                }) {
                     return Ok((page.rows, true));
                 }
             }
@@ -63,7 +69,7 @@ impl Machine {
             for (stream, name, consumer) in self.consumers().iter().filter(|(stream, ..)| !is_partition(stream)) {
                 let key = [&[CONSUMER], stream.as_bytes(), &[0], name.as_bytes()].concat();
                 let pin = self.catalog.pin(stream, name);
-                if key.as_slice() > behind && !page.add(key, || PinnedConsumer { consumer, pin }.to_bytes()) {
+                if key.as_slice() > after && !page.add(key, || PinnedConsumer { consumer, pin }.to_bytes()) {
                     return Ok((page.rows, true));
                 }
             }
@@ -72,9 +78,9 @@ impl Machine {
             // Row expiry timers are not included, because they are rebuilt from the copied rows.
             let own = key_of(name, b"");
             let last = [&[TIMER], &own[1..]].concat();
-            let (from, prefix) = match behind.strip_prefix(last.as_slice()) {
+            let (from, prefix) = match after.strip_prefix(last.as_slice()) {
                 Some(key) => ([&own, key, &[0]].concat(), own),
-                None if behind > last.as_slice() => continue,
+                None if after > last.as_slice() => continue,
                 None => (own.clone(), own),
             };
             let (mut more, first, bytes) = (false, page.rows.len(), page.bytes);
@@ -105,9 +111,9 @@ impl Machine {
 
     /// Writes rows to the staging table. The inner error describes a row that cannot be transferred. If `returns` is
     /// set, this cluster's own sessions are outdated and will be deleted, so they cannot conflict.
-    pub(super) fn set_aside(
+    pub(super) fn stage_client_state(
         &mut self,
-        rows: &[CarriedRow],
+        rows: &[ClientStateRow],
         returns: bool,
         world: &mut World<'_>,
     ) -> Result<Result<(), String>, Stop> {
@@ -139,7 +145,7 @@ impl Machine {
 
     /// Deletes the outdated client state from the time when this cluster served before the source did. Returns `false`
     /// if some remains.
-    pub(super) fn forget_void(&mut self, world: &mut World<'_>) -> Result<bool, Stop> {
+    pub(super) fn delete_outdated_state(&mut self, world: &mut World<'_>) -> Result<bool, Stop> {
         self.sessions.forget_all();
         let consumers = self.consumers().clone();
         for (stream, name, _) in consumers.iter().filter(|(stream, ..)| !is_partition(stream)) {
@@ -151,12 +157,12 @@ impl Machine {
     }
 
     /// Activates a batch of the staged state. Returns `false` if some remains.
-    pub(super) fn take_carried(&mut self, returns: bool, world: &mut World<'_>) -> Result<bool, Stop> {
-        let (rows, all) = self.aside(limits::PURGE_ROWS_MAX, world)?;
+    pub(super) fn activate_staged(&mut self, returns: bool, world: &mut World<'_>) -> Result<bool, Stop> {
+        let (rows, all) = self.staged_rows(limits::PURGE_ROWS_MAX, world)?;
         for row in &rows {
             match row.key.split_first() {
-                Some((&SESSION, id)) => self.take_session(id, &row.value),
-                Some((&CONSUMER, names)) => self.take_consumer(names, &row.value),
+                Some((&SESSION, id)) => self.adopt_session(id, &row.value),
+                Some((&CONSUMER, names)) => self.adopt_consumer(names, &row.value),
                 Some((&TIMER, key)) => self.carry_timer(key, &row.value, world)?,
                 Some((&ACCESS, _)) => {
                     // An undecodable access state grants nothing.
@@ -173,21 +179,21 @@ impl Machine {
     }
 
     /// Deletes all staged state, because the source continues to serve.
-    pub(super) fn drop_carried(&mut self, world: &mut World<'_>) -> Result<(), Stop> {
-        for row in self.aside(usize::MAX, world)?.0 {
+    pub(super) fn discard_staged(&mut self, world: &mut World<'_>) -> Result<(), Stop> {
+        for row in self.staged_rows(usize::MAX, world)?.0 {
             replace_row(&mut self.position.digest, world.txn, CARRIED_TABLE, &row.key, None)?;
         }
         Ok(())
     }
 
     /// Returns up to `count` staged rows within a size limit, and whether these are all of them.
-    fn aside(&self, count: usize, world: &mut World<'_>) -> Result<(Vec<CarriedRow>, bool), Stop> {
+    fn staged_rows(&self, count: usize, world: &mut World<'_>) -> Result<(Vec<ClientStateRow>, bool), Stop> {
         let (mut rows, mut bytes, mut all) = (Vec::new(), 0, true);
         world.txn.scan(CARRIED_TABLE, &[], None, false, &mut |key, row| {
             all = rows.len() < count && (bytes < limits::CARRIED_BYTES || count == usize::MAX);
             if all {
                 bytes += key.len() + row.document.len();
-                rows.push(CarriedRow {
+                rows.push(ClientStateRow {
                     key: Bytes::copy_from_slice(key),
                     value: row.document.clone(),
                 });
@@ -198,7 +204,7 @@ impl Machine {
     }
 
     /// Adopts a session. An undecodable session is dropped, and its client receives a session expiry.
-    fn take_session(&mut self, id: &[u8], value: &[u8]) {
+    fn adopt_session(&mut self, id: &[u8], value: &[u8]) {
         if let Ok(id) = id.try_into().map(u64::from_be_bytes) {
             let _ = self.sessions.adopt(SessionId(id), value, self.position.time);
         }
@@ -206,7 +212,7 @@ impl Machine {
 
     /// Adopts a consumer. If it cannot be decoded or would exceed the consumer limit, it is dropped and must start
     /// again.
-    fn take_consumer(&mut self, names: &[u8], value: &[u8]) {
+    fn adopt_consumer(&mut self, names: &[u8], value: &[u8]) {
         let names = std::str::from_utf8(names).ok().and_then(|names| names.split_once('\0'));
         let Some(((stream, name), PinnedConsumer { consumer, pin })) = names.zip(Codec::from_bytes(value).ok()) else {
             return;
@@ -225,7 +231,7 @@ impl Machine {
 /// A size-limited page of client state.
 #[derive(Default)]
 struct Page {
-    rows: Vec<CarriedRow>,
+    rows: Vec<ClientStateRow>,
     bytes: usize,
 }
 
@@ -237,7 +243,7 @@ impl Page {
         }
         let value = value();
         self.bytes += key.len() + value.len() + 16;
-        self.rows.push(CarriedRow {
+        self.rows.push(ClientStateRow {
             key: key.into(),
             value: value.into(),
         });

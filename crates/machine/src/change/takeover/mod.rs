@@ -17,11 +17,11 @@ use super::migration::{self, Migration};
 use crate::machine::{Machine, Stop, World};
 use crate::refusal::refused;
 use crate::{
-    Awaited, Blocker, Catalog, Change, ChangeId, ClusterId, Decision, Happened, Index, Report, Serving, Stage, Step,
-    Subject, TimeMs, limits, record, variants,
+    Blocker, BlockerKind, Catalog, Change, ChangeEventKind, ChangeId, ClusterId, Decision, Index, Report, Serving,
+    Stage, Step, Subject, TimeMs, limits, record, variants,
 };
 
-pub use carried::CarriedRow;
+pub use carried::ClientStateRow;
 pub use config::ActiveConfig;
 
 /// The plan for this cluster to take over from another one.
@@ -80,7 +80,7 @@ record!(Takeover {
 impl Takeover {
     /// Returns whether this takeover reverts an earlier one, in which this cluster handed over to the source.
     #[must_use]
-    pub fn returns(&self) -> bool {
+    pub fn is_reverse(&self) -> bool {
         matches!(&self.before, Serving::HandedOver { fence, .. } if fence.to == self.plan.cluster)
     }
 }
@@ -111,7 +111,7 @@ pub enum TakeoverStep {
         /// The last key of the previous page. This makes an outdated page from a former leader a no-op.
         after: Bytes,
         /// The rows, in key order.
-        rows: Vec<CarriedRow>,
+        rows: Vec<ClientStateRow>,
         /// Whether this is the last page.
         all: bool,
     },
@@ -170,7 +170,7 @@ pub(crate) fn plan(catalog: &mut Catalog, at: (Index, TimeMs), plan: PlanTakeove
     if let Err(why) = check(catalog, &plan) {
         return refused("takeover_invalid", why);
     }
-    let what = Happened::TakeoverPlanned {
+    let what = ChangeEventKind::TakeoverPlanned {
         cluster: plan.cluster,
         left_behind: plan.left_behind.clone(),
     };
@@ -213,7 +213,7 @@ fn check(catalog: &Catalog, plan: &PlanTakeover) -> Result<(), String> {
                 "cluster {to:016x} serves in the place of this one: take over from that"
             ));
         }
-        Serving::Doubtful { .. } => {
+        Serving::Unresolved { .. } => {
             return Err("it is not known yet whether another cluster has taken over from this one".to_owned());
         }
         Serving::Fenced { .. } | Serving::TakingOver { .. } => {
@@ -221,7 +221,7 @@ fn check(catalog: &Catalog, plan: &PlanTakeover) -> Result<(), String> {
         }
     }
     let behind = catalog.migrations_from(cluster).find(|(_, change, migration)| {
-        change.stage != Stage::Ready || migration.is_held_up() || !migration.trouble.is_empty()
+        change.stage != Stage::Ready || migration.needs_operator() || !migration.source_error.is_empty()
     });
     match behind {
         Some((id, ..)) => Err(format!(
@@ -233,7 +233,7 @@ fn check(catalog: &Catalog, plan: &PlanTakeover) -> Result<(), String> {
 }
 
 /// Performs a step that an operator requested.
-pub(super) fn take(catalog: &mut Catalog, id: ChangeId, step: Step) -> Result<Happened, Decision> {
+pub(super) fn perform_step(catalog: &mut Catalog, id: ChangeId, step: Step) -> Result<ChangeEventKind, Decision> {
     let Some((stage, takeover)) = catalog.takeover_mut(id) else {
         return Err(refused("unknown_change", format!("there is no change {id}")));
     };
@@ -248,15 +248,15 @@ pub(super) fn take(catalog: &mut Catalog, id: ChangeId, step: Step) -> Result<Ha
         )),
         (Step::Abort, Stage::Preparing | Stage::Ready) if takeover.fence.is_some() => {
             takeover.giving_up = Some("somebody has given it up".to_owned());
-            Ok(Happened::TakeoverGivenUp)
+            Ok(ChangeEventKind::TakeoverGivenUp)
         }
         (Step::Abort, Stage::Preparing | Stage::Ready) => {
             lifecycle::end(catalog, id, Stage::Aborted);
-            Ok(Happened::Aborted)
+            Ok(ChangeEventKind::Aborted)
         }
         (Step::Finalize, Stage::Switched) => {
             lifecycle::end(catalog, id, Stage::Finalized);
-            Ok(Happened::TakeoverFinalized { cluster })
+            Ok(ChangeEventKind::TakeoverFinalized { cluster })
         }
         (Step::Revert, _) => Err(refused(
             "step_refused",
@@ -274,14 +274,14 @@ pub(super) fn take(catalog: &mut Catalog, id: ChangeId, step: Step) -> Result<Ha
 
 /// Called when cluster `to` takes over from this one. If this cluster had taken over from `to`, marks that takeover as
 /// reverted.
-pub(crate) fn returned(catalog: &mut Catalog, at: (Index, TimeMs), to: ClusterId) {
+pub(crate) fn mark_reverted(catalog: &mut Catalog, at: (Index, TimeMs), to: ClusterId) {
     let mut all = catalog.changes.iter().rev();
     let back = all.find_map(|(id, change)| match &change.subject {
         Subject::Takeover(takeover) if change.stage == Stage::Switched && takeover.plan.cluster == to => Some(*id),
         _ => None,
     });
     if let Some(id) = back {
-        catalog.note(id, at, Happened::TakeoverReverted { cluster: to });
+        catalog.record_event(id, at, ChangeEventKind::TakeoverReverted { cluster: to });
         lifecycle::end(catalog, id, Stage::Reverted);
     }
 }
@@ -291,20 +291,20 @@ impl Machine {
     pub(crate) fn step_takeover(
         &mut self,
         index: Index,
-        asked: StepTakeover,
+        request: StepTakeover,
         world: &mut World<'_>,
     ) -> Result<Decision, Stop> {
-        let id = asked.change;
+        let id = request.change;
         let catalog = self.catalog.clone();
         let Some((_, takeover)) = catalog.takeover().filter(|(one, _)| *one == id) else {
             let reason = format!("change {id} does not take over from any cluster now");
             return Ok(refused("unknown_change", reason));
         };
         let is_known = |fence| takeover.fence == Some(fence);
-        match asked.step {
+        match request.step {
             // Another cluster may have taken over from this one since the plan was made.
             TakeoverStep::Fenced { fence }
-                if takeover.fence.is_none() && catalog.cluster.service.serving.is_still(&takeover.before) =>
+                if takeover.fence.is_none() && catalog.cluster.service.serving.is_unchanged(&takeover.before) =>
             {
                 self.note_fence((id, fence), index);
             }
@@ -319,7 +319,7 @@ impl Machine {
                 // Advance to the source's log time, so that transferred timers stay consistent with it regardless of
                 // the two clusters' clocks.
                 self.advance_time(time);
-                if let Err(why) = self.set_aside(&rows, takeover.returns(), world)? {
+                if let Err(why) = self.stage_client_state(&rows, takeover.is_reverse(), world)? {
                     return Ok(refused("takeover_invalid", why));
                 }
                 if let Some((_, takeover)) = self.catalog_mut().takeover_mut(id) {
@@ -329,7 +329,7 @@ impl Machine {
                 }
             }
             TakeoverStep::Open { fence, forced } if is_known(fence) && (takeover.carried || forced) => {
-                self.take_and_open((id, takeover, forced), index, world)?;
+                self.activate_and_open((id, takeover, forced), index, world)?;
             }
             TakeoverStep::Fail { reason, lifted } if !takeover.decided => match lifted || takeover.fence.is_none() {
                 true => self.give_up((id, takeover), reason, index, world)?,
@@ -359,23 +359,23 @@ impl Machine {
             *stage = Stage::Ready;
             takeover.fence = Some(fence);
         }
-        catalog.note(id, at, Happened::OtherFenced { fence });
+        catalog.record_event(id, at, ChangeEventKind::OtherFenced { fence });
     }
 
     /// Activates one batch of the staged state, so that no entry takes long, and starts serving after the last batch.
     /// This cannot be undone.
-    fn take_and_open(
+    fn activate_and_open(
         &mut self,
         (id, takeover, forced): (ChangeId, &Takeover, bool),
         index: Index,
         world: &mut World<'_>,
     ) -> Result<(), Stop> {
-        let cleared = takeover.cleared || !takeover.returns() || self.forget_void(world)?;
+        let cleared = takeover.cleared || !takeover.is_reverse() || self.delete_outdated_state(world)?;
         let is_news = !takeover.decided || cleared != takeover.cleared;
         if is_news && let Some((_, takeover)) = self.catalog_mut().takeover_mut(id) {
             (takeover.decided, takeover.cleared) = (true, cleared);
         }
-        if cleared && self.take_carried(takeover.returns(), world)? {
+        if cleared && self.activate_staged(takeover.is_reverse(), world)? {
             self.open((id, takeover, forced), index);
         }
         Ok(())
@@ -396,7 +396,7 @@ impl Machine {
             change.switch_index = Some(index);
         }
         let from_index = index.next();
-        catalog.note(id, at, Happened::TakenOver { from_index, forced });
+        catalog.record_event(id, at, ChangeEventKind::TakenOver { from_index, forced });
         migration::end_from(catalog, cluster, at);
     }
 
@@ -407,7 +407,7 @@ impl Machine {
         index: Index,
         world: &mut World<'_>,
     ) -> Result<(), Stop> {
-        self.drop_carried(world)?;
+        self.discard_staged(world)?;
         let at = (index, self.position.time);
         let catalog = self.catalog_mut();
         if catalog.cluster.service.serving == (Serving::TakingOver { change: id }) {
@@ -415,7 +415,7 @@ impl Machine {
         }
         let mut reason = reason;
         reason.truncate(reason.floor_char_boundary(limits::REASON_BYTES_MAX));
-        catalog.note(id, at, Happened::TakeoverFailed { reason });
+        catalog.record_event(id, at, ChangeEventKind::TakeoverFailed { reason });
         lifecycle::end(catalog, id, Stage::Aborted);
         Ok(())
     }
@@ -428,7 +428,7 @@ pub(super) fn report(change: &Change, takeover: &Takeover) -> Report {
     let blocker = Blocker {
         node: None,
         since,
-        what: Awaited::OtherCluster {
+        what: BlockerKind::OtherCluster {
             cluster: takeover.plan.cluster,
             is_fenced: takeover.fence.is_some(),
         },

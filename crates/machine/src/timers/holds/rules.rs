@@ -76,7 +76,7 @@ fn holds(state: &dyn StateRead) -> Result<Vec<(Vec<u8>, Hold)>, StateError> {
 impl Machine {
     /// Starts holds and recomputations if the active version of `documents` has changed since the last call.
     pub(crate) fn follow_expiry_rules(&mut self, index: Index, world: &mut World<'_>) -> Result<(), Stop> {
-        if self.catalog.in_force(DOCUMENTS).is_none() || !has_holds(&self.catalog, DOCUMENTS) {
+        if self.catalog.active_version(DOCUMENTS).is_none() || !has_holds(&self.catalog, DOCUMENTS) {
             return Ok(());
         }
         let switch = self.last_switch(DOCUMENTS);
@@ -219,7 +219,7 @@ impl Machine {
         };
         let name = scope.name();
         let by_key = key_of(DOCUMENTS, name.as_bytes());
-        let version = self.catalog.in_force(DOCUMENTS);
+        let version = self.catalog.active_version(DOCUMENTS);
         let can_run = version.is_some_and(|version| version.manifest.command(command).is_some());
         if !can_run || world.txn.get(TIMER_TABLE, &by_key)?.is_some() {
             return Ok(());

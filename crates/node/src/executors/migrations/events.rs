@@ -4,28 +4,32 @@
 use bytes::Bytes;
 use client::Admin;
 use client::wire::StreamRecord;
-use machine::{ArrivedEvent, Body, Index, Offset, StreamStatus, TakeEvents, TimeMs};
+use machine::{Body, ImportEvents, ImportedEvent, Index, Offset, StreamStatus, TimeMs};
 
-use super::{Job, Reader, bring, said, there};
-use crate::executors::Hands;
+use super::{Job, Reader, connect_source, describe_error, propose_batch};
+use crate::executors::TaskContext;
 use crate::limits::{ARRIVAL_BYTES, ARRIVAL_ROWS};
 
 /// Copies the next events of the first stream that has any, in round-robin order. Returns the number of events.
-pub(super) async fn take(hands: &Hands, job: Job<'_>, reader: &mut Reader) -> Result<usize, String> {
-    let there = there(hands, job.migration, reader).await?;
-    let asked = hands.environment.clock.now();
-    let listed = there.streams().await.map_err(said)?;
-    let (as_of, own) = (Index(listed.index), hands.cluster.streams());
+pub(super) async fn copy_events(context: &TaskContext, job: Job<'_>, reader: &mut Reader) -> Result<usize, String> {
+    let there = connect_source(context, job.migration, reader).await?;
+    let requested_at = context.environment.clock.now();
+    let listed = there.streams().await.map_err(describe_error)?;
+    let (as_of, own) = (Index(listed.index), context.cluster.streams());
     let streams = job.migration.plan.streams.iter().zip(&job.migration.streams);
     let streams: Vec<_> = streams.enumerate().collect();
     let turn = (reader.turn + 1) % streams.len().max(1);
     let in_turn = streams[turn..].iter().chain(&streams[..turn]);
-    for (place, (name, one)) in in_turn.copied() {
+    for (position, (name, one)) in in_turn.copied() {
         let ends = own.get(name).copied().unwrap_or_default();
         let known = listed.streams.iter().find(|known| known.name == *name);
         let (start, end) = known.map_or((0, 0), |known| (known.start, known.end));
         let is_through = ends.end.0 == end;
-        let note = || hands.lags.note(job.id, job.migration.tables.len() + place, asked);
+        let note = || {
+            context
+                .lags
+                .record(job.id, job.migration.tables.len() + position, requested_at)
+        };
         if is_through {
             note();
         }
@@ -35,7 +39,7 @@ pub(super) async fn take(hands: &Hands, job: Job<'_>, reader: &mut Reader) -> Re
         }
         // A migration that replicates back from a successor continues the same stream, so it needs no check.
         if one.taken == 0 && job.migration.plan.since.is_none() {
-            check(hands, &there, (name, ends), known).await?;
+            check(context, &there, (name, ends), known).await?;
         }
         let (from, events) = match ends.end.0 {
             // The source trimmed the events in between before they were copied.
@@ -45,15 +49,15 @@ pub(super) async fn take(hands: &Hands, job: Job<'_>, reader: &mut Reader) -> Re
         };
         let reached = (from + events.len() as u64 >= end).then_some(as_of);
         let count = events.len();
-        reader.turn = place;
-        let body = Body::TakeEvents(TakeEvents {
+        reader.turn = position;
+        let body = Body::TakeEvents(ImportEvents {
             change: job.id,
-            stream: place as u64,
+            stream: position as u64,
             from: Offset(from),
             events,
             reached,
         });
-        if bring(hands, body).await && reached.is_some() {
+        if propose_batch(context, body).await && reached.is_some() {
             note();
         }
         return Ok(count.max(1));
@@ -62,15 +66,15 @@ pub(super) async fn take(hands: &Hands, job: Job<'_>, reader: &mut Reader) -> Re
 }
 
 /// Reads one batch of events, starting at offset `from`.
-async fn read(there: &Admin, name: &str, from: u64) -> Result<Vec<ArrivedEvent>, String> {
+async fn read(there: &Admin, name: &str, from: u64) -> Result<Vec<ImportedEvent>, String> {
     let mut reading = there.events(name, from, false);
     let (mut events, mut bytes) = (Vec::new(), 0);
     while events.len() < ARRIVAL_ROWS && bytes < ARRIVAL_BYTES {
-        let Some(event) = reading.next().await.map_err(said)? else {
+        let Some(event) = reading.next().await.map_err(describe_error)? else {
             break;
         };
         bytes += event.value.len() + event.key.as_ref().map_or(0, Bytes::len);
-        events.push(ArrivedEvent {
+        events.push(ImportedEvent {
             time: TimeMs(event.time_ms),
             key: event.key,
             value: event.value,
@@ -82,7 +86,7 @@ async fn read(there: &Admin, name: &str, from: u64) -> Result<Vec<ArrivedEvent>,
 
 /// Verifies that the local stream is a prefix of the source stream, by comparing its last event.
 async fn check(
-    hands: &Hands,
+    context: &TaskContext,
     there: &Admin,
     (name, own): (&String, StreamStatus),
     known: Option<&StreamRecord>,
@@ -113,9 +117,9 @@ async fn check(
     if end == known.start || last < own.start {
         return Ok(());
     }
-    let page = hands.cluster.events(name.clone(), last, 1, None).await;
+    let page = context.cluster.events(name.clone(), last, 1, None).await;
     let page = page.map_err(|error| error.to_string())?;
-    let same = there.events(name, last.0, false).next().await.map_err(said)?;
+    let same = there.events(name, last.0, false).next().await.map_err(describe_error)?;
     let is_same = page.events.first().zip(same).is_some_and(|(own, theirs)| {
         (own.time.0, &own.key, &own.value) == (theirs.time_ms, &theirs.key, &theirs.value)
     });

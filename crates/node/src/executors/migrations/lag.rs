@@ -12,15 +12,19 @@ pub struct Lags(Mutex<BTreeMap<(ChangeId, usize), Moment>>);
 
 impl Lags {
     /// Records that all data that existed at the given time has been copied.
-    pub(super) fn note(&self, id: ChangeId, place: usize, asked: Moment) {
-        self.0.lock().insert((id, place), asked);
+    pub(super) fn record(&self, id: ChangeId, position: usize, requested_at: Moment) {
+        self.0.lock().insert((id, position), requested_at);
     }
 
     /// Returns the lag of a migration, or `None` if it is not known yet.
     pub fn of(&self, id: ChangeId, migration: &Migration, now: Moment) -> Option<Duration> {
-        let asked = self.0.lock();
+        let requested_at = self.0.lock();
         let places = 0..migration.plan.tables.len() + migration.plan.streams.len();
-        let lags = places.map(|place| asked.get(&(id, place)).map(|asked| now - *asked));
+        let lags = places.map(|position| {
+            requested_at
+                .get(&(id, position))
+                .map(|requested_at| now - *requested_at)
+        });
         lags.collect::<Option<Vec<Duration>>>()?.into_iter().max()
     }
 }

@@ -11,14 +11,14 @@ use client::wire::{Code, RowChangesParameters};
 use client::{Admin, Error, RowChanges};
 use environment::Moment;
 use machine::{
-    Arrived, ArrivedRow, Body, Catalog, ChangeId, Decision, Index, Migration, MigrationTable, Shape, SteerMigration,
-    TakeRows, TimeMs,
+    Body, Catalog, ChangeId, ControlMigration, Decision, ImportRows, ImportedRow, Index, Migration, MigrationTable,
+    Shape, TableProgress, TimeMs,
 };
 use tracing::{info, warn};
 
 pub use lag::Lags;
 
-use super::Hands;
+use super::TaskContext;
 use crate::limits::{
     ARRIVAL_BYTES, ARRIVAL_ROWS, ARRIVAL_ROWS_UNSERVED, EXECUTOR_INTERVAL, MIGRATION_FOLLOW_PAUSE,
     MIGRATION_RETRY_PAUSE,
@@ -31,30 +31,30 @@ type Readers = BTreeMap<(ChangeId, usize), Reader>;
 #[derive(Default)]
 struct Reader {
     /// A client for the source cluster, set once its id has been verified.
-    there: Option<Admin>,
+    source: Option<Admin>,
     /// The open feed, or `None` if a new request is needed.
     changes: Option<RowChanges>,
     /// The cursor after the last record that was read.
     cursor: String,
     /// A batch that was prefetched while the previous batch was being proposed, with the cursor at which it starts.
-    ahead: Option<(String, Result<Batch, String>)>,
+    prefetched: Option<(String, Result<Batch, String>)>,
     /// The fence that was known when the feed was requested. No writes follow the fence, so the end of that response is
     /// final.
     fence: Option<Index>,
     /// Time at which the feed was requested.
-    asked: Moment,
+    requested_at: Moment,
     /// Earliest time of the next read.
     due: Moment,
     /// Position of the stream that was read last, for round-robin scheduling.
     turn: usize,
     /// Whether the log may record a problem that a successful read must clear.
-    is_troubled: bool,
+    has_error: bool,
 }
 
 /// The rows of one read from the source.
 #[derive(Default)]
 struct Batch {
-    rows: Vec<ArrivedRow>,
+    rows: Vec<ImportedRow>,
     next: String,
     reached: Option<Index>,
     /// Whether this batch reaches the end of the data that existed when the feed was requested.
@@ -69,11 +69,11 @@ struct Job<'m> {
     fence: Option<Index>,
 }
 
-pub async fn run(hands: Hands) {
+pub async fn run(context: TaskContext) {
     let mut seen = Index::default();
     let mut readers = Readers::new();
-    while hands.news_within(MIGRATION_FOLLOW_PAUSE, &mut seen).await {
-        while !hands.published.changed.is_closed() && take_next(&hands, &mut readers).await {}
+    while context.wait_for_change_within(MIGRATION_FOLLOW_PAUSE, &mut seen).await {
+        while !context.published.changed.is_closed() && copy_next(&context, &mut readers).await {}
     }
 }
 
@@ -86,8 +86,8 @@ fn fence_of(catalog: &Catalog, migration: &Migration) -> Option<Index> {
 }
 
 /// Copies one batch for each reader that is due. Returns false if there was nothing to copy.
-async fn take_next(hands: &Hands, readers: &mut Readers) -> bool {
-    let catalog = hands.published.catalog();
+async fn copy_next(context: &TaskContext, readers: &mut Readers) -> bool {
+    let catalog = context.published.catalog();
     readers.retain(|(id, _), _| catalog.migrations().any(|(running, ..)| running == *id));
     let mut some = false;
     for (id, _, migration) in catalog
@@ -96,29 +96,33 @@ async fn take_next(hands: &Hands, readers: &mut Readers) -> bool {
     {
         let fence = fence_of(&catalog, migration);
         let job = Job { id, migration, fence };
-        let now = hands.environment.clock.now();
-        let due = |place| readers.get(&(id, place)).map_or(Moment::default(), |reader| reader.due);
+        let now = context.environment.clock.now();
+        let due = |position| {
+            readers
+                .get(&(id, position))
+                .map_or(Moment::default(), |reader| reader.due)
+        };
         // A problem that an earlier leader recorded is cleared by the first successful read.
         let new_reader = || Reader {
-            is_troubled: !migration.trouble.is_empty(),
+            has_error: !migration.source_error.is_empty(),
             ..Reader::default()
         };
         // Each reader has its own cursor in the log, so the readers can run concurrently.
         let taking: Vec<(usize, Reader)> = job
             .next(due, now)
             .into_iter()
-            .map(|place| (place, readers.remove(&(id, place)).unwrap_or_else(new_reader)))
+            .map(|position| (position, readers.remove(&(id, position)).unwrap_or_else(new_reader)))
             .collect();
-        let taking = taking.into_iter().map(|(place, mut reader)| async move {
-            let taken = match place < migration.plan.tables.len() {
-                true => take(hands, job, place, &mut reader).await,
-                false => events::take(hands, job, &mut reader).await,
+        let taking = taking.into_iter().map(|(position, mut reader)| async move {
+            let taken = match position < migration.plan.tables.len() {
+                true => copy_rows(context, job, position, &mut reader).await,
+                false => events::copy_events(context, job, &mut reader).await,
             };
-            let some = note(hands, job, &mut reader, taken).await;
-            (place, reader, some)
+            let some = record_result(context, job, &mut reader, taken).await;
+            (position, reader, some)
         });
-        for (place, reader, taken) in futures::future::join_all(taking).await {
-            readers.insert((id, place), reader);
+        for (position, reader, taken) in futures::future::join_all(taking).await {
+            readers.insert((id, position), reader);
             some |= taken;
         }
     }
@@ -126,27 +130,27 @@ async fn take_next(hands: &Hands, readers: &mut Readers) -> bool {
 }
 
 /// Schedules the reader's next read, and records or clears its error. Returns whether any data was copied.
-async fn note(hands: &Hands, job: Job<'_>, reader: &mut Reader, taken: Result<usize, String>) -> bool {
-    let now = hands.environment.clock.now();
+async fn record_result(context: &TaskContext, job: Job<'_>, reader: &mut Reader, taken: Result<usize, String>) -> bool {
+    let now = context.environment.clock.now();
     match taken {
         Ok(count) => {
-            if std::mem::take(&mut reader.is_troubled) {
+            if std::mem::take(&mut reader.has_error) {
                 // The source is responding again, so clear the recorded problem.
-                tell(hands, job, String::new()).await;
+                report_problem(context, job, String::new()).await;
             }
             let rate = job.rate();
             let pace = Duration::from_micros((count as u64).saturating_mul(1_000_000) / rate);
             reader.due = now + if count == 0 { MIGRATION_FOLLOW_PAUSE } else { pace };
             count > 0
         }
-        Err(why) => {
+        Err(reason) => {
             *reader = Reader {
                 due: now + MIGRATION_RETRY_PAUSE,
                 turn: reader.turn,
-                is_troubled: true,
+                has_error: true,
                 ..Reader::default()
             };
-            tell(hands, job, why).await;
+            report_problem(context, job, reason).await;
             false
         }
     }
@@ -159,13 +163,13 @@ impl Job<'_> {
         let (tables, streams) = (&self.migration.tables, self.migration.tables.len());
         let has_streams = !self.migration.plan.streams.is_empty();
         if let Some(fence) = self.fence {
-            let behind = |(_, one): &(usize, &Arrived)| one.stuck.is_none() && one.reached < Some(fence);
-            let tables = tables.iter().enumerate().filter(behind).map(|(place, _)| place);
+            let behind = |(_, one): &(usize, &TableProgress)| one.stuck.is_none() && one.reached < Some(fence);
+            let tables = tables.iter().enumerate().filter(behind).map(|(position, _)| position);
             let is_behind = self.migration.streams.iter().any(|one| one.reached < Some(fence));
             return tables.chain(is_behind.then_some(streams)).collect();
         }
         let streams = has_streams.then_some(streams);
-        let due_now = |place: &usize| due(*place) <= now;
+        let due_now = |position: &usize| due(*position) <= now;
         self.next_tables().into_iter().chain(streams).filter(due_now).collect()
     }
 
@@ -178,23 +182,23 @@ impl Job<'_> {
     /// references. Copied tables are followed in the meantime, so that their changes do not accumulate.
     fn next_tables(&self) -> Vec<usize> {
         let tables = &self.migration.tables;
-        let has_come = |one: &Arrived| one.reached.is_some();
+        let has_come = |one: &TableProgress| one.reached.is_some();
         let copied = tables.iter().take_while(|one| has_come(one)).count();
-        let is_due = |(place, one): &(usize, &Arrived)| {
-            let is_next = *place == copied || copied == tables.len() || self.migration.plan.follow;
+        let is_due = |(position, one): &(usize, &TableProgress)| {
+            let is_next = *position == copied || copied == tables.len() || self.migration.plan.follow;
             one.stuck.is_none() && is_next
         };
         let begun = tables.iter().enumerate().take(copied + 1);
-        begun.filter(is_due).map(|(place, _)| place).collect()
+        begun.filter(is_due).map(|(position, _)| position).collect()
     }
 }
 
 /// Reads the next rows of a table and proposes them. Returns the number of records.
-async fn take(hands: &Hands, job: Job<'_>, place: usize, reader: &mut Reader) -> Result<usize, String> {
+async fn copy_rows(context: &TaskContext, job: Job<'_>, position: usize, reader: &mut Reader) -> Result<usize, String> {
     let migration = job.migration;
-    let (spec, one) = (&migration.plan.tables[place], &migration.tables[place]);
+    let (spec, one) = (&migration.plan.tables[position], &migration.tables[position]);
     let application = &migration.plan.application;
-    if hands.published.catalog().in_force(application).is_none() {
+    if context.published.catalog().active_version(application).is_none() {
         return Err(format!(
             "application {application} has no active version in this cluster"
         ));
@@ -205,28 +209,28 @@ async fn take(hands: &Hands, job: Job<'_>, place: usize, reader: &mut Reader) ->
     };
     // Read at most one second's worth of rows.
     let rows_max = usize::try_from(job.rate()).unwrap_or(rows_max).clamp(1, rows_max);
-    let batch = match reader.ahead.take() {
+    let batch = match reader.prefetched.take() {
         Some((after, batch)) if after == one.cursor => batch?,
         _ => {
             if reader.changes.is_none() || reader.cursor != one.cursor {
-                let there = there(hands, migration, reader).await?;
-                (reader.fence, reader.asked) = (job.fence, hands.environment.clock.now());
-                reader.changes = Some(open(hands, &there, migration, spec, one).await?);
+                let source = connect_source(context, migration, reader).await?;
+                (reader.fence, reader.requested_at) = (job.fence, context.environment.clock.now());
+                reader.changes = Some(open(context, &source, migration, spec, one).await?);
                 reader.cursor.clone_from(&one.cursor);
             }
             read(reader, rows_max).await?
         }
     };
     if batch.is_last {
-        hands.lags.note(job.id, place, reader.asked);
+        context.lags.record(job.id, position, reader.requested_at);
     }
     if batch.next == one.cursor && batch.reached <= one.reached {
         return Ok(0);
     }
     let (rows, next) = (batch.rows.len(), batch.next.clone());
-    let body = Body::TakeRows(TakeRows {
+    let body = Body::TakeRows(ImportRows {
         change: job.id,
-        table: place as u64,
+        table: position as u64,
         after: one.cursor.clone(),
         rows: batch.rows,
         next: batch.next,
@@ -238,72 +242,72 @@ async fn take(hands: &Hands, job: Job<'_>, place: usize, reader: &mut Reader) ->
             None => None,
         }
     };
-    let (is_taken, ahead) = futures::join!(bring(hands, body), read_on);
-    reader.ahead = ahead;
+    let (is_taken, ahead) = futures::join!(propose_batch(context, body), read_on);
+    reader.prefetched = ahead;
     if !is_taken {
-        (reader.changes, reader.ahead) = (None, None);
+        (reader.changes, reader.prefetched) = (None, None);
     }
     Ok(rows.max(1))
 }
 
 /// Proposes a batch that was read from the source. Returns false if the batch must be read again.
-async fn bring(hands: &Hands, body: Body) -> bool {
-    match hands.cluster.propose(body).await {
+async fn propose_batch(context: &TaskContext, body: Body) -> bool {
+    match context.cluster.propose(body).await {
         Ok(Decision::Refused { reason, .. }) => {
             info!(reason, "a batch from the source cluster was rejected");
-            hands.environment.sleep(EXECUTOR_INTERVAL).await;
+            context.environment.sleep(EXECUTOR_INTERVAL).await;
             false
         }
         Ok(_) => true,
         Err(error) => {
             // The batch may still have been committed. The position in the log determines where to resume.
             warn!(%error, "cannot propose a batch from the source cluster; the leader will retry");
-            hands.environment.sleep(EXECUTOR_INTERVAL).await;
+            context.environment.sleep(EXECUTOR_INTERVAL).await;
             false
         }
     }
 }
 
 /// Returns a client for the source cluster, after verifying that it has the planned cluster id.
-async fn there(hands: &Hands, migration: &Migration, reader: &mut Reader) -> Result<Admin, String> {
-    if let Some(there) = &reader.there {
-        return Ok(there.clone());
+async fn connect_source(context: &TaskContext, migration: &Migration, reader: &mut Reader) -> Result<Admin, String> {
+    if let Some(source) = &reader.source {
+        return Ok(source.clone());
     }
     let plan = &migration.plan;
-    let there = hands.other_cluster(&plan.from).await?;
-    let status = there.status().await.map_err(|error| error.to_string())?;
+    let source = context.other_cluster(&plan.from).await?;
+    let status = source.status().await.map_err(|error| error.to_string())?;
     let planned = plan.cluster.name();
     if status.cluster != planned {
-        let there = status.cluster;
+        let source = status.cluster;
         return Err(format!(
-            "cluster {there} responded at the source addresses, but the migration is from cluster {planned}"
+            "cluster {source} responded at the source addresses, but the migration is from cluster {planned}"
         ));
     }
-    reader.there = Some(there.clone());
-    Ok(there)
+    reader.source = Some(source.clone());
+    Ok(source)
 }
 
 /// Opens the table's feed after the last copied row. Enables the feed first if no row has been copied yet.
 async fn open(
-    hands: &Hands,
-    there: &Admin,
+    context: &TaskContext,
+    source: &Admin,
     migration: &Migration,
     spec: &MigrationTable,
-    one: &Arrived,
+    one: &TableProgress,
 ) -> Result<RowChanges, String> {
     let application = &migration.plan.application;
     // The source must retain changes from before the first row is read.
     if one.cursor.is_empty() {
         // This writes to the source cluster, and the client may have been created long ago.
-        hands.confirm_leadership().await?;
-        let switched = there.switch_feed(application, &spec.from, true);
+        context.confirm_leadership().await?;
+        let switched = source.switch_feed(application, &spec.from, true);
         switched.await.map_err(|error| error.to_string())?;
     }
     let parameters = RowChangesParameters {
         cursor: Some(one.cursor.clone()).filter(|cursor| !cursor.is_empty()),
         ..RowChangesParameters::default()
     };
-    Ok(there.row_changes(application, &spec.from, parameters))
+    Ok(source.row_changes(application, &spec.from, parameters))
 }
 
 async fn read(reader: &mut Reader, rows_max: usize) -> Result<Batch, String> {
@@ -316,7 +320,7 @@ async fn read(reader: &mut Reader, rows_max: usize) -> Result<Batch, String> {
         let Some(changes) = &mut reader.changes else {
             break;
         };
-        let Some(record) = changes.next().await.map_err(said)? else {
+        let Some(record) = changes.next().await.map_err(describe_error)? else {
             // All data that existed at the time of the request has been read.
             reader.changes = None;
             batch.is_last = true;
@@ -333,7 +337,7 @@ async fn read(reader: &mut Reader, rows_max: usize) -> Result<Batch, String> {
         }
         let (shape, document) = row.document.unzip();
         bytes += row.key.len() + document.as_ref().map_or(0, bytes::Bytes::len) + record.cursor.len();
-        batch.rows.push(ArrivedRow {
+        batch.rows.push(ImportedRow {
             cursor: record.cursor,
             key: row.key,
             shape: Shape(shape.unwrap_or_default()),
@@ -345,7 +349,7 @@ async fn read(reader: &mut Reader, rows_max: usize) -> Result<Batch, String> {
     Ok(batch)
 }
 
-fn said(error: Error) -> String {
+fn describe_error(error: Error) -> String {
     match error.code() {
         Code::ChangesGone | Code::FeedOff => format!(
             "the source trimmed changes before they were copied ({error}): stop this migration and start a new \
@@ -358,23 +362,23 @@ fn said(error: Error) -> String {
 
 /// Records in the log the problem that blocks the migration, unless it is already recorded. An empty string clears the
 /// problem.
-async fn tell(hands: &Hands, job: Job<'_>, why: String) {
-    if job.migration.trouble == why {
+async fn report_problem(context: &TaskContext, job: Job<'_>, reason: String) {
+    if job.migration.source_error == reason {
         return;
     }
     let change = job.id;
-    match why.is_empty() {
+    match reason.is_empty() {
         true => info!(%change, "reading from the source cluster has resumed"),
-        false => warn!(%change, why, "cannot read from the source cluster; retrying"),
+        false => warn!(%change, reason, "cannot read from the source cluster; retrying"),
     }
-    let body = Body::SteerMigration(SteerMigration {
+    let body = Body::SteerMigration(ControlMigration {
         change,
         paused: None,
         rate: None,
         skip: false,
-        trouble: Some(why),
+        source_error: Some(reason),
     });
-    if let Err(error) = hands.cluster.propose(body).await {
+    if let Err(error) = context.cluster.propose(body).await {
         warn!(%error, "cannot record the migration's status in the log");
     }
 }

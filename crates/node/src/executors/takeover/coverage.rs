@@ -10,16 +10,16 @@ use crate::executors::leader::require_current;
 
 /// Returns a message that explains why this cluster cannot take over, if it cannot. Fails if the source does not
 /// respond.
-pub(super) async fn missing(catalog: &Catalog, takeover: &Takeover, there: &Admin) -> Result<Option<String>, Error> {
+pub(super) async fn missing(catalog: &Catalog, takeover: &Takeover, source: &Admin) -> Result<Option<String>, Error> {
     let (cluster, left_behind) = (takeover.plan.cluster, &takeover.plan.left_behind);
     let mut missing = Vec::new();
     // The list of streams is linearizable, so its index tells whether the other lists are current.
-    let streams = there.streams().await?;
+    let streams = source.streams().await?;
     let current = streams.index;
-    let apps = there.apps().await?;
+    let apps = source.apps().await?;
     require_current(apps.index, current).map_err(Error::Unavailable)?;
-    if let Some(why) = manifests::difference(catalog, takeover, &apps.apps) {
-        return Ok(Some(why));
+    if let Some(reason) = manifests::difference(catalog, takeover, &apps.apps) {
+        return Ok(Some(reason));
     }
     for application in apps.apps {
         let name = &application.name;
@@ -30,18 +30,18 @@ pub(super) async fn missing(catalog: &Catalog, takeover: &Takeover, there: &Admi
             continue;
         };
         // Each cluster numbers the versions of the built-in `documents` application independently.
-        let own = catalog.in_force(name).map(|own| own.manifest.version);
+        let own = catalog.active_version(name).map(|own| own.manifest.version);
         if name != DOCUMENTS && own.is_some_and(|own| own < Version(version)) {
             return Ok(Some(format!(
                 "version {version} of {name} is active at the source, but this cluster has an earlier version \
                      that may not support all commands: upgrade it in this cluster first"
             )));
         }
-        let tables = there.tables(name).await?;
+        let tables = source.tables(name).await?;
         require_current(tables.index, current).map_err(Error::Unavailable)?;
         for table in tables.tables {
             let full = format!("{name}.{}", table.name);
-            if !left_behind.contains(&full) && !comes(catalog, cluster, name, &table.name) {
+            if !left_behind.contains(&full) && !is_followed(catalog, cluster, name, &table.name) {
                 missing.push(full);
             }
         }
@@ -52,7 +52,7 @@ pub(super) async fn missing(catalog: &Catalog, takeover: &Takeover, there: &Admi
         .partition(|stream| is_partition(&stream.name));
     // Request topics only if partitions exist, because the source may run a release without that API.
     if !partitions.is_empty()
-        && let Some(name) = remaining_topic(there, left_behind, current).await?
+        && let Some(name) = remaining_topic(source, left_behind, current).await?
     {
         return Ok(Some(format!(
             "the source has the plain topic {name}, and migrations do not copy plain topics: copy it with Kafka \
@@ -82,8 +82,8 @@ pub(super) async fn missing(catalog: &Catalog, takeover: &Takeover, there: &Admi
 }
 
 /// Returns the name of a plain topic that was not explicitly left behind.
-async fn remaining_topic(there: &Admin, left_behind: &[String], current: u64) -> Result<Option<String>, Error> {
-    let list = there.topics().await?;
+async fn remaining_topic(source: &Admin, left_behind: &[String], current: u64) -> Result<Option<String>, Error> {
+    let list = source.topics().await?;
     require_current(list.index, current).map_err(Error::Unavailable)?;
     let mut names = list.topics.into_iter().map(|topic| topic.name);
     Ok(names.find(|name| !left_behind.contains(name)))
@@ -93,7 +93,7 @@ async fn remaining_topic(there: &Admin, left_behind: &[String], current: u64) ->
 pub(super) const DOCUMENTS: &str = "documents";
 
 /// Returns whether a migration follows the given table of the source cluster.
-fn comes(catalog: &Catalog, cluster: ClusterId, application: &str, table: &str) -> bool {
+fn is_followed(catalog: &Catalog, cluster: ClusterId, application: &str, table: &str) -> bool {
     catalog.migrations_from(cluster).any(|(.., migration)| {
         let plan = &migration.plan;
         plan.follow && plan.application == application && plan.tables.iter().any(|spec| spec.from == table)
@@ -109,7 +109,7 @@ mod tests {
 
     /// Checks the coverage of a cluster that responds to `stale_path` from an earlier index.
     async fn check(stale_path: &'static str) -> Result<Option<String>, Error> {
-        let there = mock_cluster::serve(move |path| {
+        let source = mock_cluster::serve(move |path| {
             let index = if path == stale_path { 8 } else { 9 };
             let fields = match path {
                 "/v1/streams" => r#""streams":[{"name":"0.orders","start":0,"end":0,"bytes":0,"segments":0}]"#,
@@ -135,7 +135,7 @@ mod tests {
             before: Serving::Here,
             predecessors: Default::default(),
         };
-        missing(&Catalog::default(), &takeover, &there.await).await
+        missing(&Catalog::default(), &takeover, &source.await).await
     }
 
     #[tokio::test]

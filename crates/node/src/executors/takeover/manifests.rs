@@ -15,8 +15,8 @@ const DROPPED: &str = "/dropped";
 pub(super) fn difference(catalog: &Catalog, takeover: &Takeover, source: &[ApplicationInfo]) -> Option<String> {
     let is_left = |name: &String| takeover.plan.left_behind.contains(name);
     let mut applications = source.iter().filter(|it| it.name != TRANSFORM && !is_left(&it.name));
-    if let Some(why) = applications.find_map(|application| pending_change(catalog, application)) {
-        return Some(why);
+    if let Some(reason) = applications.find_map(|application| pending_change(catalog, application)) {
+        return Some(reason);
     }
     let migrations = catalog.migrations_from(takeover.plan.cluster);
     let mut migrations = migrations.filter(|(.., it)| it.plan.follow && !is_left(&it.plan.application));
@@ -46,7 +46,7 @@ fn active_version(application: &ApplicationInfo) -> Option<&VersionInfo> {
 /// Reports a change that could activate a version at the source that this cluster lacks.
 fn pending_change(catalog: &Catalog, application: &ApplicationInfo) -> Option<String> {
     let (name, change) = (&application.name, application.change?);
-    let own = catalog.in_force(name).map(|own| own.manifest.version);
+    let own = catalog.active_version(name).map(|own| own.manifest.version);
     let newest = application.versions.iter().map(|it| Version(it.manifest.version)).max();
     // Each cluster numbers the versions of the built-in application itself.
     (catalog.is_builtin_documents(name) || own < newest).then(|| {
@@ -64,7 +64,7 @@ fn collection_difference(
 ) -> Option<String> {
     let MigrationTable { from, to, .. } = table;
     let rules = config.get(to);
-    let own = catalog.in_force(DOCUMENTS).and_then(|own| own.manifest.table(to));
+    let own = catalog.active_version(DOCUMENTS).and_then(|own| own.manifest.table(to));
     let exists_here = own.is_some() && rules.is_none_or(|rules| rules.get(DROPPED).is_none());
     match (source.manifest.tables.iter().any(|it| it.name == *from), exists_here) {
         (false, false) => None,
@@ -91,7 +91,7 @@ fn collection_difference(
 
 /// Returns whether a collection has the source's indexes, and no other unique one.
 fn has_indexes(catalog: &Catalog, collection: &str, source: &[IndexSpec]) -> bool {
-    let active = catalog.in_force(DOCUMENTS);
+    let active = catalog.active_version(DOCUMENTS);
     let contract = active.and_then(|active| catalog.contract(DOCUMENTS, active.manifest.version));
     let own = contract.into_iter().flat_map(|contract| &contract.indexes);
     let own: Vec<_> = own.filter(|index| index.table == collection).collect();

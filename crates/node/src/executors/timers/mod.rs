@@ -12,7 +12,7 @@ use futures::future::join_all;
 use machine::{Body, Decision, Index, RunTimers, TimeMs, limits};
 use tracing::{debug, warn};
 
-use super::Hands;
+use super::TaskContext;
 use crate::limits::EXECUTOR_INTERVAL;
 
 /// Entries of the largest burst, which runs as many timers as an entry can hold commands.
@@ -22,22 +22,25 @@ const BURST_TIME: Duration = Duration::from_millis(10);
 /// Pause once there is no backlog. It batches timers that become due one by one, and throttles a timer that keeps scheduling itself.
 const BATCH_INTERVAL: Duration = Duration::from_millis(20);
 
-pub(super) async fn run(hands: Hands) {
+pub(super) async fn run(context: TaskContext) {
     let (mut seen, mut entries, mut last_error) = (Index::default(), 1, String::new());
     loop {
-        let now = hands.clocks.log_time();
-        let next = hands.published.facts().timer_to_run();
+        let now = context.clocks.log_time();
+        let next = context.published.facts().timer_to_run();
         let Some(due) = next.filter(|next| *next <= now) else {
             // A command may schedule an earlier timer in the meantime.
             let until_next = next.map_or(EXECUTOR_INTERVAL, |next| Duration::from_millis(next.0 - now.0));
-            if !hands.news_within(until_next.min(EXECUTOR_INTERVAL), &mut seen).await {
+            if !context
+                .wait_for_change_within(until_next.min(EXECUTOR_INTERVAL), &mut seen)
+                .await
+            {
                 return;
             }
             continue;
         };
-        let pause = match propose(&hands, due, entries).await {
+        let pause = match propose(&context, due, entries).await {
             Ok(burst) => {
-                let has_backlog = hands.published.facts().timer_to_run().is_some_and(|next| next < now);
+                let has_backlog = context.published.facts().timer_to_run().is_some_and(|next| next < now);
                 debug!(entries, has_backlog, "ran due timers");
                 entries = burst.next_size(has_backlog);
                 last_error.clear();
@@ -54,21 +57,21 @@ pub(super) async fn run(hands: Hands) {
                 EXECUTOR_INTERVAL
             }
         };
-        if !hands.pause(pause).await {
+        if !context.pause(pause).await {
             return;
         }
     }
 }
 
 /// Proposes a burst, and waits until it is applied.
-async fn propose(hands: &Hands, due: TimeMs, entries: u32) -> Result<Burst, String> {
-    let start = hands.environment.clock.now();
-    let proposals = (0..entries).map(|_| hands.cluster.propose(Body::RunTimers(RunTimers { due })));
+async fn propose(context: &TaskContext, due: TimeMs, entries: u32) -> Result<Burst, String> {
+    let start = context.environment.clock.now();
+    let proposals = (0..entries).map(|_| context.cluster.propose(Body::RunTimers(RunTimers { due })));
     let mut applying = Duration::ZERO;
     for decision in join_all(proposals).await {
         match decision.map_err(|error| error.to_string())? {
             Decision::Done { index } => {
-                let times = hands.measures.entries.times(index);
+                let times = context.measures.entries.times(index);
                 let span = times.apply_begun.zip(times.applied);
                 applying += span.map_or(Duration::ZERO, |(begun, ended)| ended - begun);
             }
@@ -79,7 +82,7 @@ async fn propose(hands: &Hands, due: TimeMs, entries: u32) -> Result<Burst, Stri
     Ok(Burst {
         entries,
         applying,
-        elapsed: hands.environment.clock.now() - start,
+        elapsed: context.environment.clock.now() - start,
     })
 }
 

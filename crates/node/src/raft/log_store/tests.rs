@@ -14,7 +14,7 @@ use tempfile::TempDir;
 
 use super::*;
 use crate::raft::types::StoredMembership;
-use crate::snapshots::Keeper;
+use crate::snapshots::SnapshotStore;
 
 fn open() -> (TempDir, LogStore) {
     let environment = real::environment();
@@ -29,9 +29,9 @@ fn open() -> (TempDir, LogStore) {
     };
     let log = Log::open(&environment, directory.path(), identity, options);
     let log = log.expect("a log").log;
-    let measures = Arc::new(Measures::new(NodeId(1), environment.clock.clone()));
-    let keeper = Keeper::open(environment.disk.clone(), directory.path(), ClusterId(7)).expect("it opens");
-    let retained = Retained::new(log.clone(), keeper, 0);
+    let measures = Arc::new(Metrics::new(NodeId(1), environment.clock.clone()));
+    let keeper = SnapshotStore::open(environment.disk.clone(), directory.path(), ClusterId(7)).expect("it opens");
+    let retained = ReplayRetention::new(log.clone(), keeper, 0);
     (directory, LogStore::new(log, Arc::default(), retained, measures))
 }
 

@@ -111,12 +111,12 @@ impl<T: OptionalSend + OptionalSync> watch::WatchSender<Watch, T> for Sender<T> 
     where
         F: FnOnce(&mut T) -> bool,
     {
-        let mut held = self.0.value.write();
-        let modified = modify(&mut held.value);
+        let mut guard = self.0.value.write();
+        let modified = modify(&mut guard.value);
         if modified {
-            held.version += 1;
+            guard.version += 1;
         }
-        drop(held);
+        drop(guard);
         if modified {
             self.0.changed.notify_waiters();
         }
@@ -160,8 +160,8 @@ impl<T: OptionalSend + OptionalSync> watch::WatchReceiver<Watch, T> for Receiver
     }
 
     fn borrow_and_update(&mut self) -> Ref<'_, T> {
-        let held = self.shared.value.read();
-        self.seen = held.version;
-        Ref(held)
+        let guard = self.shared.value.read();
+        self.seen = guard.version;
+        Ref(guard)
     }
 }

@@ -8,16 +8,20 @@ use crate::connection::explain;
 use crate::package::{Package, PackagedCode};
 
 /// The state of a version that was already submitted.
-pub(super) enum Again {
+pub(super) enum AlreadyDeployed {
     /// The version is active. Contains the change that activated it, if that can still be reverted.
-    InForce(Option<Box<ChangeRecord>>),
+    Active(Option<Box<ChangeRecord>>),
     /// The change with this id is deploying the version.
-    UnderWay(u64),
+    InProgress(u64),
 }
 
 /// Looks for a version that is identical to the package. Returns `None` if the cluster does not have it, or has retired
 /// it.
-pub(super) async fn look(admin: &Admin, app: &ApplicationInfo, package: &Package) -> anyhow::Result<Option<Again>> {
+pub(super) async fn find(
+    admin: &Admin,
+    app: &ApplicationInfo,
+    package: &Package,
+) -> anyhow::Result<Option<AlreadyDeployed>> {
     let version = package.manifest.version;
     let mut versions = app.versions.iter();
     if !versions.any(|known| known.manifest.version == version && is_same(known, package)) {
@@ -31,13 +35,13 @@ pub(super) async fn look(admin: &Admin, app: &ApplicationInfo, package: &Package
             Some(change) => Some(admin.change(change).await.map_err(explain)?),
             None => None,
         };
-        return Ok(Some(Again::InForce(
+        return Ok(Some(AlreadyDeployed::Active(
             change.filter(|change| change.to == version).map(Box::new),
         )));
     }
     let Some(id) = app.change else { return Ok(None) };
     let change = admin.change(id).await.map_err(explain)?;
-    Ok((change.to == version).then_some(Again::UnderWay(id)))
+    Ok((change.to == version).then_some(AlreadyDeployed::InProgress(id)))
 }
 
 fn is_same(known: &VersionInfo, package: &Package) -> bool {

@@ -39,12 +39,12 @@ impl ConvertArguments {
     /// Fails if the cluster rejects the request or does not respond.
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
         let admin = self.cluster.admin(&environment)?;
-        let asked = ConversionRequest {
+        let request = ConversionRequest {
             paused: (self.pause || self.resume).then_some(self.pause),
             rows_per_second: self.rows_per_second,
         };
-        if asked != ConversionRequest::default() {
-            admin.steer_conversion(&self.app, &asked).await.map_err(explain)?;
+        if request != ConversionRequest::default() {
+            admin.steer_conversion(&self.app, &request).await.map_err(explain)?;
         }
         let app = admin.app(&self.app).await.map_err(explain)?;
         if self.cluster.json {
@@ -54,47 +54,49 @@ impl ConvertArguments {
             output::line(describe_move(one))?;
         }
         for index in app.indexes.iter().filter(|index| index.done_ms.is_none()) {
-            output::line(describe_filling(index))?;
+            output::line(describe_index_build(index))?;
         }
-        let to_come = to_come(&app);
-        if app.conversions.is_empty() && to_come.is_empty() && app.moves.is_empty() {
+        let pending = pending_conversions(&app);
+        if app.conversions.is_empty() && pending.is_empty() && app.moves.is_empty() {
             return output::line(format!("No rows of {} need to be converted.", self.app));
         }
         for conversion in &app.conversions {
-            let state = match (conversion.done_ms, waits(&app, conversion)) {
+            let state = match (conversion.done_ms, wait_reason(&app, conversion)) {
                 (Some(_), _) if conversion.paused => {
                     "done; paused, so the next conversion will wait for --resume".to_owned()
                 }
                 (Some(_), _) => "done".to_owned(),
-                (None, Some(why)) => why,
+                (None, Some(reason)) => reason,
                 // The estimate is optional, so ignore errors. The first or last row may be unreadable.
-                (None, None) => match self.share(&admin, conversion).await.unwrap_or(None) {
-                    Some(share) => describe_share(conversion, share),
+                (None, None) => match self.estimate_progress(&admin, conversion).await.unwrap_or(None) {
+                    Some(fraction) => describe_progress(conversion, fraction),
                     None => "in progress".to_owned(),
                 },
             };
             output::line(describe(conversion, &state))?;
         }
-        to_come.iter().try_for_each(output::line)
+        pending.iter().try_for_each(output::line)
     }
 
     /// Estimates the converted fraction of the table from the position of the current key between the first and last
     /// keys.
-    async fn share(&self, admin: &Admin, conversion: &ConversionRecord) -> anyhow::Result<Option<f64>> {
+    async fn estimate_progress(&self, admin: &Admin, conversion: &ConversionRecord) -> anyhow::Result<Option<f64>> {
         let reached = &conversion.reached;
-        let first = self.end(admin, conversion, None).await?;
+        let first = self.boundary_key(admin, conversion, None).await?;
         // Consider only keys with the same prefix. Otherwise, a single key `fees` after ten thousand `account-…` keys
         // would make the estimate almost zero.
-        let bunch =
-            numbered_under(reached).filter(|bunch| first.as_ref().is_some_and(|key| key.starts_with(bunch.as_bytes())));
-        let last = self.end(admin, conversion, Some(bunch.unwrap_or_default())).await?;
+        let prefix = prefix_before_digits(reached)
+            .filter(|prefix| first.as_ref().is_some_and(|key| key.starts_with(prefix.as_bytes())));
+        let last = self
+            .boundary_key(admin, conversion, Some(prefix.unwrap_or_default()))
+            .await?;
         Ok(first
             .zip(last)
             .map(|(first, last)| between(&first, reached.as_bytes(), &last)))
     }
 
     /// Returns the table's first key or, with `last_of`, its last key with that prefix.
-    async fn end(
+    async fn boundary_key(
         &self,
         admin: &Admin,
         conversion: &ConversionRecord,
@@ -112,14 +114,14 @@ impl ConvertArguments {
 }
 
 /// Returns the part of a key before its first digit, if it has one.
-fn numbered_under(key: &str) -> Option<&str> {
+fn prefix_before_digits(key: &str) -> Option<&str> {
     key.find(|character: char| character.is_ascii_digit())
         .map(|at| &key[..at])
 }
 
 /// Describes the tables whose conversion to the active version's shape has not started, because the upgrade can still
 /// be reverted.
-fn to_come(app: &ApplicationInfo) -> Vec<String> {
+fn pending_conversions(app: &ApplicationInfo) -> Vec<String> {
     let manifest = |number: u32| {
         let mut versions = app.versions.iter().map(|version| &version.manifest);
         versions.find(|manifest| manifest.version == number)
@@ -131,12 +133,13 @@ fn to_come(app: &ApplicationInfo) -> Vec<String> {
         let found = manifest(number)?.tables.iter().find(|known| known.name == table);
         found.map(|table| table.shape)
     };
-    let is_to_come = |name: &str, shape: u16| {
-        let mut answered = app.history.iter().filter_map(|switch| shape_of(switch.version, name));
-        let mut begun = app.conversions.iter();
-        answered.any(|before| before != shape) && !begun.any(|begun| begun.table == name && begun.to == shape)
+    let is_pending = |name: &str, shape: u16| {
+        let mut past_shapes = app.history.iter().filter_map(|switch| shape_of(switch.version, name));
+        let mut started = app.conversions.iter();
+        past_shapes.any(|before| before != shape)
+            && !started.any(|started| started.table == name && started.to == shape)
     };
-    let tables = now.tables.iter().filter(|table| is_to_come(&table.name, table.shape));
+    let tables = now.tables.iter().filter(|table| is_pending(&table.name, table.shape));
     tables
         .map(|table| {
             format!(
@@ -149,7 +152,7 @@ fn to_come(app: &ApplicationInfo) -> Vec<String> {
 }
 
 /// Returns the reason why an unfinished conversion is not running, if any.
-fn waits(app: &ApplicationInfo, conversion: &ConversionRecord) -> Option<String> {
+fn wait_reason(app: &ApplicationInfo, conversion: &ConversionRecord) -> Option<String> {
     match (&app.removed, app.reversible) {
         (Some(_), _) => Some(format!("waiting, because {} was removed", app.name)),
         (None, Some(change)) => Some(format!("waiting, because change {change} can still be reverted")),
@@ -182,13 +185,13 @@ fn between(first: &[u8], key: &[u8], last: &[u8]) -> f64 {
     let fits = |alphabet: &&&[u8]| tails.iter().all(|tail| tail.iter().all(|byte| alphabet.contains(byte)));
     let alphabet = ALPHABETS.iter().find(fits);
     let size = alphabet.map_or(256, |alphabet| alphabet.len()) as f64;
-    let place = |byte: &u8| match alphabet {
+    let digit = |byte: &u8| match alphabet {
         Some(alphabet) => alphabet.iter().position(|known| known == byte).unwrap_or_default() as f64,
         None => f64::from(*byte),
     };
     let [from, at, to] = tails.map(|tail| {
-        let places = tail.iter().rev().map(place);
-        places.fold(0.0, |number, place| (number + place) / size)
+        let places = tail.iter().rev().map(digit);
+        places.fold(0.0, |number, digit| (number + digit) / size)
     });
     ((at - from) / (to - from).max(f64::MIN_POSITIVE)).clamp(0.0, 1.0)
 }
@@ -224,7 +227,7 @@ fn describe_move(one: &MoveRecord) -> String {
     text
 }
 
-fn describe_filling(index: &IndexRecord) -> String {
+fn describe_index_build(index: &IndexRecord) -> String {
     let state = if index.paused {
         "paused until --resume"
     } else {
@@ -266,12 +269,12 @@ fn describe(conversion: &ConversionRecord, state: &str) -> String {
 }
 
 /// Describes the estimated progress, the total number of rows, and the time remaining at the maximum rate.
-fn describe_share(conversion: &ConversionRecord, share: f64) -> String {
-    let percent = format!("about {:.0} % (estimated from the keys)", share * 100.0);
-    if conversion.looked == 0 || share < SHARE_MIN {
+fn describe_progress(conversion: &ConversionRecord, fraction: f64) -> String {
+    let percent = format!("about {:.0} % (estimated from the keys)", fraction * 100.0);
+    if conversion.looked == 0 || fraction < PROGRESS_MIN {
         return percent;
     }
-    let rows = conversion.looked as f64 / share;
+    let rows = conversion.looked as f64 / fraction;
     let left = (rows - conversion.looked as f64) / conversion.rows_per_second.max(1) as f64;
     let left = humantime::format_duration(Duration::from_secs(left.ceil() as u64));
     format!(
@@ -281,7 +284,7 @@ fn describe_share(conversion: &ConversionRecord, share: f64) -> String {
 }
 
 /// The minimum progress from which the total is extrapolated.
-const SHARE_MIN: f64 = 0.01;
+const PROGRESS_MIN: f64 = 0.01;
 
 #[cfg(test)]
 mod tests {
@@ -292,14 +295,14 @@ mod tests {
         let at = |key: &str| between(b"account-00000", key.as_bytes(), b"account-99999");
         assert_eq!(at(""), 0.0);
         assert_eq!(at("account-99999"), 1.0);
-        for (key, share) in [("account-01000", 0.01), ("account-19999", 0.2), ("account-50000", 0.5)] {
-            assert!((at(key) - share).abs() < 0.001, "{key}: {}", at(key));
+        for (key, fraction) in [("account-01000", 0.01), ("account-19999", 0.2), ("account-50000", 0.5)] {
+            assert!((at(key) - fraction).abs() < 0.001, "{key}: {}", at(key));
         }
         assert_eq!(between(b"a", b"a", b"a"), 1.0);
         let random = between(b"00a1-", b"8fff-", b"ffe0-");
         assert!((random - 0.5).abs() < 0.1, "{random}");
-        assert_eq!(numbered_under("account-0012"), Some("account-"));
-        assert_eq!(numbered_under("ada"), None);
+        assert_eq!(prefix_before_digits("account-0012"), Some("account-"));
+        assert_eq!(prefix_before_digits("ada"), None);
         let names = between(b"ada", b"nina", b"zoe");
         assert!((names - 0.5).abs() < 0.05, "{names}");
         let bytes = between(&[0, 0], &[128, 0], &[255, 255]);

@@ -12,10 +12,10 @@ use environment::Environment;
 use machine::Digest;
 
 use crate::connection::{ClusterFlags, explain};
-use crate::exit::{Exit, Stopped};
+use crate::exit::{CliError, Exit};
 use crate::output;
 use crate::package::{Package, PlanOptions};
-use crate::watch::{Shown, Watch};
+use crate::watch::{OutputMode, Watch};
 
 /// Flags of `app dev`.
 #[derive(Debug, clap::Args)]
@@ -43,13 +43,13 @@ pub struct Arguments {
 const CARGO: &str = "cargo build --release --target wasm32-unknown-unknown";
 
 /// The interval at which the sources are polled for changes.
-const LOOK: Duration = Duration::from_millis(300);
+const POLL_INTERVAL: Duration = Duration::from_millis(300);
 
 /// Directories that contain no sources. Names that begin with a dot are ignored too.
-const BUILT: [&str; 2] = ["target", "node_modules"];
+const IGNORED_DIRECTORIES: [&str; 2] = ["target", "node_modules"];
 
 /// The delay before a retry when no node is reachable.
-const AGAIN: Duration = Duration::from_secs(2);
+const RETRY_DELAY: Duration = Duration::from_secs(2);
 
 /// The size above which a file is not read, and is compared by its modification time and size instead.
 const READ_BYTES_MAX: u64 = 16 << 20;
@@ -80,41 +80,41 @@ impl Arguments {
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
         self.require_local()?;
         let admin = self.cluster.admin(&environment)?;
-        let (mut seen, mut runs, mut said) = (Sources::new(), None, String::new());
+        let (mut seen, mut deployed, mut last_error) = (Sources::new(), None, String::new());
         loop {
             let now = sources(&self.directory, &seen);
             if now == seen {
-                environment.sleep(LOOK).await;
+                environment.sleep(POLL_INTERVAL).await;
                 continue;
             }
-            let done = self.replace(&admin, &environment, &mut runs).await;
+            let done = self.build_and_deploy(&admin, &environment, &mut deployed).await;
             if self.once {
                 return done;
             }
             // Remember the state from before the build, so that files saved during the build trigger another one.
             seen = now;
-            self.adopt_built(&mut seen);
+            self.ignore_build_outputs(&mut seen);
             let Err(error) = done else {
-                said.clear();
+                last_error.clear();
                 continue;
             };
             let text = format!("{error:#}");
-            if text != said {
+            if text != last_error {
                 output::progress(&text);
             }
-            said = text;
+            last_error = text;
             if error
-                .downcast_ref::<Stopped>()
+                .downcast_ref::<CliError>()
                 .is_some_and(|stopped| stopped.exit == Exit::Unreachable)
             {
                 seen.clear();
-                environment.sleep(AGAIN).await;
+                environment.sleep(RETRY_DELAY).await;
             }
         }
     }
 
     /// Marks the build's own outputs in the source directory as seen, so that they do not trigger another build.
-    fn adopt_built(&self, seen: &mut Sources) {
+    fn ignore_build_outputs(&self, seen: &mut Sources) {
         let manifest = std::fs::read_to_string(self.directory.join("manifest.toml"));
         let manifest = manifest.ok().and_then(|text| ExtendedManifest::from_toml(&text).ok());
         let module = manifest.and_then(|extended| extended.manifest.module);
@@ -144,22 +144,22 @@ impl Arguments {
                     "{address} is not on this machine, and each build would permanently replace the version that \
                          runs there"
                 );
-                Err(Stopped::usage(what, "Use seachange app upgrade, which can be reverted.").into())
+                Err(CliError::usage(what, "Use seachange app upgrade, which can be reverted.").into())
             }
         }
     }
 
     /// Builds the application, and deploys it unless it is identical to the package that was deployed last.
-    async fn replace(
+    async fn build_and_deploy(
         &self,
         admin: &Admin,
         environment: &Environment,
-        runs: &mut Option<Package>,
+        deployed: &mut Option<Package>,
     ) -> anyhow::Result<()> {
         self.build()?;
         let mut package = Package::read(&self.directory, false)?;
         let built = package.clone();
-        if runs.as_ref() == Some(&built) {
+        if deployed.as_ref() == Some(&built) {
             return Ok(());
         }
         let name = package.manifest.application.clone();
@@ -176,12 +176,12 @@ impl Arguments {
             ..PlanOptions::FINALIZE
         };
         let change = package.plan(admin, &options).await?;
-        let watch = Watch::new(Shown::json_if(self.cluster.json), environment)
+        let watch = Watch::new(OutputMode::json_if(self.cluster.json), environment)
             .of_planned()
             .give_up_when_stuck();
         let is_done = |change: &ChangeRecord| change.stage == Stage::Finalized;
         watch.until(admin, change, is_done).await?;
-        *runs = Some(built);
+        *deployed = Some(built);
         match self.cluster.json {
             true => Ok(()),
             false => output::line(format!(
@@ -205,10 +205,10 @@ impl Arguments {
             .args(["-c", &build])
             .current_dir(&self.directory)
             .status();
-        let ended = ended.map_err(|error| Stopped::failed(format!("cannot run {build:?}: {error}"), ""))?;
+        let ended = ended.map_err(|error| CliError::failed(format!("cannot run {build:?}: {error}"), ""))?;
         match ended.success() {
             true => Ok(()),
-            false => Err(Stopped::failed(
+            false => Err(CliError::failed(
                 format!("{build:?} failed: {ended}"),
                 "Fix the error and save the file to rebuild.",
             )
@@ -250,15 +250,15 @@ fn sources(directory: &Path, known: &Sources) -> Sources {
         for entry in std::fs::read_dir(directory).into_iter().flatten().flatten() {
             let name = entry.file_name();
             let name = name.to_string_lossy();
-            let Ok(about) = entry.metadata() else { continue };
-            if name.starts_with('.') || BUILT.contains(&&*name) {
+            let Ok(metadata) = entry.metadata() else { continue };
+            if name.starts_with('.') || IGNORED_DIRECTORIES.contains(&&*name) {
                 continue;
             }
-            match about.is_dir() {
+            match metadata.is_dir() {
                 true => left.push(entry.path()),
                 false => {
                     let path = entry.path();
-                    let written = (about.mtime(), about.mtime_nsec(), about.size());
+                    let written = (metadata.mtime(), metadata.mtime_nsec(), metadata.size());
                     let same = known.get(&path).filter(|source| source.written == written);
                     let source = same.copied().unwrap_or_else(|| Source::read(&path, written));
                     found.insert(path, source);

@@ -8,10 +8,10 @@ use host::{Registry, transform};
 
 use super::timer_versions;
 use crate::connection::{self, ClusterFlags, explain, explain_plan};
-use crate::exit::{Exit, Stopped};
+use crate::exit::{CliError, Exit};
 use crate::output;
 use crate::package::{Package, PackagedCode, PlanOptions};
-use crate::style::{Mark, paint};
+use crate::style::{Highlight, paint};
 
 /// Runs the cluster's dry run, tests the module locally, checks each node, and prints the results.
 ///
@@ -25,15 +25,15 @@ pub async fn run(
     flags: &ClusterFlags,
     environment: &Environment,
 ) -> anyhow::Result<()> {
-    let mut found = look(admin, package, options).await?;
-    for check in ask_nodes(admin, package, environment).await? {
-        found.add(check);
+    let mut report = check_plan(admin, package, options).await?;
+    for check in check_members(admin, package, environment).await? {
+        report.add(check);
     }
     match flags.json {
-        true => output::json(&found)?,
-        false => output::line(describe(&found))?,
+        true => output::json(&report)?,
+        false => output::line(describe(&report))?,
     }
-    conclude(&found)
+    conclude(&report)
 }
 
 /// Rejects a plan that a dry run reports as refused, because it would block every other change to the application.
@@ -47,23 +47,23 @@ pub async fn require(
     options: &PlanOptions,
     environment: &Environment,
 ) -> anyhow::Result<()> {
-    let mut found = look(admin, package, options).await?;
+    let mut report = check_plan(admin, package, options).await?;
     if package.code == PackagedCode::Native {
-        for check in ask_nodes(admin, package, environment).await? {
-            found.add(check);
+        for check in check_members(admin, package, environment).await? {
+            report.add(check);
         }
     }
-    let refused = found.checks.iter().filter(|check| check.verdict == Verdict::Refused);
+    let refused = report.checks.iter().filter(|check| check.verdict == Verdict::Refused);
     let reasons: Vec<&str> = refused.map(|check| check.what.as_str()).collect();
     if reasons.is_empty() {
         let is_about_timers = |check: &&Check| ["timers", timer_versions::CHECK].contains(&check.name.as_str());
-        for check in found.checks.iter().filter(is_about_timers) {
+        for check in report.checks.iter().filter(is_about_timers) {
             output::progress(format!("warning: {}", output::one_line(&check.what)));
         }
         return Ok(());
     }
     let what = format!("nothing was planned: {}", reasons.join("\n  and: "));
-    Err(Stopped::new(
+    Err(CliError::new(
         Exit::Blocked,
         what,
         "Fix the problem and retry; --dry-run shows all checks.",
@@ -72,49 +72,49 @@ pub async fn require(
 }
 
 /// Returns the cluster's checks of the plan, together with the result of testing the module locally.
-async fn look(admin: &Admin, package: &Package, options: &PlanOptions) -> anyhow::Result<DryRun> {
-    let mut found = admin
+async fn check_plan(admin: &Admin, package: &Package, options: &PlanOptions) -> anyhow::Result<DryRun> {
+    let mut report = admin
         .dry_run_extended(&package.request(options))
         .await
-        .map_err(untold)?;
+        .map_err(dry_run_error)?;
     if let PackagedCode::Module(module) = &package.code {
-        for check in &mut found.checks {
+        for check in &mut report.checks {
             if check.name == "module" && check.verdict == Verdict::Pending {
                 check.what = "the module is not in the cluster yet: it will be uploaded before the plan".to_owned();
             }
         }
-        found.add(try_module(module));
+        report.add(try_module(module));
         if let Some(check) = timer_versions::check(admin, &package.manifest, module).await? {
-            found.add(check);
+            report.add(check);
         }
     }
-    let mut checks = found.checks.iter_mut();
+    let mut checks = report.checks.iter_mut();
     if let Some(check) = checks.find(|check| check.name == "contract" && check.verdict == Verdict::Pending) {
         check.what = "the transform application, which runs the manifest's programs, is not installed yet: it will be \
                  installed before the plan"
             .to_owned();
         // No node could compile the programs, so compile them locally.
-        for check in edge::show_programs(transform::compile_beforehand(&package.contract()?)) {
-            found.add(check);
+        for check in edge::show_programs(transform::compile_with_builtin(&package.contract()?)) {
+            report.add(check);
         }
     }
-    Ok(found)
+    Ok(report)
 }
 
 /// Converts the error of a dry-run request. A dry run changes nothing, so its outcome is never reported as unknown, and
 /// the error does not imply anything about the plan.
-fn untold(error: client::Error) -> Stopped {
-    let (code, why) = (error.code(), connection::reason(&error));
+fn dry_run_error(error: client::Error) -> CliError {
+    let (code, reason) = (error.code(), connection::reason(&error));
     let stopped = explain_plan(error);
     let exit = match (stopped.exit, code) {
         (Exit::Unreachable, _) | (Exit::OutcomeUnknown, Code::OutcomeUnknown | Code::Timeout) => Exit::Unreachable,
         (Exit::OutcomeUnknown, _) => Exit::Failed,
         (Exit::Done | Exit::Failed | Exit::Usage | Exit::Warnings | Exit::Blocked, _) => return stopped,
     };
-    let what = format!("the plan could not be checked, and nothing was planned: {why}");
+    let what = format!("the plan could not be checked, and nothing was planned: {reason}");
     let remedy =
         "A majority of the voters must be running and able to reach each other: check them with seachange status.";
-    Stopped::new(exit, what, remedy)
+    CliError::new(exit, what, remedy)
 }
 
 /// Compiles and test-runs the module, as each node will.
@@ -140,31 +140,33 @@ fn try_module(module: &[u8]) -> Check {
 
 /// Checks each member. A change waits for the voters, so this shows which of them would delay it or block it
 /// indefinitely.
-async fn ask_nodes(admin: &Admin, package: &Package, environment: &Environment) -> anyhow::Result<Vec<Check>> {
+async fn check_members(admin: &Admin, package: &Package, environment: &Environment) -> anyhow::Result<Vec<Check>> {
     let linked = (package.code == PackagedCode::Native).then(|| LinkedVersion {
         application: package.manifest.application.clone(),
         version: package.manifest.version,
     });
     let cluster = admin.status().await.map_err(explain)?;
-    let asked = cluster.members.iter().map(|member| async {
+    let checks = cluster.members.iter().map(|member| async {
         let status = connection::status_of(&member.http_address, environment).await;
-        judge(member, &cluster, status.as_ref(), linked.as_ref())
+        check_member(member, &cluster, status.as_ref(), linked.as_ref())
     });
-    Ok(futures::future::join_all(asked).await)
+    Ok(futures::future::join_all(checks).await)
 }
 
 /// Returns the check for one member, given the status that its address returned, if any.
-fn judge(member: &Member, cluster: &Status, status: Option<&Status>, linked: Option<&LinkedVersion>) -> Check {
-    let waits = waits_for(member, cluster.level, linked);
+fn check_member(member: &Member, cluster: &Status, status: Option<&Status>, linked: Option<&LinkedVersion>) -> Check {
+    let waits = unreachable_effect(member, cluster.level, linked);
     match status {
-        Some(other) if !connection::is_of(other, member, &cluster.cluster) => judge_stranger(member, other, waits),
+        Some(other) if !connection::is_from_member(other, member, &cluster.cluster) => {
+            check_wrong_node(member, other, waits)
+        }
         None => node_check(Verdict::Warning, format!("{} is not responding; {waits}", member.name)),
-        Some(own) => judge_node(member, own, linked),
+        Some(own) => check_responding_node(member, own, linked),
     }
 }
 
 /// Returns the check for a member at whose address a different node responds.
-fn judge_stranger(member: &Member, other: &Status, waits: &str) -> Check {
+fn check_wrong_node(member: &Member, other: &Status, waits: &str) -> Check {
     let Member { name, http_address, .. } = member;
     let what = format!(
         "at {http_address}, the address of {name}, node {} ({}) of cluster {} responds instead; {waits}",
@@ -175,7 +177,7 @@ fn judge_stranger(member: &Member, other: &Status, waits: &str) -> Check {
 
 /// Describes how an unreachable member affects the change. For a native version the change must wait, because the
 /// member's binary cannot be checked.
-fn waits_for(member: &Member, level: u16, linked: Option<&LinkedVersion>) -> &'static str {
+fn unreachable_effect(member: &Member, level: u16, linked: Option<&LinkedVersion>) -> &'static str {
     match (member.voter, level, linked) {
         (false, ..) => "it is not a voter, so the change does not wait for it",
         (true, 2.., None) => "the change would proceed without it after a few seconds, once all other voters are ready",
@@ -184,7 +186,7 @@ fn waits_for(member: &Member, level: u16, linked: Option<&LinkedVersion>) -> &'s
 }
 
 /// Returns the check for a member that responds. `linked` is the native version that its binary must contain, if any.
-fn judge_node(member: &Member, status: &Status, linked: Option<&LinkedVersion>) -> Check {
+fn check_responding_node(member: &Member, status: &Status, linked: Option<&LinkedVersion>) -> Check {
     let name = &member.name;
     let missing = linked.filter(|linked| !status.linked.contains(linked));
     let (verdict, what) = match (missing, &status.parked, member.voter) {
@@ -206,13 +208,13 @@ fn judge_node(member: &Member, status: &Status, linked: Option<&LinkedVersion>) 
                 ),
             }
         }
-        (None, Some(why), true) => (
+        (None, Some(reason), true) => (
             Verdict::Warning,
-            format!("{name} is parked ({why}); the change would wait for it"),
+            format!("{name} is parked ({reason}); the change would wait for it"),
         ),
-        (None, Some(why), false) => (
+        (None, Some(reason), false) => (
             Verdict::Warning,
-            format!("{name} is parked ({why}); it is not a voter, so the change does not wait for it"),
+            format!("{name} is parked ({reason}); it is not a voter, so the change does not wait for it"),
         ),
         (None, None, _) => (Verdict::Met, format!("{name} is responding and applying entries")),
     };
@@ -227,38 +229,38 @@ fn node_check(verdict: Verdict, what: String) -> Check {
     }
 }
 
-fn describe(found: &DryRun) -> String {
-    let mut lines = vec![match found.from {
+fn describe(report: &DryRun) -> String {
+    let mut lines = vec![match report.from {
         Some(from) => format!(
             "{} from version {from} to version {}, as of entry {}; nothing was done",
-            found.application, found.to, found.index
+            report.application, report.to, report.index
         ),
         None => format!(
             "{} version {}, to be installed, as of entry {}; nothing was done",
-            found.application, found.to, found.index
+            report.application, report.to, report.index
         ),
     }];
     lines.push(String::new());
-    for check in &found.checks {
+    for check in &report.checks {
         let mark = match check.verdict {
-            Verdict::Met => Mark::Good,
-            Verdict::Pending | Verdict::Warning => Mark::Notable,
-            Verdict::Refused => Mark::Bad,
+            Verdict::Met => Highlight::Good,
+            Verdict::Pending | Verdict::Warning => Highlight::Notable,
+            Verdict::Refused => Highlight::Bad,
         };
         let verdict = paint(&format!("{:<7}", check.verdict), mark);
         lines.push(format!("  {verdict}  {}", check.what));
     }
     lines.push(String::new());
-    for (place, step) in (1..).zip(&found.steps) {
-        lines.push(format!("  {place}. {}: {}", step.name, step.what));
+    for (number, step) in (1..).zip(&report.steps) {
+        lines.push(format!("  {number}. {}: {}", step.name, step.what));
         lines.push(format!("     to undo: {}", step.undo));
     }
     output::joined(&lines)
 }
 
-fn conclude(found: &DryRun) -> anyhow::Result<()> {
-    let count = |verdict| found.checks.iter().filter(|check| check.verdict == verdict).count();
-    match found.forecast {
+fn conclude(report: &DryRun) -> anyhow::Result<()> {
+    let count = |verdict| report.checks.iter().filter(|check| check.verdict == verdict).count();
+    match report.forecast {
         Forecast::Ready => Ok(()),
         Forecast::Warnings => {
             let what = format!(
@@ -266,14 +268,14 @@ fn conclude(found: &DryRun) -> anyhow::Result<()> {
                 counted(count(Verdict::Warning), "warning")
             );
             let remedy = "To proceed anyway, run the command without --dry-run.";
-            Err(Stopped::new(Exit::Warnings, what, remedy).into())
+            Err(CliError::new(Exit::Warnings, what, remedy).into())
         }
         Forecast::Blocked => {
             let what = format!(
                 "the plan would be rejected, for {}",
                 counted(count(Verdict::Refused), "reason")
             );
-            Err(Stopped::new(Exit::Blocked, what, "Fix the checks that are marked \"no\".").into())
+            Err(CliError::new(Exit::Blocked, what, "Fix the checks that are marked \"no\".").into())
         }
     }
 }
@@ -302,7 +304,7 @@ mod tests {
             upcasts = [{ from = 1, to = 2, program = ".a = = 2" }, { from = 2, to = 3, program = ".a = 2" }]
         "#;
         let package = Package::embedded(manifest, b"").unwrap();
-        let checks = edge::show_programs(transform::compile_beforehand(&package.contract().unwrap()));
+        let checks = edge::show_programs(transform::compile_with_builtin(&package.contract().unwrap()));
         let said: Vec<String> = checks
             .iter()
             .map(|check| format!("{}: {}", check.verdict, check.what))
@@ -354,7 +356,7 @@ mod tests {
             (&voter, Some(parked), Some(&wanted), Verdict::Warning),
             (&voter, None, Some(&wanted), Verdict::Warning),
         ] {
-            let check = judge(member, &cluster, status.as_ref(), linked);
+            let check = check_member(member, &cluster, status.as_ref(), linked);
             assert_eq!(check.verdict, verdict, "{}", check.what);
             assert!(check.what.contains(&member.name), "{}", check.what);
         }
@@ -367,7 +369,7 @@ mod tests {
                 level,
                 ..cluster.clone()
             };
-            let check = judge(&voter, &cluster, None, linked);
+            let check = check_member(&voter, &cluster, None, linked);
             assert!(check.what.contains(said), "{}", check.what);
         }
         // The node that responds at a member's address must be that member.
@@ -379,8 +381,8 @@ mod tests {
             cluster: "another".into(),
             ..cluster.clone()
         };
-        for (asked, answers) in [(&cluster, &other), (&elsewhere, &cluster)] {
-            let check = judge(&voter, asked, Some(answers), None);
+        for (checks, answers) in [(&cluster, &other), (&elsewhere, &cluster)] {
+            let check = check_member(&voter, checks, Some(answers), None);
             assert_eq!(check.verdict, Verdict::Warning);
             assert!(check.what.contains("the address of n2"), "{}", check.what);
         }

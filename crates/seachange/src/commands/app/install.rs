@@ -7,15 +7,15 @@ use client::Admin;
 use client::wire::{ChangeRecord, Stage};
 use environment::Environment;
 
-use super::again::{self, Again};
+use super::again::{self, AlreadyDeployed};
 use super::dry_run;
 use super::rehearsal::RehearsalFlags;
 use super::trial;
 use crate::connection::{ClusterFlags, explain};
-use crate::exit::{Exit, Stopped};
+use crate::exit::{CliError, Exit};
 use crate::output;
 use crate::package::{Package, PackagedCode, PlanOptions};
-use crate::watch::{Shown, Watch};
+use crate::watch::{OutputMode, Watch};
 
 /// Flags of `app install`.
 #[derive(Debug, clap::Args)]
@@ -93,11 +93,11 @@ impl InstallArguments {
         let name = package.manifest.application.clone();
         let list = admin.apps().await.map_err(explain)?;
         if let Some(app) = list.apps.iter().find(|app| app.name == name) {
-            if let Some(again) = again::look(&admin, app, &package).await? {
-                return go_on(again, &admin, &package, false, &self.cluster, &environment).await;
+            if let Some(again) = again::find(&admin, app, &package).await? {
+                return resume_existing(again, &admin, &package, false, &self.cluster, &environment).await;
             }
             if let Some(version) = app.in_force {
-                return Err(installed(version, &package, &self.directory).into());
+                return Err(already_installed_error(version, &package, &self.directory).into());
             }
         }
         let options = PlanOptions::default();
@@ -123,19 +123,19 @@ impl UpgradeArguments {
                 package.manifest.application,
                 self.app
             );
-            return Err(Stopped::usage(what, "Specify a directory that belongs to this application.").into());
+            return Err(CliError::usage(what, "Specify a directory that belongs to this application.").into());
         }
         let admin = self.cluster.admin(&environment)?;
         let list = admin.apps().await.map_err(explain)?;
         let app = list.apps.iter().find(|app| app.name == self.app);
         if let Some(app) = app
-            && let Some(again) = again::look(&admin, app, &package).await?
+            && let Some(again) = again::find(&admin, app, &package).await?
         {
-            return go_on(again, &admin, &package, self.finalize, &self.cluster, &environment).await;
+            return resume_existing(again, &admin, &package, self.finalize, &self.cluster, &environment).await;
         }
         if app.and_then(|app| app.in_force).is_none() {
             let remedy = format!("To install it: seachange app install {}", self.directory.display());
-            return Err(Stopped::new(Exit::Blocked, format!("{} is not installed", self.app), remedy).into());
+            return Err(CliError::new(Exit::Blocked, format!("{} is not installed", self.app), remedy).into());
         }
         let options = PlanOptions {
             finalize: self.finalize,
@@ -159,8 +159,8 @@ impl UpgradeArguments {
 
 /// Handles a version that was already submitted, without planning it again. If its change is still in progress, waits
 /// for it.
-async fn go_on(
-    again: Again,
+async fn resume_existing(
+    again: AlreadyDeployed,
     admin: &Admin,
     package: &Package,
     finalize: bool,
@@ -168,13 +168,13 @@ async fn go_on(
     environment: &Environment,
 ) -> anyhow::Result<()> {
     let change = match again {
-        Again::InForce(Some(change)) => {
+        AlreadyDeployed::Active(Some(change)) => {
             if flags.json {
                 output::json(&change)?;
             }
             *change
         }
-        Again::InForce(None) => {
+        AlreadyDeployed::Active(None) => {
             let (name, version) = (&package.manifest.application, package.manifest.version);
             return match flags.json {
                 true => output::json(&serde_json::json!({ "application": name, "version": version, "in_force": true })),
@@ -183,11 +183,11 @@ async fn go_on(
                 )),
             };
         }
-        Again::UnderWay(id) => {
+        AlreadyDeployed::InProgress(id) => {
             if !flags.json {
                 output::line(format!("change {id} to this version is already in progress"))?;
             }
-            let watch = Watch::new(Shown::json_if(flags.json), environment)
+            let watch = Watch::new(OutputMode::json_if(flags.json), environment)
                 .of_planned()
                 .give_up_when_stuck();
             watch
@@ -199,7 +199,7 @@ async fn go_on(
 }
 
 /// Returns the error for installing an application that already has an active version.
-fn installed(in_force: u32, package: &Package, directory: &Path) -> Stopped {
+fn already_installed_error(in_force: u32, package: &Package, directory: &Path) -> CliError {
     let (name, version) = (&package.manifest.application, package.manifest.version);
     let what = format!("{name} is already installed, at version {in_force}");
     let upgrade = format!("seachange app upgrade {name} {}", directory.display());
@@ -210,7 +210,7 @@ fn installed(in_force: u32, package: &Package, directory: &Path) -> Stopped {
                  above {in_force}, then run: {upgrade}"
         ),
     };
-    Stopped::new(Exit::Blocked, what, remedy)
+    CliError::new(Exit::Blocked, what, remedy)
 }
 
 async fn run(
@@ -228,7 +228,7 @@ async fn run(
         output::line(format!("uploading the module, {bytes} bytes"))?;
     }
     let id = package.plan(admin, options).await?;
-    let watch = Watch::new(Shown::json_if(flags.json), environment)
+    let watch = Watch::new(OutputMode::json_if(flags.json), environment)
         .of_planned()
         .give_up_when_stuck();
     watch.until(admin, id, |change| is_done(change, options.finalize)).await

@@ -6,7 +6,7 @@ use anyhow::Context;
 use machine::manifest::is_name;
 
 use super::sdk_sources;
-use crate::exit::Stopped;
+use crate::exit::CliError;
 use crate::output;
 
 /// Flags of `app new`.
@@ -54,19 +54,19 @@ impl Arguments {
     pub fn run(self) -> anyhow::Result<()> {
         if !is_name(&self.name) {
             let what = format!("an application cannot be named {:?}", self.name);
-            return Err(Stopped::usage(what, "Use 1 to 64 of a-z 0-9 - _, starting with a letter.").into());
+            return Err(CliError::usage(what, "Use 1 to 64 of a-z 0-9 - _, starting with a letter.").into());
         }
         let directory = self.within.join(&self.name);
         if directory.exists() {
             let what = format!("{} already exists", directory.display());
             return Err(
-                Stopped::failed(what, "Choose another name, or another parent directory with --within.").into(),
+                CliError::failed(what, "Choose another name, or another parent directory with --within.").into(),
             );
         }
         let sdk = match &self.sdk {
             Some(sdk) => sdk.canonicalize().map_err(|error| {
                 let what = format!("cannot find the SDK in {}: {error}", sdk.display());
-                Stopped::failed(what, "Omit --sdk to use the bundled sources.")
+                CliError::failed(what, "Omit --sdk to use the bundled sources.")
             })?,
             None => {
                 let sources = sdk_sources::files()?;

@@ -22,10 +22,10 @@ pub struct RehearsalFlags {
 impl RehearsalFlags {
     /// Converts the flags to a request, or returns `None` without `--rehearse`.
     pub fn into_request(self) -> Option<RehearsalRequest> {
-        self.rehearse.map(|asked| RehearsalRequest {
+        self.rehearse.map(|request| RehearsalRequest {
             differences_max: self.differences_max,
             expected: self.expect_difference,
-            ..asked
+            ..request
         })
     }
 }
@@ -36,21 +36,21 @@ fn parse_difference(text: &str) -> Result<String, String> {
 }
 
 fn parse(text: &str) -> Result<RehearsalRequest, String> {
-    let mut asked = RehearsalRequest::default();
+    let mut request = RehearsalRequest::default();
     let once = |before: Option<u64>, what: &str| match before {
         Some(_) => Err(format!("{what} is given twice: remove one of the values")),
         None => Ok(()),
     };
     for part in text.split(',').map(str::trim) {
-        if let Some(many) = part.strip_prefix("1-in-") {
-            let many = many
+        if let Some(one_in) = part.strip_prefix("1-in-") {
+            let one_in = one_in
                 .parse()
                 .map_err(|_| format!("{part}: K must be a number, as in 1-in-10"))?;
-            once(asked.one_in, "the sampling rate")?;
-            asked.one_in = Some(many);
+            once(request.one_in, "the sampling rate")?;
+            request.one_in = Some(one_in);
         } else if let Ok(commands) = part.parse() {
-            once(asked.commands, "the number of commands")?;
-            asked.commands = Some(commands);
+            once(request.commands, "the number of commands")?;
+            request.commands = Some(commands);
         } else {
             let time = humantime::parse_duration(part).map_err(|error| {
                 format!(
@@ -58,13 +58,13 @@ fn parse(text: &str) -> Result<RehearsalRequest, String> {
                      10000, 10m or 1-in-10"
                 )
             })?;
-            once(asked.for_ms, "the duration")?;
-            asked.for_ms = Some(u64::try_from(time.as_millis()).unwrap_or(u64::MAX));
+            once(request.for_ms, "the duration")?;
+            request.for_ms = Some(u64::try_from(time.as_millis()).unwrap_or(u64::MAX));
         }
     }
-    match (asked.commands, asked.for_ms) {
+    match (request.commands, request.for_ms) {
         (None, None) => Err("also specify a number of commands or a duration, as in 1000,1-in-10".to_owned()),
-        _ => Ok(asked),
+        _ => Ok(request),
     }
 }
 
@@ -74,7 +74,7 @@ mod tests {
 
     #[test]
     fn rehearsal_parts_parse_in_any_order() {
-        let seen = |text| parse(text).map(|asked| (asked.commands, asked.for_ms, asked.one_in));
+        let seen = |text| parse(text).map(|request| (request.commands, request.for_ms, request.one_in));
         assert_eq!(seen("10000"), Ok((Some(10_000), None, None)));
         assert_eq!(seen("10m"), Ok((None, Some(600_000), None)));
         assert_eq!(seen("1-in-10, 90s,5"), Ok((Some(5), Some(90_000), Some(10))));

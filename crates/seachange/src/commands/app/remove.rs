@@ -5,7 +5,7 @@ use environment::Environment;
 use serde_json::value::to_raw_value;
 
 use crate::connection::{ClusterFlags, explain};
-use crate::exit::Stopped;
+use crate::exit::CliError;
 use crate::{confirmation, output};
 
 /// Flags of `app remove`.
@@ -56,7 +56,9 @@ impl RemoveArguments {
             self.app
         );
         if !self.yes && !confirmation::ask(&question)? {
-            return Err(Stopped::failed("nothing was removed", "").coded("not_confirmed").into());
+            return Err(CliError::failed("nothing was removed", "")
+                .with_code("not_confirmed")
+                .into());
         }
         let admin = self.cluster.admin(&environment)?;
         let removed = admin.remove_app(&self.app, self.reason).await.map_err(explain)?;
@@ -86,12 +88,12 @@ impl PurgeArguments {
                     self.app
                 ),
             };
-            return Err(Stopped::usage(what, "To confirm, add --for-good.").into());
+            return Err(CliError::usage(what, "To confirm, add --for-good.").into());
         }
         let admin = self.cluster.admin(&environment)?;
-        let mut pieces = 0_u64;
+        let mut steps = 0_u64;
         loop {
-            pieces += 1;
+            steps += 1;
             let (purged, gone) = match &self.table {
                 Some(table) => {
                     let purged = admin.purge_table(&self.app, table).await.map_err(explain)?;
@@ -112,8 +114,8 @@ impl PurgeArguments {
                 Some(table) => format!("table {table} of {}", self.app),
                 None => self.app.clone(),
             };
-            let many = if pieces == 1 { "" } else { "s" };
-            return output::line(format!("{what} was purged in {} step{many}", output::grouped(pieces)));
+            let plural = if steps == 1 { "" } else { "s" };
+            return output::line(format!("{what} was purged in {} step{plural}", output::grouped(steps)));
         }
     }
 }

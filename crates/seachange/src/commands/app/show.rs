@@ -131,7 +131,7 @@ impl ListArguments {
             rows.push(vec![
                 app.name.clone(),
                 app.in_force
-                    .map_or_else(|| none(app).to_owned(), |version| version.to_string()),
+                    .map_or_else(|| inactive_label(app).to_owned(), |version| version.to_string()),
                 running
                     .map(|version| version.manifest.about.clone())
                     .unwrap_or_default(),
@@ -145,16 +145,16 @@ impl ListArguments {
 /// Formats how often and how recently each command was sent, including accepted commands that were never sent.
 fn describe_usage(app: &ApplicationInfo, usage: &UsageList, now_ms: u64) -> String {
     let mut rows = vec![["command", "version", "sent", "last"].map(str::to_owned).to_vec()];
-    let mut row = |command: &str, version: u16, taken: &str| {
+    let mut row = |command: &str, version: u16, accepted: &str| {
         let mut sent = usage.commands.iter();
         let (count, last) = match sent.find(|used| (used.command.as_str(), used.version) == (command, version)) {
             Some(used) => (output::grouped(used.count), ago(now_ms, used.last_ms)),
             None => ("0".to_owned(), "never".to_owned()),
         };
-        rows.push(vec![command.to_owned(), version.to_string(), count, last + taken]);
+        rows.push(vec![command.to_owned(), version.to_string(), count, last + accepted]);
     };
     let mut shown = BTreeSet::new();
-    for (command, version, becomes) in taken(app) {
+    for (command, version, becomes) in accepted_commands(app) {
         match becomes == version {
             true => row(&command, version, ""),
             false => row(&command, version, &format!(", upcast to version {becomes}")),
@@ -185,18 +185,15 @@ fn describe_usage(app: &ApplicationInfo, usage: &UsageList, now_ms: u64) -> Stri
 
 /// Returns each command and payload version that the active version accepts, with the payload version that its code
 /// receives after any upcasts.
-fn taken(app: &ApplicationInfo) -> Vec<(String, u16, u16)> {
+fn accepted_commands(app: &ApplicationInfo) -> Vec<(String, u16, u16)> {
     let mut versions = app.versions.iter();
-    let Some(in_force) = versions.find(|version| Some(version.manifest.version) == app.in_force) else {
+    let Some(active) = versions.find(|version| Some(version.manifest.version) == app.in_force) else {
         return Vec::new();
     };
     // Parsing should not fail, because the cluster has already parsed this manifest.
-    let contract = edge::read_contract(&in_force.manifest)
-        .ok()
-        .flatten()
-        .unwrap_or_default();
-    let manifest = edge::read_manifest(in_force.manifest.clone());
-    let mut taken = Vec::new();
+    let contract = edge::read_contract(&active.manifest).ok().flatten().unwrap_or_default();
+    let manifest = edge::read_manifest(active.manifest.clone());
+    let mut accepted = Vec::new();
     for command in &manifest.commands {
         let raised = contract.upcasts.iter().filter(|cast| cast.command == command.name);
         let versions: BTreeSet<u16> = command
@@ -208,11 +205,11 @@ fn taken(app: &ApplicationInfo) -> Vec<(String, u16, u16)> {
         for version in versions {
             if let Some(path) = contract.upcasts_of(&manifest, &command.name, version) {
                 let becomes = path.last().map_or(version, |cast| cast.to);
-                taken.push((command.name.clone(), version, becomes));
+                accepted.push((command.name.clone(), version, becomes));
             }
         }
     }
-    taken
+    accepted
 }
 
 fn ago(now_ms: u64, then_ms: u64) -> String {
@@ -220,7 +217,7 @@ fn ago(now_ms: u64, then_ms: u64) -> String {
     format!("{} ago", humantime::format_duration(passed))
 }
 
-fn none(app: &ApplicationInfo) -> &'static str {
+fn inactive_label(app: &ApplicationInfo) -> &'static str {
     match app.removed {
         Some(_) => "removed",
         None => "none yet",

@@ -7,7 +7,7 @@ use host::Registry;
 use node::replay::{Recording, Trial};
 
 use crate::commands::replay::{Differences, explain};
-use crate::exit::Stopped;
+use crate::exit::CliError;
 use crate::output;
 use crate::package::Package;
 
@@ -59,13 +59,13 @@ impl TestArguments {
             found.entry(tried.commands, &tried.outcomes, &tried.events)?;
         }
         found.tables(&trial.tables(self.limit as usize).map_err(|error| explain(&error))?)?;
-        if found.is_any() {
+        if found.has_differences() {
             let what = format!(
                 "version {} of {} does not match the recording",
                 candidate.manifest.version, candidate.manifest.application
             );
             let remedy = "If the differences are intended, make a new recording once this version is active.";
-            return Err(Stopped::failed(what, remedy).coded("recording_differs").into());
+            return Err(CliError::failed(what, remedy).with_code("recording_differs").into());
         }
         Ok(())
     }

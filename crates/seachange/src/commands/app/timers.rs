@@ -9,7 +9,7 @@ use machine::TimerAction;
 use machine::limits::TIMER_RETRY_BATCH_MAX;
 
 use crate::connection::{ClusterFlags, explain};
-use crate::exit::Stopped;
+use crate::exit::CliError;
 use crate::output;
 
 /// Subcommands of `app timers`.
@@ -109,7 +109,7 @@ impl Selection {
     }
 
     /// Explains an error. `not_found` suggests a newer node only if this node cannot list failed timers either.
-    async fn explain_failure(&self, admin: &Admin, error: client::Error) -> Stopped {
+    async fn explain_failure(&self, admin: &Admin, error: client::Error) -> CliError {
         let parameters = TimersParameters {
             limit: Some(1),
             ..TimersParameters::default()

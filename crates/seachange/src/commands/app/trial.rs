@@ -7,11 +7,11 @@ use machine::RehearsalPlan;
 
 use crate::commands::change::describe_rehearsal;
 use crate::connection::{ClusterFlags, explain};
-use crate::exit::{Exit, Stopped};
+use crate::exit::{CliError, Exit};
 use crate::interrupt::unless_interrupted;
 use crate::output;
 use crate::package::{Package, PlanOptions};
-use crate::watch::{Shown, Watch};
+use crate::watch::{OutputMode, Watch};
 
 /// Rehearses a version, prints the results, and aborts the upgrade.
 ///
@@ -24,10 +24,10 @@ pub(super) async fn run(
     flags: &ClusterFlags,
     environment: &Environment,
 ) -> anyhow::Result<()> {
-    let asked = options.rehearse.clone().unwrap_or_default();
+    let requested = options.rehearse.clone().unwrap_or_default();
     let endless = RehearsalRequest {
-        commands: Some(RehearsalPlan::ENDLESS.saturating_add(asked.commands.unwrap_or_default())),
-        ..asked.clone()
+        commands: Some(RehearsalPlan::ENDLESS.saturating_add(requested.commands.unwrap_or_default())),
+        ..requested.clone()
     };
     let options = PlanOptions {
         rehearse: Some(endless),
@@ -36,18 +36,23 @@ pub(super) async fn run(
     let id = package.plan(admin, &options).await?;
     let is_enough = |change: &ChangeRecord| {
         change.rehearsal.as_ref().is_some_and(|seen| {
-            seen.commands >= asked.commands.unwrap_or_default() && seen.lasted_ms >= asked.for_ms.unwrap_or_default()
+            seen.commands >= requested.commands.unwrap_or_default()
+                && seen.lasted_ms >= requested.for_ms.unwrap_or_default()
         })
     };
-    let shown = if flags.json { Shown::Nothing } else { Shown::Lines };
+    let shown = if flags.json {
+        OutputMode::Nothing
+    } else {
+        OutputMode::Lines
+    };
     let watch = Watch::new(shown, environment).of_planned();
     let seen = unless_interrupted(watch.until(admin, id, is_enough)).await;
     let reason = Some("it was only to be rehearsed".to_owned());
-    let given_up = admin.abort(id, reason).await;
+    let aborted = admin.abort(id, reason).await;
     let change = seen?;
-    given_up.map_err(explain)?;
+    aborted.map_err(explain)?;
     let Some(rehearsal) = &change.rehearsal else {
-        return Err(Stopped::failed(format!("change {id} was not rehearsed"), "").into());
+        return Err(CliError::failed(format!("change {id} was not rehearsed"), "").into());
     };
     match flags.json {
         true => output::json(rehearsal)?,
@@ -61,7 +66,7 @@ pub(super) async fn run(
                 output::grouped(differed)
             );
             let remedy = "Declare intended differences with --expect-difference.";
-            Err(Stopped::new(Exit::Warnings, what, remedy).into())
+            Err(CliError::new(Exit::Warnings, what, remedy).into())
         }
     }
 }

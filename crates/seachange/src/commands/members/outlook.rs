@@ -2,7 +2,7 @@
 
 use client::wire::{MembersOutlook, MembersStep};
 
-use crate::exit::{Exit, Stopped};
+use crate::exit::{CliError, Exit};
 use crate::output;
 
 /// Prints the fault tolerance at each step of a plan.
@@ -15,7 +15,7 @@ pub fn show(outlook: &MembersOutlook, json: bool) -> anyhow::Result<()> {
         false => output::line(text(outlook))?,
     }
     match &outlook.refused {
-        Some(why) => Err(Stopped::new(Exit::Blocked, format!("the change would be rejected: {why}"), "").into()),
+        Some(reason) => Err(CliError::new(Exit::Blocked, format!("the change would be rejected: {reason}"), "").into()),
         None => Ok(()),
     }
 }

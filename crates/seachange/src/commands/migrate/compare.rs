@@ -14,15 +14,15 @@ use environment::Environment;
 
 use super::remote::Remote;
 use crate::connection::{ClusterFlags, explain};
-use crate::exit::Stopped;
+use crate::exit::CliError;
 use crate::output;
 
 /// The maximum number of differing rows that are rechecked. A row that just changed in the source may still be in
 /// transit.
 const DIFFERENT_MAX: usize = 1000;
 /// The number of rechecks.
-const LOOKS: usize = 10;
-const LOOK_PAUSE: Duration = Duration::from_millis(300);
+const RECHECKS: usize = 10;
+const RECHECK_INTERVAL: Duration = Duration::from_millis(300);
 /// The number of rows per request.
 const PAGE_ROWS: usize = 1000;
 
@@ -73,7 +73,7 @@ impl Side<'_> {
             let range = self.admin.range_digest(self.application, self.table, &parameters).await;
             let range = range.map_err(explain)?;
             rows += range.rows;
-            sum = sum.wrapping_add(number(&range)?);
+            sum = sum.wrapping_add(parse_digest(&range)?);
             match range.next {
                 Some(next) => parameters.cursor = Some(next),
                 None => return Ok((rows, sum)),
@@ -86,7 +86,7 @@ impl Side<'_> {
             .admin
             .get_row(self.application, self.table, key, Consistency::Linearizable);
         match read.await {
-            Ok(answer) => Ok(Some(answer.row.document)),
+            Ok(response) => Ok(Some(response.row.document)),
             Err(Error::Problem(problem)) if problem.code == Code::RowNotFound => Ok(None),
             Err(error) => Err(explain(error).into()),
         }
@@ -94,25 +94,25 @@ impl Side<'_> {
 }
 
 pub(super) async fn run(
-    here: &Admin,
+    target: &Admin,
     migration: &MigrationRecord,
     cluster: &ClusterFlags,
     remote: &Remote,
     environment: &Environment,
 ) -> anyhow::Result<()> {
-    let is_made = |table: &MigrationTableRecord| table.program.is_some() || table.command.is_some();
-    if migration.tables.iter().all(is_made) {
+    let is_transformed = |table: &MigrationTableRecord| table.program.is_some() || table.command.is_some();
+    if migration.tables.iter().all(is_transformed) {
         let remedy = "Compare some rows of both clusters manually (`seachange get`).";
-        return Err(Stopped::failed(
+        return Err(CliError::failed(
             "nothing was compared: every table is transformed by a program or a command",
             remedy,
         )
         .into());
     }
-    let there = remote.cluster(here, &migration.cluster, &migration.from).await?;
+    let source = remote.cluster(target, &migration.cluster, &migration.from).await?;
     let (mut rows, mut different) = (0, 0);
     for table in &migration.tables {
-        if is_made(table) {
+        if is_transformed(table) {
             output::progress(format!(
                 "skipping table {}: it is transformed by a program or a command",
                 table.to
@@ -127,9 +127,9 @@ pub(super) async fn run(
             next: None,
             until: None,
         };
-        let (mut ours, mut theirs) = (side(here, &table.to), side(&there, &table.from));
-        let (looked, suspects) = ranges(&mut ours, &mut theirs).await?;
-        rows += looked;
+        let (mut ours, mut theirs) = (side(target, &table.to), side(&source, &table.from));
+        let (compared, suspects) = compare_ranges(&mut ours, &mut theirs).await?;
+        rows += compared;
         for key in settle(&ours, &theirs, suspects, environment).await? {
             different += 1;
             let line = serde_json::json!({"table": table.to, "key": String::from_utf8_lossy(&key)});
@@ -147,14 +147,14 @@ pub(super) async fn run(
             let what = format!("{count} of {rows} rows differ");
             let remedy = "Start another migration to copy missing or outdated rows; delete the rows that exist only in this \
                  cluster.";
-            Err(Stopped::failed(what, remedy).into())
+            Err(CliError::failed(what, remedy).into())
         }
     }
 }
 
 /// Compares both tables range by range, and reads rows only if the digests differ. Returns the number of rows, and the
 /// keys that may differ.
-async fn ranges<'s>(ours: &mut Side<'s>, theirs: &mut Side<'s>) -> anyhow::Result<(u64, Vec<Bytes>)> {
+async fn compare_ranges<'s>(ours: &mut Side<'s>, theirs: &mut Side<'s>) -> anyhow::Result<(u64, Vec<Bytes>)> {
     let (mut rows, mut suspects, mut from) = (0, Vec::new(), None);
     loop {
         let parameters = RangeParameters {
@@ -168,7 +168,7 @@ async fn ranges<'s>(ours: &mut Side<'s>, theirs: &mut Side<'s>) -> anyhow::Resul
             side.until.clone_from(&range.next);
             side.page.clear();
         }
-        let sum = (range.rows, number(&range)?);
+        let sum = (range.rows, parse_digest(&range)?);
         if ours.sum().await? == sum {
             rows += range.rows;
         } else {
@@ -182,7 +182,7 @@ async fn ranges<'s>(ours: &mut Side<'s>, theirs: &mut Side<'s>) -> anyhow::Resul
 }
 
 /// Parses a range's digest.
-fn number(range: &RangeDigest) -> anyhow::Result<u128> {
+fn parse_digest(range: &RangeDigest) -> anyhow::Result<u128> {
     u128::from_str_radix(&range.digest, 16)
         .with_context(|| format!("a cluster returned the invalid digest {:?}", range.digest))
 }
@@ -218,7 +218,7 @@ async fn read_suspects(ours: &mut Side<'_>, theirs: &mut Side<'_>, suspects: &mu
             let what = format!("more than {DIFFERENT_MAX} of the first {rows} rows differ");
             let remedy =
                 "Wait until the migration has copied all of them (`seachange migrate show`), and compare again.";
-            return Err(Stopped::failed(what, remedy).into());
+            return Err(CliError::failed(what, remedy).into());
         }
     }
 }
@@ -230,7 +230,7 @@ async fn settle(
     mut suspects: Vec<Bytes>,
     environment: &Environment,
 ) -> anyhow::Result<Vec<Bytes>> {
-    for _ in 0..LOOKS {
+    for _ in 0..RECHECKS {
         let mut left = Vec::new();
         for key in suspects {
             // Source changes reach the target later, so a row matches if it equals the source's value before or after
@@ -245,7 +245,7 @@ async fn settle(
         if suspects.is_empty() {
             break;
         }
-        environment.sleep(LOOK_PAUSE).await;
+        environment.sleep(RECHECK_INTERVAL).await;
     }
     Ok(suspects)
 }

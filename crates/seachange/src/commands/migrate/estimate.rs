@@ -22,18 +22,22 @@ struct Estimate {
 }
 
 /// Counts the rows in the source cluster, without changing anything.
-pub(super) async fn run(there: &Admin, arguments: &StartArguments) -> anyhow::Result<()> {
+pub(super) async fn run(source: &Admin, arguments: &StartArguments) -> anyhow::Result<()> {
     let application = &arguments.app;
     let names: Vec<String> = match arguments.tables.is_empty() {
-        false => arguments.tables.iter().map(|name| there_of(name).to_owned()).collect(),
+        false => arguments
+            .tables
+            .iter()
+            .map(|name| source_table(name).to_owned())
+            .collect(),
         true => {
-            let all = there.tables(application).await.map_err(explain)?.tables;
+            let all = source.tables(application).await.map_err(explain)?.tables;
             all.into_iter().map(|table| table.name).collect()
         }
     };
     let mut tables = BTreeMap::new();
     for name in names {
-        let count = count(there, application, &name).await?;
+        let count = count(source, application, &name).await?;
         tables.insert(name, count);
     }
     let rows: u64 = tables.values().sum();
@@ -53,15 +57,15 @@ pub(super) async fn run(there: &Admin, arguments: &StartArguments) -> anyhow::Re
 }
 
 /// Returns the source table's name from a `--table` value.
-fn there_of(table: &str) -> &str {
+fn source_table(table: &str) -> &str {
     table.split_once('=').map_or(table, |(from, _)| from)
 }
 
-async fn count(there: &Admin, application: &str, table: &str) -> anyhow::Result<u64> {
+async fn count(source: &Admin, application: &str, table: &str) -> anyhow::Result<u64> {
     let mut parameters = RangeParameters::default();
     let mut rows = 0;
     loop {
-        let range = there.range_digest(application, table, &parameters).await;
+        let range = source.range_digest(application, table, &parameters).await;
         let range = range.map_err(explain)?;
         rows += range.rows;
         match range.next {

@@ -9,11 +9,11 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 use crate::connection::explain;
-use crate::exit::Stopped;
+use crate::exit::CliError;
 use crate::output;
 
 /// The gRPC status codes CANCELLED and UNAVAILABLE, which indicate that the server is shutting down or unreachable.
-const GOING: [u32; 2] = [1, 14];
+const SHUTDOWN_CODES: [u32; 2] = [1, 14];
 /// The number of keys per request.
 const PAGE_KEYS: usize = 1000;
 
@@ -48,26 +48,26 @@ impl Etcd {
 
     /// Returns the next page of rows, with the prefix removed from their keys. An empty page marks the end.
     pub async fn page(&mut self) -> anyhow::Result<Vec<MigrationRow>> {
-        let asked = json!({
+        let body = json!({
             "key": to_base64(&self.next), "range_end": to_base64(&range_end(self.prefix.as_bytes())), "limit": PAGE_KEYS,
             "revision": self.revision.unwrap_or_default().to_string(),
         });
         let page: Page = self
             .http
-            .send(&post("/v3/kv/range", &asked)?)
+            .send(&post("/v3/kv/range", &body)?)
             .await
             .map_err(explain_read)?
             .json()
             .map_err(explain)?;
         let is_first = self.revision.is_none();
         // Keep the first revision. Later pages are read at it, but their headers report the newest revision.
-        self.revision.get_or_insert(number(&page.header.revision)?);
+        self.revision.get_or_insert(parse_revision(&page.header.revision)?);
         let Some(last) = page.kvs.last() else {
             if is_first {
                 let what = format!("etcd at {} has no key that begins with {:?}", self.address, self.prefix);
                 let remedy =
                     "If the keys begin with a slash, put two slashes after the address: etcd://HOST:PORT//PREFIX.";
-                return Err(Stopped::failed(what, remedy).into());
+                return Err(CliError::failed(what, remedy).into());
             }
             return Ok(Vec::new());
         };
@@ -89,13 +89,13 @@ impl Etcd {
     }
 
     /// Records that all changes up to `revision` have been imported.
-    pub fn taken(&mut self, revision: Option<i64>) {
+    pub fn mark_imported(&mut self, revision: Option<i64>) {
         self.revision = self.revision.max(revision);
     }
 }
 
 /// Like [`explain`], with a remedy for etcd. A server that rejects a TLS client may just close the connection.
-fn explain_read(error: Error) -> Stopped {
+fn explain_read(error: Error) -> CliError {
     let is_connection = matches!(error, Error::Unavailable(_) | Error::OutcomeUnknown(_));
     let mut stopped = explain(error);
     if is_connection {
@@ -129,15 +129,15 @@ pub(super) struct Changed {
 fn read_changes(line: &[u8], prefix: &str) -> anyhow::Result<Option<Changed>> {
     let result = match read(line)? {
         Watched::Result(result) => result,
-        Watched::Error(error) if GOING.contains(&error.grpc_code) => return Ok(None),
+        Watched::Error(error) if SHUTDOWN_CODES.contains(&error.grpc_code) => return Ok(None),
         Watched::Error(error) => {
             let what = format!("cannot watch etcd for changes: {}", output::one_line(&error.message));
-            return Err(Stopped::failed(what, "").into());
+            return Err(CliError::failed(what, "").into());
         }
     };
     if result.canceled {
         let what = format!("etcd cancelled the watch: {}", output::one_line(&result.cancel_reason));
-        return Err(Stopped::failed(
+        return Err(CliError::failed(
             what,
             "Start the migration again; importing the same keys again is safe.",
         )
@@ -146,7 +146,7 @@ fn read_changes(line: &[u8], prefix: &str) -> anyhow::Result<Option<Changed>> {
     // Use the last event's revision, because the header has the newest revision even if earlier changes are still to
     // come.
     let last = result.events.last().filter(|_| !result.fragment);
-    let revision = last.map(|event| number(&event.kv.mod_revision)).transpose()?;
+    let revision = last.map(|event| parse_revision(&event.kv.mod_revision)).transpose()?;
     let rows = result.events.into_iter();
     let rows = rows.map(|event| row(event.kv, prefix, event.kind.as_deref() == Some("DELETE")));
     let rows = rows.collect::<anyhow::Result<_>>()?;
@@ -154,16 +154,16 @@ fn read_changes(line: &[u8], prefix: &str) -> anyhow::Result<Option<Changed>> {
 }
 
 /// Converts a key-value pair to a row. A deleted key becomes a row without a document.
-fn row(pair: Pair, prefix: &str, is_gone: bool) -> anyhow::Result<MigrationRow> {
-    let key = text(&pair.key)?;
+fn row(pair: Pair, prefix: &str, is_deleted: bool) -> anyhow::Result<MigrationRow> {
+    let key = decode_utf8(&pair.key)?;
     let key = key.strip_prefix(prefix).unwrap_or(&key).to_owned();
-    let value = text(&pair.value)?;
+    let value = decode_utf8(&pair.value)?;
     // A value that is not valid JSON becomes a JSON string.
     let document = match json::parse(&value) {
         Ok(_) => value,
         Err(_) => Value::String(value).to_string(),
     };
-    let document = (!is_gone).then_some(document);
+    let document = (!is_deleted).then_some(document);
     Ok(MigrationRow { key, document })
 }
 
@@ -227,8 +227,8 @@ struct Event {
     kv: Pair,
 }
 
-fn post(path: &str, asked: &Value) -> anyhow::Result<HttpRequest> {
-    let request = HttpRequest::post(path, serde_json::to_vec(asked)?);
+fn post(path: &str, body: &Value) -> anyhow::Result<HttpRequest> {
+    let request = HttpRequest::post(path, serde_json::to_vec(body)?);
     Ok(request
         .header("content-type", "application/json")
         .repeat(Repeat::Freely))
@@ -236,13 +236,13 @@ fn post(path: &str, asked: &Value) -> anyhow::Result<HttpRequest> {
 
 fn read<T: DeserializeOwned>(line: &[u8]) -> anyhow::Result<T> {
     let unreadable = |error: serde_json::Error| {
-        let said = output::one_line(&String::from_utf8_lossy(line)).into_owned();
-        Stopped::failed(format!("cannot parse etcd's response ({error}): {said}"), "")
+        let line_text = output::one_line(&String::from_utf8_lossy(line)).into_owned();
+        CliError::failed(format!("cannot parse etcd's response ({error}): {line_text}"), "")
     };
     Ok(serde_json::from_slice(line).map_err(unreadable)?)
 }
 
-fn number(text: &str) -> anyhow::Result<i64> {
+fn parse_revision(text: &str) -> anyhow::Result<i64> {
     text.parse()
         .map_err(|_| anyhow::anyhow!("etcd returned the invalid revision {text:?}"))
 }
@@ -266,16 +266,16 @@ fn range_end(prefix: &[u8]) -> Vec<u8> {
 }
 
 fn unbase64(text: &str) -> anyhow::Result<Vec<u8>> {
-    from_base64(text).map_err(|why| anyhow::anyhow!("cannot parse etcd's response: {why}"))
+    from_base64(text).map_err(|reason| anyhow::anyhow!("cannot parse etcd's response: {reason}"))
 }
 
-fn text(encoded: &str) -> anyhow::Result<String> {
+fn decode_utf8(encoded: &str) -> anyhow::Result<String> {
     String::from_utf8(unbase64(encoded)?).map_err(|error| {
         let what = format!(
             "etcd contains {:?}, which is not valid UTF-8",
             output::text(error.as_bytes())
         );
-        Stopped::failed(
+        CliError::failed(
             what,
             "Only UTF-8 keys and values can be imported: use a prefix that excludes the others.",
         )

@@ -15,7 +15,7 @@ use machine::{Digest, TokenId};
 
 use crate::config::home;
 use crate::connection::{admin_at, explain};
-use crate::exit::Stopped;
+use crate::exit::CliError;
 use crate::signing_in::Credentials;
 
 /// Timeout for asking the cluster in `--at` for its tokens. An estimate does not need that cluster to exist.
@@ -94,7 +94,7 @@ impl Remote {
             ..self.credentials.clone()
         };
         let options = Options::new(at).deadline(PROBE_TIME_MAX);
-        let here = Admin::new(credentials.enter(self.environment.clone())?, options).map_err(explain)?;
+        let here = Admin::new(credentials.apply_to(self.environment.clone())?, options).map_err(explain)?;
         let id = TokenId::of(&Digest(token.hash())).to_string();
         let list = here.tokens().await;
         Ok(list.is_ok_and(|list| list.tokens.iter().all(|known| known.id != id)))
@@ -133,30 +133,30 @@ impl Remote {
     }
 
     fn connect(&self, credentials: &Credentials, addresses: &[String]) -> anyhow::Result<Admin> {
-        Ok(admin_at(addresses, &credentials.enter(self.environment.clone())?)?.here())
+        Ok(admin_at(addresses, &credentials.apply_to(self.environment.clone())?)?.here())
     }
 
     /// Returns an environment for etcd, which has neither the cluster's token nor its client certificate.
-    pub fn etcd(&self, flags: &EtcdFlags) -> Result<Environment, Stopped> {
+    pub fn etcd(&self, flags: &EtcdFlags) -> Result<Environment, CliError> {
         let files = Credentials {
             authorities: flags.etcd_ca.clone().or_else(|| self.credentials.authorities.clone()),
             certificate: flags.etcd_certificate.clone(),
             private_key: flags.etcd_certificate_key.clone(),
             ..Credentials::default()
         };
-        let keeper = files.keeper(&self.environment)?;
+        let tls = files.load_tls(&self.environment)?;
         let plaintext = if flags.are_set() {
             Plaintext::Refused
         } else {
             Plaintext::Accepted
         };
-        Ok(SecureNetwork::around(self.environment.clone(), keeper, plaintext, None))
+        Ok(SecureNetwork::around(self.environment.clone(), tls, plaintext, None))
     }
 
     /// Adds advice to an error that a withheld token may have caused.
     pub fn advise(&self, mut error: anyhow::Error) -> anyhow::Error {
         if self.has_withheld_token.load(Ordering::Relaxed)
-            && let Some(stopped) = error.downcast_mut::<Stopped>()
+            && let Some(stopped) = error.downcast_mut::<CliError>()
             && [Code::Unauthenticated.name(), Code::PermissionDenied.name()].contains(&stopped.code)
         {
             stopped.remedy = "The token for --at is not sent to the other cluster. Pass a token for that cluster with --from-token-file.".to_owned();

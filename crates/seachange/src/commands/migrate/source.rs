@@ -13,12 +13,12 @@ use serde_json::value::RawValue;
 
 use super::etcd::{Changed, Etcd};
 use super::remote::Remote;
-use super::{LOOK_PAUSE, StartArguments};
+use super::{POLL_INTERVAL, StartArguments};
 use crate::connection::explain;
-use crate::exit::Stopped;
+use crate::exit::CliError;
 use crate::interrupt::Interrupts;
 use crate::output::{self, Progress};
-use crate::payloads::{Expected, Payloads};
+use crate::payloads::{Payloads, ReadOptions};
 
 /// The maximum number of rows in a batch.
 const BATCH_ROWS: usize = 1000;
@@ -36,7 +36,7 @@ pub(super) enum Source {
 }
 
 /// A row, with the table that its input line names, if any.
-struct Found {
+struct SourceRow {
     table: Option<String>,
     row: MigrationRow,
 }
@@ -73,7 +73,7 @@ fn check_flags(source: &Source, arguments: &StartArguments) -> anyhow::Result<()
     let named = &arguments.tables;
     if named.len() > 1 || named.iter().any(|name| name.contains('=')) {
         let remedy = "Specify --table once, or omit it if each line names its table.";
-        return Err(Stopped::usage(
+        return Err(CliError::usage(
             "an import from a file or etcd accepts only one --table, without renaming",
             remedy,
         )
@@ -81,11 +81,11 @@ fn check_flags(source: &Source, arguments: &StartArguments) -> anyhow::Result<()
     }
     if arguments.follow && matches!(source, Source::File(_)) {
         let remedy = "Omit --follow: a file is imported once.";
-        return Err(Stopped::usage("a file cannot be followed", remedy).into());
+        return Err(CliError::usage("a file cannot be followed", remedy).into());
     }
     if arguments.follow && arguments.within.is_some() {
         let remedy = "Omit --within: the import runs until Ctrl-C.";
-        return Err(Stopped::usage("--within cannot be used with --follow", remedy).into());
+        return Err(CliError::usage("--within cannot be used with --follow", remedy).into());
     }
     Ok(())
 }
@@ -114,14 +114,14 @@ pub(super) async fn run(
         undo: None,
         command: arguments.as_command.clone(),
     };
-    let asked = MigrationRequest {
+    let request = MigrationRequest {
         application: arguments.app.clone(),
         tables: tables.iter().map(spec).collect(),
         within_ms: arguments.within_ms(),
         ..MigrationRequest::default()
     };
-    let id = admin.plan_migration(&asked).await.map_err(explain)?.change;
-    let mut sending = Sending {
+    let id = admin.plan_migration(&request).await.map_err(explain)?.change;
+    let mut sending = Uploader {
         admin,
         id,
         sends_commands: arguments.as_command.is_some(),
@@ -152,7 +152,7 @@ pub(super) async fn run(
     Ok(())
 }
 
-struct Sending<'a> {
+struct Uploader<'a> {
     admin: &'a Admin,
     id: u64,
     /// Whether each row is imported with a command of the application.
@@ -166,16 +166,16 @@ struct Sending<'a> {
     progress: Progress,
 }
 
-impl Sending<'_> {
-    async fn take(&mut self, found: Found, place: &str) -> anyhow::Result<()> {
+impl Uploader<'_> {
+    async fn push(&mut self, found: SourceRow, location: &str) -> anyhow::Result<()> {
         let table = self.default.clone().or(found.table);
         let Some(table) = table.filter(|table| self.known.contains(table)) else {
             let known: Vec<&str> = self.known.iter().map(String::as_str).collect();
             let what = format!(
-                "{place} does not name one of the application's tables: {}",
+                "{location} does not name one of the application's tables: {}",
                 known.join(", ")
             );
-            return Err(Stopped::failed(what, "Specify the target table with --table.").into());
+            return Err(CliError::failed(what, "Specify the target table with --table.").into());
         };
         if table != self.batch.table || self.batch.rows.len() >= BATCH_ROWS || self.bytes >= BATCH_BYTES {
             self.send(false).await?;
@@ -193,30 +193,30 @@ impl Sending<'_> {
             return Ok(());
         }
         let rows = MigrationRows { all, ..batch };
-        let taken = self.taken(&rows).await?;
-        self.sent += taken.taken;
+        let result = self.send_with_retries(&rows).await?;
+        self.sent += result.taken;
         let sent = self.sent;
         self.progress
             .show(0, || format!("{} rows so far", output::grouped(sent)));
-        match taken.stuck {
+        match result.stuck {
             None => Ok(()),
-            Some(why) => {
-                let what = format!("row {} cannot be imported: {}", sent + 1, output::one_line(&why));
+            Some(reason) => {
+                let what = format!("row {} cannot be imported: {}", sent + 1, output::one_line(&reason));
                 let remedy =
                     "Fix the row, or omit it with --transform, and start again; importing the same rows again is safe.";
-                Err(Stopped::failed(what, remedy).into())
+                Err(CliError::failed(what, remedy).into())
             }
         }
     }
 
     /// Sends a batch, and retries if its outcome is unknown. Writing rows is idempotent, but commands may not be, so
     /// they are not retried.
-    async fn taken(&self, rows: &MigrationRows) -> anyhow::Result<MigrationRowsTaken> {
+    async fn send_with_retries(&self, rows: &MigrationRows) -> anyhow::Result<MigrationRowsTaken> {
         let mut tries = 0;
         loop {
             match self.admin.send_rows(self.id, rows).await {
                 Err(Error::OutcomeUnknown(_)) if !self.sends_commands && tries < SENDS_MAX => tries += 1,
-                taken => return Ok(taken.map_err(explain)?),
+                result => return Ok(result.map_err(explain)?),
             }
         }
     }
@@ -233,27 +233,27 @@ impl Sending<'_> {
 
     async fn file(&mut self, path: &str, key: Option<&str>) -> anyhow::Result<()> {
         let unreadable = |unreadable: crate::payloads::Unreadable| {
-            Stopped::failed(format!("cannot read {path}: {}", unreadable.what), unreadable.remedy)
+            CliError::failed(format!("cannot read {path}: {}", unreadable.what), unreadable.remedy)
         };
         let file: Box<dyn std::io::Read + Send> = match path {
             "-" => Box::new(std::io::stdin()),
             path => {
                 let opened = std::fs::File::open(path);
-                Box::new(opened.map_err(|error| Stopped::failed(format!("cannot open {path}: {error}"), ""))?)
+                Box::new(opened.map_err(|error| CliError::failed(format!("cannot open {path}: {error}"), ""))?)
             }
         };
-        let mut payloads = Payloads::open(file, &Expected::default()).map_err(unreadable)?;
+        let mut payloads = Payloads::open(file, &ReadOptions::default()).map_err(unreadable)?;
         while let Some(payload) = payloads.next_payload().map_err(unreadable)? {
-            let place = format!("line {}", payload.place);
+            let location = format!("line {}", payload.position);
             let content = payload
                 .content
-                .map_err(|why| Stopped::failed(format!("{place}: {why}"), ""))?;
-            let found = read(&content, key).map_err(|why| {
+                .map_err(|reason| CliError::failed(format!("{location}: {reason}"), ""))?;
+            let found = read(&content, key).map_err(|reason| {
                 let remedy =
                     "Each line must be {\"key\", \"document\"}, or any object with the key field that --key names.";
-                Stopped::failed(format!("{place}: {why}"), remedy)
+                CliError::failed(format!("{location}: {reason}"), remedy)
             })?;
-            self.take(found, &place).await?;
+            self.push(found, &location).await?;
         }
         Ok(())
     }
@@ -266,7 +266,7 @@ impl Sending<'_> {
                 break;
             }
             for row in page {
-                self.take(Found { table: None, row }, "etcd").await?;
+                self.push(SourceRow { table: None, row }, "etcd").await?;
             }
         }
         if follow {
@@ -294,21 +294,21 @@ impl Sending<'_> {
                     break;
                 };
                 for row in rows {
-                    self.take(Found { table: None, row }, "etcd").await?;
+                    self.push(SourceRow { table: None, row }, "etcd").await?;
                 }
                 self.send(false).await?;
-                etcd.taken(revision);
+                etcd.mark_imported(revision);
             }
-            environment.sleep(LOOK_PAUSE).await;
+            environment.sleep(POLL_INTERVAL).await;
         }
     }
 }
 
 /// Parses one line of a file as a row.
-fn read(content: &[u8], key: Option<&str>) -> Result<Found, String> {
+fn read(content: &[u8], key: Option<&str>) -> Result<SourceRow, String> {
     let Some(name) = key else {
         let line: Exported = serde_json::from_slice(content).map_err(|error| error.to_string())?;
-        return Ok(Found {
+        return Ok(SourceRow {
             table: line.table,
             row: MigrationRow {
                 key: line.key,
@@ -323,7 +323,7 @@ fn read(content: &[u8], key: Option<&str>) -> Result<Found, String> {
         _ => return Err(format!("the object has no string or number field {name:?}")),
     };
     let document = Some(String::from_utf8_lossy(content).into_owned());
-    Ok(Found {
+    Ok(SourceRow {
         table: None,
         row: MigrationRow { key, document },
     })

@@ -8,15 +8,15 @@ use client::wire::{
 };
 use environment::Environment;
 
-use super::LOOK_PAUSE;
+use super::POLL_INTERVAL;
 use super::remote::{Remote, RemoteFlags, is_rejected};
 use crate::connection::{ClusterFlags, address, explain};
-use crate::exit::Stopped;
+use crate::exit::CliError;
 use crate::output::{self, Progress};
 use crate::quantity::seconds_within;
 
 /// The maximum wait for reverse replication to catch up before switching back.
-const WAY_BACK_MAX: Duration = Duration::from_secs(5);
+const REVERSE_SYNC_TIME_MAX: Duration = Duration::from_secs(5);
 /// The time without a response or progress after which the command reports a problem.
 const SILENCE_MAX: Duration = Duration::from_secs(15);
 
@@ -35,7 +35,7 @@ pub struct SwitchArguments {
     #[arg(long, required = true, value_delimiter = ',', value_name = "HOST:PORT[,…]", value_parser = address)]
     pub from: Vec<String>,
     #[command(flatten)]
-    pub how: How,
+    pub how: TakeoverFlags,
     /// Start serving although the other cluster was lost during the handover; if it still runs somewhere, both clusters
     /// accept writes
     #[arg(long)]
@@ -46,7 +46,7 @@ pub struct SwitchArguments {
 
 /// The flags that configure a takeover.
 #[derive(Debug, clap::Args)]
-pub struct How {
+pub struct TakeoverFlags {
     /// Maximum time for which the other cluster holds requests; it resumes serving if the takeover takes longer
     #[arg(long, default_value_t = 5, value_name = "SECONDS", value_parser = seconds_within::<1, 8>)]
     pub hold: u32,
@@ -55,8 +55,8 @@ pub struct How {
     pub leave: Vec<String>,
 }
 
-impl How {
-    fn from(self, addresses: Vec<String>) -> TakeoverRequest {
+impl TakeoverFlags {
+    fn into_request(self, addresses: Vec<String>) -> TakeoverRequest {
         TakeoverRequest {
             from: addresses,
             hold_ms: Some(u64::from(self.hold) * 1000),
@@ -71,7 +71,7 @@ pub struct RevertArguments {
     #[command(flatten)]
     pub remote: RemoteFlags,
     #[command(flatten)]
-    pub how: How,
+    pub how: TakeoverFlags,
     #[command(flatten)]
     pub cluster: ClusterFlags,
 }
@@ -95,7 +95,7 @@ pub struct ReopenArguments {
 
 /// Flags of `migrate finalize`.
 #[derive(Debug, clap::Args)]
-pub struct BackArguments {
+pub struct FinalizeArguments {
     #[command(flatten)]
     pub remote: RemoteFlags,
     #[command(flatten)]
@@ -111,17 +111,17 @@ impl SwitchArguments {
         let admin = self.cluster.admin(&environment)?.here();
         let id = match self.force {
             true => {
-                let id = last(&admin, |stage| stage == Stage::Ready).await?.id;
+                let id = last_takeover(&admin, |stage| stage == Stage::Ready).await?.id;
                 admin.force_takeover(id).await.map_err(explain)?;
                 id
             }
             false => {
                 let served = admin.handover().await.map_err(explain)?;
                 if let Some(other) = served.other.filter(|_| served.served_by == ServedBy::Another) {
-                    is_way_open(&admin, &other, &environment).await?;
+                    wait_for_reverse_sync(&admin, &other, &environment).await?;
                 }
-                let asked = self.how.from(self.from);
-                admin.take_over(&asked).await.map_err(explain)?.change
+                let request = self.how.into_request(self.from);
+                admin.take_over(&request).await.map_err(explain)?.change
             }
         };
         wait(&admin, id, &self.cluster, &environment).await
@@ -135,25 +135,25 @@ impl RevertArguments {
     /// Fails if a cluster rejects the request or does not respond.
     pub(super) async fn run(self, remote: &Remote, environment: Environment) -> anyhow::Result<()> {
         let admin = self.cluster.admin(&environment)?.here();
-        let switched = last(&admin, |stage| stage == Stage::Switched).await?;
+        let switched = last_takeover(&admin, |stage| stage == Stage::Switched).await?;
         let status = admin.status().await.map_err(explain)?;
         let before = remote.cluster(&admin, &switched.cluster, &switched.from).await?;
-        is_way_open(&before, &status.cluster, &environment).await?;
+        wait_for_reverse_sync(&before, &status.cluster, &environment).await?;
         let addresses = status.members.into_iter().map(|member| member.http_address);
-        let asked = self.how.from(addresses.collect());
-        let id = before.take_over(&asked).await.map_err(explain)?.change;
+        let request = self.how.into_request(addresses.collect());
+        let id = before.take_over(&request).await.map_err(explain)?.change;
         wait(&before, id, &self.cluster, &environment).await
     }
 }
 
-impl BackArguments {
+impl FinalizeArguments {
     /// Finalizes the last takeover, and stops reverse replication.
     ///
     /// # Errors
     /// Fails if a cluster rejects the request or does not respond.
     pub(super) async fn finalize(self, remote: &Remote, environment: Environment) -> anyhow::Result<()> {
         let admin = self.cluster.admin(&environment)?.here();
-        let switched = last(&admin, |stage| stage == Stage::Switched).await?;
+        let switched = last_takeover(&admin, |stage| stage == Stage::Switched).await?;
         let own = admin.status().await.map_err(explain)?.cluster;
         let before = remote.cluster(&admin, &switched.cluster, &switched.from).await?;
         admin.finalize(switched.id, None).await.map_err(explain)?;
@@ -169,7 +169,7 @@ impl BackArguments {
         for one in back.iter().filter(|one| one.cluster == own && !one.stage.is_final()) {
             before.abort(one.id, None).await.map_err(explain)?;
         }
-        show(&one(&admin, switched.id).await?, &self.cluster)
+        show(&find_takeover(&admin, switched.id).await?, &self.cluster)
     }
 }
 
@@ -197,12 +197,12 @@ impl ReopenArguments {
 /// Notifies the source cluster that this one will not take over, unless another migration still follows it.
 pub(super) async fn withdraw(admin: &Admin, stopped: &MigrationRecord, remote: &Remote) -> anyhow::Result<()> {
     let all = admin.migrations().await.map_err(explain)?.migrations;
-    let is_its = |one: &MigrationRecord| one.cluster == stopped.cluster && one.follow && !one.stage.is_final();
+    let follows_source = |one: &MigrationRecord| one.cluster == stopped.cluster && one.follow && !one.stage.is_final();
     let served = admin.handover().await.map_err(explain)?;
-    if stopped.from.is_empty() || all.iter().any(is_its) || served.predecessors.contains(&stopped.cluster) {
+    if stopped.from.is_empty() || all.iter().any(follows_source) || served.predecessors.contains(&stopped.cluster) {
         return Ok(());
     }
-    let asked = HandoverRequest {
+    let request = HandoverRequest {
         cluster: stopped.cluster.clone(),
         to: served.cluster,
         change: 0,
@@ -211,9 +211,9 @@ pub(super) async fn withdraw(admin: &Admin, stopped: &MigrationRecord, remote: &
         addresses: Vec::new(),
         hold_ms: None,
     };
-    let there = remote.cluster(admin, &stopped.cluster, &stopped.from).await?;
+    let source = remote.cluster(admin, &stopped.cluster, &stopped.from).await?;
     // Other errors are ignored, because the cluster may be gone.
-    if there.hand_over(&asked).await.is_err_and(|error| is_rejected(&error)) {
+    if source.hand_over(&request).await.is_err_and(|error| is_rejected(&error)) {
         output::progress(format!(
             "warning: the other cluster rejected the request, so it still expects a takeover by this one. Run \
              `seachange migrate stop {} --from-token-file FILE` with a token for that cluster.",
@@ -225,8 +225,8 @@ pub(super) async fn withdraw(admin: &Admin, stopped: &MigrationRecord, remote: &
 
 /// Waits, up to a timeout, until the previous cluster has replicated the serving cluster's writes. If it has not, the
 /// takeover itself reports what is missing.
-async fn is_way_open(before: &Admin, serving: &str, environment: &Environment) -> anyhow::Result<()> {
-    let deadline = environment.clock.now() + WAY_BACK_MAX;
+async fn wait_for_reverse_sync(before: &Admin, serving: &str, environment: &Environment) -> anyhow::Result<()> {
+    let deadline = environment.clock.now() + REVERSE_SYNC_TIME_MAX;
     while environment.clock.now() < deadline {
         let back = before.migrations().await.map_err(explain)?.migrations;
         let mut back = back
@@ -236,40 +236,40 @@ async fn is_way_open(before: &Admin, serving: &str, environment: &Environment) -
         if back.peek().is_some() && back.all(|one| one.stage == Stage::Ready) {
             break;
         }
-        environment.sleep(LOOK_PAUSE).await;
+        environment.sleep(POLL_INTERVAL).await;
     }
     Ok(())
 }
 
-async fn last(admin: &Admin, is_meant: impl Fn(Stage) -> bool) -> anyhow::Result<TakeoverRecord> {
+async fn last_takeover(admin: &Admin, is_meant: impl Fn(Stage) -> bool) -> anyhow::Result<TakeoverRecord> {
     let all = admin.takeovers().await.map_err(explain)?.takeovers;
     let found = all.into_iter().rev().find(|one| is_meant(one.stage));
     Ok(found.ok_or_else(|| {
-        Stopped::failed(
+        CliError::failed(
             "this cluster has not taken over from another one, or the takeover can no longer be reverted",
             "--at must specify the cluster that currently serves. To take over, use `seachange migrate switch`.",
         )
     })?)
 }
 
-async fn one(admin: &Admin, id: u64) -> anyhow::Result<TakeoverRecord> {
+async fn find_takeover(admin: &Admin, id: u64) -> anyhow::Result<TakeoverRecord> {
     let all = admin.takeovers().await.map_err(explain)?.takeovers;
     let found = all.into_iter().find(|one| one.id == id);
-    Ok(found.ok_or_else(|| Stopped::failed(format!("there is no change {id}"), "It is no longer retained."))?)
+    Ok(found.ok_or_else(|| CliError::failed(format!("there is no change {id}"), "It is no longer retained."))?)
 }
 
 /// Waits until it is decided which cluster serves.
 async fn wait(admin: &Admin, id: u64, cluster: &ClusterFlags, environment: &Environment) -> anyhow::Result<()> {
     let clock = &environment.clock;
-    let (mut stopped_since, mut silent_since, mut is_told) = (None, clock.now(), false);
+    let (mut stopped_since, mut silent_since, mut has_warned) = (None, clock.now(), false);
     let progress = Progress::new(None, cluster.json);
     loop {
         // A node that has just started may not know about the takeover yet.
-        let found = match one(admin, id).await {
+        let found = match find_takeover(admin, id).await {
             Ok(found) => found,
             Err(error) if clock.now() - silent_since >= SILENCE_MAX => return Err(error),
             Err(_) => {
-                environment.sleep(LOOK_PAUSE).await;
+                environment.sleep(POLL_INTERVAL).await;
                 continue;
             }
         };
@@ -280,21 +280,21 @@ async fn wait(admin: &Admin, id: u64, cluster: &ClusterFlags, environment: &Envi
                 if found.stage == Stage::Ready {
                     stopped_since.get_or_insert(clock.now());
                 }
-                if !is_told && stopped_since.is_some_and(|since| clock.now() - since > SILENCE_MAX) {
-                    is_told = true;
+                if !has_warned && stopped_since.is_some_and(|since| clock.now() - since > SILENCE_MAX) {
+                    has_warned = true;
                     output::progress(format!(
                         "The other cluster has paused and is not responding; retrying. Only if it is permanently \
                              lost, run: seachange migrate switch --force --from {}",
                         found.from.join(",")
                     ));
                 }
-                environment.sleep(LOOK_PAUSE / 4).await;
+                environment.sleep(POLL_INTERVAL / 4).await;
             }
             Stage::Aborted => {
                 progress.clear();
                 let remedy =
                     "Nothing was lost, and the other cluster continues to serve: fix the problem and try again.";
-                return Err(Stopped::failed(output::one_line(&found.last), remedy).into());
+                return Err(CliError::failed(output::one_line(&found.last), remedy).into());
             }
             Stage::Switched | Stage::Finalized | Stage::Reverted => {
                 progress.clear();

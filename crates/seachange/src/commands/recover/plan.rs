@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use super::survivor::Survivor;
 use super::warnings;
-use crate::exit::Stopped;
+use crate::exit::CliError;
 use crate::output;
 
 /// A recovery plan, as `recover plan` writes it.
@@ -25,7 +25,7 @@ pub struct Plan {
 }
 
 /// A cluster's id, with the index and term of the last entry in a member's log.
-pub type Ends = (ClusterId, (Index, Term));
+pub type LogEnd = (ClusterId, (Index, Term));
 
 impl Plan {
     /// Plans a recovery from the survivor whose last entry has the highest term and, among those, the highest index.
@@ -33,8 +33,8 @@ impl Plan {
     /// # Errors
     /// Fails if the survivors belong to different clusters or form a quorum, or if a member is listed as neither a
     /// survivor nor destroyed.
-    pub fn of(survivors: &[Survivor], destroyed: &[String], reason: String) -> Result<Plan, Stopped> {
-        let refused = |what: String, remedy: &str| Stopped::failed(what, remedy);
+    pub fn of(survivors: &[Survivor], destroyed: &[String], reason: String) -> Result<Plan, CliError> {
+        let refused = |what: String, remedy: &str| CliError::failed(what, remedy);
         let best = survivors
             .iter()
             .max_by_key(|survivor| (survivor.last_term, survivor.last, survivor.node));
@@ -48,16 +48,16 @@ impl Plan {
         }
         let known = survivors.iter().flat_map(|survivor| survivor.names.clone());
         let names: BTreeMap<u64, String> = known.collect();
-        let dead = named(&names, destroyed)?;
-        let here: BTreeSet<u64> = survivors.iter().map(|survivor| survivor.node).collect();
-        if let Some(node) = here.iter().find(|node| dead.contains_key(node)) {
+        let dead = resolve_members(&names, destroyed)?;
+        let alive: BTreeSet<u64> = survivors.iter().map(|survivor| survivor.node).collect();
+        if let Some(node) = alive.iter().find(|node| dead.contains_key(node)) {
             return Err(refused(
                 format!("node {node} cannot be both destroyed and a survivor"),
                 "",
             ));
         }
         let is_majority = |nodes: &BTreeSet<u64>, voters: &BTreeSet<u64>| (voters & nodes).len() * 2 > voters.len();
-        if best.voters.iter().all(|voters| is_majority(&here, voters)) {
+        if best.voters.iter().all(|voters| is_majority(&alive, voters)) {
             let what = "a majority of the voters has survived, so no recovery is needed".to_owned();
             return Err(refused(
                 what,
@@ -65,7 +65,7 @@ impl Plan {
             ));
         }
         // Learners must be accounted for too, because one may have more entries than the other survivors.
-        let is_unaccounted = |(node, _): &(&u64, &String)| !here.contains(node) && !dead.contains_key(node);
+        let is_unaccounted = |(node, _): &(&u64, &String)| !alive.contains(node) && !dead.contains_key(node);
         if let Some((node, name)) = names.iter().find(is_unaccounted) {
             return Err(refused(
                 format!("{name} (node {node}) is a member, but is listed as neither a survivor nor destroyed"),
@@ -118,16 +118,16 @@ impl Plan {
     ///
     /// # Errors
     /// Fails if the plan is inconsistent.
-    pub fn orders(&self) -> Result<(Ends, Recover), Stopped> {
+    pub fn to_recovery(&self) -> Result<(LogEnd, Recover), CliError> {
         if self.destroyed.contains_key(&self.survivor.node) {
-            return Err(Stopped::failed(
+            return Err(CliError::failed(
                 "the plan names its survivor as destroyed",
                 "Create the plan again.",
             ));
         }
         let (index, term) = (Index(self.survivor.last), Term(self.survivor.last_term));
         let cluster = u64::from_str_radix(&self.survivor.cluster, 16).map_err(|_| {
-            Stopped::failed(
+            CliError::failed(
                 format!("{:?} is not a valid cluster id", self.survivor.cluster),
                 "Create the plan again.",
             )
@@ -144,19 +144,19 @@ impl Plan {
 }
 
 /// Resolves member names or ids to a map from id to name.
-fn named(names: &BTreeMap<u64, String>, members: &[String]) -> Result<BTreeMap<u64, String>, Stopped> {
+fn resolve_members(names: &BTreeMap<u64, String>, members: &[String]) -> Result<BTreeMap<u64, String>, CliError> {
     let find = |named: &String| {
         let is_meant = |(node, name): &(&u64, &String)| *name == named || node.to_string() == *named;
         let found: Vec<(&u64, &String)> = names.iter().filter(is_meant).collect();
         match found[..] {
             [(node, name)] => Ok((*node, name.clone())),
-            [] => Err(Stopped::failed(
+            [] => Err(CliError::failed(
                 format!("no member is named {named:?}"),
                 "Specify the names or ids of members.",
             )),
             _ => {
                 let ids: Vec<String> = found.iter().map(|(node, _)| node.to_string()).collect();
-                Err(Stopped::failed(
+                Err(CliError::failed(
                     format!("members {} have the name {named:?}", ids.join(" and ")),
                     "One may have replaced another recently. Give the id of each destroyed member with --destroyed.",
                 ))
@@ -203,7 +203,7 @@ mod tests {
             "{}",
             plan.text()
         );
-        assert_eq!(plan.orders().unwrap().0, (ClusterId(1), (Index(100), Term(4))));
+        assert_eq!(plan.to_recovery().unwrap().0, (ClusterId(1), (Index(100), Term(4))));
     }
 
     #[test]

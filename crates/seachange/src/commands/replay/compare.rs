@@ -9,7 +9,7 @@ use node::replay::{
 };
 use serde_json::json;
 
-use super::show::{Show, outcome, outcome_json};
+use super::show::{Printer, outcome, outcome_json};
 use super::{Arguments, Tally, explain};
 use crate::output::{self, JsonObject};
 use crate::package::Package;
@@ -32,7 +32,7 @@ pub fn run(
     package: &Path,
     replay: Replay,
     archive: &Archive,
-    show: &Show,
+    show: &Printer,
 ) -> anyhow::Result<Tally> {
     let candidate = Package::read(package, false)?.into_candidate()?;
     let at = replay.applied();
@@ -55,7 +55,7 @@ pub fn run(
     let mut found = Differences::new(arguments.json, samples_max);
     let mut tally = Tally::default();
     while let Some(compared) = both.step().map_err(|error| explain(&error))? {
-        tally.note(&compared.real);
+        tally.record_step(&compared.real);
         show.step(&compared.real, at)?;
         found.entry(compared.real.replies.len(), &compared.outcomes, &compared.events)?;
     }
@@ -83,7 +83,7 @@ impl Differences {
     }
 
     /// Returns whether any difference was found.
-    pub fn is_any(&self) -> bool {
+    pub fn has_differences(&self) -> bool {
         self.outcomes + self.events + self.rows > 0
     }
 
@@ -154,7 +154,7 @@ impl Differences {
             let line = line.with("were", &records(&differs.real)?)?;
             return output::json(&line.with("would_be", &records(&differs.other)?)?);
         }
-        let (real, other) = without_equal(&differs.real, &differs.other);
+        let (real, other) = strip_common_prefix(&differs.real, &differs.other);
         output::line(format!(
             "entry {}, events of {stream}:\n  were      {}\n  would be  {}",
             output::grouped(index.0),
@@ -260,7 +260,10 @@ fn records(events: &[EmittedEvent]) -> serde_json::Result<Vec<JsonObject>> {
 }
 
 /// Strips the common prefix of two event lists.
-fn without_equal<'a>(real: &'a [EmittedEvent], other: &'a [EmittedEvent]) -> (&'a [EmittedEvent], &'a [EmittedEvent]) {
+fn strip_common_prefix<'a>(
+    real: &'a [EmittedEvent],
+    other: &'a [EmittedEvent],
+) -> (&'a [EmittedEvent], &'a [EmittedEvent]) {
     let equal = real
         .iter()
         .zip(other)

@@ -8,19 +8,19 @@ use client::{Admin, Error, Options};
 use environment::{Disk, Environment, FileLock};
 use machine::{ClusterId, Index, NodeId, StateDigest};
 use node::replay::{self, LogCopy, SnapshotCopy};
-use store::format::{SNAPSHOT, Said};
+use store::format::{ReportedDigest, SNAPSHOT};
 
 use super::explain;
 use crate::connection;
-use crate::exit::{Exit, Stopped};
+use crate::exit::{CliError, Exit};
 use crate::output::{self, Progress};
 
 /// The directory that receives a copy. On drop, the copy is removed if it is incomplete or temporary.
-pub struct Place {
+pub struct CopyDirectory {
     disk: Arc<dyn Disk>,
     directory: PathBuf,
     temporary: Option<tempfile::TempDir>,
-    whole: bool,
+    complete: bool,
     /// Held while the copy is written, so that no other process writes to the directory or starts a node in it.
     lock: Option<Box<dyn FileLock>>,
 }
@@ -28,10 +28,10 @@ pub struct Place {
 /// Name of the lock file. A node uses the same name in its data directory.
 const LOCK: &str = "lock";
 
-impl Place {
+impl CopyDirectory {
     /// Creates and locks the directory `keep`, which must be new or empty, or a temporary directory if `keep` is
     /// `None`.
-    fn new(disk: &Arc<dyn Disk>, keep: Option<&Path>) -> anyhow::Result<Place> {
+    fn new(disk: &Arc<dyn Disk>, keep: Option<&Path>) -> anyhow::Result<CopyDirectory> {
         let (directory, temporary) = match keep {
             Some(keep) => (keep.to_owned(), None),
             None => {
@@ -41,25 +41,25 @@ impl Place {
         };
         if disk.exists(&directory)? && !disk.list(&directory)?.is_empty() {
             let remedy = "Specify a new or empty directory.";
-            return Err(Stopped::failed(format!("{} is not empty", directory.display()), remedy).into());
+            return Err(CliError::failed(format!("{} is not empty", directory.display()), remedy).into());
         }
         store::durable::create_dir_all(&**disk, &directory)?;
         let lock = disk.lock(&directory.join(LOCK)).map_err(|error| {
             let what = format!("{} is in use: {error}", directory.display());
-            Stopped::failed(what, "Specify a new or empty directory.")
+            CliError::failed(what, "Specify a new or empty directory.")
         })?;
-        Ok(Place {
+        Ok(CopyDirectory {
             disk: disk.clone(),
             directory,
             temporary,
-            whole: false,
+            complete: false,
             lock: Some(lock),
         })
     }
 
     /// Marks the copy as complete, and releases the lock so that the replay can open the directory.
     fn finish(&mut self) {
-        self.whole = true;
+        self.complete = true;
         self.unlock();
     }
 
@@ -75,9 +75,9 @@ impl Place {
     }
 }
 
-impl Drop for Place {
+impl Drop for CopyDirectory {
     fn drop(&mut self) {
-        if !self.whole && self.temporary.is_none() {
+        if !self.complete && self.temporary.is_none() {
             // The error can be ignored: without its metadata file, the remaining data is not recognized as a copy.
             replay::discard(&*self.disk, &self.directory).ok();
             self.unlock();
@@ -88,7 +88,7 @@ impl Drop for Place {
 /// A completed copy and its summary.
 pub struct Copied {
     /// The directory that contains the copy.
-    pub place: Place,
+    pub directory: CopyDirectory,
     /// The node's name.
     pub name: String,
     /// Index of the state that the copy starts from.
@@ -125,34 +125,34 @@ pub async fn copy(
 ) -> anyhow::Result<Copied> {
     let admin = connection::admin_at(&[address.to_owned()], environment)?;
     let node = admin.at(address).map_err(|error| refused(address, &error))?;
-    let mut place = Place::new(&environment.disk, keep)?;
+    let mut destination = CopyDirectory::new(&environment.disk, keep)?;
     let mut again = false;
     loop {
         let copying = Copying {
             environment,
             address,
             node: &node,
-            directory: place.directory(),
+            directory: destination.directory(),
             json,
         };
         match copying.run(from, to).await {
             Ok((name, start, snapshot_bytes, last)) => {
-                place.finish();
+                destination.finish();
                 return Ok(Copied {
-                    place,
+                    directory: destination,
                     name,
                     start,
                     snapshot_bytes,
                     last,
                 });
             }
-            Err(Broken::Moved(why, _)) if !again => {
-                output::progress(format!("{address}: {why}: restarting the copy"));
-                replay::discard(&*environment.disk, place.directory())?;
+            Err(CopyError::Expired(reason, _)) if !again => {
+                output::progress(format!("{address}: {reason}: restarting the copy"));
+                replay::discard(&*environment.disk, destination.directory())?;
                 again = true;
             }
-            Err(Broken::Moved(why, code)) => {
-                let what = format!("{address}: the copy failed twice: {why}");
+            Err(CopyError::Expired(reason, code)) => {
+                let what = format!("{address}: the copy failed twice: {reason}");
                 let remedy = match code {
                     Code::EntriesPurged | Code::UnknownSnapshot => {
                         "The node creates snapshots faster than they can be copied. Use --from-index, copy from \
@@ -163,24 +163,24 @@ pub async fn copy(
                              from another member."
                     }
                 };
-                return Err(Stopped::failed(what, remedy).coded(code.name()).into());
+                return Err(CliError::failed(what, remedy).with_code(code.name()).into());
             }
-            Err(Broken::Stopped(error)) => return Err(error),
+            Err(CopyError::Stopped(error)) => return Err(error),
         }
     }
 }
 
 /// The reason why a copy did not complete.
-enum Broken {
+enum CopyError {
     /// The node has discarded the data that was being copied.
-    Moved(String, Code),
+    Expired(String, Code),
     /// Any other error.
     Stopped(anyhow::Error),
 }
 
-impl From<Stopped> for Broken {
-    fn from(error: Stopped) -> Broken {
-        Broken::Stopped(error.into())
+impl From<CliError> for CopyError {
+    fn from(error: CliError) -> CopyError {
+        CopyError::Stopped(error.into())
     }
 }
 
@@ -193,7 +193,7 @@ struct Copying<'a> {
 }
 
 impl Copying<'_> {
-    async fn run(&self, from: Option<Index>, to: Option<Index>) -> Result<(String, Index, u64, Index), Broken> {
+    async fn run(&self, from: Option<Index>, to: Option<Index>) -> Result<(String, Index, u64, Index), CopyError> {
         let listing = self.node.begin_copy().await.map_err(|error| self.failed(&error))?;
         let copied = self.copy(&listing, from, to).await;
         // The error can be ignored, because an abandoned copy soon times out on the node.
@@ -206,7 +206,7 @@ impl Copying<'_> {
         listing: &CopyRecord,
         from: Option<Index>,
         to: Option<Index>,
-    ) -> Result<(String, Index, u64, Index), Broken> {
+    ) -> Result<(String, Index, u64, Index), CopyError> {
         let last = Index(listing.last);
         let start = self.start(listing, from, to)?;
         let owner = self.owner(listing)?;
@@ -228,7 +228,9 @@ impl Copying<'_> {
                 .map_err(stopped)?;
         }
         entries.clear();
-        log.end(last, self.said(listing, start)?).await.map_err(stopped)?;
+        log.end(last, self.reported_digests(listing, start)?)
+            .await
+            .map_err(stopped)?;
         Ok((listing.name.clone(), start, bytes, last))
     }
 
@@ -237,21 +239,23 @@ impl Copying<'_> {
         listing: &CopyRecord,
         mut copy: SnapshotCopy,
         start: Index,
-    ) -> Result<(LogCopy, u64), Broken> {
+    ) -> Result<(LogCopy, u64), CopyError> {
         let listed = listing.snapshots.iter().find(|snapshot| snapshot.index == start.0);
         let total = listed.map_or(0, |snapshot| snapshot.bytes);
         let progress = Progress::new(Some(total), self.json);
         while copy.bytes() < total {
-            let piece = self.node.copy_snapshot(&listing.copy, start.0, copy.bytes()).await;
-            let piece = piece.map_err(|error| self.failed(&error))?;
-            if piece.is_empty() || copy.bytes().saturating_add(piece.len() as u64) > total {
+            let chunk = self.node.copy_snapshot(&listing.copy, start.0, copy.bytes()).await;
+            let chunk = chunk.map_err(|error| self.failed(&error))?;
+            if chunk.is_empty() || copy.bytes().saturating_add(chunk.len() as u64) > total {
                 let what = format!(
                     "{}: the snapshot at entry {start} does not have the expected size of {total} bytes",
                     self.address
                 );
-                return Err(Stopped::failed(what, "Retry the copy.").coded("copy_failed").into());
+                return Err(CliError::failed(what, "Retry the copy.")
+                    .with_code("copy_failed")
+                    .into());
             }
-            copy.put(&piece).map_err(stopped)?;
+            copy.put(&chunk).map_err(stopped)?;
             progress.show(copy.bytes(), || {
                 format!(
                     "copied {} of {} bytes of the snapshot at entry {}",
@@ -266,26 +270,29 @@ impl Copying<'_> {
     }
 
     /// Returns the index of the state that the copy starts from.
-    fn start(&self, listing: &CopyRecord, from: Option<Index>, to: Option<Index>) -> Result<Index, Broken> {
+    fn start(&self, listing: &CopyRecord, from: Option<Index>, to: Option<Index>) -> Result<Index, CopyError> {
         if listing.snapshot_format > SNAPSHOT.number && !listing.snapshots.is_empty() {
             let what = format!(
                 "{}: the node's snapshots have format {}, but this binary only supports formats up to {}",
                 self.address, listing.snapshot_format, SNAPSHOT.number
             );
             return Err(
-                Stopped::failed(what, "Run the replay with a binary from the same release as the node.").into(),
+                CliError::failed(what, "Run the replay with a binary from the same release as the node.").into(),
             );
         }
         let (first, last) = (Index(listing.first), Index(listing.last));
         let nothing = (first <= Index(1)).then_some(Index(0));
         let snapshots = listing.snapshots.iter().map(|snapshot| Index(snapshot.index));
-        let goes_on = |index: &Index| index.0.saturating_add(1) >= first.0 && *index <= last && index.0 > 0;
-        let starts: Vec<Index> = nothing.into_iter().chain(snapshots.filter(goes_on)).collect();
+        let is_continued_by_log = |index: &Index| index.0.saturating_add(1) >= first.0 && *index <= last && index.0 > 0;
+        let starts: Vec<Index> = nothing
+            .into_iter()
+            .chain(snapshots.filter(is_continued_by_log))
+            .collect();
         let start = replay::start(&starts, last, from, to).map_err(stopped)?;
         start.ok_or_else(|| stopped(replay::Error::NoStart(first)))
     }
 
-    fn owner(&self, listing: &CopyRecord) -> Result<(ClusterId, NodeId), Broken> {
+    fn owner(&self, listing: &CopyRecord) -> Result<(ClusterId, NodeId), CopyError> {
         let cluster = u64::from_str_radix(&listing.cluster, 16);
         let cluster = cluster.map_err(|_| self.unreadable(&format!("invalid cluster id {:?}", listing.cluster)))?;
         Ok((ClusterId(cluster), NodeId(listing.node)))
@@ -293,53 +300,53 @@ impl Copying<'_> {
 
     /// Returns the digests that the node reports. Omits the digest of the starting snapshot, which is in the snapshot's
     /// header.
-    fn said(&self, listing: &CopyRecord, start: Index) -> Result<Vec<Said>, Broken> {
+    fn reported_digests(&self, listing: &CopyRecord, start: Index) -> Result<Vec<ReportedDigest>, CopyError> {
         // A snapshot created after the copy began is past the copy's last entry.
         let inside = |index: u64| index > start.0 && index <= listing.last;
         let snapshots = listing.snapshots.iter().filter(|snapshot| inside(snapshot.index));
         let snapshots = snapshots.map(|snapshot| (snapshot.index, &snapshot.digest));
-        let said = snapshots.chain([(listing.applied, &listing.digest)]);
-        let said = said.map(|(index, digest)| {
+        let reported = snapshots.chain([(listing.applied, &listing.digest)]);
+        let reported = reported.map(|(index, digest)| {
             let digest = StateDigest::parse(digest);
-            Ok(Said {
+            Ok(ReportedDigest {
                 index: Index(index),
                 digest: digest.ok_or_else(|| self.unreadable("the node reported an invalid digest"))?,
             })
         });
-        said.collect()
+        reported.collect()
     }
 
-    fn unreadable(&self, what: &str) -> Stopped {
-        Stopped::failed(
+    fn unreadable(&self, what: &str) -> CliError {
+        CliError::failed(
             format!("{}: {what}", self.address),
             "Check that the address belongs to a Seachange node.",
         )
-        .coded("copy_failed")
+        .with_code("copy_failed")
     }
 
-    fn failed(&self, error: &Error) -> Broken {
+    fn failed(&self, error: &Error) -> CopyError {
         match error.code() {
             code @ (Code::UnknownCopy | Code::UnknownSnapshot | Code::EntriesPurged) => {
-                Broken::Moved(error.to_string(), code)
+                CopyError::Expired(error.to_string(), code)
             }
             _ => refused(self.address, error).into(),
         }
     }
 }
 
-fn stopped(error: replay::Error) -> Broken {
+fn stopped(error: replay::Error) -> CopyError {
     explain(&error).into()
 }
 
 /// Converts a failed copy request into an error with a remedy.
-fn refused(address: &str, error: &Error) -> Stopped {
+fn refused(address: &str, error: &Error) -> CliError {
     let what = format!("{address}: {error}");
     match error {
         // Copy requests do not modify data, so an unknown outcome only means that the node is unreachable.
         Error::Unavailable(_) | Error::OutcomeUnknown(_) => {
             let remedy =
                 "Specify the HTTP address of a running node. `seachange status` lists the addresses of all members.";
-            Stopped::new(Exit::Unreachable, what, remedy)
+            CliError::new(Exit::Unreachable, what, remedy)
         }
         Error::Problem(problem) => {
             let remedy = match problem.code {
@@ -354,10 +361,10 @@ fn refused(address: &str, error: &Error) -> Stopped {
                      members."
                 }
             };
-            Stopped::failed(what, remedy).coded(problem.code.name())
+            CliError::failed(what, remedy).with_code(problem.code.name())
         }
         Error::Unreadable { .. } | Error::Invalid(_) => {
-            Stopped::failed(what, "Check that the address belongs to a Seachange node.").coded(error.code().name())
+            CliError::failed(what, "Check that the address belongs to a Seachange node.").with_code(error.code().name())
         }
     }
 }
@@ -422,8 +429,8 @@ mod tests {
         };
         let start = |listing: &CopyRecord, from: Option<u64>| match copying.start(listing, from.map(Index), None) {
             Ok(start) => Ok(start.0),
-            Err(Broken::Stopped(error)) => Err(error.to_string()),
-            Err(Broken::Moved(why, _)) => Err(why),
+            Err(CopyError::Stopped(error)) => Err(error.to_string()),
+            Err(CopyError::Expired(reason, _)) => Err(reason),
         };
         assert_eq!(start(&listing(1, &[50, 80]), None), Ok(0));
         assert_eq!(start(&listing(1, &[50, 80]), Some(81)), Ok(80));
@@ -442,8 +449,8 @@ mod tests {
         assert!(start(&newer, None).unwrap_err().contains("format"));
         // A real node never sends these values.
         assert!(start(&listing(u64::MAX, &[0, u64::MAX]), None).is_err());
-        let indexes = |listing: &CopyRecord, start| match copying.said(listing, Index(start)) {
-            Ok(said) => said.iter().map(|said| said.index.0).collect::<Vec<_>>(),
+        let indexes = |listing: &CopyRecord, start| match copying.reported_digests(listing, Index(start)) {
+            Ok(reported) => reported.iter().map(|reported| reported.index.0).collect::<Vec<_>>(),
             Err(_) => vec![],
         };
         assert_eq!(indexes(&listing(31, &[20, 30, 80]), 30), [80, 100]);
@@ -457,18 +464,21 @@ mod tests {
         let home = tempfile::tempdir().unwrap();
         let keep = home.path().join("kept");
         for whole in [false, true] {
-            let mut place = Place::new(&disk, Some(&keep)).unwrap();
+            let mut destination = CopyDirectory::new(&disk, Some(&keep)).unwrap();
             for part in ["log", "snapshots"] {
                 std::fs::create_dir(keep.join(part)).unwrap();
             }
-            assert!(Place::new(&disk, Some(&keep)).is_err(), "the directory is not empty");
+            assert!(
+                CopyDirectory::new(&disk, Some(&keep)).is_err(),
+                "the directory is not empty"
+            );
             if whole {
-                place.finish();
+                destination.finish();
             }
-            drop(place);
+            drop(destination);
             assert_eq!(std::fs::read_dir(&keep).unwrap().count() == 2, whole);
         }
-        let temporary = Place::new(&disk, None).unwrap();
+        let temporary = CopyDirectory::new(&disk, None).unwrap();
         let directory = temporary.directory().to_owned();
         std::fs::write(directory.join("x"), b"x").unwrap();
         drop(temporary);

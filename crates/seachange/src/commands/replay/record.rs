@@ -8,25 +8,25 @@ use node::replay::{Recording, Replay, Step};
 use serde_json::json;
 
 use super::{Arguments, explain};
-use crate::exit::Stopped;
+use crate::exit::CliError;
 use crate::output;
 
 /// Builds a recording if `--record` was given, and otherwise does nothing.
-pub struct Taking<'a> {
+pub struct Recorder<'a> {
     file: Option<&'a Path>,
     application: Option<&'a str>,
     from: Index,
     recording: Option<Recording>,
 }
 
-impl<'a> Taking<'a> {
-    pub fn new(arguments: &'a Arguments) -> anyhow::Result<Taking<'a>> {
+impl<'a> Recorder<'a> {
+    pub fn new(arguments: &'a Arguments) -> anyhow::Result<Recorder<'a>> {
         let file = arguments.record.as_deref();
         if let Some(file) = file.filter(|file| file.exists()) {
             let what = format!("{} already exists", file.display());
-            return Err(Stopped::failed(what, "Specify a file that does not exist.").into());
+            return Err(CliError::failed(what, "Specify a file that does not exist.").into());
         }
-        Ok(Taking {
+        Ok(Recorder {
             file,
             application: arguments.app.as_deref(),
             from: Index(arguments.from_index.unwrap_or_default()),
@@ -35,7 +35,7 @@ impl<'a> Taking<'a> {
     }
 
     /// Starts recording if the next entry is the first one requested.
-    pub fn look(&mut self, replay: &Replay) -> anyhow::Result<()> {
+    pub fn start_if_due(&mut self, replay: &Replay) -> anyhow::Result<()> {
         if self.file.is_none() || replay.applied().next() != self.from {
             return Ok(());
         }
@@ -49,7 +49,7 @@ impl<'a> Taking<'a> {
                     "expected exactly one application before entry {}, found: {names}",
                     self.from
                 );
-                return Err(Stopped::usage(what, "Use --app to select the application to record.").into());
+                return Err(CliError::usage(what, "Use --app to select the application to record.").into());
             }
         };
         self.recording = Some(Recording::begin(replay, name).map_err(|error| explain(&error))?);
@@ -60,7 +60,7 @@ impl<'a> Taking<'a> {
     pub fn note(&mut self, step: &Step, replay: &Replay) -> anyhow::Result<()> {
         match &mut self.recording {
             Some(recording) => Ok(recording.note(step).map_err(|error| explain(&error))?),
-            None => self.look(replay),
+            None => self.start_if_due(replay),
         }
     }
 
@@ -74,7 +74,7 @@ impl<'a> Taking<'a> {
         // A bare file name has no parent directory, so the path is made absolute.
         let whole = std::path::absolute(file);
         let written = whole.and_then(|path| environment.disk.write_whole(&path, &bytes));
-        written.map_err(|error| Stopped::failed(format!("cannot write {}: {error}", file.display()), ""))?;
+        written.map_err(|error| CliError::failed(format!("cannot write {}: {error}", file.display()), ""))?;
         let (commands, application) = (recording.commands(), &recording.application);
         if json {
             return output::json(&json!({

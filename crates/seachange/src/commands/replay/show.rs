@@ -12,12 +12,12 @@ use super::{Failed, Tally};
 use crate::output;
 
 /// Prints the progress and results of a replay.
-pub struct Show {
+pub struct Printer {
     /// Whether to print one JSON object per line.
     pub json: bool,
 }
 
-impl Show {
+impl Printer {
     /// Prints what was copied from a node, and where the copy is stored.
     pub fn copied(&self, address: &str, copied: &Copied, keep: Option<&Path>) -> anyhow::Result<()> {
         let entries = copied.last.0.saturating_sub(copied.start.0);
@@ -195,7 +195,7 @@ impl Show {
 
     /// Prints the final summary.
     pub fn end(&self, tally: &Tally, replay: &Replay, not_reached: Option<Index>, seconds: f64) -> anyhow::Result<()> {
-        let a_second = tally.commands as f64 / seconds.max(f64::MIN_POSITIVE);
+        let per_second = tally.commands as f64 / seconds.max(f64::MIN_POSITIVE);
         if self.json {
             return output::json(&json!({
                 "what": "end",
@@ -208,7 +208,7 @@ impl Show {
                 "first_failed": tally.first_failed.as_ref().map(failed_json),
                 "repeated": tally.repeated,
                 "seconds": seconds,
-                "commands_per_second": a_second,
+                "commands_per_second": per_second,
                 "digests_equal": tally.equal,
                 "digests_unequal": tally.unequal_count,
                 "digest_not_reached": not_reached.map(|index| index.0),
@@ -225,11 +225,11 @@ impl Show {
             output::grouped(tally.commands),
             output::grouped(tally.refused),
             output::grouped(tally.failed),
-            output::grouped(a_second as u64)
+            output::grouped(per_second as u64)
         ))?;
         if let Some(Failed {
             index,
-            place,
+            position: place,
             application,
             command,
             failure,
@@ -256,9 +256,9 @@ impl Show {
             replay.digest()
         ))?;
         match not_reached {
-            Some(said) => output::line(format!(
+            Some(reported) => output::line(format!(
                 "the node reported a digest at entry {}, which the replay did not reach",
-                output::grouped(said.0)
+                output::grouped(reported.0)
             )),
             None => Ok(()),
         }
@@ -268,7 +268,7 @@ impl Show {
 fn failed_json(failed: &Failed) -> Value {
     json!({
         "index": failed.index.0,
-        "place": failed.place,
+        "place": failed.position,
         "application": failed.application,
         "command": failed.command,
         "code": failed.failure.code().name(),

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use anyhow::Context;
 use environment::Disk;
 
-use crate::exit::Stopped;
+use crate::exit::CliError;
 
 /// A directory for temporary files, inside the new data directory. It is removed on drop.
 ///
@@ -31,14 +31,14 @@ impl Staging {
         store::durable::create_dir_all(disk, &staging.path)
             .with_context(|| format!("cannot create {}", staging.path.display()))?;
         // Copying the source would copy the copy, without end.
-        if super::survivor::is_data(from) && data.canonicalize()?.starts_with(from.canonicalize()?) {
+        if super::survivor::is_data_directory(from) && data.canonicalize()?.starts_with(from.canonicalize()?) {
             return Err(refused(data, "is inside the directory to restore from").into());
         }
         Ok(staging)
     }
 
     /// Checks that `data` is new or empty, without writing anything.
-    pub fn require_empty(data: &Path) -> Result<(), Stopped> {
+    pub fn require_empty(data: &Path) -> Result<(), CliError> {
         if fs::read_dir(data).is_ok_and(|mut entries| entries.next().is_some()) {
             return Err(refused(data, "is not empty"));
         }
@@ -51,9 +51,9 @@ impl Staging {
     }
 }
 
-fn refused(data: &Path, why: &str) -> Stopped {
-    let what = format!("cannot restore: {} {why}", data.display());
-    Stopped::failed(what, "Specify a new or empty directory with --data.")
+fn refused(data: &Path, reason: &str) -> CliError {
+    let what = format!("cannot restore: {} {reason}", data.display());
+    CliError::failed(what, "Specify a new or empty directory with --data.")
 }
 
 impl Drop for Staging {

@@ -11,16 +11,16 @@ use serde_json::value::{RawValue, to_raw_value};
 
 use super::read_bytes;
 use crate::connection::explain;
-use crate::exit::Stopped;
+use crate::exit::CliError;
 
 /// A `--blob FIELD=FILE` argument.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Attached {
+pub struct BlobArgument {
     field: String,
     file: PathBuf,
 }
 
-impl FromStr for Attached {
+impl FromStr for BlobArgument {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
@@ -29,7 +29,7 @@ impl FromStr for Attached {
             .filter(|(field, file)| !field.is_empty() && !file.is_empty())
             .ok_or_else(|| format!("{text:?} is not of the form FIELD=FILE, such as photo=ada.jpg"))?;
         let file = PathBuf::from_str(file).map_err(|error: Infallible| error.to_string())?;
-        Ok(Attached {
+        Ok(BlobArgument {
             field: field.to_owned(),
             file,
         })
@@ -41,24 +41,24 @@ pub(super) async fn attach(
     admin: &Admin,
     application: &str,
     payload: &str,
-    attached: &[Attached],
+    attached: &[BlobArgument],
 ) -> anyhow::Result<String> {
     let mut fields: BTreeMap<String, Box<RawValue>> = serde_json::from_str(payload).map_err(|error| {
         let what =
             format!("cannot add a blob reference, because the payload is not a JSON object: {error}; nothing was done");
-        Stopped::failed(what, "")
+        CliError::failed(what, "")
     })?;
-    for (place, Attached { field, .. }) in attached.iter().enumerate() {
-        if fields.contains_key(field) || attached[..place].iter().any(|other| other.field == *field) {
+    for (position, BlobArgument { field, .. }) in attached.iter().enumerate() {
+        if fields.contains_key(field) || attached[..position].iter().any(|other| other.field == *field) {
             let what = format!(
                 "the payload already has a field {field:?}, and each blob needs its own field; nothing was done"
             );
-            return Err(Stopped::usage(what, "").into());
+            return Err(CliError::usage(what, "").into());
         }
     }
     let files = attached
         .iter()
-        .map(|Attached { field, file }| Ok((field, file, read_bytes(file, BLOB_BYTES_MAX)?)));
+        .map(|BlobArgument { field, file }| Ok((field, file, read_bytes(file, BLOB_BYTES_MAX)?)));
     for (field, file, bytes) in files.collect::<anyhow::Result<Vec<_>>>()? {
         let media = mime_guess::from_path(file).first_or_octet_stream();
         let stored = admin.store_blob(application, media.essence_str(), bytes);

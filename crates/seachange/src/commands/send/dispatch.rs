@@ -26,19 +26,19 @@ pub(super) struct Dispatch {
     /// Whether the session has expired. A new session is opened once every line in flight has completed.
     has_expired: bool,
     /// Lines before this one may have been applied by an earlier run in the same session.
-    doubtful_below: u64,
+    in_doubt_below: u64,
     /// Lines at or after this one are not sent.
     stop_at: u64,
     /// Payload size of each line in flight. `bytes_in_flight` is their sum.
     in_flight: BTreeMap<u64, usize>,
     bytes_in_flight: usize,
     /// Lines that were definitely not applied because their session had expired. They are resent in the next session.
-    again: BTreeMap<u64, Bytes>,
+    to_resend: BTreeMap<u64, Bytes>,
     /// Lines whose outcome is unknown, or that no node accepted.
-    left: BTreeSet<u64>,
+    unfinished: BTreeSet<u64>,
     is_in_doubt: bool,
     /// The highest line that was sent or rejected.
-    passed: u64,
+    last_dispatched: u64,
 }
 
 /// The action to take for the next line.
@@ -51,7 +51,7 @@ pub(super) enum Next {
 
 /// The lines that a later run must send.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Rest {
+pub(super) struct Remainder {
     pub(super) lines: Selection,
     /// The session in which some of these lines may have been applied.
     pub(super) session: Option<u64>,
@@ -62,7 +62,7 @@ impl Dispatch {
     /// unknown.
     pub(super) fn new(selection: Selection, session: Option<u64>, in_flight_max: usize) -> Dispatch {
         Dispatch {
-            doubtful_below: session.map_or(0, |_| selection.open_from()),
+            in_doubt_below: session.map_or(0, |_| selection.open_from()),
             selection,
             in_flight_max,
             waiting: VecDeque::new(),
@@ -71,10 +71,10 @@ impl Dispatch {
             stop_at: u64::MAX,
             in_flight: BTreeMap::new(),
             bytes_in_flight: 0,
-            again: BTreeMap::new(),
-            left: BTreeSet::new(),
+            to_resend: BTreeMap::new(),
+            unfinished: BTreeSet::new(),
             is_in_doubt: false,
-            passed: 0,
+            last_dispatched: 0,
         }
     }
 
@@ -83,63 +83,69 @@ impl Dispatch {
     }
 
     pub(super) fn wants_lines(&self) -> bool {
-        self.waiting.is_empty() && self.again.is_empty() && self.passed + 1 < self.stop_at
+        self.waiting.is_empty() && self.to_resend.is_empty() && self.last_dispatched + 1 < self.stop_at
     }
 
     /// Returns whether a new session is needed to make progress.
     pub(super) fn wants_session(&self) -> bool {
-        let may_go_on = self.stop_at == u64::MAX && !(self.waiting.is_empty() && self.again.is_empty());
+        let may_go_on = self.stop_at == u64::MAX && !(self.waiting.is_empty() && self.to_resend.is_empty());
         (self.session.is_none() || self.has_expired) && self.in_flight.is_empty() && may_go_on
     }
 
     pub(super) fn opened(&mut self, session: u64) {
         self.session = Some(session);
         self.has_expired = false;
-        self.doubtful_below = 0;
-        for (place, payload) in std::mem::take(&mut self.again).into_iter().rev() {
+        self.in_doubt_below = 0;
+        for (line, payload) in std::mem::take(&mut self.to_resend).into_iter().rev() {
             let content = Ok(payload.to_vec());
-            self.waiting.push_front(Payload { place, content });
+            self.waiting.push_front(Payload {
+                position: line,
+                content,
+            });
         }
     }
 
     /// Returns the next line, if it can be dispatched now.
     pub(super) fn next(&mut self) -> Option<Next> {
         let session = self.session.filter(|_| !self.has_expired)?;
-        let Payload { place, content } = self.waiting.front()?;
-        let (place, bytes) = (*place, content.as_ref().map_or(0, Vec::len));
-        let settled = self.in_flight.first_key_value().map_or(place, |(first, _)| *first);
+        let Payload {
+            position: line,
+            content,
+        } = self.waiting.front()?;
+        let (line, bytes) = (*line, content.as_ref().map_or(0, Vec::len));
+        let settled = self.in_flight.first_key_value().map_or(line, |(first, _)| *first);
         let is_full = self.in_flight.len() >= self.in_flight_max
             || !self.in_flight.is_empty() && self.bytes_in_flight + bytes > BYTES_MAX
-            || place - settled.min(place) >= SEQUENCE_SPREAD_MAX;
-        if is_full || place >= self.stop_at {
+            || line - settled.min(line) >= SEQUENCE_SPREAD_MAX;
+        if is_full || line >= self.stop_at {
             return None;
         }
         let content = self.waiting.pop_front()?.content;
-        self.passed = self.passed.max(place);
+        self.last_dispatched = self.last_dispatched.max(line);
         match content {
             Ok(payload) => {
-                self.in_flight.insert(place, bytes);
+                self.in_flight.insert(line, bytes);
                 self.bytes_in_flight += bytes;
                 let claim = Claim {
                     session,
-                    sequence: place,
-                    settled: settled.min(place),
+                    sequence: line,
+                    settled: settled.min(line),
                 };
                 Some(Next::Send(claim, payload.into()))
             }
-            Err(why) => Some(Next::Reject(place, why)),
+            Err(reason) => Some(Next::Reject(line, reason)),
         }
     }
 
     /// Removes a completed line from the lines in flight.
-    pub(super) fn answered(&mut self, line: u64) {
+    pub(super) fn complete(&mut self, line: u64) {
         self.bytes_in_flight -= self.in_flight.remove(&line).unwrap_or(0);
     }
 
     /// Records that no node replied for `line`. Stops sending, and leaves the line for a later run.
     pub(super) fn lost(&mut self, line: u64, in_doubt: bool) {
-        self.answered(line);
-        self.left.insert(line);
+        self.complete(line);
+        self.unfinished.insert(line);
         self.is_in_doubt |= in_doubt;
         self.stop();
     }
@@ -149,13 +155,13 @@ impl Dispatch {
     /// Returns `true` if it is no longer possible to tell whether the line was applied. In that case, only the
     /// remaining lines of the earlier run are still sent. Otherwise, the line is queued for the next session.
     pub(super) fn expired(&mut self, line: u64, payload: Bytes, in_doubt: bool) -> bool {
-        self.answered(line);
-        if in_doubt || line < self.doubtful_below {
-            self.stop_at = self.stop_at.min(self.doubtful_below);
+        self.complete(line);
+        if in_doubt || line < self.in_doubt_below {
+            self.stop_at = self.stop_at.min(self.in_doubt_below);
             return true;
         }
         self.has_expired = true;
-        self.again.insert(line, payload);
+        self.to_resend.insert(line, payload);
         false
     }
 
@@ -168,26 +174,26 @@ impl Dispatch {
     pub(super) fn abandon(&mut self) {
         let lines = std::mem::take(&mut self.in_flight);
         self.is_in_doubt |= !lines.is_empty();
-        self.left.extend(lines.into_keys());
+        self.unfinished.extend(lines.into_keys());
     }
 
     /// Returns the lines that remain to be sent, if any. `is_read` means that the file has no lines after those already
     /// offered.
-    pub(super) fn rest(&self, is_read: bool) -> Option<Rest> {
-        let left = self.left.iter().chain(self.again.keys()).copied().collect();
+    pub(super) fn remainder(&self, is_read: bool) -> Option<Remainder> {
+        let left = self.unfinished.iter().chain(self.to_resend.keys()).copied().collect();
         let mut lines = Selection::of(&left);
         if !(is_read && self.waiting.is_empty()) {
-            lines = lines.with(&self.selection.behind(self.passed));
+            lines = lines.union(&self.selection.after(self.last_dispatched));
         }
-        let is_in_doubt = self.is_in_doubt || lines.first()? < self.doubtful_below;
-        Some(Rest {
+        let is_in_doubt = self.is_in_doubt || lines.first()? < self.in_doubt_below;
+        Some(Remainder {
             lines,
             session: self.session.filter(|_| is_in_doubt),
         })
     }
 }
 
-impl Rest {
+impl Remainder {
     /// Returns the flags that make a later run send these lines.
     pub(super) fn flags(&self) -> String {
         match self.session {
@@ -202,8 +208,8 @@ mod tests {
     use super::*;
 
     fn lines(places: impl IntoIterator<Item = u64>) -> Vec<Payload> {
-        let payload = |place| Payload {
-            place,
+        let payload = |line| Payload {
+            position: line,
             content: Ok(b"{}".to_vec()),
         };
         places.into_iter().map(payload).collect()
@@ -229,23 +235,23 @@ mod tests {
         assert!(first.wants_session() && first.next().is_none());
         first.opened(17);
         assert_eq!(sent(&mut first), [(17, 1, 1), (17, 2, 1), (17, 4, 1), (17, 5, 1)]);
-        first.answered(1);
-        first.answered(4);
+        first.complete(1);
+        first.complete(4);
         assert_eq!(sent(&mut first), [(17, 6, 2), (17, 7, 2)]);
-        first.answered(6);
+        first.complete(6);
         first.lost(2, true);
         first.lost(5, false);
-        first.answered(7);
+        first.complete(7);
         assert!(!first.wants_lines());
-        let rest = first.rest(false).unwrap();
+        let rest = first.remainder(false).unwrap();
         assert_eq!(rest.flags(), "--lines 2,5,8- --session 17");
 
         let mut second = Dispatch::new(rest.lines, rest.session, 4);
         second.offer(lines([2, 5, 8]));
         assert!(!second.wants_session());
         assert_eq!(sent(&mut second), [(17, 2, 2), (17, 5, 2), (17, 8, 2)]);
-        (2..=8).for_each(|line| second.answered(line));
-        assert_eq!(second.rest(true), None);
+        (2..=8).for_each(|line| second.complete(line));
+        assert_eq!(second.remainder(true), None);
     }
 
     #[test]
@@ -254,11 +260,11 @@ mod tests {
         dispatch.offer(lines([3, 4, 5]));
         dispatch.opened(17);
         sent(&mut dispatch);
-        dispatch.answered(3);
+        dispatch.complete(3);
         dispatch.lost(5, false);
         dispatch.lost(4, false);
-        assert_eq!(dispatch.rest(false).unwrap().flags(), "--from-line 4");
-        assert_eq!(dispatch.rest(true).unwrap().flags(), "--lines 4-5");
+        assert_eq!(dispatch.remainder(false).unwrap().flags(), "--from-line 4");
+        assert_eq!(dispatch.remainder(true).unwrap().flags(), "--lines 4-5");
     }
 
     #[test]
@@ -268,11 +274,11 @@ mod tests {
         dispatch.opened(17);
         assert_eq!(sent(&mut dispatch).len(), 4);
         dispatch.stop();
-        (1..=3).for_each(|line| dispatch.answered(line));
+        (1..=3).for_each(|line| dispatch.complete(line));
         assert_eq!(sent(&mut dispatch), []);
         let mut impatient = dispatch;
         impatient.abandon();
-        assert_eq!(impatient.rest(true).unwrap().flags(), "--lines 4,5- --session 17");
+        assert_eq!(impatient.remainder(true).unwrap().flags(), "--lines 4,5- --session 17");
     }
 
     #[test]
@@ -284,8 +290,8 @@ mod tests {
         let payload = || Bytes::from_static(b"{}");
         assert!(!dispatch.expired(2, payload(), false));
         assert!(!dispatch.wants_session() && dispatch.next().is_none());
-        dispatch.answered(1);
-        dispatch.answered(3);
+        dispatch.complete(1);
+        dispatch.complete(3);
         assert!(!dispatch.expired(4, payload(), false));
         assert!(dispatch.wants_session());
         dispatch.opened(18);
@@ -304,14 +310,14 @@ mod tests {
         assert!(!dispatch.expired(8, payload(), false));
         assert!(!dispatch.expired(9, payload(), false));
         assert!(!dispatch.wants_session() && !dispatch.wants_lines());
-        assert_eq!(dispatch.rest(false).unwrap().flags(), "--from-line 8");
+        assert_eq!(dispatch.remainder(false).unwrap().flags(), "--from-line 8");
     }
 
     #[test]
     fn bytes_and_sequence_spread_are_bounded() {
         let mut dispatch = Dispatch::new(Selection::from_line(1), None, 1024);
-        let large = (1..=20).map(|place| Payload {
-            place,
+        let large = (1..=20).map(|line| Payload {
+            position: line,
             content: Ok(vec![b' '; 1 << 20]),
         });
         dispatch.offer(large.collect());
@@ -321,7 +327,7 @@ mod tests {
         dispatch.offer(lines([1, SEQUENCE_SPREAD_MAX, SEQUENCE_SPREAD_MAX + 1]));
         dispatch.opened(17);
         assert_eq!(sent(&mut dispatch).len(), 2);
-        dispatch.answered(1);
+        dispatch.complete(1);
         assert_eq!(sent(&mut dispatch).len(), 1);
     }
 }

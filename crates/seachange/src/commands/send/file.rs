@@ -15,15 +15,15 @@ use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
 
 use super::Arguments;
-use super::dispatch::{Dispatch, Next, Rest};
+use super::dispatch::{Dispatch, Next, Remainder};
 use super::reading::{self, Batch, Reading};
 use super::report::Report;
 use super::selection::Selection;
 use crate::connection::{explain, reason};
-use crate::exit::{Exit, Stopped};
+use crate::exit::{CliError, Exit};
 use crate::interrupt::Interrupts;
 use crate::output::{self, Progress};
-use crate::payloads::{Expected, Types, Unreadable};
+use crate::payloads::{ReadOptions, Types, Unreadable};
 
 /// Time for which the cluster retains an idle session, and with it the outcome of each line.
 const SESSION_MINUTES: u64 = machine::limits::SESSION_IDLE_MS_MAX / 60_000;
@@ -40,14 +40,14 @@ enum End {
     Interrupted,
     Unreadable(Unreadable),
     /// No node responded, or a session could not be opened.
-    Lost(Stopped),
-    Failed(Stopped),
+    Lost(CliError),
+    Failed(CliError),
 }
 
 /// An event in the send loop.
 enum Event {
     Interrupted,
-    Answered(Line),
+    Completed(Line),
     /// The next batch, or `None` at the end of the file.
     Read(Option<Batch>),
 }
@@ -71,12 +71,12 @@ pub(super) async fn send(arguments: &Arguments, path: &Path, environment: &Envir
     };
     let mut reading = futures::select_biased! {
         () = interrupts.next().fuse() => {
-            return Err(Stopped::failed("interrupted before anything was sent", "").coded("interrupted").into());
+            return Err(CliError::failed("interrupted before anything was sent", "").with_code("interrupted").into());
         }
         reading = begin(arguments, path, selection.clone(), environment).fuse() => reading?,
     };
-    if !arguments.cluster.json && reading.taken_for != "NDJSON" {
-        output::progress(format!("reading {} as {}", shown(path), reading.taken_for));
+    if !arguments.cluster.json && reading.format != "NDJSON" {
+        output::progress(format!("reading {} as {}", display_name(path), reading.format));
     }
     let mut run = Run {
         arguments,
@@ -86,9 +86,10 @@ pub(super) async fn send(arguments: &Arguments, path: &Path, environment: &Envir
         end: None,
         is_read: false,
     };
-    run.report.summary.format = std::mem::take(&mut reading.taken_for);
+    run.report.summary.format = std::mem::take(&mut reading.format);
     let started = environment.clock.now();
-    run.all(&mut reading, &mut interrupts, (environment, started)).await;
+    run.send_all(&mut reading, &mut interrupts, (environment, started))
+        .await;
     run.conclude(path, environment.clock.now() - started)
 }
 
@@ -99,20 +100,24 @@ async fn begin(
     environment: &Environment,
 ) -> anyhow::Result<Reading> {
     let file = reading::open(path)?;
-    let expected = Expected {
+    let expected = ReadOptions {
         format: arguments.format,
         text: arguments.text.iter().map(|column| column.trim().to_owned()).collect(),
         types: types(arguments, environment).await?,
     };
     let reading = reading::begin(file, expected, selection, environment).await;
     reading.map_err(|unreadable| {
-        let what = format!("cannot read {}, and nothing was sent: {}", shown(path), unreadable.what);
-        Stopped::failed(what, unreadable.remedy).coded("unreadable").into()
+        let what = format!(
+            "cannot read {}, and nothing was sent: {}",
+            display_name(path),
+            unreadable.what
+        );
+        CliError::failed(what, unreadable.remedy).with_code("unreadable").into()
     })
 }
 
 /// Returns the display name of an input path.
-fn shown(path: &Path) -> String {
+fn display_name(path: &Path) -> String {
     match path == Path::new("-") {
         true => "standard input".to_owned(),
         false => path.display().to_string(),
@@ -133,11 +138,11 @@ async fn types(arguments: &Arguments, environment: &Environment) -> anyhow::Resu
             };
         }
     };
-    let in_force = app
+    let active = app
         .versions
         .iter()
         .find(|version| Some(version.manifest.version) == app.in_force);
-    let mut commands = in_force.iter().flat_map(|version| &version.manifest.commands);
+    let mut commands = active.iter().flat_map(|version| &version.manifest.commands);
     let command = commands.find(|command| command.name == arguments.command);
     let mut schemas = command.iter().flat_map(|command| &command.schemas);
     let schema = schemas.find(|schema| schema.version == arguments.payload_version);
@@ -145,7 +150,7 @@ async fn types(arguments: &Arguments, environment: &Environment) -> anyhow::Resu
 }
 
 impl Run<'_> {
-    async fn all(&mut self, reading: &mut Reading, interrupts: &mut Interrupts, clock: (&Environment, Moment)) {
+    async fn send_all(&mut self, reading: &mut Reading, interrupts: &mut Interrupts, clock: (&Environment, Moment)) {
         let (environment, started) = clock;
         let progress = Progress::new(reading.bytes_total, self.arguments.cluster.json);
         let mut in_flight = FuturesUnordered::new();
@@ -163,12 +168,12 @@ impl Run<'_> {
             while let Some(next) = self.dispatch.next() {
                 self.report.summary.sent += 1;
                 match next {
-                    Next::Send(claim, payload) => {
-                        in_flight.push(submit(self.client.clone(), self.arguments, claim, payload));
+                    Next::Send(key, payload) => {
+                        in_flight.push(submit(self.client.clone(), self.arguments, key, payload));
                     }
-                    Next::Reject(line, why) => {
-                        let noted = self.report.failed(line, ("unreadable", why), None);
-                        self.noted(noted);
+                    Next::Reject(line, reason_text) => {
+                        let written = self.report.failed(line, ("unreadable", reason_text), None);
+                        self.stop_on_write_error(written);
                     }
                 }
             }
@@ -184,13 +189,13 @@ impl Run<'_> {
             };
             let event = futures::select_biased! {
                 () = interrupts.next().fuse() => Event::Interrupted,
-                line = in_flight.select_next_some() => Event::Answered(line),
+                line = in_flight.select_next_some() => Event::Completed(line),
                 batch = read.fuse() => Event::Read(batch),
             };
             match event {
                 Event::Interrupted if self.end.is_some() => break,
                 Event::Interrupted => self.interrupted(in_flight.len()),
-                Event::Answered(line) => self.take(line),
+                Event::Completed(line) => self.handle_result(line),
                 Event::Read(None) => self.is_read = true,
                 Event::Read(Some(Batch::Payloads(payloads))) => self.dispatch.offer(payloads),
                 Event::Read(Some(Batch::Unreadable(unreadable))) => self.stop(End::Unreadable(unreadable)),
@@ -219,40 +224,40 @@ impl Run<'_> {
         self.end.get_or_insert(end);
     }
 
-    fn noted(&mut self, noted: std::io::Result<()>) {
-        if let Err(error) = noted {
+    fn stop_on_write_error(&mut self, written: std::io::Result<()>) {
+        if let Err(error) = written {
             let what = format!("cannot write the rejects file: {error}");
-            self.stop(End::Failed(Stopped::failed(what, "")));
+            self.stop(End::Failed(CliError::failed(what, "")));
         }
     }
 
-    fn take(&mut self, line: Line) {
+    fn handle_result(&mut self, line: Line) {
         let Line {
             number,
             payload,
             result,
         } = line;
-        let noted = match result {
+        let written = match result {
             Ok(Claimed::Answered(reply)) => {
-                self.dispatch.answered(number);
-                self.report.answered(number, &reply, &payload)
+                self.dispatch.complete(number);
+                self.report.replied(number, &reply, &payload)
             }
             Ok(Claimed::SessionExpired { in_doubt }) => {
                 match self.dispatch.expired(number, payload.clone(), in_doubt) {
-                    true => self.report.unknowable(number, &payload),
+                    true => self.report.outcome_unknown(number, &payload),
                     false => {
                         self.report.summary.sent -= 1;
                         Ok(())
                     }
                 }
             }
-            Err(error) => return self.without_answer(number, &payload, error),
+            Err(error) => return self.handle_error(number, &payload, error),
         };
-        self.noted(noted);
+        self.stop_on_write_error(written);
     }
 
-    fn without_answer(&mut self, number: u64, payload: &Bytes, error: client::Error) {
-        let is_of_all = matches!(
+    fn handle_error(&mut self, number: u64, payload: &Bytes, error: client::Error) {
+        let affects_all_lines = matches!(
             error.code(),
             Code::UnknownApplication
                 | Code::UnknownCommand
@@ -260,66 +265,75 @@ impl Run<'_> {
                 | Code::PermissionDenied
                 | Code::Unauthenticated
         );
-        let why = reason(&error);
+        let reason_text = reason(&error);
         let stopped = explain(error);
         match stopped.exit {
             Exit::OutcomeUnknown => {
                 self.report.summary.unknown += 1;
                 self.dispatch.lost(number, true);
-                self.stop(End::Lost(Stopped { what: why, ..stopped }));
+                self.stop(End::Lost(CliError {
+                    what: reason_text,
+                    ..stopped
+                }));
             }
             Exit::Unreachable => {
                 self.report.summary.failed += 1;
                 self.dispatch.lost(number, false);
-                self.stop(End::Lost(Stopped { what: why, ..stopped }));
+                self.stop(End::Lost(CliError {
+                    what: reason_text,
+                    ..stopped
+                }));
             }
-            Exit::Failed if is_of_all => {
+            Exit::Failed if affects_all_lines => {
                 self.report.summary.failed += 1;
                 self.dispatch.lost(number, false);
                 self.stop(End::Failed(stopped));
             }
             Exit::Done | Exit::Failed | Exit::Usage | Exit::Warnings | Exit::Blocked => {
-                self.dispatch.answered(number);
-                let noted = self.report.failed(number, (stopped.code, stopped.what), Some(payload));
-                self.noted(noted);
+                self.dispatch.complete(number);
+                let written = self.report.failed(number, (stopped.code, stopped.what), Some(payload));
+                self.stop_on_write_error(written);
             }
         }
     }
 
     fn conclude(mut self, path: &Path, elapsed: std::time::Duration) -> anyhow::Result<()> {
-        let rest = self.dispatch.rest(self.is_read);
+        let rest = self.dispatch.remainder(self.is_read);
         self.report.summary.retried = self.client.counts().retries;
-        self.report.summary.go_on = rest.as_ref().map(Rest::flags);
+        self.report.summary.go_on = rest.as_ref().map(Remainder::flags);
         self.report.show(elapsed, self.arguments.cluster.json)?;
         let summary = &self.report.summary;
-        let go_on = rest.as_ref().map_or_else(String::new, how_to_go_on);
+        let resume_hint = rest.as_ref().map_or_else(String::new, resume_instructions);
         let stopped = match self.end {
-            Some(End::Interrupted) if rest.is_some() => Stopped::failed("interrupted", go_on).coded("interrupted"),
+            Some(End::Interrupted) if rest.is_some() => {
+                CliError::failed("interrupted", resume_hint).with_code("interrupted")
+            }
             Some(End::Unreadable(unreadable)) => {
-                let what = format!("cannot read the rest of {}: {}", shown(path), unreadable.what);
-                Stopped::failed(what, both(unreadable.remedy, go_on)).coded("unreadable")
+                let what = format!("cannot read the rest of {}: {}", display_name(path), unreadable.what);
+                CliError::failed(what, join_remedies(unreadable.remedy, resume_hint)).with_code("unreadable")
             }
             Some(End::Lost(stopped)) => {
                 let in_doubt = rest.as_ref().is_some_and(|rest| rest.session.is_some());
                 let (exit, remedy) = match in_doubt {
-                    true => (Exit::OutcomeUnknown, go_on),
-                    false => (Exit::Unreachable, both(stopped.remedy, go_on)),
+                    true => (Exit::OutcomeUnknown, resume_hint),
+                    false => (Exit::Unreachable, join_remedies(stopped.remedy, resume_hint)),
                 };
-                Stopped::new(exit, format!("no node responded: {}", stopped.what), remedy)
+                CliError::new(exit, format!("no node responded: {}", stopped.what), remedy)
             }
-            Some(End::Failed(stopped)) => Stopped {
-                remedy: both(stopped.remedy, go_on),
+            Some(End::Failed(stopped)) => CliError {
+                remedy: join_remedies(stopped.remedy, resume_hint),
                 ..stopped
             },
             Some(End::Interrupted) | None if summary.unknown > 0 => {
                 let what = format!("the outcome of {} commands is unknown", summary.unknown);
-                let remedy =
-                    format!("Check which of the listed lines were applied, and send the others with --lines. {go_on}");
-                Stopped::new(Exit::OutcomeUnknown, what, remedy.trim_end())
+                let remedy = format!(
+                    "Check which of the listed lines were applied, and send the others with --lines. {resume_hint}"
+                );
+                CliError::new(Exit::OutcomeUnknown, what, remedy.trim_end())
             }
             Some(End::Interrupted) | None if summary.refused + summary.failed > 0 => {
                 let what = format!("{} commands were not applied", summary.refused + summary.failed);
-                Stopped::failed(what, "")
+                CliError::failed(what, "")
             }
             Some(End::Interrupted) | None => return Ok(()),
         };
@@ -328,12 +342,12 @@ impl Run<'_> {
 }
 
 /// Joins a remedy and the instructions for resuming, each on its own line.
-fn both(remedy: String, go_on: String) -> String {
-    let parts = [remedy, go_on].into_iter().filter(|part| !part.is_empty());
+fn join_remedies(remedy: String, resume_hint: String) -> String {
+    let parts = [remedy, resume_hint].into_iter().filter(|part| !part.is_empty());
     parts.collect::<Vec<_>>().join("\n  ")
 }
 
-fn how_to_go_on(rest: &Rest) -> String {
+fn resume_instructions(rest: &Remainder) -> String {
     let flags = rest.flags();
     match rest.session {
         None => format!("To resume, repeat the command with {flags}"),
@@ -344,13 +358,11 @@ fn how_to_go_on(rest: &Rest) -> String {
     }
 }
 
-async fn submit(client: Client, arguments: &Arguments, claim: Claim, payload: Bytes) -> Line {
+async fn submit(client: Client, arguments: &Arguments, key: Claim, payload: Bytes) -> Line {
     let (app, command, version) = (&arguments.app, &arguments.command, arguments.payload_version);
-    let result = client
-        .submit_claimed(claim, app, command, version, payload.clone())
-        .await;
+    let result = client.submit_claimed(key, app, command, version, payload.clone()).await;
     Line {
-        number: claim.sequence,
+        number: key.sequence,
         payload,
         result,
     }

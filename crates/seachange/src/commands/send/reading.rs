@@ -10,8 +10,8 @@ use environment::Environment;
 use environment::channel::{mpsc, oneshot};
 
 use super::selection::Selection;
-use crate::exit::Stopped;
-use crate::payloads::{Expected, Payload, Payloads, Unreadable};
+use crate::exit::CliError;
+use crate::payloads::{Payload, Payloads, ReadOptions, Unreadable};
 
 /// Number of bytes that are validated before the first command is sent, so that an unreadable file is rejected as a
 /// whole. Sending them takes much longer than validating them.
@@ -33,16 +33,16 @@ pub(super) struct Reading {
     /// Closed at the end of the file.
     pub(super) batches: mpsc::Receiver<Batch>,
     /// The detected format of the file.
-    pub(super) taken_for: String,
+    pub(super) format: String,
     /// Size of the file, if known. `bytes` counts the bytes read so far.
     pub(super) bytes_total: Option<u64>,
     pub(super) bytes: Arc<AtomicU64>,
 }
 
 /// A reader that counts the bytes read.
-struct Counted<R>(R, Arc<AtomicU64>);
+struct CountingReader<R>(R, Arc<AtomicU64>);
 
-impl<R: Read> Read for Counted<R> {
+impl<R: Read> Read for CountingReader<R> {
     fn read(&mut self, out: &mut [u8]) -> std::io::Result<usize> {
         let count = self.0.read(out)?;
         self.1.fetch_add(count as u64, Ordering::Relaxed);
@@ -52,11 +52,11 @@ impl<R: Read> Read for Counted<R> {
 
 /// Opens the file and returns it with its size. The file is `None` for standard input. The size is `None` for pipes and
 /// devices.
-pub(super) fn open(path: &Path) -> Result<(Option<File>, Option<u64>), Stopped> {
+pub(super) fn open(path: &Path) -> Result<(Option<File>, Option<u64>), CliError> {
     if path == Path::new("-") {
         return Ok((None, None));
     }
-    let unreadable = |error| Stopped::failed(format!("cannot read {}: {error}", path.display()), "");
+    let unreadable = |error| CliError::failed(format!("cannot read {}: {error}", path.display()), "");
     let file = File::open(path).map_err(unreadable)?;
     let metadata = file.metadata().map_err(unreadable)?;
     if metadata.is_dir() {
@@ -69,7 +69,7 @@ pub(super) fn open(path: &Path) -> Result<(Option<File>, Option<u64>), Stopped> 
 /// Starts the thread that reads the selected lines.
 pub(super) async fn begin(
     (file, bytes_total): (Option<File>, Option<u64>),
-    expected: Expected,
+    expected: ReadOptions,
     selection: Selection,
     environment: &Environment,
 ) -> Result<Reading, Unreadable> {
@@ -84,13 +84,13 @@ pub(super) async fn begin(
             (Some(_) | None, _) => Ok(()),
         };
         let source: Box<dyn Read + Send> = match file {
-            Some(file) => Box::new(Counted(file, counted)),
-            None => Box::new(Counted(std::io::stdin(), counted)),
+            Some(file) => Box::new(CountingReader(file, counted)),
+            None => Box::new(CountingReader(std::io::stdin(), counted)),
         };
         match checked.and_then(|()| Payloads::open(source, &expected)) {
             Ok(payloads) => {
                 // The receiver is gone if the command has already ended.
-                let _ = opened.send(Ok(payloads.taken_for().to_owned()));
+                let _ = opened.send(Ok(payloads.description().to_owned()));
                 read(payloads, &selection, batch_max, &batches).await;
             }
             Err(unreadable) => {
@@ -106,14 +106,14 @@ pub(super) async fn begin(
     })?;
     Ok(Reading {
         batches: receiver,
-        taken_for,
+        format: taken_for,
         bytes_total,
         bytes,
     })
 }
 
 /// Validates the first `CHECKED_BYTES` of the file, and then rewinds it.
-fn check(mut file: &File, expected: &Expected) -> Result<(), Unreadable> {
+fn check(mut file: &File, expected: &ReadOptions) -> Result<(), Unreadable> {
     let mut payloads = Payloads::open(Box::new(file.try_clone()?), expected)?;
     while payloads.text_bytes() < CHECKED_BYTES && payloads.next_payload()?.is_some() {}
     file.seek(SeekFrom::Start(0))?;
@@ -127,7 +127,7 @@ async fn read(mut payloads: Payloads, selection: &Selection, batch_max: usize, t
         let mut ended = None;
         while batch.len() < batch_max && bytes < BATCH_BYTES {
             match payloads.next_payload() {
-                Ok(Some(payload)) if selection.contains(payload.place) => {
+                Ok(Some(payload)) if selection.contains(payload.position) => {
                     bytes += payload.content.as_ref().map_or(0, Vec::len);
                     batch.push(payload);
                 }

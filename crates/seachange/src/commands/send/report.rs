@@ -10,11 +10,11 @@ use client::wire::{CommandOutcome, CommandReply};
 use serde::Serialize;
 use serde_json::value::RawValue;
 
-use crate::exit::Stopped;
+use crate::exit::CliError;
 use crate::output;
 
 /// Maximum number of line errors that are listed individually. The rest are only counted.
-const NAMED_MAX: usize = 10;
+const LISTED_MAX: usize = 10;
 
 /// Totals for one run.
 #[derive(Debug, Default, Serialize)]
@@ -40,7 +40,7 @@ pub(super) struct Summary {
 
 /// An error for one line.
 #[derive(Debug, Serialize)]
-struct Wrong {
+struct LineError {
     line: u64,
     code: &'static str,
     detail: String,
@@ -50,7 +50,7 @@ struct Wrong {
 #[derive(Serialize)]
 struct Reject<'a> {
     #[serde(flatten)]
-    wrong: &'a Wrong,
+    wrong: &'a LineError,
     #[serde(skip_serializing_if = "Option::is_none")]
     payload: Option<Box<RawValue>>,
     /// A payload that is not JSON.
@@ -60,29 +60,29 @@ struct Reject<'a> {
 
 pub(super) struct Report {
     pub(super) summary: Summary,
-    wrongs: Vec<Wrong>,
-    wrong_count: u64,
+    errors: Vec<LineError>,
+    error_count: u64,
     rejects: Option<(BufWriter<File>, PathBuf)>,
 }
 
 impl Report {
     /// Creates a report. If `rejects` is given, opens that file for appending.
-    pub(super) fn new(rejects: Option<&Path>) -> Result<Report, Stopped> {
+    pub(super) fn new(rejects: Option<&Path>) -> Result<Report, CliError> {
         let open = |path: &Path| {
             let file = File::options().append(true).create(true).open(path);
             file.map(|file| (BufWriter::new(file), path.to_owned()))
-                .map_err(|error| Stopped::failed(format!("cannot write {}: {error}", path.display()), ""))
+                .map_err(|error| CliError::failed(format!("cannot write {}: {error}", path.display()), ""))
         };
         Ok(Report {
             summary: Summary::default(),
-            wrongs: Vec::new(),
-            wrong_count: 0,
+            errors: Vec::new(),
+            error_count: 0,
             rejects: rejects.map(open).transpose()?,
         })
     }
 
     /// Records the application's reply to a line.
-    pub(super) fn answered(&mut self, line: u64, reply: &CommandReply, payload: &Bytes) -> std::io::Result<()> {
+    pub(super) fn replied(&mut self, line: u64, reply: &CommandReply, payload: &Bytes) -> std::io::Result<()> {
         let summary = &mut self.summary;
         summary.first_index = Some(summary.first_index.map_or(reply.index, |index| index.min(reply.index)));
         summary.last_index = summary.last_index.max(Some(reply.index));
@@ -94,7 +94,7 @@ impl Report {
             CommandOutcome::Refused => {
                 summary.refused += 1;
                 let reason = format!("refused: {}", output::text(&reply.reply));
-                self.name(line, "refused", reason, Some(payload))
+                self.record_error(line, "refused", reason, Some(payload))
             }
         }
     }
@@ -107,18 +107,24 @@ impl Report {
         payload: Option<&Bytes>,
     ) -> std::io::Result<()> {
         self.summary.failed += 1;
-        self.name(line, code, detail, payload)
+        self.record_error(line, code, detail, payload)
     }
 
     /// Records a line that may have been applied, but whose outcome can no longer be determined.
-    pub(super) fn unknowable(&mut self, line: u64, payload: &Bytes) -> std::io::Result<()> {
+    pub(super) fn outcome_unknown(&mut self, line: u64, payload: &Bytes) -> std::io::Result<()> {
         self.summary.unknown += 1;
         let detail = "the session has expired, so it is no longer possible to tell whether the command was applied";
-        self.name(line, "outcome_unknown", detail.to_owned(), Some(payload))
+        self.record_error(line, "outcome_unknown", detail.to_owned(), Some(payload))
     }
 
-    fn name(&mut self, line: u64, code: &'static str, detail: String, payload: Option<&Bytes>) -> std::io::Result<()> {
-        let wrong = Wrong { line, code, detail };
+    fn record_error(
+        &mut self,
+        line: u64,
+        code: &'static str,
+        detail: String,
+        payload: Option<&Bytes>,
+    ) -> std::io::Result<()> {
+        let wrong = LineError { line, code, detail };
         if let Some((rejects, _)) = &mut self.rejects {
             let json = payload.and_then(|payload| serde_json::from_slice(payload).ok());
             let text = payload.filter(|_| json.is_none());
@@ -130,9 +136,9 @@ impl Report {
             serde_json::to_writer(&mut *rejects, &reject)?;
             rejects.write_all(b"\n")?;
         }
-        self.wrong_count += 1;
-        if self.wrongs.len() < NAMED_MAX {
-            self.wrongs.push(wrong);
+        self.error_count += 1;
+        if self.errors.len() < LISTED_MAX {
+            self.errors.push(wrong);
         }
         Ok(())
     }
@@ -146,11 +152,11 @@ impl Report {
         {
             summary.per_second = rate(done, elapsed) as f64;
         }
-        for wrong in &self.wrongs {
+        for wrong in &self.errors {
             let text = format!("line {}: {}", wrong.line, wrong.detail);
             output::progress(if json { serde_json::to_string(wrong)? } else { text });
         }
-        let others = self.wrong_count - self.wrongs.len() as u64;
+        let others = self.error_count - self.errors.len() as u64;
         if others > 0 && !json {
             let all = match self.rejects {
                 Some(_) => "",
@@ -229,7 +235,7 @@ mod tests {
                 .failed(line, ("malformed", "because".into()), Some(&payload))
                 .unwrap();
         }
-        assert_eq!((report.wrongs.len(), report.wrong_count), (NAMED_MAX, 20));
+        assert_eq!((report.errors.len(), report.error_count), (LISTED_MAX, 20));
         report.rejects.take().unwrap().0.flush().unwrap();
         let written = std::fs::read_to_string(&path).unwrap();
         assert_eq!(written.lines().count(), 20);

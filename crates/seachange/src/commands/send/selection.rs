@@ -22,12 +22,12 @@ impl Selection {
 
     pub(super) fn of(lines: &BTreeSet<u64>) -> Selection {
         let ranges = lines.iter().map(|line| (*line, *line));
-        Selection::joined(ranges.collect(), 1)
+        Selection::merged(ranges.collect(), 1)
     }
 
     /// Merges ranges that are at most `gap` apart. A gap of 0 merges overlapping ranges, and 1 also merges adjacent
     /// ones.
-    fn joined(mut ranges: Vec<(u64, u64)>, gap: u64) -> Selection {
+    fn merged(mut ranges: Vec<(u64, u64)>, gap: u64) -> Selection {
         ranges.sort_unstable();
         let mut joined: Vec<(u64, u64)> = Vec::new();
         for (from, to) in ranges {
@@ -40,12 +40,12 @@ impl Selection {
     }
 
     pub(super) fn contains(&self, line: u64) -> bool {
-        let behind = self.ranges.partition_point(|(from, _)| *from <= line);
-        behind > 0 && line <= self.ranges[behind - 1].1
+        let after = self.ranges.partition_point(|(from, _)| *from <= line);
+        after > 0 && line <= self.ranges[after - 1].1
     }
 
     /// Returns the selected lines after `line`.
-    pub(super) fn behind(&self, line: u64) -> Selection {
+    pub(super) fn after(&self, line: u64) -> Selection {
         let ranges = self.ranges.iter().filter(|(_, to)| *to > line);
         Selection {
             ranges: ranges.map(|(from, to)| ((*from).max(line + 1), *to)).collect(),
@@ -54,8 +54,8 @@ impl Selection {
 
     /// Returns the union of two selections. Adjacent ranges are not merged, because the open-ended range must start at
     /// the first line that was never sent.
-    pub(super) fn with(&self, other: &Selection) -> Selection {
-        Selection::joined([&self.ranges[..], &other.ranges].concat(), 0)
+    pub(super) fn union(&self, other: &Selection) -> Selection {
+        Selection::merged([&self.ranges[..], &other.ranges].concat(), 0)
     }
 
     pub(super) fn first(&self) -> Option<u64> {
@@ -72,7 +72,7 @@ impl Selection {
 
     /// Returns the command-line flag that selects these lines.
     pub(super) fn flag(&self) -> String {
-        let short = Selection::joined(self.ranges.clone(), 1);
+        let short = Selection::merged(self.ranges.clone(), 1);
         match short.ranges[..] {
             [(from, OPEN)] => format!("--from-line {from}"),
             _ => format!("--lines {short}"),
@@ -109,7 +109,7 @@ impl FromStr for Selection {
         };
         let ranges: Option<Vec<_>> = text.split(',').map(range).collect();
         match ranges {
-            Some(ranges) => Ok(Selection::joined(ranges, 0)),
+            Some(ranges) => Ok(Selection::merged(ranges, 0)),
             None => Err("expected line numbers and ranges, counted from 1, such as 3-5,7,9-".to_owned()),
         }
     }
@@ -126,12 +126,12 @@ mod tests {
         assert_eq!(selection.open_from(), 9);
         let selected: Vec<u64> = (1..12).filter(|line| selection.contains(*line)).collect();
         assert_eq!(selected, [3, 4, 5, 6, 7, 9, 10, 11]);
-        assert_eq!(selection.behind(4).to_string(), "5-6,7,9-");
-        assert_eq!(selection.behind(10).flag(), "--from-line 11");
-        let done = "3".parse::<Selection>().unwrap().behind(3);
+        assert_eq!(selection.after(4).to_string(), "5-6,7,9-");
+        assert_eq!(selection.after(10).flag(), "--from-line 11");
+        let done = "3".parse::<Selection>().unwrap().after(3);
         assert_eq!(done.first(), None);
         let lines = Selection::of(&BTreeSet::from([1, 2, 8]));
-        assert_eq!(lines.with(&selection.behind(8)).flag(), "--lines 1-2,8-");
+        assert_eq!(lines.union(&selection.after(8)).flag(), "--lines 1-2,8-");
         for bad in ["", "0", "5-3", "a", "3,,4"] {
             assert!(bad.parse::<Selection>().is_err(), "{bad}");
         }

@@ -5,7 +5,7 @@ use environment::Environment;
 
 use super::{Arguments, refused};
 use crate::connection::explain;
-use crate::exit::Stopped;
+use crate::exit::CliError;
 use crate::output;
 
 /// Width of the bar chart, in columns.
@@ -21,7 +21,7 @@ pub(super) async fn send(arguments: &Arguments, environment: &Environment) -> an
             "the command was applied in entry {}, but the node returned no trace",
             reply.index
         );
-        Stopped::failed(what, "Use the same version of seachange on the client and the node.")
+        CliError::failed(what, "Use the same version of seachange on the client and the node.")
     })?;
     show(arguments, &reply, &trace)?;
     match reply.outcome {

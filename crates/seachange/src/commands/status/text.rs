@@ -5,7 +5,7 @@ use client::wire::{ChangeRecord, Role};
 use super::view::{ApplicationView, MemberView, RollView, View};
 use crate::log_time;
 use crate::output::{columns, grouped};
-use crate::style::{Mark, paint};
+use crate::style::{Highlight, paint};
 
 /// Number of digest characters to display. This is enough to compare two digests by eye.
 const DIGEST_SHOWN: usize = 12;
@@ -160,10 +160,10 @@ fn faults(view: &View) -> String {
 
 fn verdict(view: &View) -> String {
     if view.ok {
-        return paint("The cluster is healthy.", Mark::Good);
+        return paint("The cluster is healthy.", Highlight::Good);
     }
     let text = format!("The cluster is unhealthy: {}.", view.wrongs.join("; "));
-    paint(&text, Mark::Bad)
+    paint(&text, Highlight::Bad)
 }
 
 #[cfg(test)]

@@ -8,7 +8,7 @@ use serde::Serialize;
 
 use super::timers::Timers;
 use crate::commands::app::warnings;
-use crate::connection::{self, ask_status, explain};
+use crate::connection::{self, explain, fetch_status};
 use crate::doctor::{self, ELECTIONS_MAX};
 use crate::output::grouped;
 
@@ -135,9 +135,9 @@ impl View {
     /// No node responded.
     pub async fn gather(admin: &Admin, environment: &Environment) -> anyhow::Result<View> {
         let mut first = admin.status().await.map_err(explain)?;
-        let mut asked = ask_all(&first, environment).await;
+        let mut responses = query_members(&first, environment).await;
         // The first node may have been offline, so its member list may be out of date.
-        let known = newest(&first, &asked.0);
+        let known = newest(&first, &responses.0);
         if !known
             .members
             .iter()
@@ -145,9 +145,9 @@ impl View {
             .eq(first.members.iter().map(|it| it.node))
         {
             first = known.clone();
-            asked = ask_all(&first, environment).await;
+            responses = query_members(&first, environment).await;
         }
-        let (answers, mut health) = asked;
+        let (statuses, mut health) = responses;
         let own = first.members.iter().position(|member| member.node == first.node);
         if let Some(own) = own.filter(|_| health.iter().all(Option::is_none)) {
             // No member responds at its advertised address, but this node was reached at the address that the user
@@ -163,9 +163,9 @@ impl View {
         // The leader has the most recent changes. If it is unavailable, any node will do.
         let source = leader
             .as_ref()
-            .filter(|_| leader_answers(&first, &answers))
+            .filter(|_| leader_responded(&first, &statuses))
             .unwrap_or(admin);
-        let forwards = heard(&first, &answers).any(|status| !status.served_at.is_empty());
+        let forwards = same_cluster(&first, &statuses).any(|status| !status.served_at.is_empty());
         let forwarded = if forwards {
             let listed = environment::timeout(environment, FORWARDED_MAX, listings(source)).await;
             listed.ok().and_then(Result::ok)
@@ -177,14 +177,14 @@ impl View {
             Some(listed) => listed,
             None => listings(&source.here()).await.map_err(explain)?,
         };
-        let mut view = View::of(&first, &answers, apps, changes);
+        let mut view = View::of(&first, &statuses, apps, changes);
         view.timers = Timers::fetch(source, view.level).await;
         if forwarding_fails {
-            let trouble = "requests that this cluster forwards to its successor fail";
-            view.troubles.insert(trouble.to_owned());
+            let problem = "requests that this cluster forwards to its successor fail";
+            view.troubles.insert(problem.to_owned());
         }
-        let mut view = view.confirmed_by(&health);
-        let since_ms = newest(&first, &answers).rolling_since_ms;
+        let mut view = view.with_health(&health);
+        let since_ms = newest(&first, &statuses).rolling_since_ms;
         view.roll = since_ms.map(|since_ms| RollView::of(since_ms, &view.members, environment.clock.wall_ms()));
         Ok(view)
     }
@@ -192,13 +192,16 @@ impl View {
     /// Builds the view from one response per member, in the order of `first.members`.
     pub fn of(
         first: &Status,
-        answers: &[Result<Status, String>],
+        statuses: &[Result<Status, String>],
         apps: Vec<ApplicationInfo>,
         changes: Vec<ChangeRecord>,
     ) -> View {
-        let newest = newest(first, answers);
-        let committed = heard(first, answers).map(|status| status.committed).max().unwrap_or(0);
-        let members = first.members.iter().zip(answers);
+        let newest = newest(first, statuses);
+        let committed = same_cluster(first, statuses)
+            .map(|status| status.committed)
+            .max()
+            .unwrap_or(0);
+        let members = first.members.iter().zip(statuses);
         let mut view = View {
             ok: true,
             wrongs: Vec::new(),
@@ -208,15 +211,18 @@ impl View {
             term: newest.term,
             leader: newest.leader,
             leader_http: newest.leader_http.clone(),
-            elections: heard(first, answers).map(|status| status.elections).max().unwrap_or(0),
-            log_ahead_ms: heard(first, answers)
+            elections: same_cluster(first, statuses)
+                .map(|status| status.elections)
+                .max()
+                .unwrap_or(0),
+            log_ahead_ms: same_cluster(first, statuses)
                 .map(|status| status.log_ahead_ms)
                 .max()
                 .unwrap_or(0),
             timers: Timers::default(),
             committed,
             members: members
-                .map(|(member, answer)| MemberView::of(member, answer, first, committed))
+                .map(|(member, response)| MemberView::of(member, response, first, committed))
                 .collect(),
             applications: apps
                 .into_iter()
@@ -229,10 +235,10 @@ impl View {
                 .collect(),
             changes: changes.into_iter().filter(|change| !change.stage.is_final()).collect(),
             may_fail: None,
-            clients: clients(first, answers),
+            clients: clients(first, statuses),
             roll: None,
             served_at: first.served_at.clone(),
-            troubles: heard(first, answers)
+            troubles: same_cluster(first, statuses)
                 .flat_map(|status| status.troubles.clone())
                 .collect(),
         };
@@ -244,7 +250,7 @@ impl View {
     ///
     /// A node keeps reporting the last leader that it knew, and an isolated leader keeps reporting itself. The view
     /// therefore shows a leader only if some node has reached both the leader and a quorum.
-    fn confirmed_by(mut self, health: &[Option<Health>]) -> View {
+    fn with_health(mut self, health: &[Option<Health>]) -> View {
         let leads = |health: &Health| health.leader.unwrap_or(health.ok);
         if !health.iter().flatten().any(leads) {
             (self.leader, self.leader_http) = (None, None);
@@ -287,50 +293,50 @@ impl View {
 
     /// Returns the problems that make it unsafe to stop a node. Late and failed timers are not among them: an upgrade may be their fix.
     pub fn obstacles(&self) -> Vec<String> {
-        let mut wrongs = Vec::new();
+        let mut problems = Vec::new();
         if self.leader.is_none() {
-            wrongs.push(
+            problems.push(
                 "no leader with a quorum is known: commands are blocked until a majority of the voters are \
                      running and can reach each other; if most voters are permanently lost, use `seachange recover` \
                      to continue from a survivor"
                     .to_owned(),
             );
         }
-        wrongs.extend(
+        problems.extend(
             self.members
                 .iter()
-                .flat_map(|member| member.wrongs(self.leader, &self.troubles)),
+                .flat_map(|member| member.problems(self.leader, &self.troubles)),
         );
         if self.elections > ELECTIONS_MAX {
-            wrongs.push(format!(
+            problems.push(format!(
                 "{} elections in the last ten minutes: the network between the nodes is slow or unreliable, or \
                      their machines stall; run `seachange doctor` to find the cause",
                 self.elections
             ));
         }
-        wrongs.extend(self.differing());
-        wrongs.extend(self.troubles.iter().cloned());
+        problems.extend(self.digest_mismatch());
+        problems.extend(self.troubles.iter().cloned());
         for change in &self.changes {
-            wrongs.extend(change.blockers.iter().map(|blocker| {
+            problems.extend(change.blockers.iter().map(|blocker| {
                 format!(
                     "change {} of {} is blocked: {}",
                     change.id, change.application, blocker.what
                 )
             }));
         }
-        wrongs
+        problems
     }
 
     /// Reports two members that have applied the same index but have different digests, if there are any.
-    fn differing(&self) -> Option<String> {
-        let answered: Vec<(&MemberView, u64, &str)> = self
+    fn digest_mismatch(&self) -> Option<String> {
+        let digests: Vec<(&MemberView, u64, &str)> = self
             .members
             .iter()
             .filter_map(|member| Some((member, member.applied?, member.digest.as_deref()?)))
             .collect();
-        let ((one, applied, _), (other, ..)) = answered.iter().enumerate().find_map(|(at, one)| {
+        let ((one, applied, _), (other, ..)) = digests.iter().enumerate().find_map(|(at, one)| {
             let differs = |other: &&(&MemberView, u64, &str)| other.1 == one.1 && other.2 != one.2;
-            Some((one, answered[at + 1..].iter().find(differs)?))
+            Some((one, digests[at + 1..].iter().find(differs)?))
         })?;
         Some(format!(
             "nodes {} and {} have different digests at index {}: their data has diverged",
@@ -346,16 +352,16 @@ async fn listings(admin: &Admin) -> Result<(Vec<ApplicationInfo>, Vec<ChangeReco
 }
 
 /// Returns `first` and the responses that come from the same cluster.
-fn heard<'a>(first: &'a Status, answers: &'a [Result<Status, String>]) -> impl Iterator<Item = &'a Status> {
+fn same_cluster<'a>(first: &'a Status, statuses: &'a [Result<Status, String>]) -> impl Iterator<Item = &'a Status> {
     let own = move |status: &&Status| status.cluster == first.cluster;
-    answers.iter().flatten().filter(own).chain([first])
+    statuses.iter().flatten().filter(own).chain([first])
 }
 
 /// Counts client connections by release. `first` is not added separately, because that node is also one of the queried
 /// members.
-fn clients(first: &Status, answers: &[Result<Status, String>]) -> BTreeMap<String, u64> {
+fn clients(first: &Status, statuses: &[Result<Status, String>]) -> BTreeMap<String, u64> {
     let mut clients = BTreeMap::new();
-    let members = answers
+    let members = statuses
         .iter()
         .flatten()
         .filter(|status| status.cluster == first.cluster);
@@ -366,27 +372,28 @@ fn clients(first: &Status, answers: &[Result<Status, String>]) -> BTreeMap<Strin
 }
 
 /// Returns the most recent status, which is the one with the highest term.
-fn newest<'a>(first: &'a Status, answers: &'a [Result<Status, String>]) -> &'a Status {
-    let newest = heard(first, answers).max_by_key(|status| (status.term, status.leader.is_some(), status.committed));
+fn newest<'a>(first: &'a Status, statuses: &'a [Result<Status, String>]) -> &'a Status {
+    let newest =
+        same_cluster(first, statuses).max_by_key(|status| (status.term, status.leader.is_some(), status.committed));
     newest.unwrap_or(first)
 }
 
-type Answers = (Vec<Result<Status, String>>, Vec<Option<Health>>);
+type MemberResponses = (Vec<Result<Status, String>>, Vec<Option<Health>>);
 
 /// Queries every member for its status and readiness.
-async fn ask_all(first: &Status, environment: &Environment) -> Answers {
-    let asked = first.members.iter().map(|member| async {
+async fn query_members(first: &Status, environment: &Environment) -> MemberResponses {
+    let responses = first.members.iter().map(|member| async {
         let health = connection::health_of(&member.http_address, environment);
-        futures::join!(ask(member, first, environment), health)
+        futures::join!(query_member(member, first, environment), health)
     });
-    futures::future::join_all(asked).await.into_iter().unzip()
+    futures::future::join_all(responses).await.into_iter().unzip()
 }
 
 /// Queries one member for its status. A member that has just started may not have advertised its address yet.
-async fn ask(member: &Member, first: &Status, environment: &Environment) -> Result<Status, String> {
+async fn query_member(member: &Member, first: &Status, environment: &Environment) -> Result<Status, String> {
     if !member.http_address.is_empty() {
-        let answer = ask_status(&member.http_address, environment).await;
-        return answer.map_err(|error| connection::reason(&error));
+        let response = fetch_status(&member.http_address, environment).await;
+        return response.map_err(|error| connection::reason(&error));
     }
     if member.node == first.node {
         return Ok(first.clone());
@@ -394,15 +401,15 @@ async fn ask(member: &Member, first: &Status, environment: &Environment) -> Resu
     Err("it has not advertised its address yet: try again shortly".to_owned())
 }
 
-fn leader_answers(first: &Status, answers: &[Result<Status, String>]) -> bool {
-    let mut members = first.members.iter().zip(answers);
-    members.any(|(member, answer)| Some(member.node) == first.leader && answer.is_ok())
+fn leader_responded(first: &Status, statuses: &[Result<Status, String>]) -> bool {
+    let mut members = first.members.iter().zip(statuses);
+    members.any(|(member, response)| Some(member.node) == first.leader && response.is_ok())
 }
 
 impl MemberView {
-    fn of(member: &Member, answer: &Result<Status, String>, first: &Status, committed: u64) -> MemberView {
-        let (status, error) = match answer {
-            Ok(status) if connection::is_of(status, member, &first.cluster) => (Some(status), None),
+    fn of(member: &Member, response: &Result<Status, String>, first: &Status, committed: u64) -> MemberView {
+        let (status, error) = match response {
+            Ok(status) if connection::is_from_member(status, member, &first.cluster) => (Some(status), None),
             Ok(other) => (
                 None,
                 Some(format!(
@@ -437,7 +444,7 @@ impl MemberView {
 
     /// Returns the member's problems, given the cluster's leader. The cluster-wide problems in `troubles` are not
     /// repeated.
-    fn wrongs(&self, leader: Option<u64>, troubles: &BTreeSet<String>) -> Vec<String> {
+    fn problems(&self, leader: Option<u64>, troubles: &BTreeSet<String>) -> Vec<String> {
         let name = &self.name;
         if let Some(error) = &self.error {
             return vec![format!("node {name} cannot be reached: {error}")];
@@ -446,7 +453,7 @@ impl MemberView {
         let lag = self.lag.filter(|lag| *lag > LAG_MAX && leader.is_some());
         // A missing leader is reported once for the whole cluster. A node's reason starts with its local problem, if any.
         let is_reported = |reason: &str| {
-            let is_trouble = troubles.iter().any(|trouble| reason.starts_with(trouble));
+            let is_trouble = troubles.iter().any(|problem| reason.starts_with(problem));
             is_trouble || (leader.is_none() && reason.starts_with("no leader"))
         };
         let serves = match (&self.parked, lag, &self.not_ready) {
@@ -455,9 +462,9 @@ impl MemberView {
             (None, None, Some(reason)) if !is_reported(reason) => Some(format!("node {name} is not ready: {reason}")),
             (None, None, _) => None,
         };
-        let refuses = self.refuses.as_ref().map(|why| match leader == Some(self.node) {
-            true => format!("the leader {name} is rejecting commands: {why}"),
-            false => format!("node {name} would reject commands if it became the leader: {why}"),
+        let refuses = self.refuses.as_ref().map(|cause| match leader == Some(self.node) {
+            true => format!("the leader {name} is rejecting commands: {cause}"),
+            false => format!("node {name} would reject commands if it became the leader: {cause}"),
         });
         let clock = self.clock_off_ms.filter(|off| *off > CLOCK_OFF_MS_MAX).map(|off| {
             let off = doctor::time(off as f64 / 1000.0);
@@ -522,16 +529,16 @@ pub(super) mod tests {
         }
     }
 
-    fn wrongs(change: impl Fn(&mut Status), answers: [Result<Status, String>; 3]) -> Vec<String> {
+    fn problems(change: impl Fn(&mut Status), statuses: [Result<Status, String>; 3]) -> Vec<String> {
         let mut first = status(1);
         change(&mut first);
-        View::of(&first, &answers, Vec::new(), Vec::new()).wrongs
+        View::of(&first, &statuses, Vec::new(), Vec::new()).wrongs
     }
 
     #[test]
     fn three_matching_nodes_are_healthy() {
         let all = [1, 2, 3].map(|node| Ok(status(node)));
-        assert_eq!(wrongs(|_| {}, all), Vec::<String>::new());
+        assert_eq!(problems(|_| {}, all), Vec::<String>::new());
     }
 
     #[test]
@@ -541,7 +548,7 @@ pub(super) mod tests {
             change(&mut second);
             [Ok(status(1)), Ok(second), Ok(status(3))]
         };
-        for (answers, said) in [
+        for (statuses, said) in [
             (
                 [Ok(status(1)), Err("refused".into()), Ok(status(3))],
                 "node n2 cannot be reached: refused",
@@ -573,7 +580,7 @@ pub(super) mod tests {
                 "the data of n3 was not what a majority of the voters holds",
             ),
         ] {
-            assert_eq!(wrongs(|_| {}, answers), [said]);
+            assert_eq!(problems(|_| {}, statuses), [said]);
         }
     }
 
@@ -582,7 +589,7 @@ pub(super) mod tests {
         let elected = |elections: u64| {
             let mut second = status(2);
             second.elections = elections;
-            wrongs(|_| {}, [Ok(status(1)), Ok(second), Ok(status(3))])
+            problems(|_| {}, [Ok(status(1)), Ok(second), Ok(status(3))])
         };
         assert_eq!(elected(ELECTIONS_MAX), Vec::<String>::new());
         assert!(elected(ELECTIONS_MAX + 1)[0].starts_with("6 elections in the last ten minutes"));
@@ -592,8 +599,8 @@ pub(super) mod tests {
     fn small_lag_with_different_digest_is_healthy() {
         let mut second = status(2);
         (second.applied, second.digest) = (19_000, "d-2".into());
-        let answers = [Ok(status(1)), Ok(second), Ok(status(3))];
-        let view = View::of(&status(1), &answers, Vec::new(), Vec::new());
+        let statuses = [Ok(status(1)), Ok(second), Ok(status(3))];
+        let view = View::of(&status(1), &statuses, Vec::new(), Vec::new());
         assert!(view.ok, "{:?}", view.wrongs);
         assert_eq!(view.members[1].lag, Some(1000));
     }
@@ -623,7 +630,7 @@ pub(super) mod tests {
         let alone = [Ok(status(1)), Err("refused".to_owned()), Err("refused".to_owned())];
         let view = View::of(&status(1), &alone, Vec::new(), Vec::new());
         assert_eq!(view.leader, Some(1), "the node reports itself as the leader");
-        let view = view.confirmed_by(&[health(Some("no leader confirmed"), Some(false)), None, None]);
+        let view = view.with_health(&[health(Some("no leader confirmed"), Some(false)), None, None]);
         assert_eq!((view.leader, view.ok), (None, false));
         assert_eq!(view.wrongs.len(), 3, "{:?}", view.wrongs);
         assert!(view.wrongs[0].starts_with("no leader that"), "{:?}", view.wrongs);
@@ -631,44 +638,44 @@ pub(super) mod tests {
 
     #[test]
     fn own_problem_is_reported_without_a_leader() {
-        let answers = [1, 2, 3].map(|node| Ok(status(node)));
-        let view = View::of(&status(1), &answers, Vec::new(), Vec::new());
+        let statuses = [1, 2, 3].map(|node| Ok(status(node)));
+        let view = View::of(&status(1), &statuses, Vec::new(), Vec::new());
         let waiting = health(Some("no leader is known"), Some(false));
         let copy = health(Some("the node lost log entries; no leader is known"), Some(false));
-        let view = view.confirmed_by(&[waiting.clone(), copy, waiting]);
+        let view = view.with_health(&[waiting.clone(), copy, waiting]);
         assert_eq!(view.wrongs.len(), 2, "{:?}", view.wrongs);
         assert!(view.wrongs[1].starts_with("node n2 is not ready: the node lost"));
     }
 
     #[test]
     fn unready_node_is_reported_with_a_leader() {
-        let answers = [1, 2, 3].map(|node| Ok(status(node)));
-        let view = || View::of(&status(1), &answers, Vec::new(), Vec::new());
+        let statuses = [1, 2, 3].map(|node| Ok(status(node)));
+        let view = || View::of(&status(1), &statuses, Vec::new(), Vec::new());
         let well = health(None, None);
-        assert!(view().confirmed_by(&[well.clone(), well.clone(), well.clone()]).ok);
+        assert!(view().with_health(&[well.clone(), well.clone(), well.clone()]).ok);
         let behind = health(Some("the node is 20,000 entries behind"), Some(true));
-        let view = view().confirmed_by(&[well.clone(), well, behind]);
+        let view = view().with_health(&[well.clone(), well, behind]);
         assert_eq!(view.leader, Some(1));
         assert_eq!(view.wrongs, ["node n3 is not ready: the node is 20,000 entries behind"]);
     }
 
     #[test]
     fn unready_voter_adds_no_fault_tolerance() {
-        let answers = [1, 2, 3].map(|node| Ok(status(node)));
+        let statuses = [1, 2, 3].map(|node| Ok(status(node)));
         let may_fail = |unready: u64| {
             let reason = |node| (node <= unready).then_some("the node does not vote yet");
             let checks = [1, 2, 3].map(|node| health(reason(node), Some(true)));
-            let view = View::of(&status(1), &answers, Vec::new(), Vec::new());
-            view.confirmed_by(&checks).may_fail
+            let view = View::of(&status(1), &statuses, Vec::new(), Vec::new());
+            view.with_health(&checks).may_fail
         };
         assert_eq!([0, 1, 2].map(may_fail), [Some(1), Some(0), Some(0)]);
     }
 
     #[test]
     fn unanswered_readiness_check_is_reported() {
-        let answers = [1, 2, 3].map(|node| Ok(status(node)));
-        let view = View::of(&status(1), &answers, Vec::new(), Vec::new());
-        let view = view.confirmed_by(&[health(None, None), health(None, None), None]);
+        let statuses = [1, 2, 3].map(|node| Ok(status(node)));
+        let view = View::of(&status(1), &statuses, Vec::new(), Vec::new());
+        let view = view.with_health(&[health(None, None), health(None, None), None]);
         assert!(!view.ok && view.members[2].not_ready.is_some(), "{view:?}");
     }
 
@@ -676,15 +683,15 @@ pub(super) mod tests {
     fn leader_rejecting_commands_is_a_problem() {
         let mut leader = status(1);
         leader.refuses = Some("9 bytes are free".into());
-        let answers = [Ok(leader.clone()), Ok(status(2)), Ok(status(3))];
-        let view = View::of(&leader, &answers, Vec::new(), Vec::new());
+        let statuses = [Ok(leader.clone()), Ok(status(2)), Ok(status(3))];
+        let view = View::of(&leader, &statuses, Vec::new(), Vec::new());
         assert_eq!(view.wrongs, ["the leader n1 takes no commands: 9 bytes are free"]);
     }
 
     #[test]
     fn roll_progress_is_derived_from_uptime() {
-        let answers = [Ok(status(1)), Err("refused".into()), Ok(status(3))];
-        let members = View::of(&status(1), &answers, Vec::new(), Vec::new()).members;
+        let statuses = [Ok(status(1)), Err("refused".into()), Ok(status(3))];
+        let members = View::of(&status(1), &statuses, Vec::new(), Vec::new()).members;
         let roll = RollView::of(8_000, &members, 10_000);
         assert_eq!(
             (roll.done, roll.left),
@@ -701,8 +708,8 @@ pub(super) mod tests {
             }],
             ..status(node)
         };
-        let answers = [Ok(with(1, "0.1.0")), Ok(with(2, "0.2.0")), Ok(with(3, "0.1.0"))];
-        let view = View::of(&with(1, "0.1.0"), &answers, Vec::new(), Vec::new());
+        let statuses = [Ok(with(1, "0.1.0")), Ok(with(2, "0.2.0")), Ok(with(3, "0.1.0"))];
+        let view = View::of(&with(1, "0.1.0"), &statuses, Vec::new(), Vec::new());
         assert_eq!(view.clients, [("0.1.0".to_owned(), 4), ("0.2.0".to_owned(), 2)].into());
     }
 }

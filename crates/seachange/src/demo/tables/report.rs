@@ -64,12 +64,12 @@ impl Report {
     /// Stores the findings of the tally, and sets `ok`.
     pub fn conclude(&mut self, findings: Findings) {
         (self.lost, self.doubled, self.invented) = (findings.lost, findings.doubled, findings.invented);
-        self.ok = self.wrongs().is_empty();
+        self.ok = self.problems().is_empty();
     }
 
     /// Returns a description of each failed check.
     #[must_use]
-    pub fn wrongs(&self) -> Vec<String> {
+    pub fn problems(&self) -> Vec<String> {
         let counts = [
             (self.lost, "resources lack an acknowledged write"),
             (self.doubled, "resources were written more often than requested"),
@@ -77,26 +77,26 @@ impl Report {
             (self.failed, "requests failed"),
         ];
         let counts = counts.iter().filter(|(count, _)| *count > 0);
-        let mut wrongs: Vec<String> = counts
+        let mut problems: Vec<String> = counts
             .map(|(count, what)| format!("{} {what}", grouped(*count)))
             .collect();
         if !self.digests_equal {
-            wrongs.push("the nodes' digests differ".into());
+            problems.push("the nodes' digests differ".into());
         }
-        wrongs
+        problems
     }
 
     /// Formats the report as a text table.
     #[must_use]
     pub fn table(&self) -> String {
-        let verdict = match self.wrongs().as_slice() {
+        let verdict = match self.problems().as_slice() {
             [] => "Nothing lost, nothing applied twice, no request failed.".to_owned(),
-            wrongs => format!("FAILED: {}.", wrongs.join("; ")),
+            problems => format!("FAILED: {}.", problems.join("; ")),
         };
-        format!("{}\n\n{}\n\n{verdict}", self.facts(), self.what_happened())
+        format!("{}\n\n{}\n\n{verdict}", self.totals_table(), self.phases_table())
     }
 
-    fn facts(&self) -> String {
+    fn totals_table(&self) -> String {
         let fact = |name: &str, value: String| vec![name.to_owned(), value];
         let moved = self.moved.iter().map(|moved| {
             let (rows, per_second) = (grouped(moved.rows), grouped(moved.per_second));
@@ -117,7 +117,7 @@ impl Report {
         columns(&facts)
     }
 
-    fn what_happened(&self) -> String {
+    fn phases_table(&self) -> String {
         let head = [
             "",
             "seconds",

@@ -1,7 +1,7 @@
 //! The load script that sets properties of resources.
 
 use super::tally::{Set, property_of};
-use crate::demo::load::{Asked, End, Random, Script};
+use crate::demo::load::{End, NextCommand, Random, Script};
 use crate::demo::resources::{SetProperty, resource_id};
 
 /// The script of one client. Each command sets the client's own property of a random resource to the command's number.
@@ -26,14 +26,14 @@ impl Script for Sets {
     type Sent = Set;
     const APPLICATION: &'static str = "resources";
 
-    fn next(&mut self, number: usize) -> Asked<Set> {
+    fn next(&mut self, number: usize) -> NextCommand<Set> {
         let resource = self.random.below(self.resources);
         let command = SetProperty {
             id: resource_id(resource),
             name: property_of(self.client),
             value: number.to_string(),
         };
-        Asked {
+        NextCommand {
             sent: Set {
                 resource,
                 end: End::Failed { unknown: true },
@@ -43,7 +43,7 @@ impl Script for Sets {
         }
     }
 
-    fn told(sent: &mut Set, end: End) {
+    fn record_outcome(sent: &mut Set, end: End) {
         sent.end = end;
     }
 }

@@ -34,16 +34,16 @@ pub struct Findings {
 
 /// Write counts for one resource.
 #[derive(Debug, Clone, Copy, Default)]
-struct Times {
+struct WriteCounts {
     acknowledged: u32,
-    perhaps: u32,
+    unknown: u32,
     /// Number of the two tables in which the resource was found.
     found: u8,
 }
 
 /// The expected contents of the tables.
 pub struct Expected {
-    resources: Vec<Times>,
+    resources: Vec<WriteCounts>,
     /// By resource and client: the last acknowledged value, and later values whose outcome is unknown.
     values: HashMap<(u32, usize), Values>,
     findings: Findings,
@@ -52,7 +52,7 @@ pub struct Expected {
 #[derive(Debug, Default)]
 struct Values {
     acknowledged: Option<usize>,
-    perhaps: Vec<usize>,
+    unknown: Vec<usize>,
 }
 
 impl Expected {
@@ -60,7 +60,7 @@ impl Expected {
     #[must_use]
     pub fn new(resources: u32, sent: &[Vec<Set>]) -> Expected {
         let mut expected = Expected {
-            resources: vec![Times::default(); resources as usize],
+            resources: vec![WriteCounts::default(); resources as usize],
             values: HashMap::new(),
             findings: Findings::default(),
         };
@@ -81,52 +81,53 @@ impl Expected {
                 times.acknowledged += 1;
                 let values = self.values.entry((set.resource, client)).or_default();
                 values.acknowledged = Some(number);
-                values.perhaps.clear();
+                values.unknown.clear();
             }
             End::Failed { unknown: true } => {
-                times.perhaps += 1;
+                times.unknown += 1;
                 let values = self.values.entry((set.resource, client)).or_default();
-                values.perhaps.push(number);
+                values.unknown.push(number);
             }
             End::Refused | End::Failed { unknown: false } => {}
         }
     }
 
     /// Checks a row of the table `resources`.
-    pub fn see_resource(&mut self, number: Option<u32>, found: &Resource) {
+    pub fn check_resource(&mut self, number: Option<u32>, found: &Resource) {
         let Some(times) = self.find(number) else {
             return;
         };
-        let (least, most) = (times.acknowledged, times.acknowledged + times.perhaps);
+        let (least, most) = (times.acknowledged, times.acknowledged + times.unknown);
         self.findings.lost += u64::from(found.revision < u64::from(least));
         self.findings.doubled += u64::from(found.revision > u64::from(most));
     }
 
     /// Checks a row of the table `properties`, given the number of clients.
-    pub fn see_properties(&mut self, number: Option<u32>, found: &Properties, clients: usize) {
+    pub fn check_properties(&mut self, number: Option<u32>, found: &Properties, clients: usize) {
         if self.find(number).is_none() {
             return;
         }
         let number = number.unwrap_or_default();
         let first = found.properties.get("number");
-        let mut is_whole = first.is_some_and(|first| *first == number.to_string());
+        let mut is_correct = first.is_some_and(|first| *first == number.to_string());
         for client in 0..clients {
-            let there = found.properties.get(&property_of(client));
-            let there = there.map(|value| value.parse::<usize>().ok());
+            let stored = found.properties.get(&property_of(client));
+            let stored = stored.map(|value| value.parse::<usize>().ok());
             let expected = self.values.get(&(number, client));
-            is_whole &= match (there, expected) {
+            is_correct &= match (stored, expected) {
                 (None, expected) => expected.is_none_or(|values| values.acknowledged.is_none()),
-                (Some(there), Some(values)) => {
-                    there.is_some()
-                        && (there == values.acknowledged || there.is_some_and(|there| values.perhaps.contains(&there)))
+                (Some(stored), Some(values)) => {
+                    stored.is_some()
+                        && (stored == values.acknowledged
+                            || stored.is_some_and(|stored| values.unknown.contains(&stored)))
                 }
                 (Some(_), None) => false,
             };
         }
-        self.findings.lost += u64::from(!is_whole);
+        self.findings.lost += u64::from(!is_correct);
     }
 
-    fn find(&mut self, number: Option<u32>) -> Option<Times> {
+    fn find(&mut self, number: Option<u32>) -> Option<WriteCounts> {
         let times = number.and_then(|number| self.resources.get_mut(number as usize));
         let Some(times) = times else {
             self.findings.invented += 1;
@@ -172,10 +173,10 @@ mod tests {
         ];
         let mut expected = Expected::new(2, &sent);
         for (number, (revision, by)) in (0_u32..).zip(revisions.into_iter().zip(by)) {
-            expected.see_resource(Some(number), &Resource { revision });
+            expected.check_resource(Some(number), &Resource { revision });
             let mut properties = std::collections::BTreeMap::from([("number".to_owned(), number.to_string())]);
             properties.extend(by.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())));
-            expected.see_properties(Some(number), &Properties { properties }, 2);
+            expected.check_properties(Some(number), &Properties { properties }, 2);
         }
         expected.conclude()
     }
@@ -198,7 +199,7 @@ mod tests {
         assert_eq!(findings([2, 1], [good[0], &[]]).lost, 1);
         assert_eq!(findings([2, 1], [&[("by-0", "2"), ("by-1", "0")], good[1]]).lost, 1);
         let mut expected = Expected::new(1, &[]);
-        expected.see_resource(Some(1), &Resource { revision: 0 });
+        expected.check_resource(Some(1), &Resource { revision: 0 });
         assert_eq!(
             expected.conclude(),
             Findings {

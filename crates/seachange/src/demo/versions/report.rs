@@ -159,12 +159,12 @@ impl Report {
         self.invented = findings.invented + findings.altered;
         self.wrong_fee = findings.wrong_fee;
         self.wrong_balances = findings.wrong_balances;
-        self.ok = self.wrongs().is_empty();
+        self.ok = self.problems().is_empty();
     }
 
     /// Returns a description of each failed check.
     #[must_use]
-    pub fn wrongs(&self) -> Vec<String> {
+    pub fn problems(&self) -> Vec<String> {
         let counts = [
             (self.lost, "acknowledged commands were lost"),
             (self.doubled, "commands were applied twice"),
@@ -187,31 +187,31 @@ impl Report {
             (self.revert.failed, "requests failed at the revert"),
             (self.revert.retried, "requests were retried at the revert"),
         ];
-        let mut wrongs: Vec<String> = counts
+        let mut problems: Vec<String> = counts
             .iter()
             .filter(|(count, _)| *count > 0)
             .map(|(count, what)| format!("{} {what}", grouped(*count)))
             .collect();
         if self.balance_sum.before != self.balance_sum.after {
-            wrongs.push("the sum of all balances has changed".into());
+            problems.push("the sum of all balances has changed".into());
         }
         if !self.digests_equal {
-            wrongs.push("the nodes' digests differ".into());
+            problems.push("the nodes' digests differ".into());
         }
-        wrongs
+        problems
     }
 
     /// Formats the report as a text table.
     #[must_use]
     pub fn table(&self) -> String {
-        let verdict = match self.wrongs().as_slice() {
+        let verdict = match self.problems().as_slice() {
             [] => {
                 "Nothing lost, nothing applied twice, no request noticed the rehearsal, the switch or the broken version."
                     .to_owned()
             }
-            wrongs => format!("FAILED: {}.", wrongs.join("; ")),
+            problems => format!("FAILED: {}.", problems.join("; ")),
         };
-        format!("{}\n\n{}\n\n{verdict}", self.facts(), self.moments())
+        format!("{}\n\n{}\n\n{verdict}", self.totals_table(), self.phases_table())
     }
 
     fn failed_at_events(&self) -> u64 {
@@ -224,7 +224,7 @@ impl Report {
         early + self.conversion.retried + self.revert.retried
     }
 
-    fn facts(&self) -> String {
+    fn totals_table(&self) -> String {
         columns(&[
             vec![
                 "commands acknowledged".into(),
@@ -286,7 +286,7 @@ impl Report {
     }
 
     /// Formats the latency gaps, errors and retries of each phase.
-    fn moments(&self) -> String {
+    fn phases_table(&self) -> String {
         let gap = |ms: f64| format!("{ms:.1} ms");
         columns(&[
             [

@@ -21,16 +21,16 @@ struct Mark {
 #[derive(Debug)]
 pub struct Timeline {
     start: Mark,
-    rehearsal_asked: Mark,
+    rehearsal_requested: Mark,
     rehearsal_begun: Mark,
     rehearsal_over: Mark,
-    switch_asked: Mark,
+    switch_requested: Mark,
     switch_over: Mark,
     killed: Mark,
     kill_over: Mark,
-    kept: Mark,
+    finalizing: Mark,
     converted: Mark,
-    broken_asked: Mark,
+    broken_requested: Mark,
     broken_over: Mark,
     end: Mark,
     /// Index of the switch entry.
@@ -59,16 +59,16 @@ impl Timeline {
         let mark = Mark { at, counts };
         Timeline {
             start: mark,
-            rehearsal_asked: mark,
+            rehearsal_requested: mark,
             rehearsal_begun: mark,
             rehearsal_over: mark,
-            switch_asked: mark,
+            switch_requested: mark,
             switch_over: mark,
             killed: mark,
             kill_over: mark,
-            kept: mark,
+            finalizing: mark,
             converted: mark,
-            broken_asked: mark,
+            broken_requested: mark,
             broken_over: mark,
             end: mark,
             switch_index: 0,
@@ -84,8 +84,8 @@ impl Timeline {
     }
 
     /// Marks the time just before the upgrade and its rehearsal are requested.
-    pub fn mark_rehearsal_asked(&mut self, at: Moment, counts: Counts) {
-        self.rehearsal_asked = Mark { at, counts };
+    pub fn mark_rehearsal_requested(&mut self, at: Moment, counts: Counts) {
+        self.rehearsal_requested = Mark { at, counts };
     }
 
     /// Marks the time when every node has compiled the new version.
@@ -99,8 +99,8 @@ impl Timeline {
     }
 
     /// Marks the time just before the switch.
-    pub fn mark_switch_asked(&mut self, at: Moment, counts: Counts) {
-        self.switch_asked = Mark { at, counts };
+    pub fn mark_switch_requested(&mut self, at: Moment, counts: Counts) {
+        self.switch_requested = Mark { at, counts };
     }
 
     /// Marks the end of the settling time after the switch.
@@ -119,8 +119,8 @@ impl Timeline {
     }
 
     /// Marks the time just before the upgrade is finalized.
-    pub fn mark_kept(&mut self, at: Moment, counts: Counts) {
-        self.kept = Mark { at, counts };
+    pub fn mark_finalizing(&mut self, at: Moment, counts: Counts) {
+        self.finalizing = Mark { at, counts };
     }
 
     /// Marks the time when all rows have the new shape.
@@ -129,8 +129,8 @@ impl Timeline {
     }
 
     /// Marks the time just before the upgrade to the broken version is requested.
-    pub fn mark_broken_asked(&mut self, at: Moment, counts: Counts) {
-        self.broken_asked = Mark { at, counts };
+    pub fn mark_broken_requested(&mut self, at: Moment, counts: Counts) {
+        self.broken_requested = Mark { at, counts };
     }
 
     /// Marks the end of the settling time after the revert.
@@ -148,9 +148,9 @@ impl Timeline {
     pub fn report(&self, sent: &Sent<Transfer>) -> Report {
         let gap = |from: Mark, to: Mark| sent.acknowledged().longest_gap(from.window(to));
         let steady = [
-            (self.start, self.rehearsal_asked),
+            (self.start, self.rehearsal_requested),
             (self.switch_over, self.killed),
-            (self.kill_over, self.kept),
+            (self.kill_over, self.finalizing),
             (self.broken_over, self.end),
         ];
         let steady = steady
@@ -172,9 +172,9 @@ impl Timeline {
             rehearsal: self.rehearsal(sent),
             switch: SwitchReport {
                 index: self.switch_index,
-                gap_ms: gap_ms(gap(self.switch_asked, self.switch_over)),
-                failed: self.switch_over.counts.failed - self.switch_asked.counts.failed,
-                retried: self.switch_over.counts.retried - self.switch_asked.counts.retried,
+                gap_ms: gap_ms(gap(self.switch_requested, self.switch_over)),
+                failed: self.switch_over.counts.failed - self.switch_requested.counts.failed,
+                retried: self.switch_over.counts.retried - self.switch_requested.counts.retried,
             },
             kill: KillReport {
                 gap_ms: gap_ms(gap(self.killed, self.kill_over)),
@@ -183,16 +183,16 @@ impl Timeline {
             },
             conversion: ConversionReport {
                 rows: self.rows_converted,
-                gap_ms: gap_ms(gap(self.kept, self.converted)),
-                failed: self.converted.counts.failed - self.kept.counts.failed,
-                retried: self.converted.counts.retried - self.kept.counts.retried,
+                gap_ms: gap_ms(gap(self.finalizing, self.converted)),
+                failed: self.converted.counts.failed - self.finalizing.counts.failed,
+                retried: self.converted.counts.retried - self.finalizing.counts.retried,
             },
             revert: RevertReport {
                 index: self.reverted.0,
                 command: self.reverted.1,
-                gap_ms: gap_ms(gap(self.broken_asked, self.broken_over)),
-                failed: self.broken_over.counts.failed - self.broken_asked.counts.failed,
-                retried: self.broken_over.counts.retried - self.broken_asked.counts.retried,
+                gap_ms: gap_ms(gap(self.broken_requested, self.broken_over)),
+                failed: self.broken_over.counts.failed - self.broken_requested.counts.failed,
+                retried: self.broken_over.counts.retried - self.broken_requested.counts.retried,
             },
             steady: SteadyReport { gap_ms: gap_ms(steady) },
             balance_sum: BalanceSum { before: 0, after: 0 },
@@ -206,7 +206,7 @@ impl Timeline {
     }
 
     fn rehearsal(&self, sent: &Sent<Transfer>) -> RehearsalReport {
-        let (from, to) = (self.rehearsal_asked, self.rehearsal_over);
+        let (from, to) = (self.rehearsal_requested, self.rehearsal_over);
         let seen = sent.acknowledged();
         let pace = |from: Mark, to: Mark| per_second(seen.count_in(from.window(to)) as u64, to.at - from.at);
         RehearsalReport {

@@ -2,7 +2,7 @@
 
 use super::tally::Transfer;
 use crate::demo::ledger::{TransferCommand, account_id, transfer_id};
-use crate::demo::load::{Asked, End, Random, Script};
+use crate::demo::load::{End, NextCommand, Random, Script};
 
 /// Maximum amount of one transfer, in cents.
 const AMOUNT_MAX: u32 = 100;
@@ -30,7 +30,7 @@ impl Script for Transfers {
     const APPLICATION: &'static str = "ledger";
 
     /// Chooses two distinct accounts and an amount. The outcome is recorded as unknown until the reply arrives.
-    fn next(&mut self, number: usize) -> Asked<Transfer> {
+    fn next(&mut self, number: usize) -> NextCommand<Transfer> {
         let from = self.random.below(self.accounts);
         let to = (from + 1 + self.random.below(self.accounts - 1)) % self.accounts;
         let sent = Transfer {
@@ -45,14 +45,14 @@ impl Script for Transfers {
             to: account_id(to),
             amount: sent.amount,
         };
-        Asked {
+        NextCommand {
             sent,
             command: "transfer",
             payload: serde_json::to_vec(&command),
         }
     }
 
-    fn told(sent: &mut Transfer, end: End) {
+    fn record_outcome(sent: &mut Transfer, end: End) {
         sent.end = end;
     }
 }

@@ -14,7 +14,7 @@ use crate::demo::ledger::{Account, Transferred};
 use crate::local_cluster::LocalCluster;
 
 /// The cluster's final state.
-pub struct Found {
+pub struct FinalState {
     /// Every event of `ledger.transfers`.
     pub events: Vec<Transferred>,
     /// Every account.
@@ -25,12 +25,16 @@ pub struct Found {
 
 /// Waits until all nodes have applied the same index, and compares their digests. Then reads the stream and the
 /// accounts from the last node, since all nodes must have the same data.
-pub async fn look(cluster: &LocalCluster, limit: Duration, environment: &Environment) -> anyhow::Result<Found> {
+pub async fn read_final_state(
+    cluster: &LocalCluster,
+    limit: Duration,
+    environment: &Environment,
+) -> anyhow::Result<FinalState> {
     let statuses = cluster.wait_until_equal(0, limit).await?;
     let digests_equal = statuses.windows(2).all(|pair| pair[0].digest == pair[1].digest);
     let addresses: Vec<String> = cluster.addresses().into_iter().rev().take(1).collect();
     let admin = admin_at(&addresses, environment)?;
-    Ok(Found {
+    Ok(FinalState {
         events: events(&admin).await?,
         accounts: accounts(&admin).await?,
         digests_equal,

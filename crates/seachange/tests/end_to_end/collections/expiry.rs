@@ -41,7 +41,10 @@ async fn rule_changes_reach_existing_documents() {
     let explicit = format!("/logs/documents/b?expires_at_ms={YEAR_2100_MS}");
     node.ok("PUT", &explicit, "{}").await;
     let file = [("content-type", "image/png")];
-    assert_eq!(node.ask("PUT", "/logs/documents/file", &file, "png").await.status, 201);
+    assert_eq!(
+        node.request("PUT", "/logs/documents/file", &file, "png").await.status,
+        201
+    );
     let line = CommandLine::of(&cluster);
     let file_expires = || {
         line.ok(&["watch", "documents", "pieces", "--once", "--json"])
@@ -60,7 +63,7 @@ async fn rule_changes_reach_existing_documents() {
     assert_eq!(node.ok("PUT", "/logs", &rule(2)).await["expiry"]["extended"], 2);
     node.ok("PATCH", "/logs/documents/b", r#"{"n":1}"#).await;
     assert_eq!(node.lifetimes("logs").await, "a=2d b=2100 file=2d");
-    let read = node.ask("GET", "/logs/documents/b", &[], "").await;
+    let read = node.request("GET", "/logs/documents/b", &[], "").await;
     assert_eq!(read.headers["seachange-expires-at-ms"], YEAR_2100_MS.to_string());
 
     // The documents of a dropped collection are not shortened without confirmation either.

@@ -64,7 +64,7 @@ async fn rejected_requests_have_no_effect() {
         ("PUT", "/new/documents/a", Some(("content-type", &long_media)), "x", 415),
         ("POST", "/new/bulk", None, &bulk(BULK_WRITES_MAX + 1, &json!(1)), 413),
     ] {
-        let response = node.ask(method, path, header.as_slice(), body).await;
+        let response = node.request(method, path, header.as_slice(), body).await;
         assert_eq!(response.status, status, "{method} {path}: {response:?}");
     }
     assert_eq!(state().await, before);

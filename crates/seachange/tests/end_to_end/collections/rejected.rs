@@ -49,8 +49,8 @@ async fn rejected_writes_create_no_collection() {
         ("POST", "bulk", &[], &bulk(&[&json!({"how": "create"})]), 422),
     ] {
         // The module rejects the write to the empty collection `o` with the same code.
-        let new = node.ask(method, &format!("/n/{path}"), headers, body).await;
-        let empty = node.ask(method, &format!("/o/{path}"), headers, body).await;
+        let new = node.request(method, &format!("/n/{path}"), headers, body).await;
+        let empty = node.request(method, &format!("/o/{path}"), headers, body).await;
         let code = |response: &HttpResponse| response.json::<Value>().unwrap()["code"].take();
         assert_eq!(
             (new.status, code(&new)),
@@ -71,7 +71,7 @@ async fn rejected_uploads_store_no_chunks() {
     let node = Node::first(&cluster, &environment);
     let put = async |id: &str, precondition: (&str, &str)| {
         let path = format!("/files/documents/{id}");
-        node.ask("PUT", &path, &[PNG, precondition], "bytes").await
+        node.request("PUT", &path, &[PNG, precondition], "bytes").await
     };
     let created = put("a", IF_ABSENT).await;
     for (id, precondition) in [("a", IF_ABSENT), ("a", ("if-match", "\"stale\"")), ("b", IF_PRESENT)] {
@@ -91,7 +91,7 @@ async fn retries_get_the_original_response() {
         let (session, sequence) = (("seachange-session", &*session), ("seachange-sequence", sequence));
         let path = format!("/{collection}/documents/a");
         let response = node
-            .ask("PUT", &path, &[PNG, precondition, session, sequence], "bytes")
+            .request("PUT", &path, &[PNG, precondition, session, sequence], "bytes")
             .await;
         (response.status, response.body)
     };

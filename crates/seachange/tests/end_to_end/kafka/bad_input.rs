@@ -33,14 +33,18 @@ async fn malformed_request_closes_only_its_connection() {
             },
         ),
     ] {
-        assert_eq!(Connection::to(&cluster, 0).await.say(&bytes).await, None, "{bytes:?}");
+        assert_eq!(
+            Connection::to(&cluster, 0).await.send_raw(&bytes).await,
+            None,
+            "{bytes:?}"
+        );
     }
-    let too_new = good.say(&request(18, 99, b"anything")).await.unwrap();
+    let too_new = good.send_raw(&request(18, 99, b"anything")).await.unwrap();
     assert_eq!(
         (&too_new[..6], too_new.len()),
         (&[0, 0, 0, 7, 0, 35][..], 10 + 6 * kafka::APIS.len())
     );
-    assert!(good.say(&request(16, 0, b"trailing bytes")).await.is_some());
+    assert!(good.send_raw(&request(16, 0, b"trailing bytes")).await.is_some());
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -159,7 +163,7 @@ async fn only_authentication_is_served_without_credentials() {
     admin.ok(&["access", "require"]);
     let metadata = kafka::frame(1, &Metadata::default());
     for bytes in [&metadata[..], &(SIGN_IN_BYTES_MAX as u32 + 1).to_be_bytes()] {
-        assert_eq!(Connection::to(&cluster, 0).await.say(bytes).await, None);
+        assert_eq!(Connection::to(&cluster, 0).await.send_raw(bytes).await, None);
     }
     let token = admin.ok(&["token", "create", "bob", "--role", "reader"]);
     let mut bob = Connection::to(&cluster, 0).await;
@@ -177,5 +181,5 @@ async fn only_authentication_is_served_without_credentials() {
     );
     let tokens = crate::served::json_of(&admin.ok(&["token", "list", "--json"]));
     admin.ok(&["token", "revoke", tokens["tokens"][1]["id"].as_str().unwrap()]);
-    assert_eq!(bob.say(&metadata).await, None);
+    assert_eq!(bob.send_raw(&metadata).await, None);
 }

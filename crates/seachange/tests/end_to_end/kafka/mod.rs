@@ -62,7 +62,7 @@ impl Connection {
     }
 
     /// Sends raw bytes, and returns the next frame, or `None` if the node closes the connection.
-    async fn say(&mut self, bytes: &[u8]) -> Option<Bytes> {
+    async fn send_raw(&mut self, bytes: &[u8]) -> Option<Bytes> {
         self.0.write_all(bytes).await.ok()?;
         let mut frame = vec![0; self.0.read_u32().await.ok()? as usize];
         self.0.read_exact(&mut frame).await.ok()?;
@@ -70,7 +70,7 @@ impl Connection {
     }
 
     async fn call<C: Call>(&mut self, request: &C) -> C::Response {
-        kafka::response::<C>(self.say(&kafka::frame(1, request)).await.unwrap())
+        kafka::response::<C>(self.send_raw(&kafka::frame(1, request)).await.unwrap())
             .unwrap()
             .1
     }
@@ -110,12 +110,12 @@ fn fetch(topic: &str, offset: i64) -> Fetch {
 
 /// Encodes a batch of key-value records, with timestamps one millisecond apart starting at `time`.
 fn batch_of(records: &[(&str, &str)], time: u64, sequenced: Option<Sequenced>) -> Bytes {
-    let records = (0..).zip(records).map(|(place, (key, value))| {
+    let records = (0..).zip(records).map(|(position, (key, value))| {
         let [key, value] = [key, value].map(|text| Some(text.to_string().into()));
         (
-            Offset(place),
+            Offset(position),
             Record {
-                time: TimeMs(time + place),
+                time: TimeMs(time + position),
                 key,
                 value,
                 headers: Vec::new(),

@@ -60,11 +60,11 @@ async fn retry_at_new_leader_is_deduplicated() {
         ])
         .contains("equal")
     );
-    let place = tempfile::tempdir().unwrap();
-    let backup = place.path().join("backup").display().to_string();
+    let directory = tempfile::tempdir().unwrap();
+    let backup = directory.path().join("backup").display().to_string();
     line.ok(&["backup", "--to", &backup]);
     line.ok(&["restore", "--from", &backup, "--data", &format!("{backup}-restored")]);
-    let restored = crate::served::Served::start(format!("{backup}-restored").as_ref(), "restored", None);
+    let restored = crate::served::NodeProcess::start(format!("{backup}-restored").as_ref(), "restored", None);
     assert_eq!(restored.run(&["topic", "list"]).trim_end(), line.ok(&["topic", "list"]));
 }
 
@@ -164,8 +164,8 @@ async fn fetch_prefers_live_replica_in_same_rack() {
         ..fetch("t", 0)
     };
     let mut comes_to = async |node: i32| {
-        let told = async { while leader.fetch(&request).await.preferred_replica != node {} };
-        environment::timeout(&environment::real::environment(), Duration::from_secs(60), told)
+        let redirected = async { while leader.fetch(&request).await.preferred_replica != node {} };
+        environment::timeout(&environment::real::environment(), Duration::from_secs(60), redirected)
             .await
             .is_ok()
     };

@@ -257,10 +257,10 @@ async fn check_rejections(node: &Secured, cases: &[Case], faults: &mut Vec<Strin
 /// The first principal must get the expected status, which shows that the arguments are valid. Later ones may find the work done.
 async fn check_permitted(node: &Secured, cases: &[Case], faults: &mut Vec<String>) {
     for case in cases {
-        for (place, principal) in case.permitted.iter().enumerate() {
+        for (position, principal) in case.permitted.iter().enumerate() {
             let result = failure(node, principal, case.request()).await;
             let status = result.as_ref().map(|(status, _)| *status);
-            if matches!(status, Some(401 | 403)) || place == 0 && status != case.status {
+            if matches!(status, Some(401 | 403)) || position == 0 && status != case.status {
                 faults.push(format!(
                     "{} {} must permit {principal}: {result:?}",
                     case.method, case.path

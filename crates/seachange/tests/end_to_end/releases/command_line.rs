@@ -24,37 +24,37 @@ async fn check(release: Release) {
     for (node, client) in [(program(), &*old), (&*old, program())] {
         let environment = environment::real::environment();
         let cluster = start_cluster(node, 1, &[], &environment).await;
-        let gives = |arguments: &[&str]| ok(client, &cluster, arguments);
-        gives(&["app", "install", &ledger_1]);
-        gives(&[
+        let cli = |arguments: &[&str]| ok(client, &cluster, arguments);
+        cli(&["app", "install", &ledger_1]);
+        cli(&[
             "send",
             "ledger",
             "open",
             r#"{"id":"ada","owner":"Ada Lovelace","balance":10}"#,
         ]);
-        gives(&["send", "ledger", "open", r#"{"id":"bob","owner":"Bob","balance":0}"#]);
-        gives(&["send", "ledger", "transfer", r#"{"from":"ada","to":"bob","amount":3}"#]);
-        let event = gives(&["tail", "ledger.transfers", "--limit", "1", "--consumer", "audit"]);
+        cli(&["send", "ledger", "open", r#"{"id":"bob","owner":"Bob","balance":0}"#]);
+        cli(&["send", "ledger", "transfer", r#"{"from":"ada","to":"bob","amount":3}"#]);
+        let event = cli(&["tail", "ledger.transfers", "--limit", "1", "--consumer", "audit"]);
         assert!(event.contains(r#""amount":3"#), "{event}");
-        gives(&["app", "upgrade", "ledger", &ledger_2, "--dry-run"]);
-        gives(&["app", "upgrade", "ledger", &ledger_2, "--verify-data"]);
-        let changes = gives(&["change", "list", "--json"]);
+        cli(&["app", "upgrade", "ledger", &ledger_2, "--dry-run"]);
+        cli(&["app", "upgrade", "ledger", &ledger_2, "--verify-data"]);
+        let changes = cli(&["change", "list", "--json"]);
         let changes: Vec<Value> = changes
             .lines()
             .map(|line| serde_json::from_str(line).unwrap())
             .collect();
         let stages: Vec<&str> = changes.iter().filter_map(|change| change["stage"].as_str()).collect();
         assert_eq!(stages, ["finalized", "switched"]);
-        let row = gives(&["get", "ledger", "accounts", "ada"]);
+        let row = cli(&["get", "ledger", "accounts", "ada"]);
         assert!(row.contains(r#""last":"Lovelace""#), "{row}");
-        gives(&["change", "revert", &changes[1]["id"].to_string()]);
-        let rows = gives(&["scan", "ledger", "accounts"]);
+        cli(&["change", "revert", &changes[1]["id"].to_string()]);
+        let rows = cli(&["scan", "ledger", "accounts"]);
         assert_eq!(
             rows,
             "ada\t{\"owner\":\"Ada Lovelace\",\"balance\":7}\nbob\t{\"owner\":\"Bob\",\"balance\":3}\n"
         );
-        gives(&["status", "--check"]);
-        gives(&["verify"]);
+        cli(&["status", "--check"]);
+        cli(&["verify"]);
         cluster.stop().await;
     }
 }

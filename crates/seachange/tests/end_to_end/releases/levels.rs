@@ -6,7 +6,7 @@ use std::process::Command;
 use environment::Environment;
 use seachange::local_cluster::LocalCluster;
 
-use super::{V0_1_0, V0_2_0, all_hold_the_same, comes, install, ok, open_account, replace};
+use super::{V0_1_0, V0_2_0, assert_converged, becomes_true, install, ok, open_account, replace};
 use crate::binary::{CommandLine, app, program, run, start_cluster};
 use crate::served::json_of;
 
@@ -37,7 +37,7 @@ async fn level_rises_from_1_to_3() {
     replace(&mut cluster, 2, &second).await;
     assert_raise_is_blocked(&cluster, &environment, 2).await;
     open_account(program(), &cluster, "bob");
-    all_hold_the_same(&cluster).await;
+    assert_converged(&cluster).await;
     replace(&mut cluster, 2, program()).await;
     assert_hold_survives_rollback(&mut cluster, &environment, &second).await;
     assert_eq!(json_of(&line.ok(&["level", "raise", "--json"]))["level"], 3);
@@ -71,7 +71,11 @@ async fn assert_raise_is_blocked(cluster: &LocalCluster, environment: &Environme
     let line = CommandLine::at(cluster.nodes()[0].http().to_owned());
     let reason = format!("knows levels up to {level}");
     let is_blocked = || line.run(&["level", "raise", "--dry-run"]).err.contains(&reason);
-    assert!(comes(environment, is_blocked).await, "{}", line.ok(&["level", "show"]));
+    assert!(
+        becomes_true(environment, is_blocked).await,
+        "{}",
+        line.ok(&["level", "show"])
+    );
     assert!(line.fails(1, &["level", "raise"]).contains(&reason));
 }
 
@@ -80,7 +84,11 @@ async fn assert_raise_is_blocked(cluster: &LocalCluster, environment: &Environme
 async fn assert_hold_survives_rollback(cluster: &mut LocalCluster, environment: &Environment, old: &Path) {
     let line = CommandLine::of(cluster);
     let can_rise = || line.run(&["level", "raise", "--dry-run"]).code == 0;
-    assert!(comes(environment, can_rise).await, "{}", line.ok(&["level", "show"]));
+    assert!(
+        becomes_true(environment, can_rise).await,
+        "{}",
+        line.ok(&["level", "show"])
+    );
     line.ok(&["level", "hold"]);
     let leader = cluster.leader().await.unwrap();
     replace(cluster, leader, old).await;
@@ -88,12 +96,16 @@ async fn assert_hold_survives_rollback(cluster: &mut LocalCluster, environment: 
     assert_eq!(json_of(&line.ok(&["level", "show", "--json"]))["held"], true);
     line.fails(1, &["level", "raise"]);
     line.ok(&["level", "release"]);
-    assert!(comes(environment, can_rise).await, "{}", line.ok(&["level", "show"]));
+    assert!(
+        becomes_true(environment, can_rise).await,
+        "{}",
+        line.ok(&["level", "show"])
+    );
 }
 
 /// Checks that `old`, which knows only `level`, can neither join the cluster nor start on a member's data.
 async fn assert_locked_out(cluster: &mut LocalCluster, old: &Path, level: u16) {
-    all_hold_the_same(cluster).await;
+    assert_converged(cluster).await;
     let data = tempfile::tempdir().unwrap();
     let mut newcomer = Command::new(old);
     newcomer.args(["serve", "--name", "d", "--http", "127.0.0.1:0", "--peer", "127.0.0.1:0"]);
@@ -109,5 +121,5 @@ async fn assert_locked_out(cluster: &mut LocalCluster, old: &Path, level: u16) {
     cluster.ended(1).await.unwrap();
     cluster.set_program(1, program());
     cluster.restart(1).await.unwrap();
-    all_hold_the_same(cluster).await;
+    assert_converged(cluster).await;
 }

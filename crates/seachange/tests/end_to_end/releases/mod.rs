@@ -44,9 +44,9 @@ impl Release {
 fn ok(binary: &Path, cluster: &LocalCluster, arguments: &[&str]) -> String {
     let running = cluster.nodes().iter().filter(|node| node.pid().is_some());
     let at = running.map(|node| node.http()).collect::<Vec<_>>().join(",");
-    let given = run(Command::new(binary).args(arguments).env("SEACHANGE_AT", at));
-    assert_eq!(given.code, 0, "{} {arguments:?}: {given:?}", binary.display());
-    given.out
+    let result = run(Command::new(binary).args(arguments).env("SEACHANGE_AT", at));
+    assert_eq!(result.code, 0, "{} {arguments:?}: {result:?}", binary.display());
+    result.out
 }
 
 /// Installs an example application with the command line of `binary`.
@@ -68,16 +68,16 @@ async fn replace(cluster: &mut LocalCluster, node: usize, binary: &Path) {
 }
 
 /// Returns whether the condition becomes true within `SETTLE_MAX`.
-async fn comes(environment: &Environment, is_so: impl Fn() -> bool) -> bool {
+async fn becomes_true(environment: &Environment, condition: impl Fn() -> bool) -> bool {
     let waited = environment::timeout(environment, SETTLE_MAX, async {
-        while !is_so() {
+        while !condition() {
             environment.sleep(Duration::from_millis(20)).await;
         }
     });
     waited.await.is_ok()
 }
 
-async fn all_hold_the_same(cluster: &LocalCluster) {
+async fn assert_converged(cluster: &LocalCluster) {
     let statuses = cluster.wait_until_equal(1, SETTLE_MAX).await.unwrap();
     assert!(
         statuses.iter().all(|status| status.digest == statuses[0].digest),

@@ -151,10 +151,10 @@ async fn timers(cluster: &mut LocalCluster) {
 }
 
 async fn grant_collection(cluster: &mut LocalCluster) {
-    let (node, place) = (&cluster.nodes()[0], tempfile::tempdir().unwrap());
+    let (node, directory) = (&cluster.nodes()[0], tempfile::tempdir().unwrap());
     let (data, token) = (
         node.data().display().to_string(),
-        place.path().join("token").display().to_string(),
+        directory.path().join("token").display().to_string(),
     );
     let begin = ["access", "begin", "--data", &data, "--write", &token];
     crate::binary::CommandLine::at(node.http().to_owned()).ok(&begin);
@@ -180,13 +180,13 @@ async fn change_expiry_rule(cluster: &mut LocalCluster) {
 }
 
 async fn recover(cluster: &mut LocalCluster) {
-    super::all_hold_the_same(cluster).await;
+    super::assert_converged(cluster).await;
     for node in 0..3 {
         cluster.kill(node).unwrap();
     }
-    let place = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let save = |name: &str, arguments: &[&str]| {
-        let path = place.path().join(name);
+        let path = directory.path().join(name);
         std::fs::write(&path, ok(program(), cluster, arguments)).unwrap();
         path.display().to_string()
     };
@@ -203,8 +203,8 @@ fn use_released_command_line(old: &Path, cluster: &LocalCluster, name: &str) {
     open_account(old, cluster, name);
     let transfer = format!(r#"{{"from":"{name}","to":"bank","amount":7}}"#);
     ok(old, cluster, &["send", "ledger", "transfer", &transfer]);
-    let place = tempfile::tempdir().unwrap();
-    let backup = place.path().join("backup").display().to_string();
+    let directory = tempfile::tempdir().unwrap();
+    let backup = directory.path().join("backup").display().to_string();
     let level = format!("level {LEVEL_MAX}");
     let commands: &[(&[&str], &str)] = &[
         (&["get", "ledger", "accounts", name], "Lovelace"),

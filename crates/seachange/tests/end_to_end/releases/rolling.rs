@@ -4,10 +4,10 @@ use std::process::{Command, Stdio};
 
 use serde_json::Value;
 
-use super::{Release, V0_1_0, V0_2_0, all_hold_the_same, comes, install, ok, open_account, replace};
+use super::{Release, V0_1_0, V0_2_0, assert_converged, becomes_true, install, ok, open_account, replace};
 use crate::binary::{CommandLine, program, start_cluster};
 use crate::load::Load;
-use crate::signed::{Certificates, Signed};
+use crate::signed::{AuthenticatedCli, Certificates};
 
 /// Node 0 starts as the leader, and is replaced first, second or last. The two followers are interchangeable.
 const ORDERS: [[usize; 3]; 3] = [[0, 1, 2], [2, 0, 1], [1, 2, 0]];
@@ -37,8 +37,8 @@ async fn rollback_to_0_2_0_keeps_all_data() {
 async fn upgrade_under_load(release: Release) {
     let Some(old) = release.binary() else { return };
     let environment = environment::real::environment();
-    let place = tempfile::tempdir().unwrap();
-    let file = place.path().join("flights.ndjson");
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("flights.ndjson");
     let flights = include_str!("../../data/flights-2k.ndjson");
     std::fs::write(&file, flights.repeat(ROUNDS)).unwrap();
     for (number, order) in ORDERS.into_iter().enumerate() {
@@ -71,7 +71,7 @@ async fn upgrade_under_load(release: Release) {
         );
         let sent: Value = serde_json::from_slice(&sent.stdout).unwrap();
         assert_eq!(sent["applied"], 2000 * ROUNDS as u64, "{order:?}: {sent}");
-        all_hold_the_same(&cluster).await;
+        assert_converged(&cluster).await;
         let rows = ok(&old, &cluster, &["scan", "flights", "airports", "--all"]);
         let counted: u64 = rows
             .lines()
@@ -91,14 +91,14 @@ async fn upgrade_and_roll_back(release: Release) {
     let load = Load::start(&cluster, environment, "account");
     for node in 0..3 {
         replace(&mut cluster, node, program()).await;
-        load.goes_on().await;
+        load.wait_for_progress().await;
     }
-    let place = tempfile::tempdir().unwrap();
-    let [backup, restored] = ["backup", "restored"].map(|name| place.path().join(name).display().to_string());
+    let directory = tempfile::tempdir().unwrap();
+    let [backup, restored] = ["backup", "restored"].map(|name| directory.path().join(name).display().to_string());
     // This also makes a node write a snapshot.
     ok(program(), &cluster, &["backup", "--to", &backup]);
     for node in 0..3 {
-        load.goes_on().await;
+        load.wait_for_progress().await;
         if node == 1 {
             cluster.kill(node).unwrap();
             cluster.set_program(node, &old);
@@ -109,7 +109,7 @@ async fn upgrade_and_roll_back(release: Release) {
     }
     let opened = load.end().await;
     open_account(&old, &cluster, "last");
-    all_hold_the_same(&cluster).await;
+    assert_converged(&cluster).await;
     let accounts = ok(&old, &cluster, &["scan", "ledger", "accounts", "--all"]);
     assert_eq!(accounts.lines().count() as u64, opened + 1);
     for node in cluster.nodes() {
@@ -129,25 +129,25 @@ async fn upgrade_and_securing_of_0_1_0_fail_no_request() {
     install(&old, &cluster, "ledger-1");
     let certificates = Certificates::new();
     let plain = Load::start(&cluster, environment.clone(), "plain");
-    plain.goes_on().await;
+    plain.wait_for_progress().await;
     // A single restart of each node switches the binary and adds the certificate.
     for node in 0..3 {
         cluster.add_flags(node, certificates.flags());
         replace(&mut cluster, node, program()).await;
-        plain.goes_on().await;
+        plain.wait_for_progress().await;
     }
     let secure = Load::start(&cluster, certificates.environment(Some("ada")), "secure");
-    secure.goes_on().await;
+    secure.wait_for_progress().await;
     let mut sent = plain.end().await;
-    let anonymous = Signed::new(&cluster, &[("--ca", &certificates.path("ca.crt"))]);
-    assert!(comes(&environment, || anonymous.run(&["level", "raise"]).code == 0).await);
-    secure.goes_on().await;
+    let anonymous = AuthenticatedCli::new(&cluster, &[("--ca", &certificates.path("ca.crt"))]);
+    assert!(becomes_true(&environment, || anonymous.run(&["level", "raise"]).code == 0).await);
+    secure.wait_for_progress().await;
     let admin = certificates.administrator(&cluster, 0, "admin");
     admin.ok(&["role", "give", "client", "ada"]);
     admin.ok(&["access", "require"]);
-    secure.goes_on().await;
+    secure.wait_for_progress().await;
     admin.ok(&["tls", "require", "--finalize"]);
-    secure.goes_on().await;
+    secure.wait_for_progress().await;
     sent += secure.end().await;
     assert_eq!(
         admin.ok(&["scan", "ledger", "accounts", "--all"]).lines().count() as u64,

@@ -6,7 +6,7 @@ use machine::limits::RECENT_VERSIONS_KEPT;
 use seachange::local_cluster::LocalCluster;
 use serde_json::json;
 
-use super::{V0_2_0, comes, install, ok, replace};
+use super::{V0_2_0, becomes_true, install, ok, replace};
 use crate::binary::{CommandLine, program, start_cluster};
 use crate::served::json_of;
 
@@ -65,10 +65,10 @@ fn assert_revert_warns(line: &CommandLine, change: &str, reason: &str) {
     let shown = line.run(&["change", "show", change]);
     let reverted = line.run(&["change", "revert", change, "--json"]);
     assert_eq!(json_of(&reverted.out)["change"].to_string(), change);
-    for given in [shown, reverted] {
-        assert_eq!(given.code, 0, "{given:?}");
+    for result in [shown, reverted] {
+        assert_eq!(result.code, 0, "{result:?}");
         for part in ["partial documents", "`seachange scan resources resources`", reason] {
-            assert!(given.err.contains(part), "{given:?}");
+            assert!(result.err.contains(part), "{result:?}");
         }
     }
 }
@@ -86,9 +86,9 @@ async fn revert_of_unchecked_split_warns() {
     let change = split_with_partial_row(&line, 3);
     replace(&mut cluster, 0, program()).await;
     let line = CommandLine::of(&cluster);
-    assert!(comes(&environment, || line.run(&["level", "raise"]).code == 0).await);
+    assert!(becomes_true(&environment, || line.run(&["level", "raise"]).code == 0).await);
     let is_found = || line.ok(&["app", "show", "resources"]).contains("partial documents");
-    assert!(comes(&environment, is_found).await);
+    assert!(becomes_true(&environment, is_found).await);
     line.ok(&["change", "approve", &change]);
     assert_revert_warns(&line, &change, "before level 3");
 
@@ -120,14 +120,14 @@ async fn deep_schemas_duplicates_and_versions_survive_the_upgrade() {
 
     replace(&mut cluster, 0, program()).await;
     let line = CommandLine::of(&cluster);
-    assert!(comes(&environment, || line.run(&["level", "raise"]).code == 0).await);
+    assert!(becomes_true(&environment, || line.run(&["level", "raise"]).code == 0).await);
     let show = || line.ok(&["app", "show", "documents"]);
     assert!(
-        comes(&environment, || show().contains(r#""b", like "a""#)).await,
+        becomes_true(&environment, || show().contains(r#""b", like "a""#)).await,
         "{}",
         show()
     );
-    assert!(comes(&environment, || line.run(&["status"]).code == 0).await);
+    assert!(becomes_true(&environment, || line.run(&["status"]).code == 0).await);
     assert!(line.run(&["status"]).out.contains("unique index url"));
     assert_eq!(put(&cluster, &environment, "links/documents/c", duplicate).await, 409);
     assert_eq!(put(&cluster, &environment, "links/documents/b", duplicate).await, 200);

@@ -3,7 +3,7 @@
 use client::{Http, HttpRequest, Options};
 use serde_json::{Value, json};
 
-use super::{V0_2_0, comes, install, ok};
+use super::{V0_2_0, becomes_true, install, ok};
 use crate::binary::{CommandLine, program, start_cluster};
 use crate::load::Load;
 use crate::timers::Alarm;
@@ -18,19 +18,19 @@ async fn takeover_from_0_2_0_and_revert_lose_no_command() {
     install(program(), &green, "ledger-1");
     let from = blue.nodes()[0].http();
     let load = Load::start(&blue, environment.clone(), "blue");
-    load.goes_on().await;
+    load.wait_for_progress().await;
     let follow = ["migrate", "start", "--from", from, "--app", "ledger", "--follow"];
     ok(program(), &green, &follow);
 
     // Each cluster is once the source and once the target, and both command lines take part.
     ok(&old, &green, &["migrate", "switch", "--from", from]);
-    load.goes_on().await;
+    load.wait_for_progress().await;
     // This client's session is opened at level 3, and must survive the revert.
     let later_load = Load::start(&green, environment, "green");
-    later_load.goes_on().await;
+    later_load.wait_for_progress().await;
     ok(program(), &green, &["migrate", "revert"]);
-    load.goes_on().await;
-    later_load.goes_on().await;
+    load.wait_for_progress().await;
+    later_load.wait_for_progress().await;
 
     let opened = load.end().await + later_load.end().await;
     let accounts = ok(&old, &blue, &["scan", "ledger", "accounts", "--all", "--here"]);
@@ -69,7 +69,7 @@ async fn takeover_from_0_2_0_recomputes_expiry_times() {
     line.ok(&["migrate", "switch", "--from", from]);
 
     let is_done = || !line.ok(&["app", "show", "documents", "--timers"]).contains("expiry/");
-    assert!(comes(&environment, is_done).await);
+    assert!(becomes_true(&environment, is_done).await);
     for name in ["before", "during", "late"] {
         let list: Value = http
             .get_json(&format!("/v1/collections/{name}/documents"))
@@ -90,21 +90,21 @@ async fn failed_timers_block_takeover_by_0_2_0() {
     let environment = environment::real::environment();
     let blue = start_cluster(program(), 1, &[], &environment).await;
     let green = start_cluster(&old, 1, &[], &environment).await;
-    let (there, here) = (CommandLine::of(&blue), CommandLine::of(&green));
+    let (source, target) = (CommandLine::of(&blue), CommandLine::of(&green));
     let alarm = Alarm::new(1, "");
     ok(program(), &blue, &["app", "install", alarm.path()]);
     ok(&old, &green, &["app", "install", alarm.path()]);
-    there.ok(&["send", "alarm", "set", r#"{"at_ms":1,"command":"missing"}"#]);
-    let has_failed = || there.ok(&["app", "timers", "failed", "alarm"]).contains("missing");
-    assert!(comes(&environment, has_failed).await);
+    source.ok(&["send", "alarm", "set", r#"{"at_ms":1,"command":"missing"}"#]);
+    let has_failed = || source.ok(&["app", "timers", "failed", "alarm"]).contains("missing");
+    assert!(becomes_true(&environment, has_failed).await);
     let from = blue.nodes()[0].http();
-    here.ok(&["migrate", "start", "--from", from, "--app", "alarm", "--follow"]);
+    target.ok(&["migrate", "start", "--from", from, "--app", "alarm", "--follow"]);
 
     let switch = ["migrate", "switch", "--from", from];
-    let refusal = here.fails(1, &switch);
+    let refusal = target.fails(1, &switch);
     assert!(refusal.contains("failed timers of alarm"), "{refusal}");
-    there.ok(&["app", "timers", "cancel", "alarm", "1"]);
-    here.ok(&switch);
+    source.ok(&["app", "timers", "cancel", "alarm", "1"]);
+    target.ok(&switch);
     green.stop().await;
     blue.stop().await;
 }

@@ -4,7 +4,7 @@ use client::{Admin, Http, HttpRequest, Options};
 use seachange::local_cluster::LocalCluster;
 use serde_json::{Value, json};
 
-use super::{LOOK_PAUSE, ledgers, put};
+use super::{POLL_INTERVAL, ledgers, put};
 use crate::binary::{CommandLine, cluster};
 
 /// Two clusters with an HTTP client each. The first has the collections `books` and `notes`.
@@ -84,7 +84,7 @@ async fn pending_upgrade_blocks_the_switch() {
     let upgrade = there.follow(&["app", "upgrade", "ledger", &next, "--rehearse", "1000000"]);
     let admin = Admin::new(environment.clone(), Options::new(blue.addresses())).unwrap();
     while admin.app("ledger").await.unwrap().change.is_none() {
-        environment.sleep(LOOK_PAUSE).await;
+        environment.sleep(POLL_INTERVAL).await;
     }
     upgrade.kill();
     let refusal = here.fails(1, &["migrate", "switch", "--from", from]);

@@ -10,7 +10,7 @@ use kafka::messages::{
     Commit, Fetch, FetchPartition, FetchedPartition, Heartbeat, JoinGroup, JoinGroupResponse, LeaveGroup, Leaving,
     OffsetCommit, OffsetFetch, SyncGroup,
 };
-use machine::kafka::{Code, Refusal};
+use machine::kafka::{Code, KafkaError};
 use parking_lot::Mutex;
 
 use super::connection::{Connection, accept};
@@ -219,7 +219,7 @@ impl<'w> Consumer<'w> {
 
     /// Checks the fetched records from offset `next` on, and returns the offset after them.
     fn read(&mut self, mut fetched: FetchedPartition, mut next: i64) -> Result<i64, Finding> {
-        let damaged = |refusal: Refusal| (READABLE, format!("a fetched batch is damaged: {refusal:?}"));
+        let damaged = |refusal: KafkaError| (READABLE, format!("a fetched batch is damaged: {refusal:?}"));
         while !fetched.batches.is_empty() {
             let batch = Batch::take(&mut fetched.batches).map_err(damaged)?;
             for (offset, record) in batch.records().map_err(damaged)? {

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use crate::world::Dice;
+use crate::world::Rng;
 
 /// The unit that reaches the disk atomically.
 const SECTOR_BYTES: usize = 512;
@@ -76,10 +76,10 @@ impl Content {
 
     /// Applies a failed sync. The dirty pages stay dirty, are reverted, or are marked clean without being written, which is
     /// what Linux does most often (Rebello and others, "Can Applications Recover from fsync Failures?", 2020).
-    pub fn fail_sync(&mut self, dice: &mut Dice) {
-        match dice.below(4) {
+    pub fn fail_sync(&mut self, rng: &mut Rng) {
+        match rng.below(4) {
             0 => {}
-            1 => self.lose_power(dice),
+            1 => self.lose_power(rng),
             _ => {
                 for (sector, old) in self.take_dirty() {
                     self.dropped.entry(sector).or_insert(old);
@@ -89,14 +89,14 @@ impl Content {
     }
 
     /// Reverts every dropped sector, and each dirty sector and the length at random.
-    pub fn lose_power(&mut self, dice: &mut Dice) {
-        let length = if dice.flip() {
+    pub fn lose_power(&mut self, rng: &mut Rng) {
+        let length = if rng.flip() {
             self.bytes.len()
         } else {
             self.durable_bytes
         };
         let mut lost = self.take_dirty();
-        lost.retain(|_, _| dice.flip());
+        lost.retain(|_, _| rng.flip());
         lost.append(&mut self.dropped);
         self.bytes.resize(length, 0);
         for (sector, old) in lost {
@@ -158,7 +158,7 @@ mod tests {
         let after_failure = |seed| {
             let mut content = synced(&[0; 1024]);
             content.write(0, &[7; 1024]);
-            content.fail_sync(&mut Dice::new(seed, "test"));
+            content.fail_sync(&mut Rng::new(seed, "test"));
             content
         };
         let mut all = (0..20).map(after_failure);
@@ -167,7 +167,7 @@ mod tests {
         content.sync();
         assert_eq!(content.bytes, [7; 1024]);
         assert_eq!(*content.durable(511..513), [0, 7]);
-        content.lose_power(&mut Dice::new(1, "test"));
+        content.lose_power(&mut Rng::new(1, "test"));
         assert_eq!(content.bytes, [[0; 512], [7; 512]].concat());
     }
 }

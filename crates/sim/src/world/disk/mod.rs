@@ -13,11 +13,11 @@ use std::sync::atomic::AtomicBool;
 
 use parking_lot::Mutex;
 
-use super::{Dice, MICROSECOND, Nanos, World};
+use super::{MICROSECOND, Nanos, Rng, World};
 use content::Content;
 pub use durable::Durable;
 use names::Names;
-use process::LifeDisk;
+use process::ProcessDisk;
 
 /// Longest duration of a call that does not reach the disk.
 const CALL_TIME: Nanos = 2 * MICROSECOND;
@@ -101,9 +101,9 @@ struct Image {
 }
 
 struct State {
-    dice: Dice,
+    rng: Rng,
     image: Image,
-    numbers: u64,
+    last_id: u64,
     faults: BTreeSet<DiskFault>,
     /// The time until which no sync of such a file ends.
     stalls: BTreeMap<FileKind, Nanos>,
@@ -133,13 +133,13 @@ pub struct SimDisk {
 impl SimDisk {
     /// Creates an empty disk.
     #[must_use]
-    pub fn new(world: &World, dice: Dice) -> SimDisk {
+    pub fn new(world: &World, dice: Rng) -> SimDisk {
         SimDisk {
             world: world.clone(),
             state: Arc::new(Mutex::new(State {
-                dice,
+                rng: dice,
                 image: Image::default(),
-                numbers: 0,
+                last_id: 0,
                 faults: BTreeSet::new(),
                 stalls: BTreeMap::new(),
                 awaited: None,
@@ -157,8 +157,8 @@ impl SimDisk {
 
     /// Returns a process's handle, which fails every call once `ended` is set.
     #[must_use]
-    pub fn of_life(&self, ended: Arc<AtomicBool>) -> LifeDisk {
-        LifeDisk::new(self.clone(), ended)
+    pub fn for_process(&self, ended: Arc<AtomicBool>) -> ProcessDisk {
+        ProcessDisk::new(self.clone(), ended)
     }
 
     /// Adds a fault, which lasts until [`SimDisk::heal`].
@@ -181,18 +181,18 @@ impl SimDisk {
     }
 
     /// Makes the power fail just before the given write or sync, counted from now.
-    pub fn die_in(&self, operations: u64) {
+    pub fn lose_power_after(&self, operations: u64) {
         self.state.lock().dies_in = Some(operations);
     }
 
     /// Returns whether a scheduled power failure has occurred since the last call.
     #[must_use]
-    pub fn take_death(&self) -> bool {
+    pub fn take_power_loss(&self) -> bool {
         std::mem::take(&mut self.state.lock().died)
     }
 
     /// Releases the locks of the process that has ended.
-    pub fn end_life(&self) {
+    pub fn release_locks(&self) {
         self.state.lock().locks.clear();
     }
 
@@ -200,10 +200,10 @@ impl SimDisk {
     pub fn lose_power(&self) {
         let mut state = self.state.lock();
         state.epoch += 1;
-        let State { dice, image, .. } = &mut *state;
+        let State { rng: dice, image, .. } = &mut *state;
         image.names.lose_power(dice);
-        let kept: BTreeSet<u64> = image.names.files().map(|(_, file)| file).collect();
-        image.files.retain(|file, _| kept.contains(file));
+        let surviving: BTreeSet<u64> = image.names.files().map(|(_, file)| file).collect();
+        image.files.retain(|file, _| surviving.contains(file));
         for content in image.files.values_mut() {
             content.lose_power(dice);
         }
@@ -217,7 +217,7 @@ impl SimDisk {
     }
 
     /// Replaces the whole disk by the copy.
-    pub fn put_back(&self) {
+    pub fn restore_copy(&self) {
         let mut state = self.state.lock();
         state.epoch += 1;
         state.image = state.copy.clone();
@@ -227,7 +227,7 @@ impl SimDisk {
     pub fn flip_bit(&self, within: &str) -> Option<(PathBuf, usize)> {
         let mut state = self.state.lock();
         state.epoch += 1;
-        let State { dice, image, .. } = &mut *state;
+        let State { rng: dice, image, .. } = &mut *state;
         let candidates = image.names.files();
         let candidates: Vec<_> = candidates
             .filter(|(path, _)| path.to_string_lossy().contains(within))
@@ -250,7 +250,7 @@ impl SimDisk {
     pub(super) fn sync_end(&self, kind: FileKind) -> Nanos {
         let begins = self.world.now().max(self.stalled_until(kind));
         let mut state = self.state.lock();
-        begins + state.dice.between(SYNC_TIME / 2, SYNC_TIME) * state.slowness()
+        begins + state.rng.between(SYNC_TIME / 2, SYNC_TIME) * state.slowness()
     }
 
     pub(super) fn stalled_until(&self, kind: FileKind) -> Nanos {

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 
-use crate::world::Dice;
+use crate::world::Rng;
 
 /// The target of a directory entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -142,12 +142,12 @@ impl Names {
     }
 
     /// Keeps or reverts each unsynced change at random. If a directory is lost, so are its contents.
-    pub fn lose_power(&mut self, dice: &mut Dice) {
+    pub fn lose_power(&mut self, rng: &mut Rng) {
         let paths: BTreeSet<PathBuf> = self.current.keys().chain(self.durable.keys()).cloned().collect();
         let current = std::mem::take(&mut self.current);
         // Parents sort before their children.
         for path in paths {
-            let chosen = if dice.flip() { &current } else { &self.durable };
+            let chosen = if rng.flip() { &current } else { &self.durable };
             let has_parent = path.parent().is_some_and(|it| self.require_directory(it).is_ok());
             if let Some(inode) = chosen.get(&path).copied().filter(|_| has_parent) {
                 self.current.insert(path, inode);
@@ -164,7 +164,7 @@ mod tests {
     fn outcomes(names: &Names, path: &Path) -> BTreeSet<bool> {
         let survives = |seed| {
             let mut names = names.clone();
-            names.lose_power(&mut Dice::new(seed, "test"));
+            names.lose_power(&mut Rng::new(seed, "test"));
             names.get(path).is_some()
         };
         (0..32).map(survives).collect()

@@ -13,7 +13,7 @@ use super::{CALL_TIME, FileKind, SYNC_TIME, SimDisk, State, SyncOutcome};
 
 /// A process's handle to a disk.
 #[derive(Clone)]
-pub struct LifeDisk {
+pub struct ProcessDisk {
     disk: SimDisk,
     ended: Arc<AtomicBool>,
 }
@@ -25,9 +25,9 @@ enum Call {
     Sync(Option<FileKind>),
 }
 
-impl LifeDisk {
-    pub(super) fn new(disk: SimDisk, ended: Arc<AtomicBool>) -> LifeDisk {
-        LifeDisk { disk, ended }
+impl ProcessDisk {
+    pub(super) fn new(disk: SimDisk, ended: Arc<AtomicBool>) -> ProcessDisk {
+        ProcessDisk { disk, ended }
     }
 
     /// Makes a call and charges its duration to the running task.
@@ -50,7 +50,7 @@ impl LifeDisk {
             }
         }
         let spent = match call {
-            Call::Read | Call::Write => state.dice.between(CALL_TIME / 2, CALL_TIME) * state.slowness(),
+            Call::Read | Call::Write => state.rng.between(CALL_TIME / 2, CALL_TIME) * state.slowness(),
             Call::Sync(kind) => {
                 state.syncs += 1;
                 self.disk.world.set_behind(0);
@@ -61,8 +61,8 @@ impl LifeDisk {
                         self.ended.store(true, Ordering::Relaxed);
                         return Err(gone());
                     }
-                    Some(SyncOutcome::Completes) => stalled + state.dice.below(SYNC_TIME / 8),
-                    None => stalled + state.dice.between(SYNC_TIME / 2, SYNC_TIME) * state.slowness(),
+                    Some(SyncOutcome::Completes) => stalled + state.rng.below(SYNC_TIME / 8),
+                    None => stalled + state.rng.between(SYNC_TIME / 2, SYNC_TIME) * state.slowness(),
                 }
             }
         };
@@ -94,7 +94,7 @@ impl LifeDisk {
 }
 
 struct SimFile {
-    disk: LifeDisk,
+    disk: ProcessDisk,
     file: u64,
     kind: Option<FileKind>,
 }
@@ -104,9 +104,9 @@ impl File for SimFile {
         self.disk.call(Call::Read, |state| {
             let bytes = &state.content(self.file)?.bytes;
             let from = usize::try_from(offset).unwrap_or(usize::MAX);
-            let there = bytes.get(from..).unwrap_or_default();
-            let count = there.len().min(buffer.len());
-            buffer[..count].copy_from_slice(&there[..count]);
+            let available = bytes.get(from..).unwrap_or_default();
+            let count = available.len().min(buffer.len());
+            buffer[..count].copy_from_slice(&available[..count]);
             Ok(count)
         })
     }
@@ -128,7 +128,7 @@ impl File for SimFile {
             if result.is_ok() {
                 content.sync();
             } else {
-                content.fail_sync(&mut state.dice);
+                content.fail_sync(&mut state.rng);
                 state.epoch += 1;
             }
             result
@@ -171,7 +171,7 @@ impl Drop for SimLock {
     }
 }
 
-impl Disk for LifeDisk {
+impl Disk for ProcessDisk {
     fn open(&self, path: &Path) -> io::Result<Box<dyn File>> {
         let file = self.call(Call::Read, |state| state.image.names.file(path))?;
         Ok(self.file(file, path))
@@ -179,10 +179,10 @@ impl Disk for LifeDisk {
 
     fn create_new(&self, path: &Path) -> io::Result<Box<dyn File>> {
         let file = self.call(Call::Write, |state| {
-            state.numbers += 1;
-            state.image.names.create_file(path, state.numbers)?;
-            state.image.files.insert(state.numbers, Content::default());
-            Ok(state.numbers)
+            state.last_id += 1;
+            state.image.names.create_file(path, state.last_id)?;
+            state.image.files.insert(state.last_id, Content::default());
+            Ok(state.last_id)
         })?;
         Ok(self.file(file, path))
     }
@@ -237,9 +237,9 @@ impl Disk for LifeDisk {
             if state.locks.contains_key(path) {
                 return Err(io::ErrorKind::WouldBlock.into());
             }
-            state.numbers += 1;
-            state.locks.insert(path.to_owned(), state.numbers);
-            Ok(state.numbers)
+            state.last_id += 1;
+            state.locks.insert(path.to_owned(), state.last_id);
+            Ok(state.last_id)
         })?;
         Ok(Box::new(SimLock {
             disk: self.disk.clone(),

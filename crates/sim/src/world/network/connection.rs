@@ -8,35 +8,35 @@ use bytes::Bytes;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::tap::{self, Tap};
-use super::{ConnectionId, Direction, Farewell, Host, SimNetwork, State};
-use crate::world::{LifeId, MILLISECOND, Nanos, SECOND, World};
+use super::{ConnectionId, Direction, Disconnect, Host, SimNetwork, State};
+use crate::world::{IncarnationId, MILLISECOND, Nanos, SECOND, World};
 
 /// The maximum number of bytes that can be in flight or unread in one direction.
 pub const WINDOW: usize = 256 << 10;
 /// The time without progress after which a sender resets the connection. It matches the TCP user timeout that nodes
 /// configure.
-const GIVE_UP: Nanos = 20 * SECOND;
+const USER_TIMEOUT: Nanos = 20 * SECOND;
 /// The base interval between retransmissions on a blocked link.
-const TRY_AGAIN: Nanos = 250 * MILLISECOND;
+const RETRY_INTERVAL: Nanos = 250 * MILLISECOND;
 /// The idle time after which a host sends a keepalive probe.
-const QUIET: Nanos = 10 * SECOND;
+const KEEPALIVE_IDLE: Nanos = 10 * SECOND;
 /// The maximum number of bytes per connection that are recorded for replay.
-const REMEMBERED_BYTES: usize = 64 << 10;
+const RECORDED_BYTES_MAX: usize = 64 << 10;
 const COMMAND_BY_HTTP: &[u8] = b"POST /v1/apps/";
 /// The kind of frame in which a node forwards such a command.
-const COMMAND_PASSED_ON: u8 = 37;
+const FORWARDED_COMMAND: u8 = 37;
 
-pub enum Piece {
+pub enum Packet {
     Data(Bytes),
     End,
     Reset,
 }
 
 #[derive(Default)]
-pub struct Way {
-    pub flying: VecDeque<(Nanos, Piece)>,
+pub struct Channel {
+    pub in_flight: VecDeque<(Nanos, Packet)>,
     pub arrived: VecDeque<Bytes>,
-    /// The total number of bytes in `flying` and `arrived`.
+    /// The total number of bytes in `in_flight` and `arrived`.
     pub bytes: usize,
     pub ended: bool,
     pub reset: bool,
@@ -50,7 +50,7 @@ pub struct Way {
     scheduled: bool,
 }
 
-impl Way {
+impl Channel {
     fn wake(&mut self, wakers: &mut Vec<Waker>) {
         wakers.extend(self.reader.take());
         wakers.extend(self.writer.take());
@@ -60,7 +60,7 @@ impl Way {
 pub struct Side {
     pub host: Host,
     /// The incarnation that owns this side. `None` if it has ended or has closed the connection.
-    pub life: Option<LifeId>,
+    pub life: Option<IncarnationId>,
 }
 
 pub struct Connection {
@@ -68,7 +68,7 @@ pub struct Connection {
     pub server: Side,
     /// The address to which the client connected.
     pub address: SocketAddr,
-    pub ways: [Way; 2],
+    pub channels: [Channel; 2],
     pub hangs: bool,
     /// Whether one side lost power without notifying the other.
     pub is_abandoned: bool,
@@ -83,7 +83,7 @@ impl Connection {
             client,
             server,
             address,
-            ways: [Way::default(), Way::default()],
+            channels: [Channel::default(), Channel::default()],
             hangs: false,
             is_abandoned: false,
             sent: Vec::new(),
@@ -113,27 +113,27 @@ impl Connection {
     fn is_over(&self) -> bool {
         self.client.life.is_none()
             && self.server.life.is_none()
-            && self.ways.iter().all(|way| way.flying.is_empty() || way.reset)
+            && self.channels.iter().all(|way| way.in_flight.is_empty() || way.reset)
     }
 
-    pub fn remember(&mut self, bytes: &[u8]) {
-        let room = REMEMBERED_BYTES.saturating_sub(self.sent.len());
-        self.sent.extend_from_slice(&bytes[..bytes.len().min(room)]);
+    pub fn record(&mut self, bytes: &[u8]) {
+        let capacity = RECORDED_BYTES_MAX.saturating_sub(self.sent.len());
+        self.sent.extend_from_slice(&bytes[..bytes.len().min(capacity)]);
     }
 
     /// Returns whether everything that the client sent was recorded and is safe to replay. A command sent over HTTP has
     /// no session, so the server cannot distinguish its replay from a new command.
     pub fn may_repeat(&self) -> bool {
         let mut words = self.sent.windows(COMMAND_BY_HTTP.len());
-        let is_safe = !words.any(|word| word == COMMAND_BY_HTTP) && !has_frame(&self.sent, COMMAND_PASSED_ON);
-        is_safe && !self.sent.is_empty() && self.sent.len() < REMEMBERED_BYTES
+        let is_safe = !words.any(|word| word == COMMAND_BY_HTTP) && !has_frame(&self.sent, FORWARDED_COMMAND);
+        is_safe && !self.sent.is_empty() && self.sent.len() < RECORDED_BYTES_MAX
     }
 
     /// Resets the connection in both directions.
-    pub fn break_off(&mut self, wakers: &mut Vec<Waker>) {
-        for way in &mut self.ways {
+    pub fn reset(&mut self, wakers: &mut Vec<Waker>) {
+        for way in &mut self.channels {
             way.reset = true;
-            way.flying.clear();
+            way.in_flight.clear();
             way.wake(wakers);
         }
     }
@@ -155,29 +155,29 @@ fn has_frame(sent: &[u8], wanted: u8) -> bool {
 
 impl State {
     /// Queues a packet after those that are already in flight.
-    pub fn send(&mut self, world: &World, id: ConnectionId, direction: Direction, piece: Piece) {
+    pub fn send(&mut self, world: &World, id: ConnectionId, direction: Direction, packet: Packet) {
         let Some(connection) = self.connections.get(&id) else {
             return;
         };
         let (from, to) = connection.ends(direction);
-        let bytes = match &piece {
-            Piece::Data(data) => data.len(),
-            Piece::End | Piece::Reset => 0,
+        let bytes = match &packet {
+            Packet::Data(data) => data.len(),
+            Packet::End | Packet::Reset => 0,
         };
         let is_ack = direction == Direction::Back && connection.tap.is_append_stream();
-        let held = if is_ack { self.link(from, to).ack_delay } else { 0 };
-        let at = world.now() + held + self.travel(from, to, bytes);
+        let ack_delay = if is_ack { self.link(from, to).ack_delay } else { 0 };
+        let at = world.now() + ack_delay + self.transit_time(from, to, bytes);
         let Some(connection) = self.connections.get_mut(&id) else {
             return;
         };
-        if let Piece::Data(data) = &piece {
+        if let Packet::Data(data) = &packet {
             let report = |message| self.messages.push((from, message));
             connection.tap.feed(direction, data, report);
         }
-        let way = &mut connection.ways[direction.at()];
-        let at = way.flying.back().map_or(at, |(last, _)| at.max(*last));
+        let way = &mut connection.channels[direction.index()];
+        let at = way.in_flight.back().map_or(at, |(last, _)| at.max(*last));
         way.bytes += bytes;
-        way.flying.push_back((at, piece));
+        way.in_flight.push_back((at, packet));
     }
 
     /// Closes the sides of a connection that belong to an incarnation that has ended.
@@ -185,8 +185,8 @@ impl State {
         &mut self,
         world: &World,
         id: ConnectionId,
-        life: LifeId,
-        farewell: Farewell,
+        life: IncarnationId,
+        disconnect: Disconnect,
         wakers: &mut Vec<Waker>,
     ) {
         for direction in [Direction::Out, Direction::Back] {
@@ -197,13 +197,13 @@ impl State {
                 continue;
             }
             connection.sender(direction).life = None;
-            let way = &mut connection.ways[direction.at()];
+            let way = &mut connection.channels[direction.index()];
             way.shut = true;
             way.wake(wakers);
-            match farewell {
-                Farewell::Reset => self.send(world, id, direction, Piece::Reset),
+            match disconnect {
+                Disconnect::Reset => self.send(world, id, direction, Packet::Reset),
                 // Packets that are already in flight may still arrive.
-                Farewell::Silence => connection.is_abandoned = true,
+                Disconnect::Silence => connection.is_abandoned = true,
             }
         }
         self.forget_if_over(id);
@@ -223,11 +223,11 @@ impl SimNetwork {
         let Some(connection) = state.connections.get_mut(&id) else {
             return;
         };
-        let way = &mut connection.ways[direction.at()];
+        let way = &mut connection.channels[direction.index()];
         if way.scheduled {
             return;
         }
-        let Some((at, _)) = way.flying.front() else { return };
+        let Some((at, _)) = way.in_flight.front() else { return };
         way.scheduled = true;
         let (at, network) = (*at, self.clone());
         drop(state);
@@ -250,7 +250,7 @@ impl SimNetwork {
         let again = state.arrive(id, direction, now, &mut wakers);
         state.forget_if_over(id);
         drop(state);
-        if let Arrival::Came(from, to, data) = again {
+        if let Arrival::Delivered(from, to, data) = again {
             let numbers = [id.0, from.0.into(), to.0.into(), data.len() as u64, xxh3_64(&data)];
             self.world.trace_numbers(["net", "arrives"], &numbers);
         }
@@ -262,15 +262,15 @@ impl SimNetwork {
 
     /// Simulates TCP keepalive for a host that went down: after the idle time, resets the connections that it left
     /// behind.
-    pub fn ask_for_signs(&self, host: Host) {
+    pub fn schedule_keepalive(&self, host: Host) {
         let network = self.clone();
-        self.world.call_at(self.world.now() + QUIET, move |_| {
+        self.world.call_at(self.world.now() + KEEPALIVE_IDLE, move |_| {
             let mut wakers = Vec::new();
             let mut state = network.state.lock();
             for connection in state.connections.values_mut() {
                 let gone = |side: &Side| side.host == host && side.life.is_none();
                 if gone(&connection.client) || gone(&connection.server) {
-                    connection.break_off(&mut wakers);
+                    connection.reset(&mut wakers);
                 }
             }
             drop(state);
@@ -280,56 +280,56 @@ impl SimNetwork {
 }
 
 enum Arrival {
-    Came(Host, Host, Bytes),
-    Not,
+    Delivered(Host, Host, Bytes),
+    NotDelivered,
 }
 
 impl State {
     fn arrive(&mut self, id: ConnectionId, direction: Direction, now: Nanos, wakers: &mut Vec<Waker>) -> Arrival {
         let withheld = direction == Direction::Out && self.connections.get(&id).is_some_and(|it| self.withholds(it));
         let Some(connection) = self.connections.get_mut(&id) else {
-            return Arrival::Not;
+            return Arrival::NotDelivered;
         };
-        connection.ways[direction.at()].scheduled = false;
+        connection.channels[direction.index()].scheduled = false;
         let (from, to) = connection.ends(direction);
         let (hangs, gone) = (connection.hangs, connection.sender(direction.reverse()).life.is_none());
-        let passes = !hangs && self.passes(from, to) && !withheld;
+        let passes = !hangs && self.is_reachable(from, to) && !withheld;
         let resend = match passes {
-            true => self.resend(from, to),
-            false => Some(TRY_AGAIN + self.dice.below(TRY_AGAIN)),
+            true => self.retransmit_delay(from, to),
+            false => Some(RETRY_INTERVAL + self.rng.below(RETRY_INTERVAL)),
         };
         let Some(connection) = self.connections.get_mut(&id) else {
-            return Arrival::Not;
+            return Arrival::NotDelivered;
         };
-        let way = &mut connection.ways[direction.at()];
+        let way = &mut connection.channels[direction.index()];
         if let Some(wait) = resend {
             let since = *way.stuck_since.get_or_insert(now);
-            if now - since > GIVE_UP && !hangs {
-                connection.break_off(wakers);
-            } else if let Some(first) = way.flying.front_mut() {
+            if now - since > USER_TIMEOUT && !hangs {
+                connection.reset(wakers);
+            } else if let Some(first) = way.in_flight.front_mut() {
                 first.0 = now + wait;
             }
-            return Arrival::Not;
+            return Arrival::NotDelivered;
         }
         way.stuck_since = None;
-        let Some((_, piece)) = way.flying.pop_front() else {
-            return Arrival::Not;
+        let Some((_, packet)) = way.in_flight.pop_front() else {
+            return Arrival::NotDelivered;
         };
-        let mut came = Bytes::new();
-        match piece {
+        let mut delivered = Bytes::new();
+        match packet {
             // The receiving process is gone, so its host resets the connection.
-            Piece::Data(_) | Piece::End if gone => connection.break_off(wakers),
-            Piece::Data(data) => {
-                came = data.clone();
+            Packet::Data(_) | Packet::End if gone => connection.reset(wakers),
+            Packet::Data(data) => {
+                delivered = data.clone();
                 way.arrived.push_back(data);
                 wakers.extend(way.reader.take());
             }
-            Piece::End => {
+            Packet::End => {
                 way.ended = true;
                 wakers.extend(way.reader.take());
             }
-            Piece::Reset => connection.break_off(wakers),
+            Packet::Reset => connection.reset(wakers),
         }
-        Arrival::Came(from, to, came)
+        Arrival::Delivered(from, to, delivered)
     }
 }

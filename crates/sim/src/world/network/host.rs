@@ -9,27 +9,27 @@ use std::task::{Context, Poll};
 
 use environment::{BoxFuture, Listener, Network, Stream, with_current};
 
-use super::connection::{Connection, Piece, Side};
+use super::connection::{Connection, Packet, Side};
 use super::stream::SimStream;
 use super::{ConnectionId, Direction, Host, Listening, SimNetwork};
-use crate::world::{LifeId, Nanos, SECOND};
+use crate::world::{IncarnationId, Nanos, SECOND};
 
 /// The timeout for establishing a connection.
-const CONNECT_MAX: Nanos = 60 * SECOND;
+const CONNECT_TIMEOUT: Nanos = 60 * SECOND;
 
 /// One process's handle to the network.
 #[derive(Clone)]
 pub struct HostNetwork {
     network: SimNetwork,
     host: Host,
-    life: LifeId,
+    life: IncarnationId,
     ended: Arc<AtomicBool>,
 }
 
 impl HostNetwork {
     /// Creates the handle for an incarnation on a host.
     #[must_use]
-    pub fn new(network: SimNetwork, host: Host, life: LifeId, ended: Arc<AtomicBool>) -> HostNetwork {
+    pub fn new(network: SimNetwork, host: Host, life: IncarnationId, ended: Arc<AtomicBool>) -> HostNetwork {
         HostNetwork {
             network,
             host,
@@ -53,8 +53,8 @@ impl HostNetwork {
             return Err(io::ErrorKind::AddrNotAvailable.into());
         }
         let mut state = self.network.state.lock();
-        state.numbers += 1;
-        let number = state.numbers;
+        state.last_id += 1;
+        let number = state.last_id;
         if address.port() == 0 {
             let taken = |port: &u16| state.listening.contains_key(&self.host.address(*port));
             let free = (20_000..u16::MAX).find(|port| !taken(port));
@@ -83,20 +83,20 @@ impl HostNetwork {
         let began = self.network.world.now();
         let mut pause = SECOND;
         loop {
-            let there = self.network.state.lock().travel(self.host, host, 60);
-            wait(there).await;
+            let outbound = self.network.state.lock().transit_time(self.host, host, 60);
+            wait(outbound).await;
             let (out, back) = {
                 let mut state = self.network.state.lock();
-                let out = state.passes(self.host, host) && state.resend(self.host, host).is_none();
-                (out, state.passes(host, self.host))
+                let out = state.is_reachable(self.host, host) && state.retransmit_delay(self.host, host).is_none();
+                (out, state.is_reachable(host, self.host))
             };
             if out && back {
-                let answer = self.open(address, host);
-                let back = self.network.state.lock().travel(host, self.host, 60);
+                let opened = self.open(address, host);
+                let back = self.network.state.lock().transit_time(host, self.host, 60);
                 wait(back).await;
-                return answer.map(|id| self.stream(id, Direction::Out));
+                return opened.map(|id| self.stream(id, Direction::Out));
             }
-            if self.network.world.now() - began > CONNECT_MAX {
+            if self.network.world.now() - began > CONNECT_TIMEOUT {
                 return Err(io::ErrorKind::TimedOut.into());
             }
             wait(pause).await;
@@ -107,7 +107,7 @@ impl HostNetwork {
     /// Handles a connection request at the server's host: adds the connection to the listener's backlog, or refuses it.
     fn open(&self, address: SocketAddr, host: Host) -> io::Result<ConnectionId> {
         let mut state = self.network.state.lock();
-        let is_open = !state.shut.contains(&address);
+        let is_open = !state.blocked_ports.contains(&address);
         let Some(listening) = state.listening.get(&address).filter(|_| is_open) else {
             return Err(io::ErrorKind::ConnectionRefused.into());
         };
@@ -127,8 +127,8 @@ impl HostNetwork {
 
 impl super::State {
     fn add(&mut self, address: SocketAddr, connection: Connection) -> (ConnectionId, Option<std::task::Waker>) {
-        self.numbers += 1;
-        let id = ConnectionId(self.numbers);
+        self.last_id += 1;
+        let id = ConnectionId(self.last_id);
         self.connections.insert(id, connection);
         let listening = self.listening.get_mut(&address);
         let waker = listening.and_then(|listening| {
@@ -154,7 +154,7 @@ impl SimNetwork {
             .filter(|(_, connection)| connection.address == address && connection.may_repeat())
             .map(|(id, _)| *id)
             .collect();
-        let picked = state.dice.pick(&known).copied();
+        let picked = state.rng.pick(&known).copied();
         let Some(original) = picked.and_then(|id| state.connections.get(&id)) else {
             return 0;
         };
@@ -163,8 +163,8 @@ impl SimNetwork {
         let client = Side { host: from, life: None };
         let server = Side { host, life: Some(life) };
         let (id, waker) = state.add(address, Connection::new(client, server, address));
-        state.send(&self.world, id, Direction::Out, Piece::Data(sent.into()));
-        state.send(&self.world, id, Direction::Out, Piece::End);
+        state.send(&self.world, id, Direction::Out, Packet::Data(sent.into()));
+        state.send(&self.world, id, Direction::Out, Packet::End);
         drop(state);
         self.schedule(id, Direction::Out);
         if let Some(waker) = waker {

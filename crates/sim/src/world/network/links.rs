@@ -36,7 +36,7 @@ impl Default for Link {
 }
 
 /// The initial retransmission timeout. It doubles with each further loss.
-const RESEND: Nanos = 200 * MILLISECOND;
+const RETRANSMIT_TIMEOUT: Nanos = 200 * MILLISECOND;
 
 impl State {
     pub(super) fn link(&self, from: Host, to: Host) -> Link {
@@ -44,34 +44,34 @@ impl State {
     }
 
     /// Returns the transit time of one packet, assuming that it is not dropped.
-    pub(super) fn travel(&mut self, from: Host, to: Host, bytes: usize) -> Nanos {
+    pub(super) fn transit_time(&mut self, from: Host, to: Host, bytes: usize) -> Nanos {
         if from == to {
             return 5 * MICROSECOND;
         }
         let link = self.link(from, to);
-        link.latency + self.dice.below(link.jitter + 1) + link.byte_time * bytes as Nanos
+        link.latency + self.rng.below(link.jitter + 1) + link.byte_time * bytes as Nanos
     }
 
     /// Decides at random whether the link drops a packet. If it does, returns the retransmission delay.
-    pub(super) fn resend(&mut self, from: Host, to: Host) -> Option<Nanos> {
+    pub(super) fn retransmit_delay(&mut self, from: Host, to: Host) -> Option<Nanos> {
         let link = self.link(from, to);
-        if link.loss_per_mille == 0 || !self.dice.per_mille(link.loss_per_mille) {
+        if link.loss_per_mille == 0 || !self.rng.per_mille(link.loss_per_mille) {
             return None;
         }
-        let mut wait = RESEND;
-        while self.dice.per_mille(link.loss_per_mille) && wait < 16 * RESEND {
+        let mut wait = RETRANSMIT_TIMEOUT;
+        while self.rng.per_mille(link.loss_per_mille) && wait < 16 * RETRANSMIT_TIMEOUT {
             wait *= 2;
         }
         Some(wait)
     }
 
-    pub(super) fn is_dark(&self, host: Host) -> bool {
-        self.dark.contains(&host)
+    pub(super) fn is_powered_off(&self, host: Host) -> bool {
+        self.powered_off.contains(&host)
     }
 
     /// Returns whether a packet can currently travel from one host to another.
-    pub(super) fn passes(&self, from: Host, to: Host) -> bool {
-        !self.link(from, to).cut && !self.is_dark(from) && !self.is_dark(to)
+    pub(super) fn is_reachable(&self, from: Host, to: Host) -> bool {
+        !self.link(from, to).cut && !self.is_powered_off(from) && !self.is_powered_off(to)
     }
 
     /// Returns whether the connection is an append stream on a link that blocks log entries.

@@ -17,7 +17,7 @@ use std::task::Waker;
 
 use parking_lot::Mutex;
 
-use super::{Dice, LifeId, World};
+use super::{IncarnationId, Rng, World};
 use connection::Connection;
 pub use host::HostNetwork;
 pub use links::Link;
@@ -52,7 +52,7 @@ pub enum Direction {
 }
 
 impl Direction {
-    fn at(self) -> usize {
+    fn index(self) -> usize {
         match self {
             Direction::Out => 0,
             Direction::Back => 1,
@@ -71,7 +71,7 @@ impl Direction {
 struct ConnectionId(u64);
 
 struct Listening {
-    life: LifeId,
+    life: IncarnationId,
     /// Distinguishes this listener from an earlier one at the same address.
     number: u64,
     backlog: Vec<ConnectionId>,
@@ -80,7 +80,7 @@ struct Listening {
 
 /// The way in which connections end when their process does.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Farewell {
+pub enum Disconnect {
     /// The host resets the connections.
     Reset,
     /// The host is down, so its peers are not notified.
@@ -88,15 +88,15 @@ pub enum Farewell {
 }
 
 struct State {
-    dice: Dice,
+    rng: Rng,
     listening: BTreeMap<SocketAddr, Listening>,
     connections: BTreeMap<ConnectionId, Connection>,
     links: BTreeMap<(Host, Host), Link>,
     /// The hosts that have no power.
-    dark: Vec<Host>,
+    powered_off: Vec<Host>,
     /// The ports that refuse connections although their host is up.
-    shut: BTreeSet<SocketAddr>,
-    numbers: u64,
+    blocked_ports: BTreeSet<SocketAddr>,
+    last_id: u64,
     /// Raft messages that the oracles have not seen yet, with their senders.
     messages: Vec<(Host, Message)>,
 }
@@ -111,17 +111,17 @@ pub struct SimNetwork {
 impl SimNetwork {
     /// Creates a network without faults.
     #[must_use]
-    pub fn new(world: &World, dice: Dice) -> SimNetwork {
+    pub fn new(world: &World, dice: Rng) -> SimNetwork {
         SimNetwork {
             world: world.clone(),
             state: Arc::new(Mutex::new(State {
-                dice,
+                rng: dice,
                 listening: BTreeMap::new(),
                 connections: BTreeMap::new(),
                 links: BTreeMap::new(),
-                dark: Vec::new(),
-                shut: BTreeSet::new(),
-                numbers: 0,
+                powered_off: Vec::new(),
+                blocked_ports: BTreeSet::new(),
+                last_id: 0,
                 messages: Vec::new(),
             })),
         }
@@ -142,7 +142,7 @@ impl SimNetwork {
     pub fn heal(&self) {
         let mut state = self.state.lock();
         state.links.clear();
-        state.shut.clear();
+        state.blocked_ports.clear();
         for connection in state.connections.values_mut() {
             connection.hangs = false;
         }
@@ -152,20 +152,20 @@ impl SimNetwork {
     pub fn reset_half_open(&self) {
         let (mut state, mut wakers) = (self.state.lock(), Vec::new());
         for connection in state.connections.values_mut().filter(|it| it.is_abandoned) {
-            connection.break_off(&mut wakers);
+            connection.reset(&mut wakers);
         }
         drop(state);
         wakers.into_iter().for_each(Waker::wake);
     }
 
     /// Makes a port refuse new connections, and resets its existing ones.
-    pub fn shut_port(&self, host: Host, port: u16) {
+    pub fn block_port(&self, host: Host, port: u16) {
         let address = host.address(port);
         let (mut state, mut wakers) = (self.state.lock(), Vec::new());
-        state.shut.insert(address);
+        state.blocked_ports.insert(address);
         for connection in state.connections.values_mut() {
             if connection.address == address {
-                connection.break_off(&mut wakers);
+                connection.reset(&mut wakers);
             }
         }
         drop(state);
@@ -188,22 +188,22 @@ impl SimNetwork {
     }
 
     /// Marks a host as powered off or on.
-    pub fn set_dark(&self, host: Host, dark: bool) {
+    pub fn set_powered_off(&self, host: Host, is_off: bool) {
         let mut state = self.state.lock();
-        state.dark.retain(|other| *other != host);
-        if dark {
-            state.dark.push(host);
+        state.powered_off.retain(|other| *other != host);
+        if is_off {
+            state.powered_off.push(host);
         }
     }
 
     /// Closes all listeners and connections of an incarnation.
-    pub fn end_life(&self, life: LifeId, farewell: Farewell) {
+    pub fn close_all(&self, life: IncarnationId, disconnect: Disconnect) {
         let mut state = self.state.lock();
         state.listening.retain(|_, listening| listening.life != life);
         let ids: Vec<ConnectionId> = state.connections.keys().copied().collect();
         let mut wakers = Vec::new();
         for id in ids {
-            state.leave(&self.world, id, life, farewell, &mut wakers);
+            state.leave(&self.world, id, life, disconnect, &mut wakers);
         }
         drop(state);
         wakers.into_iter().for_each(Waker::wake);

@@ -7,7 +7,7 @@ use std::task::{Context, Poll};
 use bytes::{Buf, Bytes};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use super::connection::{Piece, WINDOW};
+use super::connection::{Packet, WINDOW};
 use super::{ConnectionId, Direction, SimNetwork};
 
 /// One endpoint of a simulated connection.
@@ -32,15 +32,15 @@ impl AsyncRead for SimStream {
     fn poll_read(self: Pin<&mut Self>, context: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         self.check_alive()?;
         let mut state = self.network.state.lock();
-        let short = state.dice.per_mille(20);
-        let most = if short { 1 + state.dice.below(16) } else { u64::MAX };
+        let short = state.rng.per_mille(20);
+        let limit = if short { 1 + state.rng.below(16) } else { u64::MAX };
         let Some(connection) = state.connections.get_mut(&self.id) else {
             return Poll::Ready(Err(io::ErrorKind::ConnectionReset.into()));
         };
-        let way = &mut connection.ways[self.writes.reverse().at()];
+        let way = &mut connection.channels[self.writes.reverse().index()];
         if let Some(first) = way.arrived.front_mut() {
-            let most = usize::try_from(most).unwrap_or(usize::MAX);
-            let count = first.len().min(buffer.remaining()).min(most);
+            let limit = usize::try_from(limit).unwrap_or(usize::MAX);
+            let count = first.len().min(buffer.remaining()).min(limit);
             buffer.put_slice(&first[..count]);
             first.advance(count);
             if first.is_empty() {
@@ -72,29 +72,32 @@ impl AsyncWrite for SimStream {
             return Poll::Ready(Ok(0));
         }
         let mut state = self.network.state.lock();
-        let short = state.dice.per_mille(20);
-        let most = if short { 1 + state.dice.below(64) } else { u64::MAX };
+        let short = state.rng.per_mille(20);
+        let limit = if short { 1 + state.rng.below(64) } else { u64::MAX };
         let Some(connection) = state.connections.get_mut(&self.id) else {
             return Poll::Ready(Err(io::ErrorKind::ConnectionReset.into()));
         };
-        let way = &mut connection.ways[self.writes.at()];
+        let way = &mut connection.channels[self.writes.index()];
         if way.reset {
             return Poll::Ready(Err(io::ErrorKind::ConnectionReset.into()));
         }
         if way.shut {
             return Poll::Ready(Err(io::ErrorKind::BrokenPipe.into()));
         }
-        let room = WINDOW.saturating_sub(way.bytes);
-        if room == 0 {
+        let capacity = WINDOW.saturating_sub(way.bytes);
+        if capacity == 0 {
             way.writer = Some(context.waker().clone());
             return Poll::Pending;
         }
-        let count = bytes.len().min(room).min(usize::try_from(most).unwrap_or(usize::MAX));
+        let count = bytes
+            .len()
+            .min(capacity)
+            .min(usize::try_from(limit).unwrap_or(usize::MAX));
         if self.writes == Direction::Out {
-            connection.remember(&bytes[..count]);
+            connection.record(&bytes[..count]);
         }
-        let piece = Piece::Data(Bytes::copy_from_slice(&bytes[..count]));
-        state.send(&self.network.world, self.id, self.writes, piece);
+        let packet = Packet::Data(Bytes::copy_from_slice(&bytes[..count]));
+        state.send(&self.network.world, self.id, self.writes, packet);
         drop(state);
         self.network.schedule(self.id, self.writes);
         Poll::Ready(Ok(count))
@@ -117,12 +120,12 @@ impl SimNetwork {
         let Some(connection) = state.connections.get_mut(&id) else {
             return;
         };
-        let way = &mut connection.ways[writes.at()];
+        let way = &mut connection.channels[writes.index()];
         if way.shut {
             return;
         }
         way.shut = true;
-        state.send(&self.world, id, writes, Piece::End);
+        state.send(&self.world, id, writes, Packet::End);
         drop(state);
         self.schedule(id, writes);
     }

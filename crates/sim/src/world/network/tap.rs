@@ -78,7 +78,7 @@ impl Tap {
         if self.is_peers == Some(false) {
             return;
         }
-        let mut buffer = std::mem::take(&mut self.partial[direction.at()]);
+        let mut buffer = std::mem::take(&mut self.partial[direction.index()]);
         buffer.extend_from_slice(bytes);
         let mut at = 0;
         if self.is_peers.is_none() && direction == Direction::Out && buffer.len() >= MAGIC.len() {
@@ -99,7 +99,7 @@ impl Tap {
             }
         }
         buffer.drain(..at);
-        self.partial[direction.at()] = buffer;
+        self.partial[direction.index()] = buffer;
     }
 
     fn request(&mut self, kind: u8, id: u64, body: &[u8]) -> Result<Option<Message>, Error> {

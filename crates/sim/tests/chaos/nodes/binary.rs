@@ -6,9 +6,9 @@ use anyhow::{Context, ensure};
 /// Builds the server binary with the same profile and target directory as this test, and returns its path. Cargo
 /// provides a binary's path only to the tests of its own package.
 pub fn build() -> anyhow::Result<PathBuf> {
-    let here = std::env::current_exe()?;
+    let test_path = std::env::current_exe()?;
     // …/target/PROFILE/deps/chaos-HASH
-    let profile = here
+    let profile = test_path
         .ancestors()
         .nth(2)
         .context("the test executable is not in a target directory")?;

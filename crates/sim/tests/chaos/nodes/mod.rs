@@ -18,7 +18,7 @@ use crate::links::Links;
 use crate::plan::NODES;
 use crate::proxy::{Port, Proxy};
 use crate::small_disk::SmallDisk;
-use node::Plot;
+use node::NodeConfig;
 
 pub use binary::{application, build};
 pub use node::Node;
@@ -62,8 +62,8 @@ impl Nodes {
             _directory: directory,
         };
         for (number, name) in NAMES.into_iter().enumerate() {
-            let plot = cluster.plot(number, name, program).await?;
-            let mut node = Node::new(plot, cluster.environment.clone())?;
+            let config = cluster.node_config(number, name, program).await?;
+            let mut node = Node::new(config, cluster.environment.clone())?;
             node.spawn()?;
             node.ready().await?;
             cluster.nodes.push(node);
@@ -80,14 +80,14 @@ impl Nodes {
         Ok(cluster)
     }
 
-    async fn plot<'a>(&self, number: usize, name: &'a str, program: &'a Path) -> anyhow::Result<Plot<'a>> {
+    async fn node_config<'a>(&self, number: usize, name: &'a str, program: &'a Path) -> anyhow::Result<NodeConfig<'a>> {
         let proxy = |port| Proxy::start(number, port, self.links.clone(), self.environment.clone());
         let directory = self._directory.path().join(name);
         let data = match &self.disk {
             Some(disk) if number == SMALL => disk.data(),
             Some(_) | None => directory.join("data"),
         };
-        Ok(Plot {
+        Ok(NodeConfig {
             name,
             program,
             directory,
@@ -114,13 +114,13 @@ impl Nodes {
 
     /// Returns the status of each node, or `None` for a node that does not respond.
     pub async fn statuses(&self) -> Vec<Option<Status>> {
-        let asked = self.nodes.iter().map(|node| async {
+        let requests = self.nodes.iter().map(|node| async {
             match node.direct_http() {
                 Some(address) => status_of(address, &self.environment).await,
                 None => None,
             }
         });
-        futures::future::join_all(asked).await
+        futures::future::join_all(requests).await
     }
 
     /// Waits until the status of every node satisfies `holds`.
@@ -134,7 +134,7 @@ impl Nodes {
             if self.environment.clock.now() > deadline {
                 bail!(
                     "the nodes did not form a cluster within {FORM_MAX:?}: {statuses:?}{}",
-                    self.log_ends()
+                    self.log_tails()
                 );
             }
             self.environment.sleep(POLL).await;
@@ -157,7 +157,7 @@ impl Nodes {
         self.nodes.iter_mut().try_for_each(Node::check_running)
     }
 
-    pub fn log_ends(&self) -> String {
-        self.nodes.iter().map(Node::log_end).collect()
+    pub fn log_tails(&self) -> String {
+        self.nodes.iter().map(Node::log_tail).collect()
     }
 }

@@ -19,7 +19,7 @@ const START_MAX: Duration = Duration::from_secs(60);
 /// The time that a node may take to exit after SIGTERM.
 const STOP_MAX: Duration = Duration::from_secs(20);
 const POLL: Duration = Duration::from_millis(10);
-const LOG_END_BYTES: usize = 3000;
+const LOG_TAIL_BYTES: usize = 3000;
 
 /// Limits that are small enough to be reached in a one-minute run: disks fill up, logs are purged, and a node that was
 /// offline for a while needs a snapshot.
@@ -61,7 +61,7 @@ struct Process {
 }
 
 /// The startup configuration of a node.
-pub struct Plot<'a> {
+pub struct NodeConfig<'a> {
     pub name: &'a str,
     pub program: &'a Path,
     pub directory: PathBuf,
@@ -71,15 +71,15 @@ pub struct Plot<'a> {
 }
 
 impl Node {
-    pub fn new(plot: Plot<'_>, environment: Environment) -> anyhow::Result<Node> {
-        std::fs::create_dir_all(&plot.directory)?;
-        let (peer, http) = plot.proxies;
+    pub fn new(config: NodeConfig<'_>, environment: Environment) -> anyhow::Result<Node> {
+        std::fs::create_dir_all(&config.directory)?;
+        let (peer, http) = config.proxies;
         Ok(Node {
-            name: plot.name.to_owned(),
-            program: plot.program.to_path_buf(),
-            directory: plot.directory,
-            data: plot.data,
-            join: plot.join,
+            name: config.name.to_owned(),
+            program: config.program.to_path_buf(),
+            directory: config.directory,
+            data: config.data,
+            join: config.join,
             peer,
             http,
             environment,
@@ -91,17 +91,17 @@ impl Node {
     pub fn spawn(&mut self) -> anyhow::Result<()> {
         ensure!(self.process.is_none(), "node {} is already running", self.name);
         let mut child = self.command()?.spawn().context("cannot start a node")?;
-        let (say, heard) = oneshot::channel();
+        let (sender, receiver) = oneshot::channel();
         if let Some(stdout) = child.stdout.take() {
             self.environment.spawn_worker("first line of a node", async move {
                 let mut line = String::new();
                 let read = BufReader::new(stdout).read_line(&mut line);
-                say.send(read.map(|_| line)).ok();
+                sender.send(read.map(|_| line)).ok();
             });
         }
         self.process = Some(Process {
             child,
-            first_line: Some(heard),
+            first_line: Some(receiver),
             http: String::new(),
             paused: None,
         });
@@ -111,23 +111,23 @@ impl Node {
     /// Waits until the node serves, and points its proxies at it.
     pub async fn ready(&mut self) -> anyhow::Result<()> {
         let waiting = self.process.as_mut().and_then(|process| process.first_line.take());
-        let Some(heard) = waiting else {
+        let Some(receiver) = waiting else {
             bail!("node {} was not started", self.name);
         };
-        let line = match environment::timeout(&self.environment, START_MAX, heard).await {
+        let line = match environment::timeout(&self.environment, START_MAX, receiver).await {
             Ok(line) => line.context("cannot read the node's output")??,
             Err(environment::TimedOut) => {
                 bail!(
                     "node {} did not start serving within {START_MAX:?}{}",
                     self.name,
-                    self.log_end()
+                    self.log_tail()
                 )
             }
         };
         let ready: Ready = serde_json::from_str(&line)
-            .with_context(|| format!("node {} exited before it started serving{}", self.name, self.log_end()))?;
-        self.peer.lead_to(Some(ready.peer));
-        self.http.lead_to(Some(ready.http.clone()));
+            .with_context(|| format!("node {} exited before it started serving{}", self.name, self.log_tail()))?;
+        self.peer.set_target(Some(ready.peer));
+        self.http.set_target(Some(ready.http.clone()));
         if let Some(process) = &mut self.process {
             process.http = ready.http;
         }
@@ -135,7 +135,7 @@ impl Node {
     }
 
     /// Waits until the node serves. Returns immediately if it already does.
-    pub async fn serves(&mut self) -> anyhow::Result<()> {
+    pub async fn ensure_serving(&mut self) -> anyhow::Result<()> {
         match &self.process {
             Some(process) if process.first_line.is_none() => Ok(()),
             Some(_) | None => self.ready().await,
@@ -178,7 +178,7 @@ impl Node {
             .filter(|http| !http.is_empty())
     }
 
-    pub fn runs(&self) -> bool {
+    pub fn is_running(&self) -> bool {
         self.process.is_some()
     }
 
@@ -192,16 +192,16 @@ impl Node {
         self.directory.join("log.txt")
     }
 
-    pub fn log_end(&self) -> String {
+    pub fn log_tail(&self) -> String {
         let log = self.log();
-        let begin = log.len().saturating_sub(LOG_END_BYTES);
+        let begin = log.len().saturating_sub(LOG_TAIL_BYTES);
         let begin = (begin..=log.len()).find(|at| log.is_char_boundary(*at)).unwrap_or(0);
         format!("\n  last log lines of node {}:\n{}", self.name, log[begin..].trim_end())
     }
 
     fn forget(&mut self) -> Option<Process> {
-        self.peer.lead_to(None);
-        self.http.lead_to(None);
+        self.peer.set_target(None);
+        self.http.set_target(None);
         self.process.take()
     }
 
@@ -231,7 +231,7 @@ impl Node {
                 bail!(
                     "node {} did not exit within {STOP_MAX:?} of SIGTERM{}",
                     self.name,
-                    self.log_end()
+                    self.log_tail()
                 );
             }
             self.environment.sleep(POLL).await;
@@ -241,7 +241,7 @@ impl Node {
             status.success(),
             "node {} exited with {status} after SIGTERM{}",
             self.name,
-            self.log_end()
+            self.log_tail()
         );
         Ok(())
     }
@@ -265,7 +265,7 @@ impl Node {
         if let Some(process) = &mut self.process
             && let Some(status) = process.child.try_wait()?
         {
-            bail!("node {} exited unexpectedly: {status}{}", self.name, self.log_end());
+            bail!("node {} exited unexpectedly: {status}{}", self.name, self.log_tail());
         }
         Ok(())
     }

@@ -2,35 +2,35 @@ use std::collections::BTreeMap;
 
 use anyhow::{Context, bail, ensure};
 
-use crate::evidence::{Event, Shown};
+use crate::evidence::{Event, LedgerState};
 use crate::history::{Balances, Outcome, Transfer};
-use crate::load::{ACCOUNTS, OPENED_WITH, account};
+use crate::load::{ACCOUNTS, INITIAL_BALANCE, account};
 
 /// The account that version 2 pays its fees into.
 const FEES: &str = "fees";
 
 /// Checks that all nodes have the same data, that offsets have no gaps, that no transfer is lost, duplicated or
 /// invented, that the order of transfers is consistent with real time, and that the balances match the transfers.
-pub fn check(sent: &[Transfer], shown: &[Shown]) -> anyhow::Result<()> {
-    for (number, other) in shown.iter().enumerate() {
+pub fn check(sent: &[Transfer], states: &[LedgerState]) -> anyhow::Result<()> {
+    for (number, other) in states.iter().enumerate() {
         ensure!(
-            *other == shown[0],
+            *other == states[0],
             "node {number} shows different transfers or balances from node 0"
         );
     }
-    let Some(Shown { transfers, balances }) = shown.first() else {
+    let Some(LedgerState { transfers, balances }) = states.first() else {
         bail!("no node state was read");
     };
     let by_id = exactly_once(sent, transfers)?;
-    in_an_order_that_time_allows(transfers, &by_id)?;
-    versions_switch_there_and_back(transfers)?;
+    check_real_time_order(transfers, &by_id)?;
+    check_version_switches(transfers)?;
     let replayed = replay(transfers, &by_id)?;
     ensure!(
         replayed == *balances,
         "the transfers give {replayed:?}, but the accounts hold {balances:?}"
     );
     let sum: i64 = balances.values().sum();
-    let opened = OPENED_WITH * i64::try_from(ACCOUNTS)?;
+    let opened = INITIAL_BALANCE * i64::try_from(ACCOUNTS)?;
     ensure!(
         sum == opened,
         "the balances sum to {sum}, but the initial total was {opened}"
@@ -46,10 +46,10 @@ fn exactly_once<'a>(sent: &'a [Transfer], events: &[Event]) -> anyhow::Result<By
     let by_id: ById<'a> = sent.iter().map(|transfer| (transfer.id.as_str(), transfer)).collect();
     ensure!(by_id.len() == sent.len(), "two transfers were sent with the same id");
     let mut seen = BTreeMap::new();
-    for (place, event) in events.iter().enumerate() {
+    for (position, event) in events.iter().enumerate() {
         ensure!(
-            event.offset == u64::try_from(place)?,
-            "the event with offset {} is at position {place}",
+            event.offset == u64::try_from(position)?,
+            "the event with offset {} is at position {position}",
             event.offset
         );
         if let Some(first) = seen.insert(event.id.as_str(), event.offset) {
@@ -67,7 +67,7 @@ fn exactly_once<'a>(sent: &'a [Transfer], events: &[Event]) -> anyhow::Result<By
             sent == (&event.from, &event.to, event.amount),
             "{transfer:?} was applied as {event:?}"
         );
-        if let Outcome::NothingDone(why) = &transfer.outcome {
+        if let Outcome::NotApplied(why) = &transfer.outcome {
             bail!("{transfer:?} was applied although its reply reported that nothing was done: {why}");
         }
     }
@@ -82,13 +82,13 @@ fn exactly_once<'a>(sent: &'a [Transfer], events: &[Event]) -> anyhow::Result<By
 }
 
 /// Checks real-time order: no transfer precedes one that was acknowledged before it was sent.
-fn in_an_order_that_time_allows(events: &[Event], by_id: &ById<'_>) -> anyhow::Result<()> {
+fn check_real_time_order(events: &[Event], by_id: &ById<'_>) -> anyhow::Result<()> {
     let mut latest: Option<&Transfer> = None;
     for transfer in events.iter().filter_map(|event| by_id.get(event.id.as_str()).copied()) {
-        let answered = matches!(transfer.outcome, Outcome::Acknowledged(_));
+        let is_acknowledged = matches!(transfer.outcome, Outcome::Acknowledged(_));
         if let Some(before) = latest {
             ensure!(
-                !answered || before.called <= transfer.returned,
+                !is_acknowledged || before.called <= transfer.returned,
                 "{before:?} precedes {transfer:?}, which had been answered before the former was sent"
             );
         }
@@ -100,7 +100,7 @@ fn in_an_order_that_time_allows(events: &[Event], by_id: &ById<'_>) -> anyhow::R
 }
 
 /// Checks that the events with a fee, which only version 2 charges, form at most one contiguous range of the stream.
-fn versions_switch_there_and_back(events: &[Event]) -> anyhow::Result<()> {
+fn check_version_switches(events: &[Event]) -> anyhow::Result<()> {
     let switches = events
         .windows(2)
         .filter(|pair| pair[0].fee.is_some() != pair[1].fee.is_some());
@@ -112,7 +112,7 @@ fn versions_switch_there_and_back(events: &[Event]) -> anyhow::Result<()> {
 
 /// Replays the events, checks the balances in each acknowledged reply, and returns the final balances.
 fn replay(events: &[Event], by_id: &ById<'_>) -> anyhow::Result<BTreeMap<String, i64>> {
-    let mut balances: BTreeMap<String, i64> = (0..ACCOUNTS).map(|number| (account(number), OPENED_WITH)).collect();
+    let mut balances: BTreeMap<String, i64> = (0..ACCOUNTS).map(|number| (account(number), INITIAL_BALANCE)).collect();
     for event in events {
         let fee = event.fee.unwrap_or(0);
         *balances.entry(event.from.clone()).or_default() -= event.amount + fee;
@@ -125,9 +125,9 @@ fn replay(events: &[Event], by_id: &ById<'_>) -> anyhow::Result<BTreeMap<String,
             to: balances[&event.to],
         };
         if let Some(transfer) = by_id.get(event.id.as_str())
-            && let Outcome::Acknowledged(told) = &transfer.outcome
+            && let Outcome::Acknowledged(replied) = &transfer.outcome
         {
-            ensure!(*told == now, "{transfer:?} left {now:?} at offset {}", event.offset);
+            ensure!(*replied == now, "{transfer:?} left {now:?} at offset {}", event.offset);
         }
     }
     Ok(balances)
@@ -138,7 +138,7 @@ mod tests {
     use super::*;
 
     /// Three transfers of 10, 20 and 30 cents, of which the second has an unknown outcome and the third pays a fee.
-    fn history() -> (Vec<Transfer>, Vec<Shown>) {
+    fn history() -> (Vec<Transfer>, Vec<LedgerState>) {
         let transfer = |id: &str, amount, called, outcome| Transfer {
             id: id.to_owned(),
             from: account(0),
@@ -148,12 +148,12 @@ mod tests {
             returned: called + 5,
             outcome,
         };
-        let told = |from, to| Outcome::Acknowledged(Balances { from, to });
+        let replied = |from, to| Outcome::Acknowledged(Balances { from, to });
         let sent = vec![
-            transfer("1", 10, 0, told(OPENED_WITH - 10, OPENED_WITH + 10)),
+            transfer("1", 10, 0, replied(INITIAL_BALANCE - 10, INITIAL_BALANCE + 10)),
             transfer("2", 20, 10, Outcome::Unknown("lost".into())),
-            transfer("3", 30, 20, told(OPENED_WITH - 61, OPENED_WITH + 60)),
-            transfer("4", 40, 30, Outcome::NothingDone("no".into())),
+            transfer("3", 30, 20, replied(INITIAL_BALANCE - 61, INITIAL_BALANCE + 60)),
+            transfer("4", 40, 30, Outcome::NotApplied("no".into())),
         ];
         let event = |offset: u64, fee| Event {
             offset,
@@ -163,23 +163,24 @@ mod tests {
             amount: 10 + 10 * i64::try_from(offset).unwrap(),
             fee,
         };
-        let mut balances: BTreeMap<String, i64> = (0..ACCOUNTS).map(|number| (account(number), OPENED_WITH)).collect();
-        balances.insert(account(0), OPENED_WITH - 61);
-        balances.insert(account(1), OPENED_WITH + 60);
+        let mut balances: BTreeMap<String, i64> =
+            (0..ACCOUNTS).map(|number| (account(number), INITIAL_BALANCE)).collect();
+        balances.insert(account(0), INITIAL_BALANCE - 61);
+        balances.insert(account(1), INITIAL_BALANCE + 60);
         balances.insert(FEES.to_owned(), 1);
-        let shown = Shown {
+        let states = LedgerState {
             transfers: vec![event(0, None), event(1, None), event(2, Some(1))],
             balances,
         };
-        (sent, vec![shown; 3])
+        (sent, vec![states; 3])
     }
 
     /// Returns the error that `check` reports after `spoil` has modified the client history or the state of all nodes.
-    fn wrong(spoil: impl Fn(&mut Vec<Transfer>, &mut Shown)) -> String {
-        let (mut sent, mut shown) = history();
-        spoil(&mut sent, &mut shown[0]);
-        let shown = vec![shown[0].clone(); 3];
-        check(&sent, &shown)
+    fn error_after(spoil: impl Fn(&mut Vec<Transfer>, &mut LedgerState)) -> String {
+        let (mut sent, mut states) = history();
+        spoil(&mut sent, &mut states[0]);
+        let states = vec![states[0].clone(); 3];
+        check(&sent, &states)
             .err()
             .map(|error| error.to_string())
             .unwrap_or_default()
@@ -187,56 +188,56 @@ mod tests {
 
     #[test]
     fn valid_history_passes_with_unknown_outcomes() {
-        let (mut sent, shown) = history();
-        assert_eq!(wrong(|_, _| {}), "");
+        let (mut sent, states) = history();
+        assert_eq!(error_after(|_, _| {}), "");
         sent[1].outcome = Outcome::Acknowledged(Balances {
-            from: OPENED_WITH - 30,
-            to: OPENED_WITH + 30,
+            from: INITIAL_BALANCE - 30,
+            to: INITIAL_BALANCE + 30,
         });
-        assert!(check(&sent, &shown).is_ok());
+        assert!(check(&sent, &states).is_ok());
     }
 
     #[test]
     fn each_kind_of_violation_is_detected() {
-        let lost = wrong(|_, shown| {
-            shown.transfers.pop();
+        let lost = error_after(|_, states| {
+            states.transfers.pop();
         });
         assert!(lost.contains("is lost"), "{lost}");
-        let doubled = wrong(|_, shown| {
+        let doubled = error_after(|_, states| {
             let again = Event {
                 offset: 3,
-                ..shown.transfers[0].clone()
+                ..states.transfers[0].clone()
             };
-            shown.transfers.push(again);
+            states.transfers.push(again);
         });
         assert!(doubled.contains("applied twice"), "{doubled}");
-        let refused = wrong(|sent, _| sent[1].outcome = Outcome::NothingDone("no".into()));
+        let refused = error_after(|sent, _| sent[1].outcome = Outcome::NotApplied("no".into()));
         assert!(refused.contains("nothing was done"), "{refused}");
-        let made_up = wrong(|sent, _| {
+        let made_up = error_after(|sent, _| {
             sent.remove(1);
         });
         assert!(made_up.contains("nobody sent"), "{made_up}");
-        let changed = wrong(|_, shown| shown.transfers[1].amount += 1);
+        let changed = error_after(|_, states| states.transfers[1].amount += 1);
         assert!(changed.contains("was applied as"), "{changed}");
-        let gap = wrong(|_, shown| shown.transfers[2].offset = 3);
+        let gap = error_after(|_, states| states.transfers[2].offset = 3);
         assert!(gap.contains("offset 3 stands at 2"), "{gap}");
-        let early = wrong(|sent, _| (sent[0].called, sent[2].returned) = (100, 25));
+        let early = error_after(|sent, _| (sent[0].called, sent[2].returned) = (100, 25));
         assert!(early.contains("had been answered"), "{early}");
-        let told = wrong(|sent, _| sent[0].outcome = Outcome::Acknowledged(Balances { from: 0, to: 0 }));
-        assert!(told.contains("left"), "{told}");
-        let balance = wrong(|_, shown| *shown.balances.get_mut(FEES).unwrap() += 1);
+        let replied = error_after(|sent, _| sent[0].outcome = Outcome::Acknowledged(Balances { from: 0, to: 0 }));
+        assert!(replied.contains("left"), "{replied}");
+        let balance = error_after(|_, states| *states.balances.get_mut(FEES).unwrap() += 1);
         assert!(balance.contains("the accounts hold"), "{balance}");
-        let (sent, mut shown) = history();
-        shown[2].transfers.pop();
-        let differs = check(&sent, &shown).unwrap_err().to_string();
+        let (sent, mut states) = history();
+        states[2].transfers.pop();
+        let differs = check(&sent, &states).unwrap_err().to_string();
         assert!(differs.contains("node 2 shows"), "{differs}");
     }
 
     #[test]
     fn alternating_versions_are_detected() {
-        let (_, shown) = history();
-        let mut events = shown[0].transfers.clone();
+        let (_, states) = history();
+        let mut events = states[0].transfers.clone();
         events.extend(events.clone());
-        assert!(versions_switch_there_and_back(&events).is_err());
+        assert!(check_version_switches(&events).is_err());
     }
 }

@@ -52,21 +52,21 @@ fn found(log: &Log) -> Model {
 }
 
 /// Returns random steps that are valid for the current model.
-fn next_steps(model: &Model, dice: &mut Dice, term: u64) -> Vec<Step> {
-    match dice.below(12) {
+fn next_steps(model: &Model, rng: &mut Rng, term: u64) -> Vec<Step> {
+    match rng.below(12) {
         0 if model.last() > model.first() => {
             let span = model.last() - model.first();
             vec![Step::Truncate(
-                model.first() - 1 + dice.below(span.min(20)) + span.saturating_sub(20),
+                model.first() - 1 + rng.below(span.min(20)) + span.saturating_sub(20),
             )]
         }
-        1 if model.last() > model.first() + 60 => vec![Step::Purge(model.first() + dice.below(50), term)],
-        2 if dice.below(4) == 0 => vec![Step::Purge(model.last() + dice.below(30), term)],
+        1 if model.last() > model.first() + 60 => vec![Step::Purge(model.first() + rng.below(50), term)],
+        2 if rng.below(4) == 0 => vec![Step::Purge(model.last() + rng.below(30), term)],
         choice => {
-            let back = if choice < 4 { dice.below(5) } else { 0 };
+            let back = if choice < 4 { rng.below(5) } else { 0 };
             let first = (model.last() + 1).saturating_sub(back).max(model.first());
-            let count = 1 + dice.below(8);
-            let bytes = [0, 30, 500, 3000][dice.below(4) as usize];
+            let count = 1 + rng.below(8);
+            let bytes = [0, 30, 500, 3000][rng.below(4) as usize];
             (first..first + count)
                 .map(|index| Step::Record(record(index, term, bytes)))
                 .collect()
@@ -88,14 +88,14 @@ fn submit(log: &Log, steps: &[Step], flushed: Flushed) {
     }
 }
 
-async fn life(mut disk: CrashDisk, dice: &mut Dice, mut model: Model, term: u64) -> (CrashDisk, Model) {
+async fn run_until_crash(mut disk: CrashDisk, rng: &mut Rng, mut model: Model, term: u64) -> (CrashDisk, Model) {
     let log = open(&disk).log;
     let acknowledged = Arc::new(Mutex::new(0));
-    let mut asked: Vec<Vec<Step>> = Vec::new();
+    let mut submitted: Vec<Vec<Step>> = Vec::new();
     let mut latest = model.clone();
     let mut last = None;
-    for _ in 0..40 + dice.below(40) {
-        let steps = next_steps(&latest, dice, term);
+    for _ in 0..40 + rng.below(40) {
+        let steps = next_steps(&latest, rng, term);
         steps.iter().for_each(|step| latest.apply(step));
         let counter = acknowledged.clone();
         let (sender, receiver) = oneshot::channel();
@@ -105,37 +105,37 @@ async fn life(mut disk: CrashDisk, dice: &mut Dice, mut model: Model, term: u64)
             let _ = sender.send(());
         };
         submit(&log, &steps, Box::new(flushed));
-        asked.push(steps);
+        submitted.push(steps);
         last = Some(receiver);
-        if dice.below(3) == 0 {
+        if rng.below(3) == 0 {
             last.take().unwrap().await.unwrap();
         }
     }
-    if dice.flip()
+    if rng.flip()
         && let Some(last) = last
     {
         last.await.unwrap();
     }
     // Read the count before the crash. Operations that are acknowledged later may or may not survive.
     let certain = *acknowledged.lock();
-    disk = disk.crash(dice);
+    disk = disk.crash(rng);
     log.shutdown().await;
 
     let log = open(&disk).log;
     let found = found(&log);
     log.shutdown().await;
-    for steps in &asked[..certain] {
+    for steps in &submitted[..certain] {
         steps.iter().for_each(|step| model.apply(step));
     }
     let mut possible = vec![model.clone()];
-    for step in asked[certain..].iter().flatten() {
+    for step in submitted[certain..].iter().flatten() {
         model.apply(step);
         possible.push(model.clone());
     }
     assert!(
         possible.contains(&found),
         "{certain} of {} acknowledged; found {:?} {}..{}, wanted {:?} {}..{}",
-        asked.len(),
+        submitted.len(),
         found.purged,
         found.first(),
         found.last(),
@@ -149,11 +149,11 @@ async fn life(mut disk: CrashDisk, dice: &mut Dice, mut model: Model, term: u64)
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn acknowledged_records_survive_repeated_crashes() {
     for seed in 0..60 {
-        let mut dice = Dice(seed);
+        let mut rng = Rng(seed);
         let mut disk = CrashDisk::default();
         let mut model = Model::default();
         for term in 1..=6 {
-            (disk, model) = life(disk, &mut dice, model, term).await;
+            (disk, model) = run_until_crash(disk, &mut rng, model, term).await;
         }
     }
 }
@@ -174,7 +174,7 @@ async fn acknowledged_records_survive_crash_during_rollover() {
         log.append(records(101..=160, 1), flushed);
         disk.wait_written(&next);
         assert_eq!(disk.syncs(&next), sent);
-        let crashed = disk.crash(&mut Dice(seed));
+        let crashed = disk.crash(&mut Rng(seed));
         disk.release();
         result.await.unwrap().unwrap();
         log.shutdown().await;
@@ -207,7 +207,7 @@ async fn records_recovered_after_kill_are_durable() {
         let killed = disk.kill();
         let again = open(&killed).log;
         assert_eq!(again.flushed(), Some(Index(9)));
-        let crashed = killed.crash(&mut Dice(seed));
+        let crashed = killed.crash(&mut Rng(seed));
         assert_eq!(all(&open(&crashed).log), records(1..=9, 1));
         disk.release();
         result.await.unwrap().unwrap();
@@ -237,7 +237,7 @@ async fn vote_recovered_after_kill_is_durable() {
         disk.wait_held(&Path::new(DIRECTORY).join("vote"));
         let killed = disk.kill();
         assert_eq!(open(&killed).log.read_vote(), Some(votes[1]));
-        assert_eq!(open(&killed.crash(&mut Dice(seed))).log.read_vote(), Some(votes[1]));
+        assert_eq!(open(&killed.crash(&mut Rng(seed))).log.read_vote(), Some(votes[1]));
         disk.release();
         saved.await.unwrap().unwrap();
     }

@@ -22,7 +22,7 @@ fn reopen(disk: &CrashDisk) -> Result<Opened, Error> {
 /// Returns the start and end offsets of the last record's frame.
 fn last_frame(bytes: &[u8]) -> (usize, usize) {
     let salt = |sequence| segment::salt(IDENTITY, sequence);
-    let sequence = record::eight(bytes, 32);
+    let sequence = record::u64_at(bytes, 32);
     let scan = segment::scan_last(bytes, salt(sequence)).unwrap();
     let frames = scan.frames.iter().rev();
     let (at, frame) = frames

@@ -26,7 +26,7 @@ async fn restart_rewrites_records_of_failed_sync() {
 
     let log = open(&restarted).log;
     append(&log, records(4..=5, 1)).await.unwrap();
-    let log = open(&restarted.crash(&mut Dice(1))).log;
+    let log = open(&restarted.crash(&mut Rng(1))).log;
     assert_eq!(log.last(), Some((Index(5), Term(1))));
     assert_eq!(log.read(Index(3), Index(4), usize::MAX).unwrap(), [record(3, 1, 3000)]);
 }
@@ -50,5 +50,5 @@ async fn restart_rewrites_vote_of_failed_sync() {
     });
 
     assert_eq!(open(&restarted).log.read_vote(), Some(vote));
-    assert_eq!(open(&restarted.crash(&mut Dice(1))).log.read_vote(), Some(vote));
+    assert_eq!(open(&restarted.crash(&mut Rng(1))).log.read_vote(), Some(vote));
 }

@@ -26,12 +26,12 @@ fn action() -> impl Strategy<Value = Action> {
 }
 
 #[derive(Default)]
-struct Twin {
+struct Model {
     purged: Option<(Index, Term)>,
     records: BTreeMap<u64, Record>,
 }
 
-impl Twin {
+impl Model {
     fn first(&self) -> u64 {
         self.purged.map_or(1, |(index, _)| index.0 + 1)
     }
@@ -45,28 +45,29 @@ async fn check(actions: Vec<Action>) {
     let disk = CrashDisk::default();
     let mut log = open(&disk).log;
     append(&log, records(1..=1, 1)).await.unwrap();
-    let mut twin = Twin::default();
-    twin.records.insert(1, record(1, 1, 100));
+    let mut model = Model::default();
+    model.records.insert(1, record(1, 1, 100));
     for (turn, action) in actions.into_iter().enumerate() {
         let term = turn as u64 / 3;
         match action {
             Action::Append { back, count, bytes } => {
-                let first = twin.next().saturating_sub(back).max(twin.first());
+                let first = model.next().saturating_sub(back).max(model.first());
                 let records: Vec<Record> = (first..first + count).map(|index| record(index, term, bytes)).collect();
-                twin.records.split_off(&first);
-                twin.records
+                model.records.split_off(&first);
+                model
+                    .records
                     .extend(records.iter().map(|record| (record.index.0, record.clone())));
                 append(&log, records).await.unwrap();
             }
             Action::Truncate { back } => {
-                let from = twin.next().saturating_sub(back).max(twin.first());
-                twin.records.split_off(&from);
+                let from = model.next().saturating_sub(back).max(model.first());
+                model.records.split_off(&from);
                 truncate(&log, from.checked_sub(1)).await.unwrap();
             }
             Action::Purge { ahead } => {
-                let through = twin.first() + ahead;
-                twin.purged = Some((Index(through), Term(term)));
-                twin.records = twin.records.split_off(&(through + 1));
+                let through = model.first() + ahead;
+                model.purged = Some((Index(through), Term(term)));
+                model.records = model.records.split_off(&(through + 1));
                 purge(&log, through, term).await.unwrap();
             }
             Action::Reopen => {
@@ -76,10 +77,10 @@ async fn check(actions: Vec<Action>) {
                 log = again;
             }
             Action::Read { skip, count, bytes } => {
-                let from = twin.first() + skip;
+                let from = model.first() + skip;
                 let mut left = bytes;
                 let mut wanted: Vec<Record> = Vec::new();
-                for record in twin.records.range(from..from + count).map(|(_, record)| record) {
+                for record in model.records.range(from..from + count).map(|(_, record)| record) {
                     if !wanted.is_empty() && (record.payload.len() > left || left == 0) {
                         break;
                     }
@@ -89,22 +90,22 @@ async fn check(actions: Vec<Action>) {
                 assert_eq!(log.read(Index(from), Index(from + count), bytes).unwrap(), wanted);
             }
         }
-        assert_eq!(log.first(), Index(twin.first()));
-        let last = twin
+        assert_eq!(log.first(), Index(model.first()));
+        let last = model
             .records
             .values()
             .next_back()
             .map(|record| (record.index, record.term))
-            .or(twin.purged);
+            .or(model.purged);
         assert_eq!(
             (log.last(), log.flushed()),
             (last, last.map(|(index, _)| index).or(Some(Index(0))))
         );
-        for record in twin.records.values() {
+        for record in model.records.values() {
             assert_eq!(log.term_at(record.index), Some(record.term));
         }
     }
-    assert_eq!(all(&log), twin.records.values().cloned().collect::<Vec<_>>());
+    assert_eq!(all(&log), model.records.values().cloned().collect::<Vec<_>>());
     log.shutdown().await;
 }
 

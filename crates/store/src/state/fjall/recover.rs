@@ -61,7 +61,7 @@ fn written_len(file: &dyn File) -> io::Result<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::crash_disk::{CrashDisk, Dice};
+    use crate::crash_disk::{CrashDisk, Rng};
 
     #[test]
     fn journals_survive_after_failed_fsync() {
@@ -78,7 +78,7 @@ mod tests {
         disk.mark_pages_clean();
         make_durable(&disk, directory).unwrap();
         assert_eq!(disk.unsynced_entries(), [directory]);
-        let after = disk.crash(&mut Dice(1));
+        let after = disk.crash(&mut Rng(1));
         for path in &paths {
             assert!(after.get(path) == written, "{}", path.display());
         }

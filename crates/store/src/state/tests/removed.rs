@@ -8,7 +8,7 @@ use super::*;
 use crate::limits::{FJALL_STEP_REMOVED, FJALL_STEP_SLOW, STATE_GAP_ROWS_MIN, STATE_GAPS_MAX, STATE_SCAN_NOTED_ROWS};
 
 /// A backend that keeps a tombstone for each deleted row and skips tombstones one at a time, like an LSM tree.
-pub(super) struct Marks {
+pub(super) struct TombstoneBackend {
     rows: MemoryBackend,
     marks: Mutex<BTreeSet<(TableId, Bytes)>>,
     /// Total number of tombstones skipped.
@@ -17,9 +17,9 @@ pub(super) struct Marks {
     weight: u64,
 }
 
-impl Marks {
-    pub(super) fn with_weight(weight: u64) -> Marks {
-        Marks {
+impl TombstoneBackend {
+    pub(super) fn with_weight(weight: u64) -> TombstoneBackend {
+        TombstoneBackend {
             rows: MemoryBackend::default(),
             marks: Mutex::default(),
             passed: AtomicU64::new(0),
@@ -28,7 +28,7 @@ impl Marks {
     }
 }
 
-impl Backend for Marks {
+impl Backend for TombstoneBackend {
     fn get(&self, table: TableId, key: &[u8]) -> Result<Option<Row>, Error> {
         self.rows.get(table, key)
     }
@@ -92,8 +92,8 @@ impl Backend for Marks {
         self.rows.write(batch)
     }
 
-    fn rows_about(&self) -> u64 {
-        self.rows.rows_about()
+    fn approximate_rows(&self) -> u64 {
+        self.rows.approximate_rows()
     }
 
     fn view(&self) -> Arc<dyn View> {
@@ -139,7 +139,7 @@ fn first(state: &State, start: u32, reverse: bool, count: usize) -> Vec<u32> {
 /// Simulates an application that uses a table as a queue for a long time, with checkpoints and a restart.
 #[test]
 fn queue_scan_cost_is_independent_of_deletions() {
-    let marks = Arc::new(Marks::with_weight(1));
+    let marks = Arc::new(TombstoneBackend::with_weight(1));
     let open = || State::open(marks.clone(), StateOptions { cache_bytes: 64 << 10 });
     let mut state = open();
     const ROWS: u32 = 100;
@@ -166,7 +166,7 @@ fn queue_scan_cost_is_independent_of_deletions() {
 #[test]
 fn tombstones_mid_table_are_skipped_once() {
     for reverse in [false, true] {
-        let marks = Arc::new(Marks::with_weight(1));
+        let marks = Arc::new(TombstoneBackend::with_weight(1));
         let mut state = State::open(marks.clone(), StateOptions { cache_bytes: 0 });
         (0..1_000).for_each(|key| put(&mut state, key));
         checkpoint(&mut state);
@@ -195,7 +195,7 @@ fn tombstones_mid_table_are_skipped_once() {
 fn gaps_have_minimum_size_and_bounded_count() {
     let step = STATE_GAP_ROWS_MIN as u32 + 1;
     for removed in [step - 2, step - 1] {
-        let marks = Arc::new(Marks::with_weight(1));
+        let marks = Arc::new(TombstoneBackend::with_weight(1));
         let mut state = State::open(marks, StateOptions { cache_bytes: 0 });
         let rows = 2 * STATE_GAPS_MAX as u32;
         (0..rows * step).for_each(|key| put(&mut state, key));

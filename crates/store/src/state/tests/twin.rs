@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use super::removed::Marks;
+use super::removed::TombstoneBackend;
 use super::*;
 use crate::limits::STATE_GAP_ROWS_MIN;
 
@@ -88,9 +88,9 @@ fn scan(map: &Map, table: u32, start: &[u8], end: Option<&[u8]>, reverse: bool, 
 }
 
 fn check(actions: Vec<Action>, cache_bytes: usize, weight: u64) {
-    let backend: Arc<dyn Backend> = Arc::new(Marks::with_weight(weight));
+    let backend: Arc<dyn Backend> = Arc::new(TombstoneBackend::with_weight(weight));
     let mut state = State::open(backend.clone(), StateOptions { cache_bytes });
-    let mut twin = Map::new();
+    let mut model = Map::new();
     let mut checkpoint: Option<(Checkpoint, Map)> = None;
     let mut written: Option<Written> = None;
     let mut durable = Map::new();
@@ -99,15 +99,15 @@ fn check(actions: Vec<Action>, cache_bytes: usize, weight: u64) {
             Action::Put { table, key, document } => {
                 let row = row_of(document);
                 state.put(TableId(table), &key_of(key), row.clone());
-                twin.insert((table, key_of(key)), row);
+                model.insert((table, key_of(key)), row);
             }
             Action::Delete { table, key } => {
                 state.delete(TableId(table), &key_of(key));
-                twin.remove(&(table, key_of(key)));
+                model.remove(&(table, key_of(key)));
             }
             Action::Get { table, key } => {
                 let found = state.get(TableId(table), &key_of(key)).unwrap();
-                assert_eq!(found.as_ref(), twin.get(&(table, key_of(key))));
+                assert_eq!(found.as_ref(), model.get(&(table, key_of(key))));
             }
             Action::Replace { table, key, document } => {
                 let row = document.map(row_of);
@@ -116,15 +116,15 @@ fn check(actions: Vec<Action>, cache_bytes: usize, weight: u64) {
                 let before = state.replace(TableId(table), &key_of(key), hashed).unwrap();
                 let whole = (table, key_of(key));
                 let expected = match row {
-                    Some(row) => twin.insert(whole, row),
-                    None => twin.remove(&whole),
+                    Some(row) => model.insert(whole, row),
+                    None => model.remove(&whole),
                 };
                 assert_eq!(before, expected.as_ref().map(hash));
             }
             Action::Freeze => {
                 let frozen = state.freeze();
                 assert_eq!(frozen.is_some(), checkpoint.is_none() && written.is_none());
-                checkpoint = frozen.map(|frozen| (frozen, twin.clone())).or(checkpoint);
+                checkpoint = frozen.map(|frozen| (frozen, model.clone())).or(checkpoint);
             }
             Action::Write => {
                 if let Some((frozen, rows)) = checkpoint.take() {
@@ -140,7 +140,7 @@ fn check(actions: Vec<Action>, cache_bytes: usize, weight: u64) {
             Action::Crash => {
                 (checkpoint, written) = (None, None);
                 state = State::open(backend.clone(), StateOptions { cache_bytes });
-                twin = durable.clone();
+                model = durable.clone();
             }
             Action::Scan {
                 table,
@@ -159,7 +159,7 @@ fn check(actions: Vec<Action>, cache_bytes: usize, weight: u64) {
                 state
                     .scan(TableId(table), &key_of(start), end, reverse, &mut visit)
                     .unwrap();
-                assert_eq!(found, scan(&twin, table, &key_of(start), end, reverse, limit));
+                assert_eq!(found, scan(&model, table, &key_of(start), end, reverse, limit));
             }
         }
     }
@@ -167,7 +167,7 @@ fn check(actions: Vec<Action>, cache_bytes: usize, weight: u64) {
         for key in 0..24 {
             assert_eq!(
                 state.get(TableId(table), &key_of(key)).unwrap().as_ref(),
-                twin.get(&(table, key_of(key)))
+                model.get(&(table, key_of(key)))
             );
         }
     }

@@ -81,9 +81,9 @@ async fn trim_deletes_only_fully_trimmed_segments() {
     let last = all.len() - 1;
     for (start, first) in [(all[2] - 1, 1), (all[2], 2), (all[2] + 1, 2), (299, last)] {
         trim(&mut streams, start);
-        assert!(streams.is_trimmed_anew());
+        assert!(streams.has_new_trims());
         let trimmed = streams.trimmed();
-        assert!(!streams.is_trimmed_anew());
+        assert!(!streams.has_new_trims());
         streams.remove_trimmed(&trimmed).run().unwrap();
         assert_eq!(bases(&disk), all[first..], "from {start}");
         let extent = streams.reader().spans().remove(STREAM).unwrap();
@@ -252,7 +252,7 @@ type History = Vec<(u64, u64)>;
 async fn replay_after_any_crash_recreates_identical_files() {
     let mut removals = 0;
     for seed in 0..300 {
-        let mut dice = Dice(seed);
+        let mut dice = Rng(seed);
         let mut disk = CrashDisk::default();
         // The offsets in the last checkpoint, and the history up to that checkpoint.
         let (mut start, mut end, mut durable) = (0, 0, History::new());

@@ -2,22 +2,25 @@
 
 use expect_test::{Expect, expect};
 
-use super::{BUDGET, Call, Ending, metered, twin::twin};
+use super::{BUDGET, Call, Ending, metered, twin::instrument_reference};
 
 /// Calls `run` with each argument list, both metered and in the reference implementation. It uses ample fuel, and then
 /// budgets at and below the total.
 fn check(text: &str, calls: &[&[i32]], expected: Expect) {
     let module = metered(text).expect("accepted");
-    let twin = twin(&wat::parse_str(text).expect("text"));
+    let twin = instrument_reference(&wat::parse_str(text).expect("text"));
     let mut seen = String::new();
     for args in calls {
         let outcome = Call::new(&module, "run", args).run();
-        let naive = Call {
-            twin: true,
+        let expected_outcome = Call {
+            is_reference: true,
             ..Call::new(&twin, "run", args)
         }
         .run();
-        assert_eq!(outcome, naive, "{args:?} differs from the reference implementation");
+        assert_eq!(
+            outcome, expected_outcome,
+            "{args:?} differs from the reference implementation"
+        );
         if let Ending::Returned(_) = outcome.ending {
             check_edge(&module, &twin, args, outcome.spent);
         }
@@ -37,13 +40,13 @@ fn check_edge(module: &[u8], twin: &[u8], args: &[i32], total: i64) {
             ..Call::new(module, "run", args)
         }
         .run();
-        let naive = Call {
+        let expected_outcome = Call {
             budget,
-            twin: true,
+            is_reference: true,
             ..Call::new(twin, "run", args)
         }
         .run();
-        assert_eq!(outcome.ending, naive.ending, "budget {budget} of {total}");
+        assert_eq!(outcome.ending, expected_outcome.ending, "budget {budget} of {total}");
         assert_eq!(
             matches!(outcome.ending, Ending::Returned(_)),
             enough,

@@ -4,7 +4,7 @@ use wasmtime::{Engine, Instance, Module, OptLevel, RegallocAlgorithm, Store, Tra
 
 use super::super::{BUDGET_GLOBAL, DEPTH_GLOBAL};
 use super::{engine, metered, on_large_stack};
-use crate::wasm::engine::STACK_BYTES_A_UNIT;
+use crate::wasm::engine::STACK_BYTES_PER_UNIT;
 
 /// The number of generated modules.
 const MODULES: u64 = 300;
@@ -15,20 +15,20 @@ const STACK: usize = 8 << 20;
 fn native_stack_has_double_worst_case_margin() {
     on_large_stack(|| {
         let engine = engine(OptLevel::Speed, RegallocAlgorithm::Backtracking, STACK);
-        let bytes_a_unit = |text: &str| bytes_a_unit(&engine, &metered(text).expect("accepted"));
+        let measure = |text: &str| bytes_per_unit(&engine, &metered(text).expect("accepted"));
         // The worst known case: results are passed in memory, and each is stored in 16 bytes.
         let floats = "f64 ".repeat(128);
         let results = format!("(func $f0 (result {floats}) (call $f0))");
-        let mut worst = (bytes_a_unit(&module(&results, "(call $f0)", 128)), 0);
+        let mut worst = (measure(&module(&results, "(call $f0)", 128)), 0);
         assert!(worst.0 > 2.0, "{worst:?}");
         for seed in 1..=MODULES {
-            let bytes = bytes_a_unit(&Generated::module(seed));
+            let bytes = measure(&Generated::module(seed));
             if bytes > worst.0 {
                 worst = (bytes, seed);
             }
         }
         assert!(
-            worst.0 * 2.0 <= STACK_BYTES_A_UNIT as f64,
+            worst.0 * 2.0 <= STACK_BYTES_PER_UNIT as f64,
             "bytes per unit, seed: {worst:?}"
         );
     });
@@ -44,7 +44,7 @@ fn module(functions: &str, call: &str, results: usize) -> String {
 }
 
 /// Runs a module until it overflows the native stack, and returns the stack bytes used per depth unit.
-fn bytes_a_unit(engine: &Engine, module: &[u8]) -> f64 {
+fn bytes_per_unit(engine: &Engine, module: &[u8]) -> f64 {
     let module = Module::new(engine, module).expect("compiled");
     let mut store = Store::new(engine, ());
     let instance = Instance::new(&mut store, &module, &[]).expect("instantiated");
@@ -61,7 +61,7 @@ fn bytes_a_unit(engine: &Engine, module: &[u8]) -> f64 {
 /// A generator of functions that recurse forever while keeping as many values live as possible. All values have one
 /// type, so one call's results can be passed to the next without costing depth units.
 struct Generated {
-    dice: u64,
+    rng: u64,
     /// The type of the values.
     ty: &'static str,
     /// The parameter and result counts of each function.
@@ -74,7 +74,7 @@ struct Generated {
 impl Generated {
     fn module(seed: u64) -> String {
         let mut new = Generated {
-            dice: seed.wrapping_mul(0x9e37_79b9_7f4a_7c15),
+            rng: seed.wrapping_mul(0x9e37_79b9_7f4a_7c15),
             ty: "",
             functions: Vec::new(),
             locals: 0,
@@ -91,10 +91,10 @@ impl Generated {
     }
 
     fn below(&mut self, limit: u64) -> u64 {
-        self.dice ^= self.dice << 13;
-        self.dice ^= self.dice >> 7;
-        self.dice ^= self.dice << 17;
-        (self.dice >> 11) % limit
+        self.rng ^= self.rng << 13;
+        self.rng ^= self.rng >> 7;
+        self.rng ^= self.rng << 17;
+        (self.rng >> 11) % limit
     }
 
     /// Returns a random arity that is usually near zero or near the maximum.

@@ -7,7 +7,7 @@ use super::super::guest::Guest;
 use super::super::{Error, RequiredExport, ValType, instrument};
 use crate::mutations::cases;
 
-use super::{Call, Ending, IMPORTS, policy, twin::twin};
+use super::{Call, Ending, IMPORTS, policy, twin::instrument_reference};
 
 const CORPUS: &[&str] = &[
     r#"(module (import "app_1" "put" (func $put (param i32 i32 i32 i32)))
@@ -35,7 +35,7 @@ fn corpus() -> Vec<Vec<u8>> {
 }
 
 /// Instruments `bytes`, and asserts that any error is not a bug in the meter.
-fn answers(bytes: &[u8]) -> Option<Vec<u8>> {
+fn try_instrument(bytes: &[u8]) -> Option<Vec<u8>> {
     match instrument(bytes, &policy(), IMPORTS, &[]) {
         Ok(instrumented) => Some(instrumented.bytes),
         Err(Error::Defect { reason }) => panic!("a guest caused a defect: {reason}"),
@@ -45,7 +45,7 @@ fn answers(bytes: &[u8]) -> Option<Vec<u8>> {
 
 /// If the mutant still exports `run(i32)`, asserts that it behaves like the reference implementation, allowing for the
 /// meter's less frequent checks.
-fn counts_like_its_twin(bytes: &[u8], metered: &[u8]) {
+fn assert_matches_reference(bytes: &[u8], metered: &[u8]) {
     let guest = Guest::read(bytes, &policy(), IMPORTS).expect("accepted");
     let run = RequiredExport {
         name: "run",
@@ -63,8 +63,8 @@ fn counts_like_its_twin(bytes: &[u8], metered: &[u8]) {
     .run();
     let naive = Call {
         budget,
-        twin: true,
-        ..Call::new(&twin(bytes), "run", &[5])
+        is_reference: true,
+        ..Call::new(&instrument_reference(bytes), "run", &[5])
     }
     .run();
     match &outcome.ending {
@@ -114,7 +114,7 @@ proptest! {
     fn random_bytes_do_not_panic(bytes in prop::collection::vec(any::<u8>(), 0..200), header in any::<bool>()) {
         let mut module = if header { b"\0asm\x01\0\0\0".to_vec() } else { Vec::new() };
         module.extend(bytes);
-        answers(&module);
+        try_instrument(&module);
     }
 
     #[test]
@@ -124,8 +124,8 @@ proptest! {
     ) {
         let mut bytes = pick.get(&corpus()).clone();
         mutations.iter().for_each(|mutation| mutate(&mut bytes, mutation));
-        if let Some(metered) = answers(&bytes) {
-            counts_like_its_twin(&bytes, &metered);
+        if let Some(metered) = try_instrument(&bytes) {
+            assert_matches_reference(&bytes, &metered);
         }
     }
 }

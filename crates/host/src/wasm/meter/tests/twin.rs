@@ -16,7 +16,7 @@ use super::{BUDGET_GLOBAL, IMPORTS, policy};
 
 /// Instruments a valid module with the reference meter. The result has no depth limit and no import wrappers, so its
 /// host must charge for imports.
-pub(super) fn twin(module: &[u8]) -> Vec<u8> {
+pub(super) fn instrument_reference(module: &[u8]) -> Vec<u8> {
     let guest = Guest::read(module, &policy(), IMPORTS).expect("the meter accepted it");
     let budget = guest.globals.as_ref().map_or(0, |section| section.count());
     let params = guest
@@ -27,7 +27,7 @@ pub(super) fn twin(module: &[u8]) -> Vec<u8> {
     let mut out = Module::new();
     let mut parser = wasmparser::Parser::new(0);
     parser.set_features(FEATURES);
-    Twin {
+    ReferenceMeter {
         budget,
         params,
         function: 0,
@@ -37,13 +37,13 @@ pub(super) fn twin(module: &[u8]) -> Vec<u8> {
     out.finish()
 }
 
-struct Twin {
+struct ReferenceMeter {
     budget: u32,
     params: Vec<u32>,
     function: usize,
 }
 
-impl Twin {
+impl ReferenceMeter {
     fn global(&self, section: &mut GlobalSection) {
         section.global(
             GlobalType {
@@ -72,7 +72,7 @@ impl Twin {
     }
 }
 
-impl Reencode for Twin {
+impl Reencode for ReferenceMeter {
     type Error = Infallible;
 
     fn parse_global_section(

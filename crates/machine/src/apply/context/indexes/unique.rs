@@ -7,7 +7,7 @@
 use bytes::Bytes;
 
 use super::CommandContext;
-use crate::indexes::{Listing, News, Unfit, all_behind};
+use crate::indexes::{Listing, RowViolation, ViolationDelta, prefix_range};
 use crate::json::quoted;
 use crate::{Feature, Misuse, Row, StoredIndex, TableId, limits};
 
@@ -27,20 +27,20 @@ impl CommandContext<'_> {
             return Ok(());
         };
         let taken = [&prefix, key].concat().into();
-        if let Some(like) = self.like(id, now)? {
-            if self.hides_expired(index.rows_of) && self.binds(index) {
+        if let Some(like) = self.find_duplicate(id, now)? {
+            if self.hides_expired(index.rows_of) && self.is_enforced(index) {
                 let indexing = self.indexing.get_or_insert_default();
                 indexing.conflicts.push((index.rows_of, like.clone()));
             }
-            let sample = |like| Unfit {
+            let sample = |like| RowViolation {
                 key: Bytes::copy_from_slice(key),
-                like: Some(like),
+                duplicate_of: Some(like),
                 why: String::new(),
             };
             let live = self.first_live((id, index), key, &prefix, like.clone())?;
             let news = self.news(id);
             news.duplicates += 1;
-            news.tell(sample(like));
+            news.add_sample(sample(like));
             if let Some(live) = live {
                 let growth = news.growth.entry(prefix).or_default();
                 growth.rows += 1;
@@ -48,7 +48,7 @@ impl CommandContext<'_> {
             }
         }
         self.indexing.get_or_insert_default().taken.insert((id, taken));
-        if let Some(place) = now.fingerprint_place(key) {
+        if let Some(place) = now.fingerprint_key(key) {
             self.write_index(id, &place, Some(Bytes::new()));
         }
         Ok(())
@@ -61,7 +61,7 @@ impl CommandContext<'_> {
         key: &[u8],
         before: &Listing,
     ) -> Result<(), Misuse> {
-        if let Some(place) = before.fingerprint_place(key) {
+        if let Some(place) = before.fingerprint_key(key) {
             self.write_index(id, &place, None);
         }
         let Some(prefix) = before.unique_prefix() else {
@@ -69,7 +69,7 @@ impl CommandContext<'_> {
         };
         let indexing = self.indexing.get_or_insert_default();
         let was_taken = indexing.taken.remove(&(id, [&prefix, key].concat().into()));
-        let Some(like) = self.like(id, before)? else {
+        let Some(like) = self.find_duplicate(id, before)? else {
             return Ok(());
         };
         self.news(id).duplicates -= 1;
@@ -97,7 +97,7 @@ impl CommandContext<'_> {
         // A background scan of the table refuses nothing.
         if !self.hides_expired(index.rows_of)
             || self.effects.writes.get(index.rows_of, key).is_none()
-            || !self.binds(index)
+            || !self.is_enforced(index)
         {
             return Ok(Some(like));
         }
@@ -116,8 +116,8 @@ impl CommandContext<'_> {
     }
 
     /// Returns the key of a row that has the same values. Rows that this command has written come first.
-    fn like(&self, id: TableId, listing: &Listing) -> Result<Option<Bytes>, Misuse> {
-        let Some(places) = listing.unique_prefix().map(all_behind) else {
+    fn find_duplicate(&self, id: TableId, listing: &Listing) -> Result<Option<Bytes>, Misuse> {
+        let Some(places) = listing.unique_prefix().map(prefix_range) else {
             return Ok(None);
         };
         let [start, end] = [&places.start, &places.end].map(|bound| (id, Bytes::copy_from_slice(bound)));
@@ -185,18 +185,20 @@ impl CommandContext<'_> {
         let Some(listing) = self.row(id, &Listing::key(key))? else {
             return Ok(());
         };
-        let like = self.like(id, &Listing(listing.document))?.filter(|like| like != key);
+        let like = self
+            .find_duplicate(id, &Listing(listing.document))?
+            .filter(|like| like != key);
         let news = self.news(id);
         if like.is_some()
             && !index
                 .samples
                 .iter()
                 .chain(&news.samples)
-                .any(|sample| sample.names(key))
+                .any(|sample| sample.refers_to(key))
         {
-            news.tell(Unfit {
+            news.add_sample(RowViolation {
                 key: Bytes::copy_from_slice(key),
-                like,
+                duplicate_of: like,
                 why: String::new(),
             });
         }
@@ -204,7 +206,7 @@ impl CommandContext<'_> {
     }
 
     /// Describes the rows by which the command violates a unique index, if it does.
-    pub(super) fn violation(&self, news: &News) -> Option<String> {
+    pub(super) fn violation(&self, news: &ViolationDelta) -> Option<String> {
         let sample = if self.has_fingerprints() {
             let is_import = self.indexing.as_ref().is_some_and(|indexing| indexing.is_import);
             let is_exempt = |prefix: &[u8]| is_import && Listing::is_fingerprint_prefix(prefix);
@@ -212,13 +214,13 @@ impl CommandContext<'_> {
             let (_, growth) = values.find(|(prefix, growth)| growth.rows > 0 && !is_exempt(prefix))?;
             growth.sample.as_ref()
         } else if news.duplicates > 0 {
-            news.samples.iter().find(|sample| sample.like.is_some())
+            news.samples.iter().find(|sample| sample.duplicate_of.is_some())
         } else {
             return None;
         };
         let text = |key: &[u8]| quoted(&String::from_utf8_lossy(key));
         Some(
-            match sample.and_then(|sample| Some((&sample.key, sample.like.as_ref()?))) {
+            match sample.and_then(|sample| Some((&sample.key, sample.duplicate_of.as_ref()?))) {
                 Some((key, like)) => format!("rows {} and {}", text(key), text(like)),
                 None => "two rows".to_owned(),
             },

@@ -2,9 +2,9 @@
 
 use bytes::Bytes;
 
-use super::{CommandContext, Course};
-use crate::indexes::Unfit;
-use crate::moves::{Moving, links};
+use super::{CommandContext, DirectedMove};
+use crate::indexes::RowViolation;
+use crate::moves::{RunningMoves, links};
 use crate::{Feature, Misuse};
 
 /// The effect of a command on one part of a split row.
@@ -19,17 +19,17 @@ impl<'a> CommandContext<'a> {
     /// Records that the part under `key` is being propagated back to the row `place` of the original table.
     pub(super) fn note_part(
         &mut self,
-        course: Course<'a>,
+        directed: DirectedMove<'a>,
         (key, place): (&[u8], &[u8]),
         exists: bool,
     ) -> Result<(), Misuse> {
-        let Course { moving, number, back } = course;
+        let DirectedMove { moving, number, back } = directed;
         if !back || !moving.switched || !moving.is_part(number) || !self.tables.catalog.has(Feature::PartialRows) {
             return Ok(());
         }
         let change = if exists {
             PartChange::Written
-        } else if self.state.get(course.one().to, key)?.is_some() {
+        } else if self.state.get(directed.stored_move().to, key)?.is_some() {
             PartChange::Deleted
         } else {
             PartChange::Unchanged
@@ -41,30 +41,30 @@ impl<'a> CommandContext<'a> {
 
     /// Checks the recorded rows. This must run after all writes were propagated back, because a command deletes parts
     /// one by one.
-    pub(super) fn check_parts(&mut self, moving: &'a Moving) -> Result<(), Misuse> {
+    pub(super) fn check_parts(&mut self, moving: &'a RunningMoves) -> Result<(), Misuse> {
         let parts = self.indexing.as_mut().map(|it| std::mem::take(&mut it.parts));
         for ((number, place), change) in parts.into_iter().flatten() {
             let back = true;
-            self.check_row(Course { moving, number, back }, &place, change)?;
+            self.check_row(DirectedMove { moving, number, back }, &place, change)?;
         }
         Ok(())
     }
 
     /// Checks a row of the original table that was last written before partial rows were tracked.
-    pub(crate) fn check_stored_row(&mut self, course: Course<'a>, place: &Bytes) -> Result<(), Misuse> {
-        self.check_row(course, place, PartChange::Unchanged)
+    pub(crate) fn check_stored_row(&mut self, directed: DirectedMove<'a>, place: &Bytes) -> Result<(), Misuse> {
+        self.check_row(directed, place, PartChange::Unchanged)
     }
 
-    fn check_row(&mut self, course: Course<'a>, place: &Bytes, change: PartChange) -> Result<(), Misuse> {
-        let (moving, original) = (course.moving, course.one().from);
+    fn check_row(&mut self, directed: DirectedMove<'a>, place: &Bytes, change: PartChange) -> Result<(), Misuse> {
+        let (moving, original) = (directed.moving, directed.stored_move().from);
         let parts = || (0..moving.moves.len()).filter(|it| moving.moves[*it].from == original && moving.is_part(*it));
         let main = parts().find(|number| moving.moves[*number].is_main_part());
         let mut has_main = false;
-        if let Some(main) = main.map(|number| course.with(number)) {
-            has_main = self.row(main.one().to, place)?.is_some();
+        if let Some(main) = main.map(|number| directed.with(number)) {
+            has_main = self.row(main.stored_move().to, place)?.is_some();
             // Removing a document's last field deletes the row, which is wrong while its empty main part exists.
             if has_main && self.row(original, place)?.is_none() {
-                self.carry_all(main, [place])?;
+                self.propagate_rows(main, [place])?;
             }
         }
         let exists = self.row(original, place)?.is_some();
@@ -73,30 +73,30 @@ impl<'a> CommandContext<'a> {
                 false
             } else if Some(number) == main {
                 !has_main
-            } else if number == course.number && change != PartChange::Unchanged {
+            } else if number == directed.number && change != PartChange::Unchanged {
                 change == PartChange::Deleted
             } else {
                 continue;
             };
-            self.mark_partial(course.with(number), place, is_missing)?;
+            self.mark_partial(directed.with(number), place, is_missing)?;
         }
         Ok(())
     }
 
-    fn mark_partial(&mut self, course: Course<'a>, place: &Bytes, is_missing: bool) -> Result<(), Misuse> {
-        let mark = links::partial(course.number, place);
-        if self.row(course.moving.links, &mark)?.is_some() == is_missing {
+    fn mark_partial(&mut self, directed: DirectedMove<'a>, place: &Bytes, is_missing: bool) -> Result<(), Misuse> {
+        let mark = links::partial(directed.number, place);
+        if self.row(directed.moving.links, &mark)?.is_some() == is_missing {
             return Ok(());
         }
-        self.note_link(course.moving.links, &mark, is_missing);
+        self.note_link(directed.moving.links, &mark, is_missing);
         let indexing = self.indexing.get_or_insert_default();
-        let news = indexing.moves.entry(course.number).or_default();
+        let news = indexing.moves.entry(directed.number).or_default();
         if is_missing {
             news.failed += 1;
-            news.tell(Unfit {
+            news.add_sample(RowViolation {
                 key: place.clone(),
-                like: None,
-                why: format!("its part in table {} is missing", course.one().spec.to),
+                duplicate_of: None,
+                why: format!("its part in table {} is missing", directed.stored_move().spec.to),
             });
         } else {
             news.failed -= 1;

@@ -13,7 +13,7 @@ fn split_by_fields() -> Vec<TableMove> {
     ];
     let mut moves = split();
     for (one, program) in moves.iter_mut().zip(programs) {
-        one.there.document = Some(program.clone());
+        one.forward.document = Some(program.clone());
         one.back.document = Some(program);
     }
     moves

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use crate::manifest::Error;
-use crate::{ApplicationVersion, Applications, Catalog, Manifest, Miscast, limits, record, transform};
+use crate::{ApplicationVersion, Applications, Catalog, Manifest, TransformError, limits, record, transform};
 
 /// The event version of a stream that declares none.
 pub const EVENT_VERSION_FIRST: u16 = 1;
@@ -107,7 +107,7 @@ impl EventContract {
 
     fn check_downcast(&self, manifest: &Manifest, cast: &Downcast) -> Result<(), Error> {
         let Downcast { stream, from, to, .. } = cast;
-        let refuse = |why: String| Err(Error(format!("{}: {why}", cast.describe())));
+        let refuse = |reason: String| Err(Error(format!("{}: {reason}", cast.describe())));
         if !manifest.streams.contains(stream) {
             return refuse("there is no such stream under `streams`".to_owned());
         }
@@ -145,37 +145,37 @@ impl Downcast {
 
 /// A chain of downcasts from one event version to an earlier one.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct WayDown<'c> {
+pub struct DowncastChain<'c> {
     /// The version of the transform application that runs the programs.
     transform: &'c ApplicationVersion,
     casts: Vec<&'c Downcast>,
 }
 
-impl WayDown<'_> {
+impl DowncastChain<'_> {
     /// Converts an event's value to the earlier version.
     ///
     /// # Errors
-    /// See [`Miscast`].
-    pub fn bring(&self, value: &[u8], applications: &mut dyn Applications) -> Result<Bytes, Miscast> {
-        bring_down(self.transform, &self.casts, value, applications)
+    /// See [`TransformError`].
+    pub fn convert(&self, value: &[u8], applications: &mut dyn Applications) -> Result<Bytes, TransformError> {
+        apply_downcasts(self.transform, &self.casts, value, applications)
     }
 }
 
 /// Applies downcasts to a value, in order.
 ///
 /// # Errors
-/// See [`Miscast`].
-pub fn bring_down(
+/// See [`TransformError`].
+pub fn apply_downcasts(
     transformer: &ApplicationVersion,
     casts: &[&Downcast],
     value: &[u8],
     applications: &mut dyn Applications,
-) -> Result<Bytes, Miscast> {
+) -> Result<Bytes, TransformError> {
     let mut value = Bytes::copy_from_slice(value);
     for cast in casts {
         value = transform(transformer, applications, &cast.program, &value).map_err(|error| match error {
-            Miscast::Failed(why) => Miscast::said(format!("{}: {why}", cast.describe())),
-            Miscast::Stop(stop) => Miscast::Stop(stop),
+            TransformError::Failed(reason) => TransformError::message(format!("{}: {reason}", cast.describe())),
+            TransformError::Stop(stop) => TransformError::Stop(stop),
         })?;
     }
     Ok(value)
@@ -187,7 +187,7 @@ impl Catalog {
     pub fn event_version(&self, stream: &str) -> u16 {
         let application = application_of(stream);
         let contract = self
-            .in_force(application)
+            .active_version(application)
             .and_then(|version| self.contract(application, version.manifest.version));
         contract.map_or(EVENT_VERSION_FIRST, |contract| contract.events.version_of(stream))
     }
@@ -197,15 +197,15 @@ impl Catalog {
     /// The active version's downcasts are preferred. Otherwise, they come from the newest formerly active version that
     /// has them, because the events of a reverted version remain in the stream.
     #[must_use]
-    pub fn way_down(&self, stream: &str, from: u16, to: u16) -> Option<WayDown<'_>> {
+    pub fn downcast_chain(&self, stream: &str, from: u16, to: u16) -> Option<DowncastChain<'_>> {
         let name = application_of(stream);
         let application = self.applications.get(name)?;
-        let so_far = application.in_force_so_far().rev();
-        self.in_force(name).into_iter().chain(so_far).find_map(|version| {
+        let so_far = application.activated_versions().rev();
+        self.active_version(name).into_iter().chain(so_far).find_map(|version| {
             let contract = self.contract(name, version.manifest.version)?;
             let casts = contract.events.downcasts_of(stream, from, to)?;
             let transform = self.transform_of(contract)?;
-            (!casts.is_empty()).then_some(WayDown { transform, casts })
+            (!casts.is_empty()).then_some(DowncastChain { transform, casts })
         })
     }
 

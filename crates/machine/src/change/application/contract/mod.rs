@@ -15,7 +15,8 @@ use crate::codec::Codec;
 use crate::manifest::Error;
 use crate::{
     ApplicationVersion, Applications, Call, CallOutcome, Catalog, DeclaredDifference, Digest, EventContract, Feature,
-    Manifest, Misuse, NoDocument, Stop, TableIndex, TableMove, Trap, Version, indexes, json, limits, moves, record,
+    Manifest, Misuse, Stop, TableIndex, TableMove, TransformFailure, Trap, Version, indexes, json, limits, moves,
+    record,
 };
 
 /// The name of the application that runs jq programs, and of the query that invokes it.
@@ -157,9 +158,9 @@ impl Contract {
     /// is no such chain.
     #[must_use]
     pub fn upcasts_of(&self, manifest: &Manifest, command: &str, version: u16) -> Option<Vec<&Upcast>> {
-        let taken = &manifest.command(command)?.versions;
+        let accepted = &manifest.command(command)?.versions;
         let (mut path, mut at) = (Vec::new(), version);
-        while !taken.contains(&at) {
+        while !accepted.contains(&at) {
             let next = self
                 .upcasts
                 .iter()
@@ -249,9 +250,9 @@ impl Contract {
 
     fn check_schema(&self, manifest: &Manifest, schema: &CommandSchema) -> Result<(), Error> {
         let CommandSchema { command, version, .. } = schema;
-        let refuse = |why: &str| {
+        let refuse = |reason: &str| {
             Err(Error(format!(
-                "the schema of version {version} of command {command}: {why}"
+                "the schema of version {version} of command {command}: {reason}"
             )))
         };
         if self.upcasts_of(manifest, command, *version).is_none() {
@@ -273,7 +274,7 @@ impl Contract {
         if count > most {
             return Err(Error(format!("{count} expected differences: {most} are the most")));
         }
-        match self.differences.iter().find(|declared| !declared.at.is_sound()) {
+        match self.differences.iter().find(|declared| !declared.at.is_valid()) {
             Some(declared) => Err(Error(format!("{} names no difference", declared.at))),
             None => Ok(()),
         }
@@ -281,9 +282,9 @@ impl Contract {
 
     fn check_upcast(&self, manifest: &Manifest, cast: &Upcast) -> Result<(), Error> {
         let Upcast { command, from, to, .. } = cast;
-        let refuse = |why: String| {
+        let refuse = |reason: String| {
             Err(Error(format!(
-                "the upcast of command {command} from version {from} to {to}: {why}"
+                "the upcast of command {command} from version {from} to {to}: {reason}"
             )))
         };
         let Some(spec) = manifest.command(command) else {
@@ -316,32 +317,32 @@ impl Contract {
 
 /// An error from running a jq program.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Miscast {
+pub enum TransformError {
     /// The program failed on the document. This is deterministic, so it happens on every node.
-    Failed(NoDocument),
+    Failed(TransformFailure),
     /// This node could not run the program, for a local reason.
     Stop(Stop),
 }
 
-impl Miscast {
+impl TransformError {
     /// Creates a deterministic failure with a message.
     #[must_use]
-    pub fn said(text: impl Into<String>) -> Miscast {
-        Miscast::Failed(NoDocument::Said { text: text.into() })
+    pub fn message(text: impl Into<String>) -> TransformError {
+        TransformError::Failed(TransformFailure::Message { text: text.into() })
     }
 }
 
 /// Runs a jq program on a document.
 ///
 /// # Errors
-/// See [`Miscast`].
+/// See [`TransformError`].
 pub fn transform(
     version: &ApplicationVersion,
     applications: &mut dyn Applications,
     program: &str,
     document: &[u8],
-) -> Result<Bytes, Miscast> {
-    let payload = question(program, document);
+) -> Result<Bytes, TransformError> {
+    let payload = transform_payload(program, document);
     let call = Call::Query {
         query: TRANSFORM,
         payload: &payload,
@@ -351,21 +352,23 @@ pub fn transform(
         Ok(CallOutcome::Done(document)) if document.len() <= limits::COMMAND_BYTES_MAX => Ok(document),
         Ok(CallOutcome::Done(document)) => {
             let bytes = document.len() as u64;
-            Err(Miscast::Failed(NoDocument::TooLarge { bytes }))
+            Err(TransformError::Failed(TransformFailure::TooLarge { bytes }))
         }
-        Ok(CallOutcome::Refused(why)) => Err(Miscast::said(text(&why))),
-        Ok(CallOutcome::Trapped(Trap::Stop(stop) | Trap::Misuse(Misuse::Stop(stop)))) => Err(Miscast::Stop(stop)),
-        Ok(CallOutcome::Trapped(trap)) => Err(Miscast::Failed(trap.into())),
-        Err(error) => Err(Miscast::Stop(error.into())),
+        Ok(CallOutcome::Refused(reason)) => Err(TransformError::message(text(&reason))),
+        Ok(CallOutcome::Trapped(Trap::Stop(stop) | Trap::Misuse(Misuse::Stop(stop)))) => {
+            Err(TransformError::Stop(stop))
+        }
+        Ok(CallOutcome::Trapped(trap)) => Err(TransformError::Failed(trap.into())),
+        Err(error) => Err(TransformError::Stop(error.into())),
     }
 }
 
-impl From<Trap> for NoDocument {
-    fn from(trap: Trap) -> NoDocument {
+impl From<Trap> for TransformFailure {
+    fn from(trap: Trap) -> TransformFailure {
         match trap {
-            Trap::Fuel => NoDocument::OutOfFuel,
-            Trap::Depth => NoDocument::TooDeep,
-            Trap::Guest | Trap::Panic(_) | Trap::Misuse(_) | Trap::Stop(_) => NoDocument::Trapped,
+            Trap::Fuel => TransformFailure::OutOfFuel,
+            Trap::Depth => TransformFailure::TooDeep,
+            Trap::Guest | Trap::Panic(_) | Trap::Misuse(_) | Trap::Stop(_) => TransformFailure::Trapped,
         }
     }
 }
@@ -373,29 +376,31 @@ impl From<Trap> for NoDocument {
 /// Checks that a program compiles, by running it on an empty object. Runtime failures on that input are ignored.
 ///
 /// # Errors
-/// See [`Miscast`].
+/// See [`TransformError`].
 pub fn compiles(
     version: &ApplicationVersion,
     applications: &mut dyn Applications,
     program: &str,
-) -> Result<(), Miscast> {
+) -> Result<(), TransformError> {
     let mut tried = transform(version, applications, program, b"{}");
-    if tried == Err(Miscast::Failed(NoDocument::TooDeep)) {
+    if tried == Err(TransformError::Failed(TransformFailure::TooDeep)) {
         // The recursion may be caused by the dummy input. Try again in a way that compiles the program without running
         // it.
         applications.end_entry();
         tried = transform(version, applications, &format!("empty | ({program}\n)"), b"{}");
     }
     match tried {
-        Err(error @ (Miscast::Failed(NoDocument::TooDeep) | Miscast::Stop(_))) => Err(error),
-        Err(Miscast::Failed(NoDocument::Said { text })) if text.starts_with(BAD_PROGRAM) => Err(Miscast::said(text)),
-        Ok(_) | Err(Miscast::Failed(_)) => Ok(()),
+        Err(error @ (TransformError::Failed(TransformFailure::TooDeep) | TransformError::Stop(_))) => Err(error),
+        Err(TransformError::Failed(TransformFailure::Message { text })) if text.starts_with(BAD_PROGRAM) => {
+            Err(TransformError::message(text))
+        }
+        Ok(_) | Err(TransformError::Failed(_)) => Ok(()),
     }
 }
 
 /// Encodes the payload of the [`TRANSFORM`] query: the program's length as a little-endian `u32`, the program, and the
 /// document.
-fn question(program: &str, document: &[u8]) -> Vec<u8> {
+fn transform_payload(program: &str, document: &[u8]) -> Vec<u8> {
     // The program's length was limited when its version was planned.
     let length = u32::try_from(program.len()).unwrap_or(u32::MAX).to_le_bytes();
     [&length, program.as_bytes(), document].concat()
@@ -485,12 +490,12 @@ mod tests {
         let at: Expected = "reply:transfer/fee".parse().unwrap();
         assert_eq!(check(with(limits::EXPECTED_MAX, &at, ".new == 1")), Ok(()));
         let many = check(with(limits::EXPECTED_MAX + 1, &at, ""));
-        assert!(many.is_err_and(|why| why.contains("are the most")));
+        assert!(many.is_err_and(|reason| reason.contains("are the most")));
         let unfit = Expected {
             name: String::new(),
             ..at.clone()
         };
-        assert!(check(with(1, &unfit, "")).is_err_and(|why| why.contains("names no difference")));
+        assert!(check(with(1, &unfit, "")).is_err_and(|reason| reason.contains("names no difference")));
         // Only a difference with a condition has a program, and needs the transform application.
         let count = |when| with(1, &at, when).programs().count();
         assert_eq!((count(""), count("true")), (0, 1));
@@ -562,9 +567,9 @@ mod tests {
             contract.check(&manifest(&[2])).map_err(|error| error.0)
         };
         assert_eq!(with(&[1, 2]), Ok(()));
-        assert!(with(&[3]).is_err_and(|why| why.contains("nobody takes")));
-        assert!(with(&[2, 2]).is_err_and(|why| why.contains("another one")));
-        assert!(with(&[2; limits::MANIFEST_ITEMS_MAX + 1]).is_err_and(|why| why.contains("are the most")));
+        assert!(with(&[3]).is_err_and(|reason| reason.contains("nobody takes")));
+        assert!(with(&[2, 2]).is_err_and(|reason| reason.contains("another one")));
+        assert!(with(&[2; limits::MANIFEST_ITEMS_MAX + 1]).is_err_and(|reason| reason.contains("are the most")));
         let many: Vec<(u16, u16)> = (10..=10 + limits::MANIFEST_ITEMS_MAX as u16)
             .map(|from| (from, from + 1))
             .collect();
@@ -572,10 +577,10 @@ mod tests {
         let long: Vec<(u16, u16)> = (10..=10 + limits::UPCASTS_MAX as u16)
             .map(|from| (from, from + 1))
             .collect();
-        let taken = manifest(&[11 + limits::UPCASTS_MAX as u16]);
+        let accepted = manifest(&[11 + limits::UPCASTS_MAX as u16]);
         assert!(
             contract(&long)
-                .check(&taken)
+                .check(&accepted)
                 .is_err_and(|error| error.0.contains("one after the other"))
         );
     }

@@ -11,7 +11,7 @@ use crate::{ConvertRows, Decision, Failure, Feature, Index, Misuse, Row, StateEr
 
 /// The rows that one entry examines.
 #[derive(Default)]
-pub(crate) struct Found {
+pub(crate) struct RowBatch {
     pub(crate) rows: Vec<(Bytes, Row)>,
     /// Whether more rows follow.
     pub(crate) more: bool,
@@ -23,7 +23,7 @@ struct Converted {
     rows: Vec<(Bytes, Row)>,
     failed: Vec<(Bytes, Failure)>,
     /// The number of rows examined before the output reached the entry's size limit.
-    looked: u64,
+    examined: u64,
     /// The key of the last examined row.
     last: Option<Bytes>,
     /// The resulting index updates. Another version's converter may have produced the existing entries.
@@ -50,18 +50,18 @@ impl Machine {
         };
         let found = next_rows(&*world.txn, id, &convert.after, convert.rows)?;
         let all = found.rows.len();
-        let converted = self.converted((&tables, id), index, convert, found.rows, world)?;
-        let (looked, count) = (converted.looked, converted.rows.len() as u64);
-        let more = found.more || looked < all as u64;
+        let converted = self.convert_batch((&tables, id), index, convert, found.rows, world)?;
+        let (examined, count) = (converted.examined, converted.rows.len() as u64);
+        let more = found.more || examined < all as u64;
         for (key, row) in converted.rows {
             replace_row(&mut self.position.digest, world.txn, id, &key, Some(row))?;
         }
-        self.take_listed(name, converted.indexes, world)?;
+        self.commit_indexing(name, converted.indexes, world)?;
         let time = self.position.time;
         let known = self.catalog_mut().conversions.get_mut(name);
         if let Some(conversion) = known.and_then(|conversions| conversions.get_mut(&convert.table)) {
             conversion.reached = converted.last.unwrap_or_else(|| convert.after.clone());
-            conversion.looked += looked;
+            conversion.examined += examined;
             conversion.converted += count;
             conversion.done = (!more).then_some(time);
             for (key, failure) in converted.failed {
@@ -69,17 +69,17 @@ impl Machine {
             }
             // The progress is part of the digest that the nodes compare. Human-readable reasons are not, from
             // `WordlessDigests` on.
-            let mut said = conversion.clone();
+            let mut compared = conversion.clone();
             if catalog.has(Feature::WordlessDigests) {
-                said.samples.clear();
+                compared.samples.clear();
             }
-            self.position.digest.chain(&said.to_bytes());
+            self.position.digest.chain(&compared.to_bytes());
         }
         Ok(Decision::Done { index })
     }
 
     /// Converts those rows that are not in the target shape yet.
-    fn converted(
+    fn convert_batch(
         &self,
         (tables, id): (&Tables<'_>, TableId),
         index: Index,
@@ -95,7 +95,7 @@ impl Machine {
             if bytes >= limits::CONVERT_BYTES_MAX {
                 break;
             }
-            converted.looked += 1;
+            converted.examined += 1;
             converted.last = Some(key.clone());
             if row.shape == convert.to {
                 continue;
@@ -108,7 +108,7 @@ impl Machine {
                         shape: convert.to,
                         document,
                     };
-                    context.list_again(id, &key, &row)?;
+                    context.reindex_row(id, &key, &row)?;
                     converted.rows.push((key, row));
                 }
                 Err(Misuse::Failed(failure)) => converted.failed.push((key, failure)),
@@ -122,7 +122,12 @@ impl Machine {
 }
 
 /// Returns up to `rows` rows after the key `after`, within the limits of one entry.
-pub(crate) fn next_rows(state: &dyn StateRead, table: TableId, after: &[u8], rows: u64) -> Result<Found, StateError> {
+pub(crate) fn next_rows(
+    state: &dyn StateRead,
+    table: TableId,
+    after: &[u8],
+    rows: u64,
+) -> Result<RowBatch, StateError> {
     let most = usize::try_from(rows).unwrap_or(usize::MAX);
     let most = most.min(limits::CONVERT_ROWS_MAX);
     let mut start = after.to_vec();
@@ -130,7 +135,7 @@ pub(crate) fn next_rows(state: &dyn StateRead, table: TableId, after: &[u8], row
         // Appending a zero byte gives the smallest key after it.
         start.push(0);
     }
-    let mut found = Found::default();
+    let mut found = RowBatch::default();
     let mut bytes = 0;
     state.scan(table, &start, None, false, &mut |key, row| {
         found.more = found.rows.len() == most || bytes >= limits::CONVERT_BYTES_MAX;

@@ -26,7 +26,7 @@ pub struct Conversion {
     /// The last key that was examined.
     pub reached: Bytes,
     /// The number of rows examined.
-    pub looked: u64,
+    pub examined: u64,
     /// The number of rows converted.
     pub converted: u64,
     /// The number of rows that could not be converted. They remain unchanged.
@@ -45,7 +45,7 @@ pub struct Conversion {
 record!(Conversion {
     to,
     reached,
-    looked,
+    examined,
     converted,
     failed,
     samples,
@@ -97,14 +97,14 @@ record!(ConvertRows {
 
 /// An entry that pauses, resumes or throttles an application's conversions, moves and index backfills.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct SteerConversion {
+pub struct ControlConversion {
     pub application: String,
     /// The new paused state, or `None` to leave it unchanged.
     pub paused: Option<bool>,
     /// The new limit in rows per second, or `None` to leave it unchanged.
     pub rate: Option<u64>,
 }
-record!(SteerConversion {
+record!(ControlConversion {
     application,
     paused,
     rate
@@ -115,7 +115,7 @@ impl Conversion {
         Conversion {
             to,
             reached: Bytes::new(),
-            looked: 0,
+            examined: 0,
             converted: 0,
             failed: 0,
             samples: Vec::new(),
@@ -141,9 +141,7 @@ pub(crate) fn begin(catalog: &mut Catalog, time: TimeMs, name: &str, from: Optio
     let Some(application) = catalog.applications.get(name) else {
         return;
     };
-    let in_force = application
-        .in_force
-        .and_then(|number| application.versions.get(&number));
+    let in_force = application.active.and_then(|number| application.versions.get(&number));
     let Some(now) = in_force.map(|version| &version.manifest) else {
         return;
     };
@@ -163,7 +161,7 @@ pub(crate) fn begin(catalog: &mut Catalog, time: TimeMs, name: &str, from: Optio
             Some(from) => application.versions.get(&from).is_some_and(is_other),
             None => {
                 let mut archived = catalog.archived_shapes(name, &table.name);
-                application.in_force_so_far().any(is_other) || archived.any(|(shape, _)| shape != table.shape)
+                application.activated_versions().any(is_other) || archived.any(|(shape, _)| shape != table.shape)
             }
         };
         let known = earlier.and_then(|conversions| conversions.get(&table.name));
@@ -182,12 +180,12 @@ pub(crate) fn begin(catalog: &mut Catalog, time: TimeMs, name: &str, from: Optio
 
 /// Restarts the conversion of the tables that a reverted version reshaped, because the rows that it wrote still have
 /// its shapes.
-pub(crate) fn begin_again(catalog: &mut Catalog, time: TimeMs, name: &str, reverted: Version) {
+pub(crate) fn restart_after_revert(catalog: &mut Catalog, time: TimeMs, name: &str, reverted: Version) {
     let Some(application) = catalog.applications.get(name) else {
         return;
     };
     let version = |number: Version| application.versions.get(&number).map(|version| &version.manifest);
-    let Some((gone, now)) = version(reverted).zip(application.in_force.and_then(version)) else {
+    let Some((gone, now)) = version(reverted).zip(application.active.and_then(version)) else {
         return;
     };
     let was_other = |table: &&TableSpec| gone.table(&table.name).is_some_and(|gone| gone.shape != table.shape);
@@ -200,21 +198,21 @@ pub(crate) fn begin_again(catalog: &mut Catalog, time: TimeMs, name: &str, rever
 }
 
 /// Pauses, resumes or throttles an application's background row processing, or rejects the request.
-pub(crate) fn steer(catalog: &mut Catalog, index: Index, steer: &SteerConversion) -> Decision {
-    let moves = catalog.moves.get_mut(&steer.application);
+pub(crate) fn control(catalog: &mut Catalog, index: Index, request: &ControlConversion) -> Decision {
+    let moves = catalog.moves.get_mut(&request.application);
     let moving = moves.and_then(|moves| moves.running.as_mut());
     let (conversions, indexes) = (
-        catalog.conversions.get_mut(&steer.application),
-        catalog.indexes.get_mut(&steer.application),
+        catalog.conversions.get_mut(&request.application),
+        catalog.indexes.get_mut(&request.application),
     );
     if conversions.is_none() && indexes.is_none() && moving.is_none() {
         let reason = format!(
             "no rows of {} have another shape than they should, nor do any move or belong into a new index: there is nothing to steer",
-            steer.application
+            request.application
         );
         return refused("no_conversion", reason);
     }
-    if steer
+    if request
         .rate
         .is_some_and(|rate| rate == 0 || rate > limits::CONVERSION_RATE_MAX)
     {
@@ -222,16 +220,16 @@ pub(crate) fn steer(catalog: &mut Catalog, index: Index, steer: &SteerConversion
         return refused("no_conversion", reason);
     }
     for conversion in conversions.into_iter().flat_map(BTreeMap::values_mut) {
-        conversion.paused = steer.paused.unwrap_or(conversion.paused);
-        conversion.rate = steer.rate.unwrap_or(conversion.rate);
+        conversion.paused = request.paused.unwrap_or(conversion.paused);
+        conversion.rate = request.rate.unwrap_or(conversion.rate);
     }
     if let Some(moving) = moving {
-        moving.paused = steer.paused.unwrap_or(moving.paused);
-        moving.rate = steer.rate.unwrap_or(moving.rate);
+        moving.paused = request.paused.unwrap_or(moving.paused);
+        moving.rate = request.rate.unwrap_or(moving.rate);
     }
     if let Some(indexes) = indexes {
-        indexes.paused = steer.paused.unwrap_or(indexes.paused);
-        indexes.rate = steer.rate.unwrap_or(indexes.rate);
+        indexes.paused = request.paused.unwrap_or(indexes.paused);
+        indexes.rate = request.rate.unwrap_or(indexes.rate);
     }
     Decision::Done { index }
 }
@@ -243,7 +241,7 @@ pub fn next_batch(catalog: &Catalog, name: &str, rows: u64) -> Option<ConvertRow
     if application.reversible.is_some() {
         return None;
     }
-    let manifest = &application.versions.get(&application.in_force?)?.manifest;
+    let manifest = &application.versions.get(&application.active?)?.manifest;
     let conversions = catalog.conversions.get(name)?;
     let due = |(table, conversion): &(&String, &Conversion)| {
         let shape = manifest.table(table).map(|table| table.shape);

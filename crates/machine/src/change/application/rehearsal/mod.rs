@@ -18,8 +18,8 @@ use crate::{
 
 pub use windows::next_window;
 pub(in crate::change::application) use windows::{blockers, choose, is_ready};
-pub(in crate::change) use windows::{end_rehearsal, unlike};
-pub(crate) use windows::{open_window, rehearsed};
+pub(in crate::change) use windows::{divergence_message, end_rehearsal};
+pub(crate) use windows::{open_window, record_findings};
 
 /// The conditions that a rehearsal must meet before the switch.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -140,7 +140,7 @@ impl fmt::Display for Expected {
 
 impl Expected {
     /// Returns whether the value survives formatting and parsing, which also enforces the size limits.
-    pub(crate) fn is_sound(&self) -> bool {
+    pub(crate) fn is_valid(&self) -> bool {
         self.to_string().parse().as_ref() == Ok(self)
     }
 }
@@ -207,7 +207,7 @@ record!(OpenWindow { change, after, nodes });
 
 /// A node's report of its findings in one window.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Rehearsed {
+pub struct WindowReport {
     /// The reporting node.
     pub node: NodeId,
     /// The change that is rehearsed.
@@ -216,7 +216,7 @@ pub struct Rehearsed {
     pub window: Index,
     pub findings: Findings,
 }
-record!(Rehearsed {
+record!(WindowReport {
     node,
     change,
     window,
@@ -266,7 +266,7 @@ impl Findings {
     }
 
     /// Returns whether the findings are within the size limits that every correct node observes.
-    pub(crate) fn is_sound(&self) -> bool {
+    pub(crate) fn is_valid(&self) -> bool {
         let fits = |sample: &Sample| {
             sample.what.len() <= limits::SAMPLE_BYTES_MAX && sample.command.len() <= limits::NAME_BYTES_MAX
         };
@@ -358,7 +358,7 @@ impl Sample {
     pub const FAILURE: &'static str = "failure";
 
     /// Returns the locations of the differences that the sample describes.
-    fn places<'s>(&'s self, aspects: &'s [(Aspect, &str)]) -> impl Iterator<Item = &'s str> {
+    fn locations<'s>(&'s self, aspects: &'s [(Aspect, &str)]) -> impl Iterator<Item = &'s str> {
         let first_words = self.what.split("; ").filter_map(|part| part.split(' ').next());
         first_words.filter(|place| {
             let word = place.split_once(':').map(|(word, _)| word);
@@ -369,18 +369,18 @@ impl Sample {
     /// Returns the most informative samples, up to the limit. The first sample for each command and location ranks
     /// before any second one. Within each rank, failures come before other differences.
     #[must_use]
-    pub fn telling_first(samples: Vec<Sample>) -> Vec<Sample> {
+    pub fn most_informative(samples: Vec<Sample>) -> Vec<Sample> {
         Sample::ranked(samples, &Aspect::ALL)
     }
 
     /// Ranks by the given aspects only. The order is replicated state, so it must not depend on aspects that only some nodes know.
     fn ranked(samples: Vec<Sample>, aspects: &[(Aspect, &str)]) -> Vec<Sample> {
-        let mut told: BTreeMap<(String, String), usize> = BTreeMap::new();
+        let mut seen: BTreeMap<(String, String), usize> = BTreeMap::new();
         let rank = |sample: Sample| {
             let mut again = usize::MAX;
             let mut is_failure = false;
-            for place in sample.places(aspects) {
-                let times = told.entry((sample.command.clone(), place.to_owned())).or_default();
+            for place in sample.locations(aspects) {
+                let times = seen.entry((sample.command.clone(), place.to_owned())).or_default();
                 again = again.min(*times);
                 *times += 1;
                 is_failure |= place.starts_with(Sample::FAILURE);
@@ -408,7 +408,7 @@ pub struct Rehearsal {
     /// The combined findings of all counted windows.
     pub found: Findings,
     /// A window for which two nodes reported different digests, if any.
-    pub unlike: Option<Index>,
+    pub divergent_window: Option<Index>,
     /// Whether an operator has approved the differences.
     pub approved: bool,
     /// The verification of stored rows, if the plan requests it.
@@ -420,7 +420,7 @@ record!(Rehearsal {
     since,
     until,
     found,
-    unlike,
+    divergent_window,
     approved,
     data
 });
@@ -453,18 +453,20 @@ impl Rehearsal {
 
     /// Returns whether the rehearsal permits the switch.
     #[must_use]
-    pub fn has_passed(&self, asked: &Safeguards) -> bool {
+    pub fn has_passed(&self, safeguards: &Safeguards) -> bool {
         let has_seen_enough = |plan| self.has_seen_enough(plan);
-        self.unlike.is_none() && asked.rehearse.as_ref().is_none_or(has_seen_enough) && !self.waits_for_approval(asked)
+        self.divergent_window.is_none()
+            && safeguards.rehearse.as_ref().is_none_or(has_seen_enough)
+            && !self.waits_for_approval(safeguards)
     }
 
     /// Returns whether the switch needs an approval that has not been given, because of too many differences or a
     /// failure of only the new version.
     #[must_use]
-    pub fn waits_for_approval(&self, asked: &Safeguards) -> bool {
+    pub fn waits_for_approval(&self, safeguards: &Safeguards) -> bool {
         let Findings { differed, trapped, .. } = self.found;
-        let too_many = |plan: &RehearsalPlan| differed > plan.differences_max || (asked.thorough && trapped > 0);
-        asked.rehearse.as_ref().is_some_and(too_many) && !self.approved
+        let too_many = |plan: &RehearsalPlan| differed > plan.differences_max || (safeguards.thorough && trapped > 0);
+        safeguards.rehearse.as_ref().is_some_and(too_many) && !self.approved
     }
 }
 
@@ -532,27 +534,33 @@ mod tests {
         };
         rehearsal.found.commands = 5;
         rehearsal.found.differed = 1;
-        let mut asked = Safeguards {
+        let mut safeguards = Safeguards {
             rehearse: Some(plan.clone()),
             ..Safeguards::default()
         };
-        assert!(rehearsal.has_passed(&asked));
+        assert!(rehearsal.has_passed(&safeguards));
         rehearsal.found.trapped = 1;
-        assert!(rehearsal.has_passed(&asked), "as it was before plans were thorough");
-        asked.thorough = true;
-        assert!(!rehearsal.has_passed(&asked), "a failure is none of those that may be");
+        assert!(
+            rehearsal.has_passed(&safeguards),
+            "as it was before plans were thorough"
+        );
+        safeguards.thorough = true;
+        assert!(
+            !rehearsal.has_passed(&safeguards),
+            "a failure is none of those that may be"
+        );
         rehearsal.found.trapped = 0;
         rehearsal.found.differed = 2;
-        assert!(rehearsal.has_seen_enough(&plan) && !rehearsal.has_passed(&asked));
+        assert!(rehearsal.has_seen_enough(&plan) && !rehearsal.has_passed(&safeguards));
         rehearsal.approved = true;
-        assert!(rehearsal.has_passed(&asked));
+        assert!(rehearsal.has_passed(&safeguards));
         let early = Rehearsal {
             until: Some(TimeMs(1_009)),
             ..rehearsal.clone()
         };
-        assert!(!early.has_passed(&asked));
-        rehearsal.unlike = Some(Index(7));
-        assert!(!rehearsal.has_passed(&asked));
+        assert!(!early.has_passed(&safeguards));
+        rehearsal.divergent_window = Some(Index(7));
+        assert!(!rehearsal.has_passed(&safeguards));
     }
 
     #[test]
@@ -576,7 +584,7 @@ mod tests {
             ..Findings::default()
         };
         let mut found = Findings::default();
-        found.fold(with(Sample::telling_first(first.clone())), true, &Aspect::ALL);
+        found.fold(with(Sample::most_informative(first.clone())), true, &Aspect::ALL);
         found.fold(with(later.clone()), true, &Aspect::ALL);
         assert_eq!(of(&found)[..6], [21, 0, 20, 22, 1, 2]);
         assert_eq!(found.samples.len(), limits::REHEARSAL_SAMPLES_MAX);

@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use crate::apply::{Effects, Tables, expiry_time};
 use crate::timers::{TIMER_TABLE, key_of, owner_of_rows, parts};
-use crate::{Applications, Miscast, Row, Schedule, StateRead, Stop, TimeMs, json};
+use crate::{Applications, Row, Schedule, StateRead, Stop, TimeMs, TransformError, json};
 
 /// One version's tables, and the effects of the command under it.
 pub(super) type Side<'s> = (&'s Tables<'s>, &'s Effects);
@@ -85,8 +85,8 @@ impl StoredTimer {
         for upcast in upcasts.unwrap_or_default() {
             match crate::transform(transform, converter, &upcast.program, &self.payload) {
                 Ok(payload) => (self.version, self.payload) = (upcast.to, payload),
-                Err(Miscast::Failed(_)) => break,
-                Err(Miscast::Stop(stop)) => return Err(stop),
+                Err(TransformError::Failed(_)) => break,
+                Err(TransformError::Stop(stop)) => return Err(stop),
             }
         }
         Ok(self)

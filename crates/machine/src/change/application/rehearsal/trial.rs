@@ -5,18 +5,18 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use super::schedule::schedules;
-use crate::apply::{CommandContext, Effects, Played, Tables, ended, raise, takes};
-use crate::change::application::contract::events::{EVENT_VERSION_FIRST, bring_down};
+use crate::apply::{CommandContext, CommandResult, Effects, Tables, command_outcome, required_upcasts, upcast_payload};
+use crate::change::application::contract::events::{EVENT_VERSION_FIRST, apply_downcasts};
 use crate::entry::RequestView;
 use crate::machine::{Machine, Stop, World};
 use crate::{
-    ApplicationVersion, Call, Catalog, ChangeId, End, Failure, FailureCode, Feature, Index, Lossy, Manifest, Miscast,
-    Misuse, Outcome, Rehearser, Schedule, StateRead, TableId, Trial, Upgrade,
+    ApplicationVersion, Call, Catalog, ChangeId, Failure, FailureCode, Feature, Index, LossyDocument, Manifest, Misuse,
+    Outcome, Rehearser, Schedule, StateRead, TableId, TransformError, Trial, TrialResult, Upgrade,
 };
 
 /// The highest placeholder id for tables that only the new version declares, which get their real ids at the switch.
 /// Placeholders count down from this id. No real table uses them, so they read as empty.
-const NOT_YET: TableId = TableId(u32::MAX);
+const PLACEHOLDER_TABLE: TableId = TableId(u32::MAX);
 
 impl Machine {
     /// Runs a command under the upcoming version, if this node is rehearsing it. `real` is the result under the active
@@ -25,7 +25,7 @@ impl Machine {
         &self,
         request: &RequestView<'_>,
         place: (Index, usize),
-        (tables, real): (&Tables<'_>, &Played<'_>),
+        (tables, real): (&Tables<'_>, &CommandResult<'_>),
         world: &mut World<'_>,
     ) {
         let Some(rehearser) = world.rehearser.as_deref_mut() else {
@@ -39,36 +39,37 @@ impl Machine {
         }
         // An error that would stop the node during apply only ends the trial, because a trial's effects are discarded.
         let read = &*world.txn;
-        let tried =
-            Stop::caught(|| self.try_out(request, place, (id, upgrade), (tables, real), (read, &mut *rehearser)));
+        let tried = Stop::catch_panic(|| {
+            self.run_trial(request, place, (id, upgrade), (tables, real), (read, &mut *rehearser))
+        });
         if let Err(stop) = tried {
             rehearser.failed(id, &stop);
         }
     }
 
-    fn try_out(
+    fn run_trial(
         &self,
         request: &RequestView<'_>,
         (index, place): (Index, usize),
         (id, upgrade): (ChangeId, &Upgrade),
-        (tables, real): (&Tables<'_>, &Played<'_>),
+        (tables, real): (&Tables<'_>, &CommandResult<'_>),
         (read, rehearser): (&dyn StateRead, &mut dyn Rehearser),
     ) -> Result<(), Stop> {
         let catalog = &*self.catalog;
-        let ids = ids_to_come(catalog, upgrade, tables);
-        let Some(to_come) = Tables::to_come(catalog, upgrade, &ids) else {
+        let ids = candidate_table_ids(catalog, upgrade, tables);
+        let Some(candidate) = Tables::after_upgrade(catalog, upgrade, &ids) else {
             return Ok(());
         };
         let (applications, converter) = rehearser.hosts();
         let seed = (index.0, place as u64);
-        let raised = match takes(&to_come, request) {
-            Ok(upcasts) => raise(&to_come, &upcasts, request, &mut *converter)?,
+        let raised = match required_upcasts(&candidate, request) {
+            Ok(upcasts) => upcast_payload(&candidate, &upcasts, request, &mut *converter)?,
             Err(failure) => Err(failure),
         };
-        let mut context = CommandContext::writing(&to_come, read, converter, self.position.time, index, seed)
+        let mut context = CommandContext::writing(&candidate, read, converter, self.position.time, index, seed)
             .expiring_at(self.expired_until())
             .sent_by(&request.caller);
-        let manifest = &to_come.version.manifest;
+        let manifest = &candidate.version.manifest;
         let outcome = match raised {
             Err(failure) => Outcome::Failed(failure),
             Ok(raised) => {
@@ -79,19 +80,23 @@ impl Machine {
                     version,
                     payload: &payload,
                 };
-                let mut outcome = applications.call(manifest, &to_come.version.code, call, &mut context)?;
+                let mut outcome = applications.call(manifest, &candidate.version.code, call, &mut context)?;
                 context.index(&mut outcome);
-                ended(outcome, self.catalog.has(Feature::PanicTexts))?
+                command_outcome(outcome, self.catalog.has(Feature::PanicTexts))?
             }
         };
         let effects = context.take_effects();
-        let (mut new, lossy) = seen_from_before(&mut context, tables.version, &effects, outcome)?;
-        new.outcome = new.outcome.kept(catalog);
+        let (mut new, lossy) = convert_to_previous(&mut context, tables.version, &effects, outcome)?;
+        new.outcome = new.outcome.into_stored(catalog);
         let mut old = real.end(tables);
         let both_applied = matches!((&old.outcome, &new.outcome), (Outcome::Applied(_), Outcome::Applied(_)));
         if both_applied && catalog.has(Feature::RehearsedTimers) {
-            (old.schedule, new.schedule) =
-                schedules(read, (tables, real.effects), (&to_come, &effects), context.converter())?;
+            (old.schedule, new.schedule) = schedules(
+                read,
+                (tables, real.effects),
+                (&candidate, &effects),
+                context.converter(),
+            )?;
         }
         rehearser.tried(Trial {
             wordless: catalog.has(Feature::WordlessDigests),
@@ -102,8 +107,8 @@ impl Machine {
             real: old,
             new,
             lossy,
-            declared: to_come.contract().map_or(&[], |contract| &contract.differences),
-            transform: to_come.transform(),
+            declared: candidate.contract().map_or(&[], |contract| &contract.differences),
+            transform: candidate.transform(),
         });
         Ok(())
     }
@@ -133,7 +138,7 @@ fn open_window<'c>(catalog: &'c Catalog, application: &str) -> Option<(ChangeId,
 }
 
 /// Returns the new version's table ids, with placeholders for the tables that do not exist yet.
-fn ids_to_come(catalog: &Catalog, upgrade: &Upgrade, tables: &Tables<'_>) -> BTreeMap<String, TableId> {
+fn candidate_table_ids(catalog: &Catalog, upgrade: &Upgrade, tables: &Tables<'_>) -> BTreeMap<String, TableId> {
     let application = catalog.applications.get(&upgrade.application);
     let version = application.and_then(|application| application.versions.get(&upgrade.to));
     let names = version.into_iter().flat_map(|version| &version.manifest.tables);
@@ -141,22 +146,25 @@ fn ids_to_come(catalog: &Catalog, upgrade: &Upgrade, tables: &Tables<'_>) -> BTr
         let kept = || catalog.kept_table(&upgrade.application, &table.name);
         let moved = catalog.moved_to(&upgrade.application, &table.name);
         let known = moved.or_else(|| tables.id(&table.name)).or_else(kept);
-        (table.name.clone(), known.unwrap_or(TableId(NOT_YET.0 - place)))
+        (
+            table.name.clone(),
+            known.unwrap_or(TableId(PLACEHOLDER_TABLE.0 - place)),
+        )
     });
     ids.collect()
 }
 
 /// Converts the new version's effects to the previous version's shapes and event versions. Also returns the documents
 /// that do not survive the round trip.
-fn seen_from_before<'a>(
+fn convert_to_previous<'a>(
     context: &mut CommandContext<'a>,
     before: &'a ApplicationVersion,
     effects: &Effects,
     outcome: Outcome,
-) -> Result<(End, Vec<Lossy>), Stop> {
+) -> Result<(TrialResult, Vec<LossyDocument>), Stop> {
     let tables = context.tables();
     let mut lossy = Vec::new();
-    let mut end = End {
+    let mut end = TrialResult {
         events: Vec::new(),
         rows: BTreeMap::new(),
         schedule: Schedule::default(),
@@ -165,10 +173,10 @@ fn seen_from_before<'a>(
     if !matches!(end.outcome, Outcome::Applied(_)) {
         return Ok((end, lossy));
     }
-    end.events = match events_from_before(context, before, effects) {
+    end.events = match downcast_events(context, before, effects) {
         Ok(events) => events,
-        Err(Miscast::Stop(stop)) => return Err(stop),
-        Err(Miscast::Failed(detail)) => {
+        Err(TransformError::Stop(stop)) => return Err(stop),
+        Err(TransformError::Failed(detail)) => {
             let failure = Failure::new(FailureCode::CastFailed, detail.to_string());
             return Ok((failed(failure), Vec::new()));
         }
@@ -206,7 +214,7 @@ fn seen_from_before<'a>(
             Err(Misuse::Failed(failure)) => Err(failure),
         };
         if again.as_ref() != Ok(&row.document) {
-            lossy.push(Lossy {
+            lossy.push(LossyDocument {
                 table: place.0.clone(),
                 key: place.1.clone(),
                 wrote: row.document.clone(),
@@ -218,8 +226,8 @@ fn seen_from_before<'a>(
     Ok((end, lossy))
 }
 
-fn failed(failure: Failure) -> End {
-    End {
+fn failed(failure: Failure) -> TrialResult {
+    TrialResult {
         outcome: Outcome::Failed(failure),
         events: Vec::new(),
         rows: BTreeMap::new(),
@@ -228,11 +236,11 @@ fn failed(failure: Failure) -> End {
 }
 
 /// Returns the new version's events, downcast to the previous version's event versions where a downcast exists.
-fn events_from_before(
+fn downcast_events(
     context: &mut CommandContext<'_>,
     before: &ApplicationVersion,
     effects: &Effects,
-) -> Result<Vec<EventSeen>, Miscast> {
+) -> Result<Vec<EventSeen>, TransformError> {
     let tables = context.tables();
     let manifest = &tables.version.manifest;
     let mut events = events_of(effects, manifest);
@@ -248,7 +256,7 @@ fn events_from_before(
         let Some(casts) = contract.events.downcasts_of(stream, from, to) else {
             continue;
         };
-        *value = bring_down(transform, &casts, value, context.converter())?;
+        *value = apply_downcasts(transform, &casts, value, context.converter())?;
     }
     Ok(events)
 }
@@ -261,10 +269,10 @@ fn events_of(effects: &Effects, manifest: &Manifest) -> Vec<EventSeen> {
     events.collect()
 }
 
-impl Played<'_> {
+impl CommandResult<'_> {
     /// Returns an owned copy of the result.
-    fn end(&self, tables: &Tables<'_>) -> End {
-        let mut end = End {
+    fn end(&self, tables: &Tables<'_>) -> TrialResult {
+        let mut end = TrialResult {
             outcome: self.outcome.clone(),
             events: Vec::new(),
             rows: BTreeMap::new(),

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use crate::refusal::refused;
 use crate::{
-    Aspect, Awaited, Catalog, Change, ChangeId, Decision, Findings, Happened, Index, NodeId, OpenWindow, Readiness,
-    Rehearsal, RehearsalPlan, Rehearsed, Stage, Tally, TimeMs, Window, indexes, limits, moves,
+    Aspect, BlockerKind, Catalog, Change, ChangeEventKind, ChangeId, Decision, Findings, Index, NodeId, OpenWindow,
+    Readiness, Rehearsal, RehearsalPlan, Stage, Tally, TimeMs, Window, WindowReport, indexes, limits, moves,
 };
 
 /// The number of nodes that rehearse, if that many are available besides the leader. A finding of a single node could
@@ -22,7 +22,7 @@ pub fn next_window(catalog: &Catalog, id: ChangeId, leader: NodeId) -> Option<Op
     let rehearsal = catalog.rehearsals.get(&id).unwrap_or(&nothing);
     // Index backfills and moves must finish first, or the new version's lookups would miss rows.
     let is_filled = indexes::blockers(catalog, id).is_empty() && moves::blockers(catalog, id).is_empty();
-    if rehearsal.has_seen_enough(plan) || rehearsal.unlike.is_some() || !is_filled {
+    if rehearsal.has_seen_enough(plan) || rehearsal.divergent_window.is_some() || !is_filled {
         return None;
     }
     Some(OpenWindow {
@@ -38,11 +38,11 @@ pub(in crate::change::application) fn choose(
     catalog: &Catalog,
     change: &Change,
     leader: NodeId,
-    passed_by: impl Fn(NodeId) -> bool,
+    is_excluded: impl Fn(NodeId) -> bool,
 ) -> BTreeSet<NodeId> {
     let members = catalog.voters.iter().chain(&catalog.learners).copied();
     let others = members.filter(|node| *node != leader && is_ready(change, *node));
-    let chosen: BTreeSet<NodeId> = others.filter(|node| !passed_by(*node)).take(NODES).collect();
+    let chosen: BTreeSet<NodeId> = others.filter(|node| !is_excluded(*node)).take(NODES).collect();
     match chosen.is_empty() {
         true => BTreeSet::from([leader]),
         false => chosen,
@@ -121,47 +121,47 @@ pub(in crate::change) fn end_rehearsal(catalog: &mut Catalog, id: ChangeId) {
 }
 
 /// Records a node's findings for a window. The window counts once all of its nodes have reported the same digest.
-pub(crate) fn rehearsed(catalog: &mut Catalog, index: Index, time: TimeMs, said: Rehearsed) -> Decision {
-    if !said.findings.is_sound() {
+pub(crate) fn record_findings(catalog: &mut Catalog, index: Index, time: TimeMs, report: WindowReport) -> Decision {
+    if !report.findings.is_valid() {
         return refused(
             "no_rehearsal",
             "findings of that size are nothing that a node would send",
         );
     }
-    let (name, id) = (catalog.node_name(said.node), said.change);
-    let thorough = catalog.safeguards(id).is_some_and(|asked| asked.thorough);
+    let (name, id) = (catalog.node_name(report.node), report.change);
+    let thorough = catalog.safeguards(id).is_some_and(|safeguards| safeguards.thorough);
     let aspects = Aspect::known_in(catalog);
     let plan = catalog.rehearsal_plan(id).cloned();
     let Some((rehearsal, plan)) = catalog.rehearsals.get_mut(&id).zip(plan) else {
         return refused("no_rehearsal", format!("change {id} is not rehearsed"));
     };
     let before = rehearsal.has_seen_enough(&plan);
-    let Some(window) = rehearsal.windows.get_mut(&said.window) else {
+    let Some(window) = rehearsal.windows.get_mut(&report.window) else {
         // The window was already counted, or has expired.
         return Decision::Done { index };
     };
-    let Some(closed) = window.closed.filter(|_| window.nodes.contains(&said.node)) else {
+    let Some(closed) = window.closed.filter(|_| window.nodes.contains(&report.node)) else {
         let reason = format!(
             "{name} does not rehearse in window {}, or it is still open",
-            said.window
+            report.window
         );
         return refused("no_rehearsal", reason);
     };
-    window.found.entry(said.node).or_insert(said.findings);
+    window.found.entry(report.node).or_insert(report.findings);
     if window.found.len() < window.nodes.len() {
         return Decision::Done { index };
     }
     let mut all = rehearsal
         .windows
-        .remove(&said.window)
+        .remove(&report.window)
         .unwrap_or_default()
         .found
         .into_values();
     let first = all.next().unwrap_or_default();
     let mut news = Vec::new();
     if all.any(|other| other.digest != first.digest) {
-        rehearsal.unlike = Some(said.window);
-        news.push(Happened::RehearsedUnlike { window: said.window });
+        rehearsal.divergent_window = Some(report.window);
+        news.push(ChangeEventKind::RehearsedUnlike { window: report.window });
     } else {
         let Findings { differed, trapped, .. } = rehearsal.found;
         rehearsal.until = rehearsal.until.max(Some(closed));
@@ -169,53 +169,53 @@ pub(crate) fn rehearsed(catalog: &mut Catalog, index: Index, time: TimeMs, said:
         let found = &rehearsal.found;
         // The first failure is also recorded in the history. It ranks first among the samples.
         if (differed == 0 && found.differed > 0) || (thorough && trapped == 0 && found.trapped > 0) {
-            news.push(Happened::CameOutOtherwise {
+            news.push(ChangeEventKind::CameOutOtherwise {
                 sample: found.samples.first().cloned(),
             });
         }
         if !before && rehearsal.has_seen_enough(&plan) {
-            news.push(Happened::Rehearsed {
+            news.push(ChangeEventKind::Rehearsed {
                 tally: Tally::of(&rehearsal.found, thorough),
             });
         }
     }
     for what in news {
-        catalog.note(id, (index, time), what);
+        catalog.record_event(id, (index, time), what);
     }
     Decision::Done { index }
 }
 
 /// Returns the reasons why the rehearsal blocks the switch.
-pub(in crate::change::application) fn blockers(catalog: &Catalog, id: ChangeId) -> Vec<Awaited> {
-    let Some((asked, plan)) = catalog.safeguards(id).zip(catalog.rehearsal_plan(id)) else {
+pub(in crate::change::application) fn blockers(catalog: &Catalog, id: ChangeId) -> Vec<BlockerKind> {
+    let Some((safeguards, plan)) = catalog.safeguards(id).zip(catalog.rehearsal_plan(id)) else {
         return Vec::new();
     };
     let nothing = Rehearsal::default();
     let rehearsal = catalog.rehearsals.get(&id).unwrap_or(&nothing);
-    if rehearsal.has_passed(asked) {
+    if rehearsal.has_passed(safeguards) {
         return Vec::new();
     }
     let mut blockers = Vec::new();
-    if let Some(window) = rehearsal.unlike {
-        blockers.push(Awaited::Determinism { window });
+    if let Some(window) = rehearsal.divergent_window {
+        blockers.push(BlockerKind::Determinism { window });
     }
-    if rehearsal.waits_for_approval(asked) {
-        blockers.push(Awaited::ApprovalOfDifferences {
+    if rehearsal.waits_for_approval(safeguards) {
+        blockers.push(BlockerKind::ApprovalOfDifferences {
             change: id,
-            tally: Tally::of(&rehearsal.found, asked.thorough),
+            tally: Tally::of(&rehearsal.found, safeguards.thorough),
         });
     }
     if blockers.is_empty() {
-        blockers.push(under_way(catalog, rehearsal, plan));
+        blockers.push(progress_blocker(catalog, rehearsal, plan));
     }
     blockers
 }
 
-fn under_way(catalog: &Catalog, rehearsal: &Rehearsal, plan: &RehearsalPlan) -> Awaited {
+fn progress_blocker(catalog: &Catalog, rehearsal: &Rehearsal, plan: &RehearsalPlan) -> BlockerKind {
     let open = rehearsal.open.and_then(|open| rehearsal.windows.get(&open));
     let nodes = open.into_iter().flat_map(|window| &window.nodes);
     let seconds = (rehearsal.lasted_ms() / 1000, plan.for_ms.div_ceil(1000));
-    Awaited::Rehearsal {
+    BlockerKind::Rehearsal {
         commands: plan
             .commands_requested()
             .map(|requested| (rehearsal.found.commands, requested)),
@@ -224,7 +224,7 @@ fn under_way(catalog: &Catalog, rehearsal: &Rehearsal, plan: &RehearsalPlan) -> 
     }
 }
 
-pub(in crate::change) fn unlike(window: Index) -> String {
+pub(in crate::change) fn divergence_message(window: Index) -> String {
     format!(
         "two nodes came to different ends on the same commands, from entry {window} on: the version is not deterministic"
     )

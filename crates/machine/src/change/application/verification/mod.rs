@@ -15,7 +15,7 @@ use crate::{
 
 pub(in crate::change::application) use nodes::blockers;
 pub use nodes::next_verification;
-pub(crate) use nodes::{assign, verified};
+pub(crate) use nodes::{assign, record_verification};
 
 /// The leader's entry that names the nodes that verify their rows.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -29,7 +29,7 @@ record!(AssignVerification { change, nodes });
 
 /// A node's report of its verification result.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Verified {
+pub struct VerificationReport {
     /// The reporting node.
     pub node: NodeId,
     /// The verified change.
@@ -37,7 +37,7 @@ pub struct Verified {
     /// The result.
     pub rows: VerifiedRows,
 }
-record!(Verified { node, change, rows });
+record!(VerificationReport { node, change, rows });
 
 /// The result of verifying all rows of an application, as of one entry.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -148,7 +148,7 @@ impl VerifiedRows {
     }
 
     /// Returns whether the report is within the size limits that every correct node observes.
-    pub(crate) fn is_sound(&self) -> bool {
+    pub(crate) fn is_valid(&self) -> bool {
         let fits = |sample: &Unconverted| {
             sample.key.len() <= limits::KEY_BYTES_MAX && sample.why.len() <= limits::SAMPLE_BYTES_MAX
         };
@@ -157,7 +157,7 @@ impl VerifiedRows {
 }
 
 /// The number of rows after which the converter's instances are recreated.
-const AT_ONCE: u64 = 256;
+const ROWS_PER_INSTANCE: u64 = 256;
 
 /// Converts the affected rows to the new version's shape and back, with the same code that would do so after the
 /// switch. `is_equal` compares two documents. `should_continue` is polled periodically, and cancels the verification by
@@ -170,8 +170,8 @@ pub fn verify_rows(
     id: ChangeId,
     state: &dyn StateRead,
     converter: &mut dyn Applications,
-    alike: &dyn Fn(&[u8], &[u8]) -> bool,
-    go_on: &dyn Fn() -> bool,
+    is_equal: &dyn Fn(&[u8], &[u8]) -> bool,
+    should_continue: &dyn Fn() -> bool,
 ) -> Result<VerifiedRows, Stop> {
     let mut found = VerifiedRows::default();
     let Some(upgrade) = catalog.upgrade(id) else {
@@ -186,10 +186,10 @@ pub fn verify_rows(
     let kept = catalog.kept_tables(&upgrade.application);
     let mut ids: BTreeMap<String, TableId> = kept.map(|(name, id)| (name.to_owned(), id)).collect();
     ids.extend(application.tables.clone());
-    let Some(to_come) = Tables::to_come(catalog, upgrade, &ids) else {
+    let Some(candidate) = Tables::after_upgrade(catalog, upgrade, &ids) else {
         return Ok(found);
     };
-    for table in &to_come.version.manifest.tables {
+    for table in &candidate.version.manifest.tables {
         let old = now.version.manifest.table(&table.name).map(|old| old.shape);
         // Moved rows are checked by the move itself.
         let has_moved = catalog.moved_to(&upgrade.application, &table.name).is_some();
@@ -201,12 +201,13 @@ pub fn verify_rows(
             if row.shape == table.shape && old.is_none_or(|old| old == table.shape) {
                 return true;
             }
-            let mut context = CommandContext::reading(&to_come, state, converter, TimeMs::default(), Index::default());
+            let mut context =
+                CommandContext::reading(&candidate, state, converter, TimeMs::default(), Index::default());
             let both = (old, table.shape);
             // Catch panics before they reach the store's scan, which would treat them as corruption of its files.
-            let looked = Stop::caught(|| {
+            let looked = Stop::catch_panic(|| {
                 let row = (table.name.as_str(), key, row);
-                there_and_back(&mut context, (&now, &to_come), row, both, alike)
+                check_round_trip(&mut context, (&now, &candidate), row, both, is_equal)
             });
             match looked {
                 Ok(None) => {}
@@ -215,9 +216,9 @@ pub fn verify_rows(
             }
             drop(context);
             found.rows += 1;
-            if found.rows.is_multiple_of(AT_ONCE) {
+            if found.rows.is_multiple_of(ROWS_PER_INSTANCE) {
                 converter.end_entry();
-                if !go_on() {
+                if !should_continue() {
                     failure = Some(Stop::Halt("the node is stopping".to_owned()));
                 }
             }
@@ -232,12 +233,12 @@ pub fn verify_rows(
 }
 
 /// Converts a row to the new shape and back. Returns a description of the problem, if there is one.
-fn there_and_back<'a>(
+fn check_round_trip<'a>(
     context: &mut CommandContext<'a>,
-    (now, to_come): (&'a Tables<'a>, &'a Tables<'a>),
+    (now, candidate): (&'a Tables<'a>, &'a Tables<'a>),
     (table, key, row): (&str, &[u8], &Row),
     (old, new): (Option<Shape>, Shape),
-    alike: &dyn Fn(&[u8], &[u8]) -> bool,
+    is_equal: &dyn Fn(&[u8], &[u8]) -> bool,
 ) -> Result<Option<String>, Stop> {
     // The current reading must not use the upcoming version's code. After the switch, that code may be used in both
     // directions.
@@ -251,16 +252,16 @@ fn there_and_back<'a>(
     let mut all = || -> Result<Option<(Bytes, Bytes)>, Misuse> {
         let Some(old) = old else {
             // The active version does not declare the table, so only the forward conversion is needed.
-            return convert((to_come, to_come), &row.document, (row.shape, new)).map(|_| None);
+            return convert((candidate, candidate), &row.document, (row.shape, new)).map(|_| None);
         };
         let before = convert((now, now), &row.document, (row.shape, old))?;
-        let up = convert((to_come, to_come), &row.document, (row.shape, new))?;
-        let down = convert((to_come, now), &up, (new, old))?;
+        let up = convert((candidate, candidate), &row.document, (row.shape, new))?;
+        let down = convert((candidate, now), &up, (new, old))?;
         Ok(Some((before, down)))
     };
     match all() {
         Ok(None) => Ok(None),
-        Ok(Some((before, down))) if alike(&before, &down) => Ok(None),
+        Ok(Some((before, down))) if is_equal(&before, &down) => Ok(None),
         Ok(Some((before, down))) => {
             let what = match old == Some(new) {
                 true => format!("it would be another one in shape {new}"),

@@ -5,15 +5,15 @@ use std::collections::BTreeSet;
 use crate::change::application::rehearsal::{choose, is_ready};
 use crate::refusal::refused;
 use crate::{
-    AssignVerification, Awaited, Catalog, ChangeId, Decision, Happened, Index, NodeId, Rehearsal, RowTally, Stage,
-    TimeMs, Verified, limits,
+    AssignVerification, BlockerKind, Catalog, ChangeEventKind, ChangeId, Decision, Index, NodeId, Rehearsal, RowTally,
+    Stage, TimeMs, VerificationReport, limits,
 };
 
 /// Returns the next assignment, if no node has been assigned yet or an assigned node's report is overdue.
 #[must_use]
 pub fn next_verification(catalog: &Catalog, id: ChangeId, leader: NodeId, now: TimeMs) -> Option<AssignVerification> {
     let change = catalog.changes.get(&id).filter(|change| change.stage == Stage::Ready)?;
-    if !is_asked_for(catalog, id) {
+    if !is_requested(catalog, id) {
         return None;
     }
     let nothing = Rehearsal::default();
@@ -29,7 +29,7 @@ pub fn next_verification(catalog: &Catalog, id: ChangeId, leader: NodeId, now: T
     Some(AssignVerification { change: id, nodes })
 }
 
-fn is_asked_for(catalog: &Catalog, id: ChangeId) -> bool {
+fn is_requested(catalog: &Catalog, id: ChangeId) -> bool {
     catalog
         .guarded
         .get(&id)
@@ -42,7 +42,7 @@ pub(crate) fn assign(catalog: &mut Catalog, index: Index, time: TimeMs, assign: 
     let Some(change) = catalog.changes.get(&id) else {
         return refused("unknown_change", format!("there is no change {id}"));
     };
-    if change.stage != Stage::Ready || !is_asked_for(catalog, id) {
+    if change.stage != Stage::Ready || !is_requested(catalog, id) {
         return refused("no_rehearsal", format!("change {id} has no rows to look at now"));
     }
     if assign.nodes.is_empty() || !assign.nodes.iter().all(|node| is_ready(change, *node)) {
@@ -60,54 +60,59 @@ pub(crate) fn assign(catalog: &mut Catalog, index: Index, time: TimeMs, assign: 
 }
 
 /// Records a node's verification result.
-pub(crate) fn verified(catalog: &mut Catalog, index: Index, time: TimeMs, said: Verified) -> Decision {
-    if !said.rows.is_sound() {
+pub(crate) fn record_verification(
+    catalog: &mut Catalog,
+    index: Index,
+    time: TimeMs,
+    report: VerificationReport,
+) -> Decision {
+    if !report.rows.is_valid() {
         return refused(
             "no_rehearsal",
             "findings of that size are nothing that a node would send",
         );
     }
-    let (id, node) = (said.change, catalog.named(said.node));
+    let (id, node) = (report.change, catalog.named(report.node));
     let data = catalog.rehearsals.get_mut(&id).map(|rehearsal| &mut rehearsal.data);
     let Some(data) = data.filter(|data| !data.nodes.is_empty()) else {
         let reason = format!("nobody was asked to look at rows for change {id}");
         return refused("no_rehearsal", reason);
     };
-    if data.nodes.insert(said.node) {
+    if data.nodes.insert(report.node) {
         // This node was replaced but has reported after all, so its result counts in place of one replacement.
-        let instead = data.waiting().find(|node| *node != said.node);
+        let instead = data.waiting().find(|node| *node != report.node);
         if let Some(node) = instead {
             data.nodes.remove(&node);
         }
     }
-    if data.found.contains_key(&said.node) {
+    if data.found.contains_key(&report.node) {
         return Decision::Done { index };
     }
-    let tally = RowTally::of(&said.rows);
-    let what = Happened::RowsVerified { node, tally };
-    data.found.insert(said.node, said.rows);
-    catalog.note(id, (index, time), what);
+    let tally = RowTally::of(&report.rows);
+    let what = ChangeEventKind::RowsVerified { node, tally };
+    data.found.insert(report.node, report.rows);
+    catalog.record_event(id, (index, time), what);
     Decision::Done { index }
 }
 
 /// Returns the reasons why verification blocks the switch.
-pub(in crate::change::application) fn blockers(catalog: &Catalog, id: ChangeId) -> Vec<(Option<NodeId>, Awaited)> {
+pub(in crate::change::application) fn blockers(catalog: &Catalog, id: ChangeId) -> Vec<(Option<NodeId>, BlockerKind)> {
     let nothing = Rehearsal::default();
     let rehearsal = catalog.rehearsals.get(&id).unwrap_or(&nothing);
     let data = &rehearsal.data;
-    if !is_asked_for(catalog, id) || data.has_passed() {
+    if !is_requested(catalog, id) || data.has_passed() {
         return Vec::new();
     }
     if data.nodes.is_empty() {
-        return vec![(None, Awaited::RowsToBegin)];
+        return vec![(None, BlockerKind::RowsToBegin)];
     }
     let waiting = data.waiting().map(|id| {
         let node = catalog.named(id);
-        (Some(id), Awaited::Rows { node })
+        (Some(id), BlockerKind::Rows { node })
     });
     let failed = data.found.iter().filter(|(_, rows)| rows.failed > 0 && !data.approved);
     let failed = failed.map(|(node, rows)| {
-        let what = Awaited::ApprovalOfRows {
+        let what = BlockerKind::ApprovalOfRows {
             change: id,
             node: catalog.named(*node),
             tally: RowTally::of(rows),

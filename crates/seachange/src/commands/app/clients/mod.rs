@@ -13,7 +13,7 @@ use client::wire::Manifest;
 use environment::Environment;
 
 use crate::connection::{ClusterFlags, explain};
-use crate::exit::Stopped;
+use crate::exit::CliError;
 use crate::output;
 use crate::package::Package;
 use model::Model;
@@ -69,27 +69,27 @@ impl Arguments {
         let directory = Path::new(&self.app);
         if self.app.contains(['/', '.']) || directory.join("manifest.toml").exists() {
             let package = Package::read(directory, true)?;
-            return Ok(without(package.manifest, &package.internal_commands));
+            return Ok(without_internal_commands(package.manifest, &package.internal_commands));
         }
         let admin = self.cluster.admin(environment)?;
         let app = admin.app(&self.app).await.map_err(explain)?;
-        let in_force = app.versions.into_iter().map(|version| version.manifest);
-        let mut in_force = in_force.filter(|manifest| Some(manifest.version) == app.in_force);
-        let found = in_force.next();
-        let manifest = found.ok_or_else(|| Stopped::failed(format!("{} has no active version", self.app), ""))?;
+        let active = app.versions.into_iter().map(|version| version.manifest);
+        let mut active = active.filter(|manifest| Some(manifest.version) == app.in_force);
+        let found = active.next();
+        let manifest = found.ok_or_else(|| CliError::failed(format!("{} has no active version", self.app), ""))?;
         let internal = super::timers::internal_commands(&admin, &self.app, manifest.version).await?;
-        Ok(without(manifest, &internal))
+        Ok(without_internal_commands(manifest, &internal))
     }
 }
 
 /// Removes the commands that clients cannot send.
-fn without(mut manifest: Manifest, internal: &std::collections::BTreeSet<String>) -> Manifest {
+fn without_internal_commands(mut manifest: Manifest, internal: &std::collections::BTreeSet<String>) -> Manifest {
     manifest.commands.retain(|command| !internal.contains(&command.name));
     manifest
 }
 
 /// Returns the client's source code.
-fn write(manifest: &Manifest, language: Language) -> Result<String, Stopped> {
+fn write(manifest: &Manifest, language: Language) -> Result<String, CliError> {
     let model = Model::of(manifest)?;
     Ok(match language {
         Language::Python => python::write(&model),
@@ -205,7 +205,7 @@ name = "total"
 
     const LANGUAGES: [Language; 3] = [Language::Python, Language::Typescript, Language::Rust];
 
-    fn generate(manifest: &Value, language: Language) -> Result<String, Stopped> {
+    fn generate(manifest: &Value, language: Language) -> Result<String, CliError> {
         write(&serde_json::from_value(manifest.clone()).unwrap(), language)
     }
 

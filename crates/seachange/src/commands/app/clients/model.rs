@@ -7,13 +7,13 @@ use machine::manifest::is_name;
 use serde_json::Value;
 
 use super::syntax::pascal;
-use crate::exit::Stopped;
+use crate::exit::CliError;
 
 /// The maximum depth to which nested schemas are followed. Deeper values get the type `Any`.
 const DEPTH_MAX: usize = 16;
 
 /// Type names that the generated code already uses in at least one language.
-const TAKEN: [&str; 31] = [
+const RESERVED: [&str; 31] = [
     "AbortSignal",
     "Any",
     "Array",
@@ -80,7 +80,7 @@ pub struct Record {
 pub struct Field {
     pub name: String,
     pub about: String,
-    pub needed: bool,
+    pub required: bool,
     pub value: Type,
 }
 
@@ -109,18 +109,18 @@ impl Model {
     /// # Errors
     /// Fails if a name is invalid. Names become parts of comments and request paths, and no cluster has checked a local
     /// manifest.
-    pub fn of(manifest: &Manifest) -> Result<Model, Stopped> {
+    pub fn of(manifest: &Manifest) -> Result<Model, CliError> {
         let commands = manifest.commands.iter().map(|command| &command.name);
         let queries = manifest.queries.iter().map(|query| &query.name);
         let mut names = commands.chain(queries).chain([&manifest.application]);
         if let Some(name) = names.find(|name| !is_name(name)) {
-            return Err(Stopped::failed(
+            return Err(CliError::failed(
                 format!("cannot generate a client: the manifest has the invalid name {name:?}"),
                 "Use 1 to 64 of a-z 0-9 - _, starting with a letter.",
             ));
         }
         let mut records = Records {
-            names: TAKEN.map(str::to_owned).into(),
+            names: RESERVED.map(str::to_owned).into(),
             ..Records::default()
         };
         records.names.insert(format!("{}Client", pascal(&manifest.application)));
@@ -162,7 +162,7 @@ struct Generated {
 
 /// The position of a subschema within its root schema.
 #[derive(Clone, Copy)]
-struct Place<'s> {
+struct SchemaPosition<'s> {
     /// The root schema, against which references are resolved.
     root: &'s Value,
     depth: usize,
@@ -173,11 +173,11 @@ impl Records {
         let version = command.versions.iter().copied().max().unwrap_or(1);
         let schema = command.schemas.iter().find(|schema| schema.version == version);
         let payload = schema.map_or(Type::Any, |schema| {
-            let place = Place {
+            let position = SchemaPosition {
                 root: &schema.schema,
                 depth: 0,
             };
-            self.value(&schema.schema, &command.name, place)
+            self.value(&schema.schema, &command.name, position)
         });
         Command {
             name: command.name.clone(),
@@ -186,20 +186,20 @@ impl Records {
         }
     }
 
-    fn value(&mut self, schema: &Value, name: &str, place: Place<'_>) -> Type {
-        if place.depth >= DEPTH_MAX {
+    fn value(&mut self, schema: &Value, name: &str, position: SchemaPosition<'_>) -> Type {
+        if position.depth >= DEPTH_MAX {
             self.truncations += 1;
             return Type::Any;
         }
-        let within = Place {
-            depth: place.depth + 1,
-            ..place
+        let within = SchemaPosition {
+            depth: position.depth + 1,
+            ..position
         };
         if let Some(reference) = schema["$ref"].as_str() {
             let path = reference.strip_prefix('#').unwrap_or("");
             let name = path.rsplit('/').next().unwrap_or(name);
             let is_new = !path.is_empty() && !self.followed.iter().any(|followed| followed == path);
-            let Some(found) = place.root.pointer(path).filter(|_| is_new) else {
+            let Some(found) = position.root.pointer(path).filter(|_| is_new) else {
                 return Type::Any;
             };
             self.followed.push(path.to_owned());
@@ -226,16 +226,16 @@ impl Records {
         }
     }
 
-    fn of_kind(&mut self, kind: &str, schema: &Value, name: &str, place: Place<'_>) -> Type {
+    fn of_kind(&mut self, kind: &str, schema: &Value, name: &str, position: SchemaPosition<'_>) -> Type {
         match kind {
             "boolean" => Type::Boolean,
             "integer" => Type::Integer,
             "number" => Type::Number,
             "string" => Type::Text,
-            "array" => Type::List(Box::new(self.value(&schema["items"], name, place))),
+            "array" => Type::List(Box::new(self.value(&schema["items"], name, position))),
             "object" => match schema["properties"].as_object() {
-                Some(properties) if !properties.is_empty() => self.shared_record(schema, name, place),
-                _ => Type::Map(Box::new(self.value(&schema["additionalProperties"], name, place))),
+                Some(properties) if !properties.is_empty() => self.shared_record(schema, name, position),
+                _ => Type::Map(Box::new(self.value(&schema["additionalProperties"], name, position))),
             },
             _ => Type::Any,
         }
@@ -243,26 +243,26 @@ impl Records {
 
     /// Returns the record of an object schema. A truncated record is generated again for a shallower use, so at most
     /// [`DEPTH_MAX`] times.
-    fn shared_record(&mut self, schema: &Value, name: &str, place: Place<'_>) -> Type {
+    fn shared_record(&mut self, schema: &Value, name: &str, position: SchemaPosition<'_>) -> Type {
         let address = std::ptr::from_ref(schema);
         if let Some(known) = self.generated.get(&address)
-            && known.truncated_at.is_none_or(|depth| depth <= place.depth)
+            && known.truncated_at.is_none_or(|depth| depth <= position.depth)
         {
             self.truncations += usize::from(known.truncated_at.is_some());
             return known.value.clone();
         }
         let truncations = self.truncations;
-        let value = self.record(schema, name, place);
+        let value = self.record(schema, name, position);
         let generated = Generated {
             value: value.clone(),
-            truncated_at: (self.truncations > truncations).then_some(place.depth),
+            truncated_at: (self.truncations > truncations).then_some(position.depth),
         };
         self.generated.insert(address, generated);
         value
     }
 
-    fn record(&mut self, schema: &Value, name: &str, place: Place<'_>) -> Type {
-        let needed: BTreeSet<&str> = schema["required"]
+    fn record(&mut self, schema: &Value, name: &str, position: SchemaPosition<'_>) -> Type {
+        let required: BTreeSet<&str> = schema["required"]
             .as_array()
             .into_iter()
             .flatten()
@@ -273,8 +273,8 @@ impl Records {
             .map(|(key, value)| Field {
                 name: key.clone(),
                 about: value["description"].as_str().unwrap_or_default().to_owned(),
-                needed: needed.contains(key.as_str()),
-                value: self.value(value, key, place),
+                required: required.contains(key.as_str()),
+                value: self.value(value, key, position),
             })
             .collect();
         let plain = pascal(name);

@@ -6,7 +6,7 @@ use super::syntax::{Scope, comment, pascal, quoted, snake};
 /// The code that every client shares: sessions, retries and errors.
 const COMMON: &str = include_str!("../../../../templates/client/common.py");
 /// Names that are reserved by Python or by the client class.
-const TAKEN: [&str; 41] = [
+const RESERVED: [&str; 41] = [
     "and", "as", "assert", "async", "await", "break", "class", "continue", "def", "del", "elif", "else", "except",
     "false", "finally", "for", "from", "global", "if", "import", "in", "is", "lambda", "none", "nonlocal", "not", "or",
     "pass", "raise", "return", "row", "true", "try", "while", "with", "yield", "self", "bool", "float", "int", "str",
@@ -28,7 +28,7 @@ pub fn write(model: &Model) -> String {
         .iter()
         .for_each(|record| out.push_str(&dictionary(record)));
     out.push_str(&format!("\n\nclass {class}Client(_Connection):\n"));
-    let mut methods = Scope::reserving(&TAKEN);
+    let mut methods = Scope::reserving(&RESERVED);
     for command in &model.commands {
         out.push_str(&method(model, command, &methods.claim(&snake(&command.name))));
     }
@@ -51,7 +51,7 @@ pub fn write(model: &Model) -> String {
 fn method(model: &Model, command: &Command, name: &str) -> String {
     format!(
         "    def {name}(self, payload: {}) -> Any:\n        return self._command({}, {}, {}, payload)\n\n",
-        shown(&command.payload),
+        type_name(&command.payload),
         quoted(&model.application),
         quoted(&command.name),
         command.version
@@ -60,9 +60,9 @@ fn method(model: &Model, command: &Command, name: &str) -> String {
 
 /// Generates a record's class from two `TypedDict`s, because the keys of one are either all required or all optional.
 fn dictionary(record: &Record) -> String {
-    let part = |needed: bool| {
-        let fields = record.fields.iter().filter(|field| field.needed == needed);
-        let fields = fields.map(|field: &Field| format!("{}: {}", quoted(&field.name), shown(&field.value)));
+    let part = |required: bool| {
+        let fields = record.fields.iter().filter(|field| field.required == required);
+        let fields = fields.map(|field: &Field| format!("{}: {}", quoted(&field.name), type_name(&field.value)));
         fields.collect::<Vec<_>>().join(", ")
     };
     let (name, mut out) = (&record.name, "\n\n".to_owned());
@@ -83,7 +83,7 @@ fn dictionary(record: &Record) -> String {
     out
 }
 
-fn shown(value: &Type) -> String {
+fn type_name(value: &Type) -> String {
     match value {
         Type::Any => "Any".to_owned(),
         Type::Boolean => "bool".to_owned(),
@@ -94,9 +94,9 @@ fn shown(value: &Type) -> String {
             "Literal[{}]",
             texts.iter().map(|text| quoted(text)).collect::<Vec<_>>().join(", ")
         ),
-        Type::List(item) => format!("List[{}]", shown(item)),
-        Type::Map(item) => format!("Dict[str, {}]", shown(item)),
+        Type::List(item) => format!("List[{}]", type_name(item)),
+        Type::Map(item) => format!("Dict[str, {}]", type_name(item)),
         Type::Record(name) => name.clone(),
-        Type::Nullable(value) => format!("Optional[{}]", shown(value)),
+        Type::Nullable(value) => format!("Optional[{}]", type_name(value)),
     }
 }

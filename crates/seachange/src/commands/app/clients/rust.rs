@@ -14,7 +14,7 @@ const MORE_KEYWORDS: [&str; 10] = [
     "true", "false", "typeof", "unsafe", "unsized", "virtual", "where", "while", "try", "yield",
 ];
 /// Keywords that cannot be raw identifiers, and methods that every client has.
-const TAKEN: [&str; 4] = ["crate", "self", "send", "super"];
+const RESERVED: [&str; 4] = ["crate", "self", "send", "super"];
 
 pub fn write(model: &Model) -> String {
     let class = pascal(&model.application);
@@ -30,9 +30,9 @@ pub fn write(model: &Model) -> String {
     out.push_str(&format!(
         "\n/// Sends commands to the application.\n#[derive(Clone)]\npub struct {class}Client(pub Client);\n\nimpl {class}Client {{\n"
     ));
-    let mut methods = Scope::reserving(&TAKEN);
+    let mut methods = Scope::reserving(&RESERVED);
     for command in &model.commands {
-        let (name, payload) = (identifier(&mut methods, &command.name), shown(&command.payload));
+        let (name, payload) = (identifier(&mut methods, &command.name), type_name(&command.payload));
         out.push_str(&format!(
             "    pub async fn {name}(&self, payload: &{payload}) -> Result<CommandReply, Error> {{\n        \
              self.send({:?}, {}, payload).await\n    }}\n\n",
@@ -62,7 +62,7 @@ fn structure(record: &Record) -> String {
     doc_comment(&mut out, "///", &record.about);
     out.push_str("#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]\n");
     out.push_str(&format!("pub struct {} {{\n", record.name));
-    let mut fields = Scope::reserving(&TAKEN);
+    let mut fields = Scope::reserving(&RESERVED);
     for field in &record.fields {
         out.push_str(&member(field, &identifier(&mut fields, &field.name)));
     }
@@ -73,29 +73,29 @@ fn structure(record: &Record) -> String {
 fn member(field: &Field, name: &str) -> String {
     let mut out = String::new();
     doc_comment(&mut out, "    ///", &field.about);
-    let left_out = match field.needed {
+    let left_out = match field.required {
         true => "",
         false => ", skip_serializing_if = \"Option::is_none\"",
     };
     out.push_str(&format!("    #[serde(rename = {:?}{left_out})]\n", field.name));
-    let value = match (&field.value, field.needed) {
-        (Type::Nullable(_), _) | (_, true) => shown(&field.value),
-        (value, false) => format!("Option<{}>", shown(value)),
+    let value = match (&field.value, field.required) {
+        (Type::Nullable(_), _) | (_, true) => type_name(&field.value),
+        (value, false) => format!("Option<{}>", type_name(value)),
     };
     out.push_str(&format!("    pub {name}: {value},\n"));
     out
 }
 
-fn shown(value: &Type) -> String {
+fn type_name(value: &Type) -> String {
     match value {
         Type::Any => "serde_json::Value".to_owned(),
         Type::Boolean => "bool".to_owned(),
         Type::Integer => "i64".to_owned(),
         Type::Number => "f64".to_owned(),
         Type::Text | Type::Choice(_) => "String".to_owned(),
-        Type::List(item) => format!("Vec<{}>", shown(item)),
-        Type::Map(item) => format!("std::collections::BTreeMap<String, {}>", shown(item)),
+        Type::List(item) => format!("Vec<{}>", type_name(item)),
+        Type::Map(item) => format!("std::collections::BTreeMap<String, {}>", type_name(item)),
         Type::Record(name) => name.clone(),
-        Type::Nullable(value) => format!("Option<{}>", shown(value)),
+        Type::Nullable(value) => format!("Option<{}>", type_name(value)),
     }
 }

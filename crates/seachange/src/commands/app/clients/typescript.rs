@@ -6,7 +6,7 @@ use super::syntax::{Scope, camel, comment, pascal, quoted};
 /// The code that every client shares: sessions, retries and errors.
 const COMMON: &str = include_str!("../../../../templates/client/common.ts");
 /// Members of the class, and methods that JavaScript calls implicitly: `await client` must not send a command named `then`.
-const TAKEN: [&str; 16] = [
+const RESERVED: [&str; 16] = [
     "ask",
     "bases",
     "claim",
@@ -36,7 +36,7 @@ pub fn write(model: &Model) -> String {
     out.push_str(COMMON);
     model.records.iter().for_each(|record| out.push_str(&interface(record)));
     out.push_str(&format!("\nexport class {class}Client extends Connection {{\n"));
-    let mut methods = Scope::reserving(&TAKEN);
+    let mut methods = Scope::reserving(&RESERVED);
     for command in &model.commands {
         out.push_str(&method(model, command, &methods.claim(&camel(&command.name))));
     }
@@ -59,7 +59,7 @@ pub fn write(model: &Model) -> String {
 fn method(model: &Model, command: &Command, name: &str) -> String {
     format!(
         "  {name}(payload: {}): Promise<unknown> {{\n    return this.command({}, {}, {}, payload);\n  }}\n\n",
-        shown(&command.payload),
+        type_name(&command.payload),
         quoted(&model.application),
         quoted(&command.name),
         command.version
@@ -72,23 +72,27 @@ fn interface(record: &Record) -> String {
     out.push_str(&format!("export interface {} {{\n", record.name));
     for field in &record.fields {
         comment(&mut out, "  //", &field.about);
-        let sign = if field.needed { "" } else { "?" };
-        out.push_str(&format!("  {}{sign}: {};\n", quoted(&field.name), shown(&field.value)));
+        let sign = if field.required { "" } else { "?" };
+        out.push_str(&format!(
+            "  {}{sign}: {};\n",
+            quoted(&field.name),
+            type_name(&field.value)
+        ));
     }
     out.push_str("}\n");
     out
 }
 
-fn shown(value: &Type) -> String {
+fn type_name(value: &Type) -> String {
     match value {
         Type::Any => "unknown".to_owned(),
         Type::Boolean => "boolean".to_owned(),
         Type::Integer | Type::Number => "number".to_owned(),
         Type::Text => "string".to_owned(),
         Type::Choice(texts) => texts.iter().map(|text| quoted(text)).collect::<Vec<_>>().join(" | "),
-        Type::List(item) => format!("Array<{}>", shown(item)),
-        Type::Map(item) => format!("Record<string, {}>", shown(item)),
+        Type::List(item) => format!("Array<{}>", type_name(item)),
+        Type::Map(item) => format!("Record<string, {}>", type_name(item)),
         Type::Record(name) => name.clone(),
-        Type::Nullable(value) => format!("{} | null", shown(value)),
+        Type::Nullable(value) => format!("{} | null", type_name(value)),
     }
 }
