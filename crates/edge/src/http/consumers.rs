@@ -11,7 +11,6 @@ use client::wire::{
 };
 use machine::{Body, CommitConsumer, Consumer, Offset, PinConsumer, ReadError, RemoveConsumer, StreamStatus};
 
-use super::body::{self, Media};
 use super::extract::{UrlPath, UrlQuery};
 use super::problems::{ANY, WRITE, problems};
 use super::{Api, consistency, parse};
@@ -102,7 +101,6 @@ pub(super) async fn commit(
     UrlPath((stream, name)): UrlPath<(String, String)>,
     request: Request,
 ) -> Result<Response, ApiError> {
-    body::check_media(request.headers(), Media::Json)?;
     let request = api.buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a commit").await?;
     let requested: CommitRequest = parse(&request.body, "a commit, {\"offset\", \"expected\", \"reset\"}")?;
     let body = Body::CommitConsumer(CommitConsumer {
@@ -142,7 +140,6 @@ pub(super) async fn pin(
     UrlPath((stream, name)): UrlPath<(String, String)>,
     request: Request,
 ) -> Result<Response, ApiError> {
-    body::check_media(request.headers(), Media::Json)?;
     let request = api.buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a pin").await?;
     let requested: PinRequest = parse(&request.body, "a pin, {\"event_version\"}")?;
     let body = Body::PinConsumer(PinConsumer {

@@ -186,7 +186,6 @@ async fn propose_unless_stale(
     responses((status = 200, description = "The index of the log entry that applied the request.", body = HandoverDecided), StepProblems),
 )]
 pub(super) async fn reopen(State(api): State<Arc<Api>>, request: Request) -> Result<Response, ApiError> {
-    body::check_media(request.headers(), Media::Json)?;
     let request = api.buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a step").await?;
     let ReopenRequest { force } = match request.body.is_empty() {
         true => ReopenRequest::default(),

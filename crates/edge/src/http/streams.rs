@@ -12,7 +12,6 @@ use client::wire::{
 };
 use machine::{Body, Consistency, EventPage, Offset, ReadError, TrimStreams};
 
-use super::body::{self, Media};
 use super::events::{self, Span};
 use super::extract::{Parameters, UrlPath, UrlQuery};
 use super::feed::{self, FeedFormat, last_event_id};
@@ -155,7 +154,6 @@ pub(super) async fn trim(
     UrlPath(stream): UrlPath<String>,
     request: Request,
 ) -> Result<Response, ApiError> {
-    body::check_media(request.headers(), Media::Json)?;
     let request = api
         .buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a trim request")
         .await?;

@@ -56,6 +56,20 @@ async fn foreign_patch_formats_are_rejected() {
 }
 
 #[tokio::test]
+async fn lenient_routes_accept_any_media_type() {
+    let served = serve(Fake::leading()).await;
+    let is_lenient = |path: &str| path.contains("/consumers/") || path.ends_with("/trim") || path.ends_with("/reopen");
+    let lenient: Vec<_> = routes()
+        .filter(|(method, path)| ["put", "post"].contains(method) && is_lenient(path))
+        .collect();
+    assert_eq!(lenient.len(), 4, "{lenient:?}");
+    for (method, path) in lenient {
+        let response = call(&served, method, path, ("content-type", "application/octet-stream")).await;
+        assert_ne!(response.status, 415, "{method} {path}");
+    }
+}
+
+#[tokio::test]
 async fn equivalent_media_types_are_accepted() {
     let served = serve(Fake::leading()).await;
     let plain = [
