@@ -15,7 +15,7 @@ use self::staging::Staging;
 use super::recover::{backend, warnings};
 use crate::config::home;
 use crate::exit::CliError;
-use crate::{confirmation, output};
+use crate::output;
 
 /// Flags of `restore`.
 #[derive(Debug, clap::Args)]
@@ -32,7 +32,7 @@ The old cluster's tokens are not accepted. Run seachange access begin to create 
 certificates are still accepted.
 
 The settings of seachange tls require, trust and distrust are restored, unless you pass --reset-tls.
-Security settings that would be dropped are listed first. On a terminal, you are asked to confirm.")]
+Security settings that would be dropped are listed first.")]
 pub struct Arguments {
     /// Backup directory, or the data directory of a stopped node
     #[arg(long, value_name = "DIRECTORY", value_parser = home::path())]
@@ -46,9 +46,6 @@ pub struct Arguments {
     /// Drop the settings of `tls require`, `tls trust` and `tls distrust`
     #[arg(long)]
     pub reset_tls: bool,
-    /// Do not ask for confirmation before dropping security settings
-    #[arg(long)]
-    pub yes: bool,
     /// Print JSON
     #[arg(long)]
     pub json: bool,
@@ -58,7 +55,7 @@ impl Arguments {
     /// Restores the cluster, verifying every row and segment.
     ///
     /// # Errors
-    /// The backup is damaged, the directory is not empty, the user did not confirm, or the disk failed.
+    /// The backup is damaged, the directory is not empty, or the disk failed.
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
         let options = RestoreOptions {
             name: "restored",
@@ -78,7 +75,9 @@ impl Arguments {
         };
         let old = node::backup_catalog(&environment, &from).map_err(failed)?;
         let security_warnings = security::warnings(&old, options);
-        self.confirm(&security_warnings)?;
+        for warning in &security_warnings {
+            output::progress(format!("warning: {warning}"));
+        }
         let staging = staging.map_or_else(stage, Ok)?;
         let restored = node::restore(&environment, backend, &from, &self.data, options).await;
         let restored = restored.map_err(failed)?;
@@ -115,18 +114,5 @@ impl Arguments {
             restored.digest,
             self.data.display()
         ))
-    }
-
-    /// Prints the warnings and, on a terminal, asks whether to continue.
-    fn confirm(&self, warnings: &[String]) -> anyhow::Result<()> {
-        for warning in warnings {
-            output::progress(format!("warning: {warning}"));
-        }
-        if self.yes || warnings.is_empty() || confirmation::ask("Restore without these security settings?")? {
-            return Ok(());
-        }
-        Err(CliError::failed("nothing was restored", "")
-            .with_code("not_confirmed")
-            .into())
     }
 }
