@@ -164,7 +164,7 @@ pub(super) async fn plan(State(api): State<Arc<Api>>, request: Request) -> Resul
         ("step" = String, Path, description = "`approve`, `revert`, `finalize`, `confirm` or `abort`.", example = "finalize"),
     ),
     request_body(content = Option<StepRequest>, description = "An optional reason.", example = json!({"reason": "it works"})),
-    responses((status = 200, description = "The index of the log entry that applied the step.", body = StepTaken), StepProblems),
+    responses((status = 200, description = "The index of the log entry that applied the step.", body = StepResponse), StepProblems),
 )]
 pub(super) async fn step(
     State(api): State<Arc<Api>>,
@@ -180,11 +180,31 @@ pub(super) async fn step(
         step,
         reason: requested.reason.unwrap_or_default(),
     });
-    api.propose_and_respond(request, body, false, |index| StepTaken {
+    // The leader builds the response, so its catalog is the one that matters.
+    let warnings = if step == Step::Revert {
+        api.cluster.catalog().untracked_split_warnings(ChangeId(id))
+    } else {
+        Vec::new()
+    };
+    api.propose_and_respond(request, body, false, |index| StepResponse {
         change: id,
         index: index.0,
+        warnings,
     })
     .await
+}
+
+/// The result of a step.
+#[derive(serde::Serialize, utoipa::ToSchema)]
+pub(super) struct StepResponse {
+    /// The id of the change.
+    change: u64,
+    /// The log index of the step.
+    index: u64,
+    /// After a revert, a warning for each table that may contain partial rows which the cluster cannot find. Omitted if empty.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schema(required = false)]
+    warnings: Vec<String>,
 }
 
 /// Returns the step that a client may request under `name`.

@@ -10,6 +10,7 @@ mod filling;
 pub(crate) mod links;
 pub(crate) mod partial;
 mod spec;
+mod untracked;
 
 use std::collections::{BTreeMap, BTreeSet};
 

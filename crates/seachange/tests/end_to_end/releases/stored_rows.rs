@@ -100,6 +100,33 @@ async fn revert_of_unchecked_split_warns() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn node_reports_revert_of_unchecked_split() {
+    let Some(old) = V0_2_0.binary() else { return };
+    let environment = environment::real::environment();
+    let mut cluster = start_cluster(&old, 1, &[], &environment).await;
+    let line = CommandLine::of(&cluster);
+    line.install("resources-1");
+    let change = split_with_partial_row(&line, 2);
+    replace(&mut cluster, 0, program()).await;
+
+    let address = cluster.addresses().remove(0);
+    let http = Http::new(environment.clone(), Options::new([address.clone()])).unwrap();
+    let request = HttpRequest::post(format!("/v1/changes/{change}/revert"), "{}".to_owned());
+    let response = http.send_to(&address, &request).await.unwrap();
+    let body: serde_json::Value = serde_json::from_slice(&response.body).unwrap();
+    let remedy = "`seachange scan resources resources`";
+    assert!(
+        body["warnings"][0]
+            .as_str()
+            .is_some_and(|warning| warning.contains(remedy)),
+        "{body}"
+    );
+    // The log does not depend on who requested the revert, so this also covers automatic reverts.
+    assert!(becomes_true(&environment, || cluster.log_ends().contains(remedy)).await);
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn deep_schemas_duplicates_and_versions_survive_the_upgrade() {
     let Some(old) = V0_2_0.binary() else { return };
     let environment = environment::real::environment();
