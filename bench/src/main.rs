@@ -4,7 +4,7 @@
 mod disk;
 mod growth;
 mod load;
-mod picture;
+mod chart;
 mod processes;
 mod report;
 mod systems;
@@ -115,7 +115,7 @@ async fn peers(arguments: &Arguments) -> anyhow::Result<()> {
         std::fs::write(arguments.out.join("peers.json"), serde_json::to_vec_pretty(&report)?)?;
     }
     if let Some(bytes) = arguments.bytes.first() {
-        picture::draw(&report, *bytes, &arguments.out.join("peers.svg"))?;
+        chart::draw(&report, *bytes, &arguments.out.join("peers.svg"))?;
     }
     println!("{}", report.table());
     for (system, syncs) in &report.syncs {

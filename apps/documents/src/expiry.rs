@@ -1,7 +1,7 @@
 //! Expiry times of documents: their origin, and their recomputation after a change of `expire_after_ms`.
 //!
 //! Until a recomputation is complete, the host reports and enforces the extended time of each document in place of the stored one
-//! (`crates/machine/src/timers/holds.rs`). The recomputation must therefore store a time even if it appears to be unchanged.
+//! (`crates/machine/src/tables/timers/holds/mod.rs`). The recomputation must therefore store a time even if it appears to be unchanged.
 
 use sdk::{Context, Refusal, Reply};
 use serde::{Deserialize, Serialize};

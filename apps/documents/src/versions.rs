@@ -13,7 +13,7 @@ pub const EXTEND: &str = "extend_versions";
 const VERSION_DIGITS: usize = 16;
 
 /// Returns the common prefix of the keys of a document's versions. An id that is too long for a key is replaced by its 128-bit
-/// FNV-1a hash. This is a stored format, which `crates/edge/src/http/documents/versions.rs` reads. The end-to-end
+/// FNV-1a hash. This is a stored format, which `crates/edge/src/documents/versions.rs` reads. The end-to-end
 /// test `history_keys_match_the_module` compares the two.
 pub fn prefix(collection: &str, id: &str) -> String {
     let plain = format!("{collection}/{id}\0");

@@ -8,7 +8,7 @@ use environment::{Environment, Moment};
 
 use crate::counters::Counters;
 use crate::driver::{BatchOutcome, Call, Done, Driver, NewBatch, NewRequest, Operation, Response};
-use crate::places::InFlightLimiter;
+use crate::in_flight::InFlightLimiter;
 use crate::wire::frames::{Claim, Get, Outcome, Reply, Row, Submit};
 use crate::wire::{self, Code, CommandOutcome, CommandReply, Consistency, Problem};
 use crate::{Counts, Error, Options, Recovery, limits};

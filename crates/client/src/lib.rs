@@ -17,9 +17,9 @@ mod driver;
 mod error;
 mod feeds;
 mod http;
+mod in_flight;
 pub mod limits;
 mod options;
-mod places;
 pub mod wire;
 
 pub use admin::Admin;
@@ -34,7 +34,7 @@ pub use options::Options;
 #[path = "../../../testing/allocations.rs"]
 mod allocations;
 #[cfg(test)]
-mod hostile;
+mod fuzz_tests;
 #[cfg(test)]
 #[path = "../../../testing/mutations.rs"]
 mod mutations;

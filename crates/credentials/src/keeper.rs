@@ -21,7 +21,7 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 use crate::explain::{Explaining, Remote, explained};
 use crate::files::Error;
-use crate::lately::RecentClients;
+use crate::recent_clients::RecentClients;
 use crate::{Certificate, Files, Material, PeerNames, Proof, Rewound, TLS_FIRST_BYTE};
 
 /// The minimum interval between checks of the files for changes. The files are small, so a check is cheap.

@@ -10,8 +10,8 @@ use std::time::Duration;
 use environment::{BoxFuture, Clock, Environment, Listener, Moment, Network, Security, Stream, Welcomed};
 use parking_lot::Mutex;
 
-use crate::guarded::PeerStream;
 use crate::keeper::host_of;
+use crate::peer_stream::PeerStream;
 use crate::{Accepted, Keeper, Purpose};
 
 /// The time for which TLS is not attempted again with an address that did not support it.

@@ -5,31 +5,30 @@
 //! types and those of the public API. It never interprets a command, and never accesses the log, the state or a disk.
 //! It does not know whether a real node or a test implements the cluster.
 
-mod access_cutover;
-mod broker;
+mod apps;
+mod cluster;
 mod codes;
-mod connection;
-mod edge;
-mod entrance;
-mod forward;
+mod documents;
 mod frames;
 mod http;
+mod kafka;
 pub mod limits;
-mod observe;
-mod places;
-mod router;
-mod sniff;
-mod stop;
-mod successor;
-mod timer;
-mod unread_body;
-mod workers;
+mod members;
+mod migration;
+mod routing;
+mod security;
+mod server;
+mod streams;
+mod tables;
+mod telemetry;
 
-pub use edge::{CompiledPrograms, Drained, Edge, EdgeHandle, EdgeOptions, KafkaPort, ModuleCheck, ProgramCheck};
-pub use entrance::AuthOptions;
 pub use http::Documents;
 pub use limits::Limits;
-pub use observe::{Endpoint, EntryTimes, EntryTimesOf, ExtraMetrics, InvalidEndpoint, ObserveOptions};
+pub use security::authenticator::AuthOptions;
+pub use server::edge::{
+    CompiledPrograms, Drained, Edge, EdgeHandle, EdgeOptions, KafkaPort, ModuleCheck, ProgramCheck,
+};
+pub use telemetry::{Endpoint, EntryTimes, EntryTimesOf, ExtraMetrics, InvalidEndpoint, ObserveOptions};
 
 /// Returns the OpenAPI 3.1 document that every node serves at `/v1/openapi.json`. It is generated from the handlers.
 #[must_use]
@@ -62,7 +61,7 @@ pub fn show_programs(compiled: CompiledPrograms) -> Vec<client::wire::Check> {
 #[path = "../../../testing/allocations.rs"]
 mod allocations;
 #[cfg(test)]
-mod hostile;
+mod fuzz_tests;
 #[cfg(test)]
 #[path = "../../../testing/mutations.rs"]
 mod mutations;

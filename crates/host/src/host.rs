@@ -3,8 +3,8 @@ use std::sync::Arc;
 
 use machine::{Applications, Call, CallError, CallOutcome, Code, Context, Manifest};
 
+use crate::guest_log::{Diagnostics, GuestLogger};
 use crate::registry::Ready;
-use crate::told::{Diagnostics, GuestLogger};
 use crate::wasm::{Function, Instance, Module, with_guest_stack};
 use crate::{NativeApplication, Registry};
 

@@ -41,6 +41,7 @@
 //! ```
 
 mod error;
+mod guest_log;
 mod host;
 mod native;
 mod registry;
@@ -48,7 +49,6 @@ mod rehearsal;
 mod reply;
 #[cfg(test)]
 mod testing;
-mod told;
 pub mod transform;
 mod wasm;
 
@@ -63,7 +63,7 @@ pub use wasm::{meter, reserve_instances};
 #[path = "../../../testing/allocations.rs"]
 mod allocations;
 #[cfg(test)]
-mod hostile;
+mod fuzz_tests;
 #[cfg(test)]
 #[path = "../../../testing/mutations.rs"]
 mod mutations;

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use machine::{Call, CallOutcome, Context, Digest, Misuse, Trap, Version};
 
+use crate::guest_log::{Diagnostics, TrapDetails};
 use crate::reply;
-use crate::told::{Diagnostics, TrapDetails};
 
 /// One version of an application that is linked into the binary.
 ///

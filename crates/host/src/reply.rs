@@ -1,6 +1,6 @@
 //! The size limit for an application's reply, which is the same for modules and native code.
 
-use machine::failure::Oversize;
+use machine::apply::failure::Oversize;
 use machine::{Misuse, Trap, limits};
 
 /// Returns the reply if it is within the size limit.

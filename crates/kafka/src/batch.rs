@@ -252,7 +252,7 @@ fn damaged() -> KafkaError {
 }
 
 fn put_varint(value: i64, out: &mut Vec<u8>) {
-    machine::codec::put_varint(((value << 1) ^ (value >> 63)) as u64, out);
+    machine::log::codec::put_varint(((value << 1) ^ (value >> 63)) as u64, out);
 }
 
 fn put_bytes(bytes: Option<&[u8]>, out: &mut Vec<u8>) {

@@ -6,73 +6,47 @@
 //! no other crate of the workspace. The same log, applied to the same initial state, produces the same state and
 //! streams, byte for byte.
 
-mod access;
-mod apply;
-mod catalog;
+pub mod apply;
+pub mod apps;
 pub mod change;
-pub mod codec;
-mod comparison;
-mod consumers;
-mod digest;
-mod entry;
-mod excerpt;
-pub mod failure;
-mod feeds;
-mod history;
-mod ids;
-mod indexes;
-mod json;
 pub mod kafka;
 pub mod limits;
-mod machine;
-pub mod manifest;
-mod moves;
+pub mod log;
+pub mod members;
+pub mod migration;
 mod ports;
-mod read;
-mod refound;
-mod refusal;
-mod reply;
-mod service;
-mod sessions;
-mod settings;
-mod skip;
-mod standing;
-mod timers;
-mod usage;
+mod security;
+mod state;
+mod streams;
+mod tables;
 
 #[cfg(test)]
 #[path = "../../../testing/allocations.rs"]
 mod allocations;
 #[cfg(test)]
-mod hostile;
+mod fuzz_tests;
 #[cfg(test)]
 #[path = "../../../testing/mutations.rs"]
 mod mutations;
 
-pub use access::{
-    ANONYMOUS, AUDIT_STREAM, Access, Action, Attributed, BUILT_IN, Caller, ChangeAccess, DOCUMENTS, Grant, Holder,
-    OWNER, ParseGrantError, Pattern, Permission, Requester, Right, ScramKeys, Token, TokenId, Verdict, upload_name,
-};
-pub use catalog::{Application, ApplicationVersion, Catalog, ClusterCatalog, Module, Node, Removed};
-pub use change::application::PurgeTable;
-pub use change::application::archive::{ArchiveSummary, ArchivedVersion};
-pub use change::application::collection::{DropModule, RetireVersion};
-pub use change::application::contract::events::{
-    Downcast, DowncastChain, EVENT_VERSION_FIRST, EventContract, apply_downcasts,
-};
-pub use change::application::contract::{
-    CommandSchema, Contract, TRANSFORM, TransformError, Upcast, compiles, transform,
-};
-pub use change::application::conversion::{
-    ControlConversion, Conversion, Conversions, ConvertRows, Unconverted, next_batch,
-};
-pub use change::application::rehearsal::{
+pub use apply::excerpt::truncate_middle;
+pub use apply::failure::{Cause, Failure, FailureCode, TransformFailure};
+pub use apply::refusal::refused;
+pub use apply::reply::{Outcome, Reply};
+pub use apply::skip::{SkipEntry, Skipped, skip_in};
+pub use apps::PurgeTable;
+pub use apps::archive::{ArchiveSummary, ArchivedVersion};
+pub use apps::contract::events::{Downcast, DowncastChain, EVENT_VERSION_FIRST, EventContract, apply_downcasts};
+pub use apps::contract::{CommandSchema, Contract, TRANSFORM, TransformError, Upcast, compiles, transform};
+pub use apps::conversion::{ControlConversion, Conversion, Conversions, ConvertRows, Unconverted, next_batch};
+pub use apps::gc::{DropModule, RetireVersion};
+pub use apps::manifest::Manifest;
+pub use apps::rehearsal::{
     Aspect, DeclaredDifference, Expected, Findings, OpenWindow, Rehearsal, RehearsalPlan, Sample, Window, WindowReport,
 };
-pub use change::application::verification::{
-    AssignVerification, Verification, VerificationReport, VerifiedRows, verify_rows,
-};
-pub use change::application::{AutomaticRevert, Break, RevertCause, RowTally, SafeguardState, Safeguards, Tally};
+pub use apps::usage::Usage;
+pub use apps::verification::{AssignVerification, Verification, VerificationReport, VerifiedRows, verify_rows};
+pub use apps::{AutomaticRevert, Break, RevertCause, RowTally, SafeguardState, Safeguards, Tally};
 pub use change::level::features::Feature;
 pub use change::{ActiveConfig, ClientStateRow, PlanTakeover, StepTakeover, Takeover, TakeoverStep};
 pub use change::{
@@ -86,32 +60,19 @@ pub use change::{
     PlanMigration, StreamProgress, TableProgress,
 };
 pub use change::{PlanSecurity, Security, SecurityChange};
-pub use comparison::{Comparison, Difference};
-pub use consumers::{Consumer, Consumers};
-pub use digest::{RowHash, StateDigest};
-pub use entry::{
+pub use log::digest::{RowHash, StateDigest};
+pub use log::entry::{
     Body, ChangeStep, Code, CommitConsumer, ENTRY_FORMAT, Entry, Genesis, GoOnWithout, IdempotencyKey, ModuleChunk,
     NodeReady, PackedRequests, PinConsumer, PlanApplication, PlanGuarded, PurgeApplication, RaiseWithout, Readiness,
     RegisterNode, RemoveApplication, RemoveConsumer, ReportDigest, Request, RequestView, RequestWithCaller, RequestsBy,
     RunTimers, Step, TrimStreams, pack,
 };
-pub use excerpt::truncate_middle;
-pub use failure::{Cause, Failure, FailureCode, TransformFailure};
-pub use feeds::{Feed, Feeds, RowChange, SwitchFeed, feed_of};
-pub use history::HistoryId;
-pub use ids::{
+pub use log::history::HistoryId;
+pub use log::ids::{
     ChangeId, ClusterId, Digest, GroupId, Index, Level, MeterNumber, NodeId, Offset, Sequence, SessionId, Shape,
     TableId, Term, TimeMs, Version,
 };
-pub use indexes::{
-    DropIndex, FillIndex, Indexes, PendingIndex, RowViolation, StoredIndex, TableIndex, covers, name_of, next_drop,
-    next_fill, row_key,
-};
-pub use machine::{LEVEL_MAX, Machine, NODE_TABLE, Output, SYSTEM_TABLE, Stop, World};
-pub use manifest::Manifest;
-pub use moves::{
-    Direction, FillTable, MoveProgram, Moves, PendingMove, RunningMoves, StoredMove, TableMove, next_move,
-};
+pub use migration::cutover::{Fence, HandOver, HandoverStep, Service, Serving, Successors};
 pub use ports::{
     ATOMIC_BATCH_BYTES_MAX, ATOMIC_BATCH_COMMANDS_MAX, Applications, BatchPage, Call, CallError, CallOutcome,
     ChangePage, ChangesFrom, ChangesRequest, ClientStatePage, Cluster, Commands, Consistency, Context, Copies, CopyId,
@@ -121,12 +82,25 @@ pub use ports::{
     Streams, SubmitError, TableChange, TimedReply, Topics, Trap, Trial, TrialResult,
 };
 pub use ports::{Schedule, TimerBacklog};
-pub use refound::{catalog_in, level_in, restore_row};
-pub use refusal::refused;
-pub use reply::{Outcome, Reply};
-pub use service::{Fence, HandOver, HandoverStep, Service, Serving, Successors};
-pub use settings::{ChangeSetting, Setting};
-pub use skip::{SkipEntry, Skipped, skip_in};
-pub use standing::{CheckpointMeta, RowSums};
-pub use timers::{EXPIRY, FAILED_TIMERS, ResolveTimers, TIMER_VERSION_PREFIX, TIMERS, TimerAction, timer_command};
-pub use usage::Usage;
+pub use security::access::{
+    ANONYMOUS, AUDIT_STREAM, Access, Action, Attributed, BUILT_IN, Caller, ChangeAccess, DOCUMENTS, Grant, Holder,
+    OWNER, ParseGrantError, Pattern, Permission, Requester, Right, ScramKeys, Token, TokenId, Verdict, upload_name,
+};
+pub use state::catalog::{Application, ApplicationVersion, Catalog, ClusterCatalog, Module, Node, Removed};
+pub use state::checkpoint_meta::{CheckpointMeta, RowSums};
+pub use state::comparison::{Comparison, Difference};
+pub use state::machine::{LEVEL_MAX, Machine, NODE_TABLE, Output, SYSTEM_TABLE, Stop, World};
+pub use state::restore::{catalog_in, level_in, restore_row};
+pub use state::settings::{ChangeSetting, Setting};
+pub use streams::consumers::{Consumer, Consumers};
+pub use tables::feeds::{Feed, Feeds, RowChange, SwitchFeed, feed_of};
+pub use tables::indexes::{
+    DropIndex, FillIndex, Indexes, PendingIndex, RowViolation, StoredIndex, TableIndex, covers, name_of, next_drop,
+    next_fill, row_key,
+};
+pub use tables::moves::{
+    Direction, FillTable, MoveProgram, Moves, PendingMove, RunningMoves, StoredMove, TableMove, next_move,
+};
+pub use tables::timers::{
+    EXPIRY, FAILED_TIMERS, ResolveTimers, TIMER_VERSION_PREFIX, TIMERS, TimerAction, timer_command,
+};

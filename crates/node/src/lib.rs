@@ -4,61 +4,39 @@
 //! applies it, and [`replies`] delivers the reply. This crate knows nothing about HTTP or the client protocol. The
 //! client-facing servers use it through [`machine::Cluster`].
 
-mod applier;
-mod batches;
-mod calls;
-mod checkpoint;
-mod clocks;
-mod condition;
-mod copies;
-#[doc(hidden)]
-pub mod decoders;
-mod distances;
-mod drain;
-mod driver;
-mod duties;
-mod executors;
-mod fitness;
-mod followers;
-mod handle;
-mod identity;
+mod apps;
+mod kafka;
+mod lifecycle;
 pub mod limits;
-mod measures;
-mod node;
+mod members;
+mod metrics;
+mod migration;
 mod peer;
-mod progress;
-mod published;
-mod quarantine;
+mod pipeline;
 mod raft;
-mod readiness;
-mod reads;
-mod recovery;
-mod repair;
 pub mod replay;
-mod replies;
-mod restore;
-mod retained;
-mod room;
-mod snapshots;
-mod start;
-mod topics;
-mod troubles;
-mod upkeep;
+mod security;
+mod storage;
+mod streams;
+mod tables;
+mod tasks;
 
-pub use condition::{ExitReason, request_rebuild};
-pub use duties::Retention;
-pub use measures::{EntryTimes, Observed};
-pub use node::{Config, MaintenanceOptions, Node, StartError};
-pub use recovery::{Recovery, Survivor, collect, recover};
-pub use restore::{RESTORE_STAGING, RestoreOptions, Restored, backup_catalog, restore};
-pub use snapshots::StorageProblem;
-pub use upkeep::Maintenance;
+pub use lifecycle::node::{Config, MaintenanceOptions, Node, StartError};
+pub use lifecycle::status::{ExitReason, request_rebuild};
+pub use members::recovery::{Recovery, Survivor, collect, recover};
+pub use metrics::{EntryTimes, Observed};
+#[doc(hidden)]
+pub use peer::decoders;
+pub use storage::maintenance::Maintenance;
+pub use storage::restore::{RESTORE_STAGING, RestoreOptions, Restored, backup_catalog, restore};
+pub use storage::snapshots::StorageProblem;
+pub use tasks::duties::Retention;
 
 #[cfg(test)]
 #[path = "../../../testing/allocations.rs"]
 mod allocations;
 #[cfg(test)]
-mod hostile;
+mod fuzz_tests;
 #[cfg(test)]
 #[path = "../../../testing/mutations.rs"]
 mod mutations;

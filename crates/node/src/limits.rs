@@ -95,7 +95,7 @@ pub const READERS: usize = 2;
 pub const READS_WAITING_MAX: usize = 4096;
 
 /// Heartbeat interval on a low-latency network, in milliseconds. With higher latency, this and the election timeouts
-/// are scaled by the same factor: see [`crate::distances`].
+/// are scaled by the same factor: see [`crate::peer::latency`].
 pub const HEARTBEAT_MS: u64 = 50;
 /// Minimum election timeout, in milliseconds.
 pub const ELECTION_MS_MIN: u64 = 200;

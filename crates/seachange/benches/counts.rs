@@ -15,7 +15,7 @@ use bytes::BytesMut;
 use fixtures::node::{ApplicationKind, Node};
 use fixtures::world::{self, World};
 use fixtures::{entry, log, node, state, streams, wire};
-use machine::codec::Codec;
+use machine::log::codec::Codec;
 use machine::{Entry, StateRead};
 use store::state::{MemoryBackend, State, StateOptions};
 

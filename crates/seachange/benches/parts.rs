@@ -39,7 +39,7 @@ mod entry {
     use divan::Bencher;
     use divan::counter::ItemsCount;
     use machine::Entry;
-    use machine::codec::Codec;
+    use machine::log::codec::Codec;
 
     use crate::fixtures::entry::{self, COMMANDS};
 

@@ -1,47 +1,31 @@
 //! The Seachange binary as a library: node assembly, the embedding API and the CLI commands.
 
-pub mod acknowledgements;
-pub mod assemble;
-pub mod bench;
-pub mod bookmark;
+pub mod cli;
 pub mod commands;
-pub mod config;
-mod confirmation;
-pub mod connection;
-pub mod contexts;
 pub mod demo;
-pub mod departed;
-pub mod doctor;
-mod durable_file;
-pub mod exit;
-mod gateway;
-pub mod interrupt;
-pub mod local_cluster;
-pub mod log;
-pub mod log_time;
-pub mod output;
-pub mod owner;
-pub mod package;
-pub mod payloads;
-pub mod quantity;
-pub mod running;
-pub mod secret_file;
 pub mod server;
-pub mod signing_in;
-pub mod style;
-pub mod watch;
-pub mod watched;
 
+// Release 0.2.0 exported these modules from the crate root.
+#[doc(hidden)]
+pub use self::{
+    cli::{connection, contexts, credentials as signing_in, exit, interrupt, output, quantity, secret_file, style},
+    commands::apps::{change_progress as watch, package},
+    commands::cluster::{diagnosis as doctor, log_time},
+    commands::data::payloads,
+    commands::streams::bookmark,
+    demo::{acknowledgements, bench, local_cluster},
+    server::{assemble, config, departed, log, metrics as watched, owner, running},
+};
 pub use host::NativeApplication;
 pub use machine::Version;
-pub use running::Running;
+pub use server::running::Running;
 pub use server::{Server, ServerBuilder};
 
 #[cfg(test)]
 #[path = "../../../testing/allocations.rs"]
 mod allocations;
 #[cfg(test)]
-mod hostile;
+mod fuzz_tests;
 #[cfg(test)]
 #[path = "../../../testing/mutations.rs"]
 mod mutations;

@@ -5,9 +5,10 @@ mod allocator;
 use std::num::NonZero;
 use std::process::ExitCode;
 
+use seachange::cli::exit::{Exit, exit_of};
+use seachange::cli::{output, style};
 use seachange::commands::{self, OutputOptions};
-use seachange::exit::{Exit, exit_of};
-use seachange::{log, output, style};
+use seachange::server::log;
 
 fn main() -> ExitCode {
     allocator::tune();

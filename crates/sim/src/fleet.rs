@@ -11,13 +11,13 @@ use futures::{FutureExt, select_biased};
 use host::NativeApplication;
 use machine::{Cluster, LEVEL_MAX, Level, Status};
 use parking_lot::Mutex;
-use seachange::assemble::{Assembled, Binary};
-use seachange::config::{Config, Flags};
-use seachange::running::{Over, Running};
+use seachange::server::assemble::{Assembled, Binary};
+use seachange::server::config::{Config, Flags};
+use seachange::server::running::{Over, Running};
 use store::log::Log;
 use store::state::Backend;
 
-use crate::oracles::complaints;
+use crate::oracles::logged_errors;
 use crate::world::{
     Disconnect, Host, Incarnation, IncarnationId, JournalBackend, NodeClock, ProcessResources, Rng, SimDisk,
     SimNetwork, World,
@@ -237,7 +237,7 @@ impl Fleet {
         let Some(life) = machine.life.take() else { return };
         world.trace(format_args!("end {number} {farewell:?}"));
         // An interrupted sync fails, but a real process would not live to log that.
-        complaints::ignoring(|| life.end());
+        logged_errors::ignoring(|| life.end());
         machine.last_exit = machine.unrequested_exit().or(machine.last_exit.take());
         network.close_all(life.id, farewell);
         machine.disk.release_locks();

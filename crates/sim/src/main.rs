@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::Context;
 use clap::{Parser, Subcommand};
 use sim::explore::{Bound, explore, run_isolated};
-use sim::oracles::complaints;
+use sim::oracles::logged_errors;
 use sim::plan::plan;
 use sim::run::Report;
 use sim::script::Script;
@@ -67,7 +67,7 @@ enum Verb {
 
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
-    complaints::listen(&arguments.log);
+    logged_errors::listen(&arguments.log);
     match dispatch(&arguments) {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => ExitCode::FAILURE,

@@ -11,8 +11,8 @@ use client::{Admin, Client, Error, Options};
 use environment::Environment;
 use host::Registry;
 use machine::{Code, Digest};
+use seachange::commands::apps::package::{Package, PackagedCode, PlanOptions};
 use seachange::demo::ledger::{Open, ledger_1, ledger_2};
-use seachange::package::{Package, PackagedCode, PlanOptions};
 
 use crate::clients::{ACCOUNTS, BALANCE, account};
 

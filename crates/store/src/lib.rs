@@ -47,7 +47,7 @@ mod crash_disk;
 #[path = "../../../testing/allocations.rs"]
 mod allocations;
 #[cfg(test)]
-mod hostile;
+mod fuzz_tests;
 #[cfg(test)]
 #[path = "../../../testing/mutations.rs"]
 mod mutations;

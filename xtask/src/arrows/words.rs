@@ -88,7 +88,7 @@ const RULES: [Rule; 5] = [
 /// Exceptions to the rules: the file, the path that it may use, and the reason.
 const EXCEPTIONS: [(&str, &str, &str); 3] = [
     (
-        "crates/edge/src/timer.rs",
+        "crates/edge/src/server/timer.rs",
         "std::time::Instant",
         "hyper's Timer trait uses Instants; each is derived from the environment's clock",
     ),
@@ -191,7 +191,10 @@ mod tests {
             "use std::time::*;",
             "fn a() { tokio::select! { _ = b() => {} } }",
         ] {
-            assert!(!check_file("crates/node/src/driver.rs", text).is_empty(), "{text}");
+            assert!(
+                !check_file("crates/node/src/pipeline/driver/mod.rs", text).is_empty(),
+                "{text}"
+            );
             assert_eq!(
                 check_file("crates/environment/src/real/mod.rs", text),
                 Vec::<String>::new(),
@@ -210,7 +213,7 @@ mod tests {
             "#[cfg(test)]\nmod tests { use std::time::Instant; }",
         ] {
             assert_eq!(
-                check_file("crates/node/src/driver.rs", text),
+                check_file("crates/node/src/pipeline/driver/mod.rs", text),
                 Vec::<String>::new(),
                 "{text}"
             );
@@ -219,7 +222,10 @@ mod tests {
 
     #[test]
     fn engines_are_restricted_to_their_modules() {
-        assert_eq!(check_file("crates/node/src/driver.rs", "use openraft::Raft;").len(), 1);
+        assert_eq!(
+            check_file("crates/node/src/pipeline/driver/mod.rs", "use openraft::Raft;").len(),
+            1
+        );
         assert_eq!(
             check_file("crates/node/src/raft/mod.rs", "use openraft::Raft;"),
             Vec::<String>::new()

@@ -1,11 +1,11 @@
 //! The driver: the single task that owns a client's requests, sessions and connections. Callers and connections send it
 //! events. It never waits for anything other than those events and its timer.
 
-mod answers;
+mod batch;
 mod link;
 mod pending;
+mod responses;
 mod sessions;
-mod together;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::poll_fn;
@@ -22,13 +22,13 @@ use crate::wire::Problem;
 use crate::wire::frames::{self, FromClient, FromServer, Hello, Secret};
 use crate::{Error, Options, limits};
 
+use batch::Batch;
 use link::{Established, Link, LinkId};
 use pending::{Caller, Kind, Pending, Ticket};
 use sessions::Sessions;
-use together::Batch;
 
+pub(crate) use batch::{BatchOutcome, NewBatch};
 pub(crate) use pending::{Call, Done, NewRequest, Operation, Response};
-pub(crate) use together::{BatchOutcome, NewBatch};
 
 /// An event that wakes the driver.
 enum Event {

@@ -1,11 +1,11 @@
 use environment::Moment;
 use environment::channel::oneshot;
 
+use super::batch::NewBatch;
 use super::link::LinkId;
 use super::sessions::Slot;
-use super::together::NewBatch;
 use crate::Error;
-use crate::places::Permits;
+use crate::in_flight::Permits;
 use crate::wire::frames::{FromClient, Get, Reply, Row, Submit};
 
 /// The id of a request, which is also its correlation id. A client never reuses one.

@@ -1,5 +1,6 @@
 //! Tests of the client against scripted servers on real sockets.
 
+mod batch;
 mod fake;
 mod fake_http;
 mod garbage;
@@ -9,4 +10,3 @@ mod outcome;
 mod reads;
 mod refused;
 mod session;
-mod together;

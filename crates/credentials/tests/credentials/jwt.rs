@@ -9,7 +9,7 @@ use jsonwebtoken::{Algorithm, EncodingKey, Header, encode};
 use rcgen::{KeyPair, PKCS_ECDSA_P256_SHA256, PKCS_ED25519, PublicKeyData};
 use serde_json::{Value, json};
 
-use crate::still::{ManualClock, START_MS as NOW_MS};
+use crate::manual_clock::{ManualClock, START_MS as NOW_MS};
 
 struct Provider {
     key: KeyPair,

@@ -1,6 +1,6 @@
 //! Tests of the creation, expiry and replacement of certificates and tokens.
 
 mod jwt;
-mod still;
+mod manual_clock;
 mod subject;
 mod tls;

@@ -8,7 +8,7 @@ use credentials::{Accepted, Authority, Certificate, Error, Files, Keeper, Made, 
 use environment::{Clock, Environment, Security, real};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::still::{ManualClock, START_MS};
+use crate::manual_clock::{ManualClock, START_MS};
 
 const DAY_MS: u64 = 24 * 3600 * 1000;
 

@@ -14,13 +14,13 @@ use futures::StreamExt;
 use futures::future::poll_fn;
 use futures::stream::FuturesUnordered;
 
-use super::answer::Responses;
+use super::batcher::{CommandBatcher, Job};
+use super::handlers::Responses;
 use super::pipe::Pipe;
-use super::together::{CommandBatcher, Job};
 use super::{CONNECTION, Frames, error_frame};
 use crate::codes::ApiError;
-use crate::entrance::AuthenticatedClient;
 use crate::limits;
+use crate::security::authenticator::AuthenticatedClient;
 
 /// The state of the connection's input side.
 enum InputState {

@@ -3,10 +3,10 @@
 //! One task serves each connection. It reads the available requests, submits them to the cluster, and writes all ready
 //! responses at once. A log round that completes a thousand commands therefore costs one wake-up and one write.
 
-mod answer;
+mod batcher;
 mod exchange;
+mod handlers;
 mod pipe;
-mod together;
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -21,13 +21,14 @@ use futures::future::{Either, select};
 use machine::{Action, Cluster, ClusterId, Fence, Right};
 
 use crate::codes::ApiError;
-use crate::edge::EdgeOptions;
-use crate::entrance::{self, AuthenticatedClient, Authenticator, TransportInfo};
 use crate::limits::{CATCH_UP_TIME_MAX, Limits};
-use crate::observe::RouteMetrics;
-use crate::router::Router;
-use crate::stop::Stop;
-use crate::successor;
+use crate::migration::successor;
+use crate::routing::router::Router;
+use crate::security::authenticator;
+use crate::security::authenticator::{AuthenticatedClient, Authenticator, TransportInfo};
+use crate::server::edge::EdgeOptions;
+use crate::server::stop::Stop;
+use crate::telemetry::RouteMetrics;
 use pipe::Pipe;
 
 /// The interval for rechecking the credentials of a client whose connection is proxied to another cluster.
@@ -105,8 +106,8 @@ impl Frames {
                     Some(fence) => {
                         // Forward the identity from the client's certificate. Otherwise the successor would treat the
                         // client as this node.
-                        let own = hello.token.take().filter(|token| !entrance::is_relayed(&token.0));
-                        let relayed = || Secret(entrance::relay_token(&client.principal));
+                        let own = hello.token.take().filter(|token| !authenticator::is_relayed(&token.0));
+                        let relayed = || Secret(authenticator::relay_token(&client.principal));
                         hello.token = Some(own.unwrap_or_else(relayed));
                         return self.proxy_to_successor(pipe, (hello, &client), fence).await;
                     }
@@ -209,7 +210,7 @@ impl Frames {
         if self.is_gateway {
             let client = self.authenticator.authenticate_at_gateway(
                 transport,
-                token.and_then(entrance::relayed_caller),
+                token.and_then(authenticator::relayed_caller),
                 None,
             )?;
             transport.mark_authenticated();

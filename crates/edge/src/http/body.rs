@@ -14,7 +14,7 @@ use crate::codes::ApiError;
 use crate::limits;
 
 /// Media types that mean plain JSON on every route. The last two are the defaults of browsers and curl.
-pub(super) const PLAIN_JSON: [&str; 4] = [
+pub(crate) const PLAIN_JSON: [&str; 4] = [
     "application/json",
     "text/json",
     "text/plain",

@@ -8,23 +8,23 @@ use crate::codes::ApiError;
 
 /// A key range from `start` (inclusive) to `end` (exclusive). An `end` of `None` means the end of the table.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Range {
+pub(crate) struct Range {
     pub start: Bytes,
     pub end: Option<Bytes>,
 }
 
 /// Returns the cursor for a page whose last key is `last`.
-pub(super) fn at(last: &[u8], reverse: bool) -> String {
+pub(crate) fn at(last: &[u8], reverse: bool) -> String {
     format!("{}{}", direction(reverse), to_hex(last))
 }
 
 /// Encodes bytes in hexadecimal.
-pub(super) fn to_hex(bytes: &[u8]) -> String {
+pub(crate) fn to_hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 /// Returns the part of `range` that follows the cursor in scan order.
-pub(super) fn remaining_range(cursor: &str, range: Range, reverse: bool) -> Result<Range, ApiError> {
+pub(crate) fn remaining_range(cursor: &str, range: Range, reverse: bool) -> Result<Range, ApiError> {
     let last = last_key(cursor, reverse).filter(|last| last.len() <= KEY_BYTES_MAX);
     let last = last.ok_or_else(|| invalid_cursor(cursor))?;
     let inside = last >= range.start && range.end.as_ref().is_none_or(|end| last < *end);
@@ -47,7 +47,7 @@ pub(super) fn remaining_range(cursor: &str, range: Range, reverse: bool) -> Resu
 }
 
 /// Returns the error for a cursor that the previous page did not produce.
-pub(super) fn invalid_cursor(cursor: &str) -> ApiError {
+pub(crate) fn invalid_cursor(cursor: &str) -> ApiError {
     ApiError::malformed(format!(
         "{cursor:?} is not a valid cursor for this scan: use the previous page's `next`, and leave all other \
              parameters unchanged, including reverse"
@@ -55,12 +55,12 @@ pub(super) fn invalid_cursor(cursor: &str) -> ApiError {
 }
 
 /// Decodes a cursor to the last key of its page.
-pub(super) fn last_key(cursor: &str, reverse: bool) -> Option<Bytes> {
+pub(crate) fn last_key(cursor: &str, reverse: bool) -> Option<Bytes> {
     from_hex(cursor.strip_prefix(direction(reverse))?)
 }
 
 /// Decodes the output of [`digits`].
-pub(super) fn from_hex(digits: &str) -> Option<Bytes> {
+pub(crate) fn from_hex(digits: &str) -> Option<Bytes> {
     let digits = digits.as_bytes();
     if !digits.len().is_multiple_of(2) {
         return None;

@@ -85,7 +85,7 @@ pub(crate) fn parameter_bytes(uri: &Uri, name: &str) -> Option<Bytes> {
 
 /// Decodes percent-escapes (RFC 3986, section 2.1). As in the URL standard, a percent sign that does not start a valid
 /// escape is retained.
-pub(super) fn unescape(text: &[u8]) -> Vec<u8> {
+pub(crate) fn unescape(text: &[u8]) -> Vec<u8> {
     let nibble = |at: usize| text.get(at).and_then(|digit| char::from(*digit).to_digit(16));
     let mut bytes = Vec::with_capacity(text.len());
     let mut at = 0;

@@ -13,18 +13,18 @@ use crate::codes::ApiError;
 const LAST_EVENT_HEADER: &str = "last-event-id";
 
 /// The media type of NDJSON, which has one JSON object per line.
-pub(super) const LINES: &str = "application/x-ndjson";
+pub(crate) const LINES: &str = "application/x-ndjson";
 /// The media type of server-sent events.
-pub(super) const EVENTS: &str = "text/event-stream";
+pub(crate) const EVENTS: &str = "text/event-stream";
 
 /// Disables response buffering in nginx, which would otherwise hold data back until it has several kilobytes.
-pub(super) const UNBUFFERED: (HeaderName, HeaderValue) = (
+pub(crate) const UNBUFFERED: (HeaderName, HeaderValue) = (
     HeaderName::from_static("x-accel-buffering"),
     HeaderValue::from_static("no"),
 );
 
 /// Parses the id of the last record that the client received, if the request has one.
-pub(super) fn last_event_id(headers: &HeaderMap) -> Result<Option<u64>, ApiError> {
+pub(crate) fn last_event_id(headers: &HeaderMap) -> Result<Option<u64>, ApiError> {
     let Some(value) = headers.get(LAST_EVENT_HEADER) else {
         return Ok(None);
     };
@@ -38,7 +38,7 @@ pub(super) fn last_event_id(headers: &HeaderMap) -> Result<Option<u64>, ApiError
 
 /// The format of a streaming response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum FeedFormat {
+pub(crate) enum FeedFormat {
     /// One JSON object per line.
     Lines,
     /// Server-sent events.
@@ -46,7 +46,7 @@ pub(super) enum FeedFormat {
 }
 
 /// A source of records for a streaming response.
-pub(super) trait Feed: Send + 'static {
+pub(crate) trait Feed: Send + 'static {
     /// Returns the next chunk of the body, which contains encoded records or a heartbeat. Returns `None` at the end.
     ///
     /// # Errors
@@ -107,7 +107,7 @@ impl FeedFormat {
 
 /// Returns the offered media type with the highest weight in the client's `Accept` header. Ties go to the last offered
 /// type that the client names explicitly, or else to the first offered type.
-pub(super) fn preferred(headers: &HeaderMap, offered: &[&'static str]) -> &'static str {
+pub(crate) fn preferred(headers: &HeaderMap, offered: &[&'static str]) -> &'static str {
     let mut best = (Weight::default(), offered.first().copied().unwrap_or(LINES));
     for media_type in offered {
         let weight = Weight::of(headers, media_type);
@@ -119,7 +119,7 @@ pub(super) fn preferred(headers: &HeaderMap, offered: &[&'static str]) -> &'stat
 }
 
 /// Returns whether the client accepts `media_type`.
-pub(super) fn accepts(headers: &HeaderMap, media_type: &str) -> bool {
+pub(crate) fn accepts(headers: &HeaderMap, media_type: &str) -> bool {
     Weight::of(headers, media_type) > Weight::default()
 }
 
@@ -190,7 +190,7 @@ fn thousandths(parameters: &str) -> u16 {
 }
 
 /// Builds a response that streams `feed`.
-pub(super) fn response(media_type: &'static str, feed: impl Feed) -> Response {
+pub(crate) fn response(media_type: &'static str, feed: impl Feed) -> Response {
     let chunks = stream::unfold(Some(feed), |feed| async {
         let mut feed = feed?;
         match feed.next().await {

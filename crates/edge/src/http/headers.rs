@@ -20,7 +20,7 @@ const ACCEPT_PATCH: HeaderName = HeaderName::from_static("accept-patch");
 const BLOBS: &str = "/v1/apps/{app}/blobs";
 
 /// Runs before the handler of every route.
-pub(super) async fn check(route: MatchedPath, request: Request, next: Next) -> Response {
+pub(crate) async fn check(route: MatchedPath, request: Request, next: Next) -> Response {
     let (route, method, headers) = (route.as_str(), request.method(), request.headers());
     if let Err(refusal) = check_preconditions(route, method, headers).and_then(|()| check_range(method, headers)) {
         return refusal.into_response();
@@ -34,7 +34,7 @@ pub(super) async fn check(route: MatchedPath, request: Request, next: Next) -> R
 
 /// Rejects a body whose transfer coding the server does not remove (RFC 9112, section 6.1). It must run before a request can be
 /// forwarded, which drops the header.
-pub(super) async fn check_transfer_coding(request: Request, next: Next) -> Response {
+pub(crate) async fn check_transfer_coding(request: Request, next: Next) -> Response {
     let mut codings = request.headers().get_all(header::TRANSFER_ENCODING).iter();
     if codings.all(|coding| coding.as_bytes().trim_ascii().eq_ignore_ascii_case(b"chunked")) {
         return next.run(request).await;
@@ -45,7 +45,7 @@ pub(super) async fn check_transfer_coding(request: Request, next: Next) -> Respo
 }
 
 /// Returns the media type of a `Content-Type` value, in lowercase and without parameters.
-pub(super) fn media_type(value: &HeaderValue) -> String {
+pub(crate) fn media_type(value: &HeaderValue) -> String {
     let text = String::from_utf8_lossy(value.as_bytes());
     text.split(';').next().unwrap_or_default().trim().to_ascii_lowercase()
 }

@@ -25,7 +25,7 @@ const OUTER_ONLY_HEADERS: [header::HeaderName; 6] = [
 ];
 
 /// Builds a subrequest that inherits the outer request's headers.
-pub(super) fn request(
+pub(crate) fn request(
     outer: &HeaderMap,
     (method, path): (Method, &str),
     (media, body): (&'static str, impl Into<Body>),
@@ -46,7 +46,7 @@ pub(super) fn request(
 }
 
 /// Parses the response to a subrequest, which may have come from the leader.
-pub(super) async fn parse_response<T: DeserializeOwned>(response: Response) -> Result<T, ApiError> {
+pub(crate) async fn parse_response<T: DeserializeOwned>(response: Response) -> Result<T, ApiError> {
     let unreadable = |reason: String| {
         let what = format!("cannot parse the response to an internal subrequest: {reason}; please report this bug");
         ApiError::new(client::wire::Code::Internal, what)

@@ -6,7 +6,7 @@ use serde::de::DeserializeOwned;
 use crate::codes::ApiError;
 
 /// Parses a JSON request body. `what` describes the expected form for error messages.
-pub(super) fn parse<T: DeserializeOwned>(body: &Bytes, what: &str) -> Result<T, ApiError> {
+pub(crate) fn parse<T: DeserializeOwned>(body: &Bytes, what: &str) -> Result<T, ApiError> {
     // Reject arrays, because Serde would assign their elements to the fields by position.
     if body.trim_ascii_start().starts_with(b"[") {
         return Err(ApiError::malformed(format!(
@@ -22,7 +22,7 @@ pub(super) fn parse<T: DeserializeOwned>(body: &Bytes, what: &str) -> Result<T, 
 }
 
 /// Parses an optional JSON request body. An empty body or `null` gives the default value.
-pub(super) fn parse_optional<T: DeserializeOwned + Default>(body: &Bytes, what: &str) -> Result<T, ApiError> {
+pub(crate) fn parse_optional<T: DeserializeOwned + Default>(body: &Bytes, what: &str) -> Result<T, ApiError> {
     match body.is_empty() {
         true => Ok(T::default()),
         false => Ok(parse::<Option<T>>(body, what)?.unwrap_or_default()),

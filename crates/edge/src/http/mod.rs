@@ -1,76 +1,18 @@
 //! The HTTP API under `/v1`. Each resource has its own module, `routes.rs` lists all routes, and errors are returned as
 //! problem details.
 
-mod access;
-mod apps;
-mod audit;
-mod authorize;
-mod batch;
-mod blobs;
-mod body;
-mod changes;
-mod collections;
-mod coming;
-mod commands;
-mod consumers;
-mod conversion;
-mod copies;
-mod cursor;
-mod date;
-mod docs;
-mod documents;
-mod dry_run;
-mod entries;
-mod errors;
-mod events;
-mod extract;
-mod feed;
-mod guard;
-mod handover;
-mod headers;
-mod indexes;
-mod inner;
-mod internal_commands;
-mod json;
-mod level;
-mod manifest_depth;
-mod members;
-mod migrations;
-mod modules;
-mod moves;
-mod observe;
-mod openapi;
-mod place;
-mod precise;
+pub(crate) mod body;
+pub(crate) mod cursor;
+pub(crate) mod date;
+pub(crate) mod extract;
+pub(crate) mod feed;
+pub(crate) mod headers;
+pub(crate) mod inner;
+pub(crate) mod json;
+pub(crate) mod openapi;
+mod origin_check;
 pub(crate) mod problem;
-mod problems;
-mod programs;
-mod queries;
-mod quotes;
-mod rehearsal;
-mod removal;
-mod roles;
-mod routes;
-mod schema;
-mod sent;
-mod served;
-mod sessions;
-mod settings;
-pub(crate) mod sign_in;
-mod snapshots;
-mod status;
-mod streams;
-mod table_feed;
-mod tables;
-mod takeovers;
-mod takes;
-mod timers;
-mod tls;
-mod tokens;
-mod topics;
-mod usage;
-mod watch;
-mod while_allowed;
+pub(crate) mod routes;
 
 #[cfg(test)]
 pub(crate) use extract::UrlQuery as TestedQuery;
@@ -90,23 +32,23 @@ use machine::{
 };
 use serde::Serialize;
 
-use self::json::{parse, parse_optional};
-use crate::access_cutover;
+use crate::cluster::status;
 use crate::codes::{self, ApiError};
-use crate::edge::{EdgeOptions, ModuleCheck, ProgramCheck};
-use crate::entrance::Authenticator;
-use crate::forward::Forward;
 use crate::limits::{self, Limits};
-use crate::router::{PendingWrite, Routed, Router};
-use crate::stop::Stop;
-use crate::workers::Workers;
+use crate::migration::access_cutover;
+use crate::routing::forward::Forward;
+use crate::routing::router::{PendingWrite, Routed, Router};
+use crate::security::authenticator::Authenticator;
+use crate::server::edge::{EdgeOptions, ModuleCheck, ProgramCheck};
+use crate::server::stop::Stop;
+use crate::server::workers::Workers;
 
-pub(crate) use apps::{read_contract, read_manifest};
-pub use collections::Documents;
-pub(crate) use collections::upgrade::start as start_documents_upgrade;
-pub(crate) use guard::Peer;
+pub(crate) use crate::apps::programs::show as show_programs;
+pub(crate) use crate::apps::{read_contract, read_manifest};
+pub use crate::documents::collections::Documents;
+pub(crate) use crate::documents::collections::upgrade::start as start_documents_upgrade;
 pub(crate) use openapi::text as openapi_text;
-pub(crate) use programs::show as show_programs;
+pub(crate) use origin_check::Peer;
 pub(crate) use routes::{is_operator_path, routes};
 
 /// The response header with the index of the entry that applied a write. A node that relays the response uses it to
@@ -115,25 +57,25 @@ pub(crate) const INDEX_HEADER: HeaderName = HeaderName::from_static("seachange-i
 
 /// The state shared by all HTTP handlers.
 pub(crate) struct Api {
-    environment: Environment,
-    cluster: Arc<dyn Cluster>,
-    router: Arc<Router>,
-    limits: Limits,
-    module_check: Option<ModuleCheck>,
-    program_check: Option<ProgramCheck>,
-    linked: Vec<wire::LinkedVersion>,
-    documents: Option<Documents>,
-    uploads: Semaphore,
-    blobs: Semaphore,
+    pub(crate) environment: Environment,
+    pub(crate) cluster: Arc<dyn Cluster>,
+    pub(crate) router: Arc<Router>,
+    pub(crate) limits: Limits,
+    pub(crate) module_check: Option<ModuleCheck>,
+    pub(crate) program_check: Option<ProgramCheck>,
+    pub(crate) linked: Vec<wire::LinkedVersion>,
+    pub(crate) documents: Option<Documents>,
+    pub(crate) uploads: Semaphore,
+    pub(crate) blobs: Semaphore,
     /// Signals that the node is about to stop, although it still serves requests.
-    leaving: Stop,
-    stopping: Stop,
-    binary: String,
-    meter: MeterNumber,
-    is_gateway: bool,
+    pub(crate) leaving: Stop,
+    pub(crate) stopping: Stop,
+    pub(crate) binary: String,
+    pub(crate) meter: MeterNumber,
+    pub(crate) is_gateway: bool,
     allowed_hosts: Vec<String>,
-    authenticator: Arc<Authenticator>,
-    workers: Arc<Workers>,
+    pub(crate) authenticator: Arc<Authenticator>,
+    pub(crate) workers: Arc<Workers>,
 }
 
 impl Api {
@@ -169,13 +111,18 @@ impl Api {
     }
 
     /// Buffers a write request, so that it can be handled locally or forwarded.
-    async fn buffer_request(&self, request: Request, bytes_max: usize, what: &str) -> Result<Forward, ApiError> {
+    pub(crate) async fn buffer_request(
+        &self,
+        request: Request,
+        bytes_max: usize,
+        what: &str,
+    ) -> Result<Forward, ApiError> {
         let as_is = false;
         self.buffer_request_with(request, body::BodyOptions { bytes_max, what, as_is })
             .await
     }
 
-    async fn buffer_request_with(
+    pub(crate) async fn buffer_request_with(
         &self,
         request: Request,
         expected: body::BodyOptions<'_>,
@@ -186,7 +133,12 @@ impl Api {
     }
 
     /// Proposes a control entry, either locally or through the leader.
-    async fn propose(&self, request: Forward, body: Body, repeatable: bool) -> Result<Routed<Decision>, ApiError> {
+    pub(crate) async fn propose(
+        &self,
+        request: Forward,
+        body: Body,
+        repeatable: bool,
+    ) -> Result<Routed<Decision>, ApiError> {
         self.authenticator
             .precheck_entry(&request.principal(), &body.required_action(&self.cluster.catalog()))?;
         let work = PendingWrite {
@@ -217,7 +169,7 @@ impl Api {
 
     /// Proposes a control entry that is either applied or rejected. Waits for this node to apply it, and builds the
     /// response from its index with `respond`.
-    async fn propose_and_respond<T: Serialize>(
+    pub(crate) async fn propose_and_respond<T: Serialize>(
         &self,
         request: Forward,
         body: Body,
@@ -236,7 +188,7 @@ impl Api {
 
     /// Proposes the plan of a change, and responds with the change's id. The proposal is not retried, because a second
     /// plan would conflict with the first.
-    async fn propose_plan(&self, request: Forward, body: Body) -> Result<Response, ApiError> {
+    pub(crate) async fn propose_plan(&self, request: Forward, body: Body) -> Result<Response, ApiError> {
         match self.propose(request, body, false).await? {
             Routed::Local(Decision::Planned(change)) => {
                 let index = Index(change.0);
@@ -250,7 +202,7 @@ impl Api {
 
     /// Proposes node registrations until `next` returns none, and then responds like [`Api::propose_and_respond`]. `next` is
     /// reevaluated after each entry, because other nodes may register concurrently.
-    async fn propose_registrations<T: Serialize>(
+    pub(crate) async fn propose_registrations<T: Serialize>(
         &self,
         request: Forward,
         next: impl Fn(&Catalog) -> Vec<RegisterNode>,
@@ -278,14 +230,14 @@ impl Api {
     }
 
     /// Waits briefly until this node has applied the entry that the leader's response refers to.
-    async fn wait_for_forwarded(&self, decided: Option<Index>) {
+    pub(crate) async fn wait_for_forwarded(&self, decided: Option<Index>) {
         if let Some(index) = decided {
             self.wait_for_applied(index).await;
         }
     }
 
     /// Estimates the current log time without reading the log. The estimate is used to display durations.
-    fn now(&self) -> Now {
+    pub(crate) fn now(&self) -> Now {
         let ahead_ms = self.cluster.status().log_ahead_ms / 1000 * 1000;
         Now {
             log: TimeMs(self.environment.clock.wall_ms().saturating_add(ahead_ms)),
@@ -295,7 +247,7 @@ impl Api {
 
     /// Waits briefly until this node has applied `index`, so that the client's next request sees the write. The wait is
     /// bounded, so a lagging or parked node does not delay the response indefinitely.
-    async fn wait_for_applied(&self, index: Index) {
+    pub(crate) async fn wait_for_applied(&self, index: Index) {
         let _ = timeout(
             &self.environment,
             limits::CATCH_UP_TIME_MAX,
@@ -305,13 +257,17 @@ impl Api {
     }
 
     /// Performs a read, retrying until the deadline while no leader can confirm it.
-    async fn read(&self, read: machine::Read, consistency: machine::Consistency) -> Result<ReadResponse, ApiError> {
+    pub(crate) async fn read(
+        &self,
+        read: machine::Read,
+        consistency: machine::Consistency,
+    ) -> Result<ReadResponse, ApiError> {
         self.retry_until_confirmed(|| self.cluster.read(read.clone(), consistency))
             .await
     }
 
     /// Waits until this node's state satisfies `consistency`, and returns a lower bound on its applied index.
-    async fn read_barrier(&self, consistency: machine::Consistency) -> Result<Index, ApiError> {
+    pub(crate) async fn read_barrier(&self, consistency: machine::Consistency) -> Result<Index, ApiError> {
         match consistency {
             machine::Consistency::Linearizable => self.retry_until_confirmed(|| self.cluster.fresh()).await,
             machine::Consistency::Stale => Ok(self.cluster.status().applied),
@@ -325,7 +281,7 @@ impl Api {
     ///
     /// # Errors
     /// Returns `unavailable` if this node is still catching up.
-    async fn fresh_catalog(&self) -> Result<(Index, Arc<Catalog>), ApiError> {
+    pub(crate) async fn fresh_catalog(&self) -> Result<(Index, Arc<Catalog>), ApiError> {
         let fresh = async {
             while let Err(ReadError::Unconfirmed(_)) = self.cluster.fresh().await {
                 self.environment.sleep(limits::REROUTE_PAUSE).await;
@@ -383,28 +339,28 @@ impl Api {
 
 /// The current log time, and how far it is ahead of the wall clock.
 #[derive(Debug, Clone, Copy, Default)]
-struct Now {
-    log: TimeMs,
+pub(crate) struct Now {
+    pub(crate) log: TimeMs,
     ahead_ms: u64,
 }
 
 impl Now {
     /// Converts a log time to wall-clock time, in milliseconds.
-    fn to_wall_clock(self, time: TimeMs) -> u64 {
+    pub(crate) fn to_wall_clock(self, time: TimeMs) -> u64 {
         time.0.saturating_sub(self.ahead_ms)
     }
 }
 
-fn index_of(headers: &HeaderMap) -> Option<Index> {
+pub(crate) fn index_of(headers: &HeaderMap) -> Option<Index> {
     headers.get(INDEX_HEADER)?.to_str().ok()?.parse().ok().map(Index)
 }
 
 /// Builds the response to a write that was applied at `index`.
-fn write_response(index: Index, respond: impl Serialize) -> Response {
+pub(crate) fn write_response(index: Index, respond: impl Serialize) -> Response {
     ([(INDEX_HEADER, HeaderValue::from(index.0))], Json(respond)).into_response()
 }
 
-fn consistency(wanted: client::wire::Consistency) -> machine::Consistency {
+pub(crate) fn consistency(wanted: client::wire::Consistency) -> machine::Consistency {
     match wanted {
         client::wire::Consistency::Linearizable => machine::Consistency::Linearizable,
         client::wire::Consistency::Stale => machine::Consistency::Stale,
@@ -413,9 +369,9 @@ fn consistency(wanted: client::wire::Consistency) -> machine::Consistency {
 
 /// The largest integer in the OpenAPI description (`int64`). Larger values have no use, and many languages cannot
 /// represent them.
-const NUMBER_MAX: u64 = i64::MAX as u64;
+pub(crate) const NUMBER_MAX: u64 = i64::MAX as u64;
 
-fn check_numbers(numbers: impl IntoIterator<Item = Option<u64>>) -> Result<(), ApiError> {
+pub(crate) fn check_numbers(numbers: impl IntoIterator<Item = Option<u64>>) -> Result<(), ApiError> {
     match numbers.into_iter().flatten().find(|number| *number > NUMBER_MAX) {
         None => Ok(()),
         Some(number) => Err(ApiError::malformed(format!(

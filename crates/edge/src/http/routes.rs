@@ -10,40 +10,46 @@ use client::wire::{Code, Consistency, Problem};
 use machine::Right::{Administer, Change, Consume, Create, Manage, Operate, Query, Read, See, Send};
 use utoipa::OpenApi;
 
-use super::audit::Operation;
-use super::collections::APPLICATION as DOCUMENTS;
-use super::takes::RoutePermission::{
-    self, Audited, Command, DropCollection, Events, Ownership, Public, SetCollection, Step, To, With, Within,
-    WriteDocuments,
-};
-use super::{
-    Api, access, apps, authorize, batch, blobs, changes, collections, commands, consumers, conversion, copies, docs,
-    documents, dry_run, entries, errors, guard, handover, indexes, internal_commands, level, members, migrations,
-    modules, observe, openapi, queries, removal, roles, served, sessions, settings, sign_in, snapshots, status,
-    streams, table_feed, tables, takeovers, timers, tls, tokens, topics, usage, watch,
-};
+use super::openapi::{docs, errors};
+use super::{Api, openapi, origin_check};
+use crate::apps::{batch, changes, commands, dry_run, internal_commands, modules, queries, removal, sessions, usage};
+use crate::cluster::{copies, entries, level, settings, snapshots, status, watch};
 use crate::codes::ApiError;
+use crate::documents::collections;
+use crate::documents::collections::APPLICATION as DOCUMENTS;
+use crate::kafka::topic_routes;
+use crate::migration::{cutover_redirect, handover, migrations, takeovers};
+use crate::security::audit::Operation;
+use crate::security::route_permission::RoutePermission;
+use crate::security::route_permission::RoutePermission::{
+    Audited, Command, DropCollection, Events, Ownership, Public, SetCollection, Step, To, With, Within, WriteDocuments,
+};
+use crate::security::{access, authenticate, authorize, roles, tls, tokens};
+use crate::streams::consumers;
+use crate::tables::{blobs, conversion, indexes, table_feed, timers};
+use crate::telemetry::routes;
+use crate::{apps, documents, members, streams, tables};
 
 macro_rules! routes {
     ($($method:ident $path:literal => $module:ident::$handler:ident, $takes:expr;)*) => {
         /// The OpenAPI paths, collected from the handlers' attributes.
         #[derive(OpenApi)]
         #[openapi(paths($($module::$handler),*), components(schemas(Problem, Consistency)))]
-        pub(super) struct Described;
+        pub(crate) struct Described;
 
         fn table() -> axum::Router<Arc<Api>> {
             axum::Router::new()$(.route($path, $method($module::$handler)))*
         }
 
         /// The method, path and required permission of each route.
-        pub(super) const TABLE: &[(&str, &str, RoutePermission)] = &[$((stringify!($method), $path, $takes)),*];
+        pub(crate) const TABLE: &[(&str, &str, RoutePermission)] = &[$((stringify!($method), $path, $takes)),*];
     };
 }
 
 routes! {
     get "/" => docs::start, Public;
     get "/healthz" => status::alive, Public;
-    get "/metrics" => observe::metrics, To(See);
+    get "/metrics" => routes::metrics, To(See);
     get "/readyz" => status::ready, Public;
     get "/v1/access" => access::show, To(See);
     put "/v1/access" => access::set, Audited(&To(Administer), Operation::SetAccess);
@@ -151,11 +157,11 @@ routes! {
     get "/v1/tokens" => tokens::list, To(Administer);
     post "/v1/tokens" => tokens::make, To(Administer);
     delete "/v1/tokens/{token}" => tokens::revoke, To(Administer);
-    get "/v1/topics" => topics::list, To(See);
-    post "/v1/topics/{topic}" => topics::create, With(Create, "{topic}");
-    patch "/v1/topics/{topic}" => topics::alter, With(Manage, "{topic}");
-    delete "/v1/topics/{topic}" => topics::delete, With(Manage, "{topic}");
-    get "/v1/traces" => observe::traces, To(See);
+    get "/v1/topics" => topic_routes::list, To(See);
+    post "/v1/topics/{topic}" => topic_routes::create, With(Create, "{topic}");
+    patch "/v1/topics/{topic}" => topic_routes::alter, With(Manage, "{topic}");
+    delete "/v1/topics/{topic}" => topic_routes::delete, With(Manage, "{topic}");
+    get "/v1/traces" => routes::traces, To(See);
     post "/v1/verify" => snapshots::verify, To(Operate);
     get "/v1/watch" => watch::watch, To(See);
 }
@@ -181,11 +187,14 @@ pub(crate) fn routes(api: Arc<Api>) -> axum::Router {
     stateless()
         .route_layer(from_fn(super::headers::check))
         .route_layer(from_fn_with_state(api.clone(), authorize::authorize_locally))
-        .layer(from_fn_with_state(api.clone(), served::route_to_serving_cluster))
+        .layer(from_fn_with_state(
+            api.clone(),
+            cutover_redirect::route_to_serving_cluster,
+        ))
         .layer(from_fn(super::headers::check_transfer_coding))
-        .layer(from_fn_with_state(api.clone(), sign_in::sign_in))
-        .layer(from_fn_with_state(api.clone(), guard::guard))
-        .layer(from_fn_with_state(api.clone(), observe::observe))
+        .layer(from_fn_with_state(api.clone(), authenticate::sign_in))
+        .layer(from_fn_with_state(api.clone(), origin_check::guard))
+        .layer(from_fn_with_state(api.clone(), routes::observe))
         .with_state(api)
 }
 

@@ -1,7 +1,7 @@
 //! The entries that record rejected requests in the audit stream.
 
 use credentials::Authority;
-use machine::codec::Codec;
+use machine::log::codec::Codec;
 use machine::{
     ANONYMOUS, Applications, Body, Call, CallError, CallOutcome, ChangeId, Code, Context, Decision, Entry, EventView,
     Holder, Index, LEVEL_MAX, Machine, Manifest, Output, Row, Stage, StateError, StateRead, StateTxn, TableId, TimeMs,

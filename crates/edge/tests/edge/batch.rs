@@ -5,8 +5,8 @@ use serde_json::{Value, json};
 
 use edge::limits::{BATCH_BYTES_MAX, BATCH_COMMANDS_MAX};
 
-use crate::browser::TestResponse;
 use crate::fake::{Fake, ME, OTHER, node};
+use crate::http_client::TestResponse;
 use crate::routing::{long_hold_options, pair};
 use crate::{TestEdge, serve, serve_with};
 

@@ -5,8 +5,8 @@ use machine::{Body, Decision, IdempotencyKey, Sequence, SessionId, SubmitError};
 use serde_json::json;
 use tokio::io::AsyncWriteExt;
 
-use crate::browser::StreamingResponse;
 use crate::fake::Fake;
+use crate::http_client::StreamingResponse;
 use crate::serve;
 
 const TRANSFER: &str = "/v1/apps/ledger/commands/transfer";

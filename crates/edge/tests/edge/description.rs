@@ -6,8 +6,8 @@ use std::sync::LazyLock;
 use client::wire::Code;
 use serde_json::{Value, json};
 
-use crate::browser::TestResponse;
 use crate::fake::Fake;
+use crate::http_client::TestResponse;
 use crate::serve;
 
 static DOCUMENT: LazyLock<Value> = LazyLock::new(|| serde_json::from_slice(&edge::openapi()).unwrap());

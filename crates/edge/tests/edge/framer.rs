@@ -7,7 +7,7 @@ use client::wire::frames::{Claim, FromClient, FromServer, Hello, HelloAnswer, MA
 use environment::Stream;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::browser::HttpClient;
+use crate::http_client::HttpClient;
 
 pub struct FrameClient {
     pub stream: Box<dyn Stream>,

@@ -1,7 +1,7 @@
 //! Headers that a route does not implement are rejected, on every route of the API's description.
 
-use crate::browser::TestResponse;
 use crate::fake::Fake;
+use crate::http_client::TestResponse;
 use crate::{TestEdge, serve};
 
 const JSON_PATCH: &str = "application/json-patch+json";

@@ -2,8 +2,8 @@
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::browser::StreamingResponse;
 use crate::fake::Fake;
+use crate::http_client::StreamingResponse;
 use crate::serve;
 
 const TRANSFER: &str = "POST /v1/apps/ledger/commands/transfer HTTP/1.1\r\nhost: localhost";

@@ -3,8 +3,8 @@
 use machine::{Body, Decision, Index, Level, Node};
 use serde_json::json;
 
-use crate::browser::TestResponse;
 use crate::fake::{Fake, ME, OTHER, node};
+use crate::http_client::TestResponse;
 use crate::{TestEdge, serve};
 
 /// Serves a node that supports level 2, in a cluster whose other voter supports levels up to `other`.

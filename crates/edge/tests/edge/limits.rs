@@ -10,9 +10,9 @@ use edge::{Drained, EdgeOptions, Limits};
 use futures::poll;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::browser::StreamingResponse;
 use crate::fake::Fake;
 use crate::framer::{FrameClient, submit};
+use crate::http_client::StreamingResponse;
 use crate::{TestEdge, limits, serve, serve_with};
 
 async fn serve_within(limits: Limits) -> TestEdge {

@@ -4,12 +4,12 @@ mod access;
 mod audit;
 mod batch;
 mod broker;
-mod browser;
 mod changes;
 mod collections;
 mod commands;
 mod consumers;
 mod copies;
+mod cross_site;
 mod description;
 mod drain;
 mod fake;
@@ -18,6 +18,7 @@ mod frames;
 mod garbage;
 mod handover;
 mod headers;
+mod http_client;
 mod keep_alive;
 mod level;
 mod limits;
@@ -28,7 +29,6 @@ mod real_client;
 mod routing;
 mod snapshots;
 mod streams;
-mod visits;
 mod watch;
 mod workers;
 
@@ -38,8 +38,8 @@ use std::time::Duration;
 use edge::{Edge, EdgeHandle, EdgeOptions, Limits};
 use environment::Environment;
 
-use browser::HttpClient;
 use fake::{Fake, ME};
+use http_client::HttpClient;
 
 /// A running edge, and an HTTP client for its address.
 struct TestEdge {

@@ -11,9 +11,9 @@ use machine::Index;
 use serde_json::Value;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 
-use crate::browser::TestResponse;
 use crate::fake::{Fake, OTHER, node};
 use crate::framer::{FrameClient, submit};
+use crate::http_client::TestResponse;
 use crate::{TestEdge, limits, serve_in};
 
 const TRANSFER: &str = "/v1/apps/ledger/commands/transfer";

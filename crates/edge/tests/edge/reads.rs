@@ -2,8 +2,8 @@ use machine::{Consistency, Failure, FailureCode, Index, ReadError};
 use serde_json::json;
 use tokio::io::AsyncWriteExt;
 
-use crate::browser::StreamingResponse;
 use crate::fake::{Fake, OTHER, node};
+use crate::http_client::StreamingResponse;
 use crate::serve;
 
 #[tokio::test]

@@ -1,8 +1,8 @@
 use machine::{ChangeId, Index, Stage, Version};
 use serde_json::{Value, json};
 
-use crate::browser::StreamingResponse;
 use crate::fake::{Fake, ME, OTHER, change};
+use crate::http_client::StreamingResponse;
 use crate::{TestEdge, serve};
 
 async fn record(open: &mut StreamingResponse) -> Value {

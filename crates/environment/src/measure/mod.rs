@@ -4,14 +4,14 @@
 //! do for every command. The cost of formatting is paid when the metrics are scraped.
 
 mod histogram;
+mod log_throttle;
 mod page;
-mod rarely;
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
 pub use histogram::Histogram;
+pub use log_throttle::Rarely;
 pub use page::{Number, Page, Samples};
-pub use rarely::Rarely;
 
 /// A monotonically increasing counter.
 #[derive(Debug, Default)]

@@ -1,7 +1,7 @@
 //! The data in an instance's store: the handles that host functions need, and any misuse that they detected.
 
 use machine::Misuse;
-use machine::failure::{Cause, HostArgument, InvalidHostCall};
+use machine::apply::failure::{Cause, HostArgument, InvalidHostCall};
 use wasmtime::{Global, Memory, ResourceLimiter};
 
 /// The data of an instance's store.

@@ -4,7 +4,7 @@
 //! A call that is rejected or runs out of fuel aborts the guest. The cause is recorded in the store's data or in the
 //! meter's globals, and is read after the guest has stopped.
 
-use machine::failure::{HostArgument, InvalidHostCall};
+use machine::apply::failure::{HostArgument, InvalidHostCall};
 use machine::{Context, Misuse};
 use wasmtime::{Caller, Linker, Val};
 

@@ -9,7 +9,7 @@ use super::costs::ABI_VERSION;
 use super::guest::{Aborted, Guest, Handles};
 use super::{Module, lend, messages};
 use crate::PrepareError;
-use crate::told::{Diagnostics, TrapDetails};
+use crate::guest_log::{Diagnostics, TrapDetails};
 
 /// The buffer size that the self-test requests from a guest.
 const SELF_TEST_BUFFER_BYTES: u32 = 1 << 10;

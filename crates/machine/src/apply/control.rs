@@ -5,12 +5,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
-use crate::change::application::{collection, conversion};
-use crate::machine::{MODULE_TABLE, Machine, Stop, World};
-use crate::refusal::refused;
+use super::refusal::refused;
+use crate::apps::{conversion, gc};
+use crate::state::machine::{MODULE_TABLE, Machine, Stop, World};
+use crate::state::settings;
 use crate::{
     Body, Caller, Comparison, Decision, Digest, Genesis, Index, Level, Module, ModuleChunk, RaiseWithout, ReportDigest,
-    Row, RowHash, Shape, change, limits, settings,
+    Row, RowHash, Shape, change, limits,
 };
 
 impl Machine {
@@ -24,8 +25,8 @@ impl Machine {
             Body::Genesis(genesis) => self.apply_genesis(index, genesis),
             Body::OpenSession => self.open_session(index, None),
             Body::ModuleChunk(chunk) => self.apply_module_chunk(index, chunk, world)?,
-            Body::LetGo(asked) => collection::retire(self.catalog_mut(), index, asked),
-            Body::DropModule(asked) => match collection::may_drop(&self.catalog, time, &asked) {
+            Body::LetGo(asked) => gc::retire(self.catalog_mut(), index, asked),
+            Body::DropModule(asked) => match gc::may_drop(&self.catalog, time, &asked) {
                 Ok(()) => self
                     .drop_module(asked.module, world)
                     .and(Ok(Decision::Done { index }))?,
@@ -36,14 +37,14 @@ impl Machine {
             Body::NodeReady(report) => change::node_ready(self.catalog_mut(), index, time, report),
             Body::ChangeStep(step) => self.apply_step(index, &step, world)?,
             Body::GoOnWithout(asked) => change::go_on_without(self.catalog_mut(), index, time, asked),
-            Body::PlanSecurity(plan) => change::security::plan(self.catalog_mut(), (index, time), plan),
+            Body::PlanSecurity(plan) => crate::security::tls::plan(self.catalog_mut(), (index, time), plan),
             Body::ChangeSetting(asked) => settings::change(self.catalog_mut(), index, &asked),
-            Body::RegisterNode(node) => change::members::register(self.catalog_mut(), node),
+            Body::RegisterNode(node) => crate::members::register(self.catalog_mut(), node),
             Body::Tick => Decision::Done { index },
             Body::RaiseLevel(level) => change::raise(self.catalog_mut(), (index, time), with_all_members(level)),
-            Body::PlanMembers(plan) => change::members::plan(self.catalog_mut(), (index, time), plan),
-            Body::NoteMember(asked) => change::members::note(self.catalog_mut(), index, asked),
-            Body::Recover(how) => change::members::recover(self.catalog_mut(), (index, time), how),
+            Body::PlanMembers(plan) => crate::members::plan(self.catalog_mut(), (index, time), plan),
+            Body::NoteMember(asked) => crate::members::note(self.catalog_mut(), index, asked),
+            Body::Recover(how) => crate::members::recover(self.catalog_mut(), (index, time), how),
             Body::RaiseWithout(asked) => change::raise(self.catalog_mut(), (index, time), asked),
             Body::CommitConsumer(commit) => self.commit_consumer(index, &commit),
             Body::RemoveConsumer(remove) => self.remove_consumer(index, &remove),
@@ -87,12 +88,12 @@ impl Machine {
     fn apply_between_clusters(&mut self, index: Index, body: Body, world: &mut World<'_>) -> Result<Decision, Stop> {
         let at = (index, self.position.time);
         Ok(match body {
-            Body::PlanMigration(plan) => change::migration::plan(self.catalog_mut(), at, plan),
+            Body::PlanMigration(plan) => crate::migration::plan(self.catalog_mut(), at, plan),
             Body::TakeRows(request) => self.import_rows(index, &request, world)?,
             Body::TakeEvents(request) => self.import_events(index, &request, world),
-            Body::SteerMigration(request) => change::migration::control(self.catalog_mut(), index, request),
+            Body::SteerMigration(request) => crate::migration::control(self.catalog_mut(), index, request),
             Body::HandOver(request) => self.hand_over(index, request, world)?,
-            Body::PlanTakeover(plan) => change::takeover::plan(self.catalog_mut(), at, plan),
+            Body::PlanTakeover(plan) => crate::migration::takeover::plan(self.catalog_mut(), at, plan),
             Body::StepTakeover(request) => self.step_takeover(index, request, world)?,
             other => return misrouted(&other),
         })
@@ -102,11 +103,11 @@ impl Machine {
         if self.catalog.cluster.level != Level(0) {
             return refused("cluster_exists", "the cluster has begun already");
         }
-        change::members::found(self.catalog_mut(), genesis);
+        crate::members::found(self.catalog_mut(), genesis);
         Decision::Done { index }
     }
 
-    pub(super) fn open_session(&mut self, index: Index, by: Option<&Caller>) -> Decision {
+    pub(crate) fn open_session(&mut self, index: Index, by: Option<&Caller>) -> Decision {
         let session = self.catalog.session_id(index);
         self.sessions
             .open(session, by.map(|caller| caller.name.clone()), self.position.time);

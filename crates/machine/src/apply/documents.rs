@@ -4,15 +4,16 @@
 //! switches the version, so it cannot be lost if the node that requested the change fails.
 
 use super::{CommandContext, Tables, WriteOrigin};
-use crate::json::{self, Items};
-use crate::machine::{Machine, Stop, World};
+use crate::state::machine::{Machine, Stop, World};
+use crate::tables::json;
+use crate::tables::json::Items;
 use crate::{ChangeStep, Context, Decision, Feature, Index, Misuse, TIMERS, change};
 
 const APPLICATION: &str = "documents";
 
 impl Machine {
     /// Performs a step of a change. If the step switches the version of `documents`, sets that version's timers.
-    pub(super) fn apply_step(
+    pub(crate) fn apply_step(
         &mut self,
         index: Index,
         step: &ChangeStep,

@@ -26,7 +26,7 @@ impl Tables<'_> {
 }
 
 /// Returns whether the command is internal in the version that an automatic revert would restore.
-pub(super) fn was_internal(catalog: &Catalog, request: &RequestView<'_>) -> bool {
+pub(crate) fn was_internal(catalog: &Catalog, request: &RequestView<'_>) -> bool {
     let guard = catalog.guard_of(request.application);
     let previous = guard.and_then(|(change, _)| Tables::before(catalog, change));
     previous.is_some_and(|tables| tables.require_public(request.command).is_err())

@@ -4,10 +4,14 @@ mod context;
 mod control;
 mod documents;
 mod effects;
+pub(crate) mod excerpt;
+pub mod failure;
 mod internal;
-mod removal;
-mod requests;
-mod streams;
+pub(crate) mod refusal;
+pub(crate) mod reply;
+pub(crate) mod requests;
+pub(crate) mod sessions;
+pub(crate) mod skip;
 #[cfg(test)]
 mod tests;
 
@@ -19,11 +23,12 @@ pub(crate) use requests::{
     CommandResult, Keep, WriteOrigin, command_outcome, replace_row, required_upcasts, trap_failure, upcast_payload,
 };
 
-use crate::change::application::archive;
-use crate::codec::{Codec, Error, Reader};
-use crate::entry::Head;
-use crate::machine::{Machine, Output, Stop, World};
-use crate::{Body, ConvertRows, Decision, Entry, FillIndex, FillTable, Index, Level, RaiseWithout, Requester, access};
+use crate::apps::archive;
+use crate::log::codec::{Codec, Error, Reader};
+use crate::log::entry::Head;
+use crate::security::access;
+use crate::state::machine::{Machine, Output, Stop, World};
+use crate::{Body, ConvertRows, Decision, Entry, FillIndex, FillTable, Index, Level, RaiseWithout, Requester};
 
 impl Machine {
     /// Applies the entry at `index`, which must directly follow [`Machine::applied`].

@@ -2,13 +2,13 @@
 
 use bytes::Bytes;
 
-use crate::access::foreign_session;
-use crate::codec::{Codec, Reader};
-use crate::entry::{Head, RequestView};
-use crate::failure::FailedUpcast;
-use crate::machine::{Machine, Output, Stop, World};
-use crate::sessions::{RequestHash, SessionLookup};
-use crate::timers::next_due;
+use super::failure::FailedUpcast;
+use super::sessions::{RequestHash, SessionLookup};
+use crate::log::codec::{Codec, Reader};
+use crate::log::entry::{Head, RequestView};
+use crate::security::access::foreign_session;
+use crate::state::machine::{Machine, Output, Stop, World};
+use crate::tables::timers::next_due;
 use crate::{
     Applications, Call, CallError, CallOutcome, Cause, ChangeId, EVENT_VERSION_FIRST, EventView, Failure, Feature,
     Index, Misuse, Offset, Outcome, Reply, Row, RowHash, StateDigest, StateError, StateTxn, TRANSFORM, TableId, TimeMs,
@@ -380,9 +380,9 @@ impl Machine {
         version: u16,
         txn: &mut dyn StateTxn,
     ) {
-        crate::codec::put_bytes(stream.as_bytes(), &mut self.trail);
-        crate::codec::put_bytes(key.unwrap_or_default(), &mut self.trail);
-        crate::codec::put_bytes(value, &mut self.trail);
+        crate::log::codec::put_bytes(stream.as_bytes(), &mut self.trail);
+        crate::log::codec::put_bytes(key.unwrap_or_default(), &mut self.trail);
+        crate::log::codec::put_bytes(value, &mut self.trail);
         let end = match self.position.streams.get_mut(stream) {
             Some(end) => end,
             None => self.position.streams.entry(stream.clone()).or_insert(Offset(0)),

@@ -2,11 +2,11 @@
 
 use std::fmt;
 
-use super::application::{RowTally, Tally, divergence_message};
 use super::history::{NamedNode, join_names};
-use crate::change::migration::PendingImport;
-use crate::indexes::PendingIndex;
-use crate::moves::PendingMove;
+use crate::apps::{RowTally, Tally, divergence_message};
+use crate::migration::PendingImport;
+use crate::tables::indexes::PendingIndex;
+use crate::tables::moves::PendingMove;
 use crate::{ChangeId, ClusterId, Index, Level, NodeId, TimeMs, Version};
 
 /// A condition that prevents the next step of a change.

@@ -3,13 +3,13 @@
 
 use std::fmt;
 
-use crate::codec::{Codec, Error, Reader, put_varint};
+use crate::log::codec::{Codec, Error, Reader, put_varint};
 use crate::{
     Catalog, ChangeId, ClusterId, Digest, Feature, Index, Level, NodeId, RevertCause, Sample, TimeMs, Version, record,
     variants,
 };
 
-use super::application::{Break, RowTally, Tally, divergence_message};
+use crate::apps::{Break, RowTally, Tally, divergence_message};
 
 /// One event in a change's history.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -640,7 +640,7 @@ impl fmt::Display for Trigger {
 }
 
 /// Joins node names with "and", for use in a sentence.
-pub(super) fn join_names(nodes: &[NamedNode]) -> String {
+pub(crate) fn join_names(nodes: &[NamedNode]) -> String {
     let names: Vec<&str> = nodes.iter().map(|node| node.name.as_str()).collect();
     names.join(" and ")
 }
@@ -653,7 +653,7 @@ impl Catalog {
     }
 
     /// Builds an event in the form that the cluster's level stores.
-    pub(super) fn event(&self, (index, time): (Index, TimeMs), what: ChangeEventKind, reason: &str) -> ChangeEvent {
+    pub(crate) fn event(&self, (index, time): (Index, TimeMs), what: ChangeEventKind, reason: &str) -> ChangeEvent {
         let event = ChangeEvent {
             index,
             time,
@@ -672,7 +672,7 @@ impl Catalog {
     }
 
     /// Appends an event to a change's history, with the requester's reason.
-    pub(super) fn record_event_with_reason(
+    pub(crate) fn record_event_with_reason(
         &mut self,
         id: ChangeId,
         at: (Index, TimeMs),
@@ -717,7 +717,7 @@ impl From<TextEvent> for ChangeEvent {
 }
 
 /// Encodes a history in the format of `level`.
-pub(super) fn encode(history: &[ChangeEvent], level: Level, out: &mut Vec<u8>) {
+pub(crate) fn encode(history: &[ChangeEvent], level: Level, out: &mut Vec<u8>) {
     match level >= Feature::WordlessDigests.level() {
         true => {
             put_varint(history.len() as u64, out);
@@ -731,7 +731,7 @@ pub(super) fn encode(history: &[ChangeEvent], level: Level, out: &mut Vec<u8>) {
 ///
 /// # Errors
 /// See [`Error`].
-pub(super) fn decode(reader: &mut Reader<'_>, level: Level) -> Result<Vec<ChangeEvent>, Error> {
+pub(crate) fn decode(reader: &mut Reader<'_>, level: Level) -> Result<Vec<ChangeEvent>, Error> {
     match level >= Feature::WordlessDigests.level() {
         true => Codec::decode(reader),
         false => Ok(Vec::<TextEvent>::decode(reader)?

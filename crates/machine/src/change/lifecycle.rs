@@ -2,15 +2,18 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{application, members, migration, security, takeover};
-use crate::refusal::refused;
+use crate::apply::refusal::refused;
+use crate::migration::takeover;
+use crate::security::tls;
+use crate::tables::{indexes, moves};
 use crate::{
     Catalog, Change, ChangeEventKind, ChangeId, ChangeStep, Decision, Index, NodeId, NodeReady, Readiness, Report,
-    SafeguardState, Stage, Step, Subject, TimeMs, indexes, limits, moves,
+    SafeguardState, Stage, Step, Subject, TimeMs, limits,
 };
+use crate::{apps, members, migration};
 
 /// Creates the record of a change that the entry at `at` has planned.
-pub(super) fn begin(
+pub(crate) fn begin(
     catalog: &mut Catalog,
     at: (Index, TimeMs),
     subject: Subject,
@@ -52,7 +55,7 @@ pub(crate) fn node_ready(catalog: &mut Catalog, index: Index, time: TimeMs, repo
         catalog.record_event(report.change, (index, time), what);
     }
     settle_readiness(catalog, index, time);
-    security::settle(catalog, index, time);
+    tls::settle(catalog, index, time);
     Decision::Done { index }
 }
 
@@ -65,7 +68,7 @@ pub(crate) fn settle_readiness(catalog: &mut Catalog, index: Index, time: TimeMs
         let Some(change) = catalog.changes.get_mut(&id) else {
             continue;
         };
-        let ready = application::ready_digest(change, &awaited).is_some();
+        let ready = apps::ready_digest(change, &awaited).is_some();
         let others = awaited.len() < catalog.voters.len();
         let (stage, what) = match (change.stage, ready) {
             (Stage::Preparing, true) => (Stage::Ready, ChangeEventKind::EveryVoterReady { others }),
@@ -100,15 +103,13 @@ pub(crate) fn take_step(catalog: &mut Catalog, index: Index, time: TimeMs, reque
         }
         (Step::Switch | Step::Abort | Step::Approve, Stage::Preparing | Stage::Ready)
         | (Step::Finalize | Step::Revert | Step::Confirm, Stage::Switched) => match &change.subject {
-            Subject::Application(_) => {
-                application::perform_step(catalog, (index, time), (request.change, request.step))
-            }
+            Subject::Application(_) => apps::perform_step(catalog, (index, time), (request.change, request.step)),
             Subject::Members(_) if stage != Stage::Switched => {
                 members::perform_step(catalog, index, (request.change, request.step))
             }
             Subject::Migration(_) => migration::perform_step(catalog, request.change, request.step),
             Subject::Takeover(_) => takeover::perform_step(catalog, request.change, request.step),
-            Subject::Security(_) => security::perform_step(catalog, index, (request.change, request.step)),
+            Subject::Security(_) => tls::perform_step(catalog, index, (request.change, request.step)),
             // The Raft configuration is already changing, and that must run to completion.
             Subject::Members(_) => Err(step_refused(request, change)),
             // A level raise is complete with its only entry.
@@ -165,7 +166,7 @@ fn step_refused(request: &ChangeStep, change: &Change) -> Decision {
     )
 }
 
-pub(super) fn confirm(catalog: &mut Catalog, id: ChangeId) -> Result<ChangeEventKind, Decision> {
+pub(crate) fn confirm(catalog: &mut Catalog, id: ChangeId) -> Result<ChangeEventKind, Decision> {
     let waiting = catalog.guarded.get_mut(&id).and_then(|guarded| guarded.deadline.take());
     match waiting {
         Some(_) => Ok(ChangeEventKind::Confirmed),
@@ -188,20 +189,20 @@ pub(crate) fn overdue(catalog: &Catalog, time: TimeMs) -> Vec<ChangeId> {
 pub fn report(catalog: &Catalog, id: ChangeId, now: TimeMs) -> Report {
     match catalog.changes.get(&id).map(|change| (change, &change.subject)) {
         Some((change, Subject::Members(roster))) => members::report(catalog, change, roster),
-        Some((_, Subject::Application(_))) => application::report(catalog, id, now),
+        Some((_, Subject::Application(_))) => apps::report(catalog, id, now),
         Some((change, Subject::Migration(running))) => migration::report(change, running),
         Some((change, Subject::Takeover(running))) => takeover::report(change, running),
-        Some((change, Subject::Security(_))) => security::report(catalog, id, change),
+        Some((change, Subject::Security(_))) => tls::report(catalog, id, change),
         Some((_, Subject::Level(_))) | None => Report::default(),
     }
 }
 
 /// Moves a change to a final stage, and clears its deadline, rehearsal windows and excluded voters.
-pub(super) fn end(catalog: &mut Catalog, id: ChangeId, stage: Stage) {
+pub(crate) fn end(catalog: &mut Catalog, id: ChangeId, stage: Stage) {
     if let Some(guarded) = catalog.guarded.get_mut(&id) {
         guarded.deadline = None;
     }
-    application::end_rehearsal(catalog, id);
+    apps::end_rehearsal(catalog, id);
     catalog.absent.remove(&id);
     if let Some(change) = catalog.changes.get_mut(&id) {
         change.stage = stage;

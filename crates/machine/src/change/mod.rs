@@ -2,38 +2,35 @@
 //!
 //! Each kind of change has its own module.
 
-pub(crate) mod application;
-mod blocker;
-mod history;
+pub(crate) mod blocker;
+pub(crate) mod history;
 pub(crate) mod level;
-mod lifecycle;
-pub(crate) mod members;
-pub(crate) mod migration;
-mod record;
-pub(crate) mod security;
-pub(crate) mod takeover;
+pub(crate) mod lifecycle;
+pub(crate) mod record;
 
-pub use application::rehearsal::next_window;
-pub(crate) use application::rehearsal::{open_window, record_findings};
-pub use application::verification::next_verification;
-pub(crate) use application::verification::{assign, record_verification};
-pub use application::{Check, Preview, PreviewStep, Report, Verdict, dropped, next_without, preview, tables_dropped};
-pub(crate) use application::{change_running, force, go_on_without, plan_application, plan_guarded, revert_on_trigger};
+pub use crate::apps::rehearsal::next_window;
+pub(crate) use crate::apps::rehearsal::{open_window, record_findings};
+pub use crate::apps::verification::next_verification;
+pub(crate) use crate::apps::verification::{assign, record_verification};
+pub use crate::apps::{Check, Preview, PreviewStep, Report, Verdict, dropped, next_without, preview, tables_dropped};
+pub(crate) use crate::apps::{change_running, force, go_on_without, plan_application, plan_guarded, revert_on_trigger};
+pub use crate::members::{
+    Caution, FaultTolerance, FaultTolerancePhase, MemberAttributes, MemberCatalog, MemberNote, MembershipOptions,
+    Newcomer, NoteMember, PlanMembers, Recover, Recovered, Roster, UNNAMED, Way, When, check_members, may_fail,
+};
+pub use crate::migration::takeover::{
+    ActiveConfig, ClientStateRow, PlanTakeover, StepTakeover, Takeover, TakeoverStep,
+};
+pub use crate::migration::{
+    ControlMigration, ImportEvents, ImportRows, ImportedEvent, ImportedRow, Migration, MigrationTable, PendingImport,
+    PlanMigration, StreamProgress, TableProgress,
+};
+pub use crate::security::tls::{PlanSecurity, Security, SecurityChange};
 pub use blocker::{Blocker, BlockerKind};
 pub use history::{ChangeEvent, ChangeEventKind, NamedNode, Trigger};
 pub(crate) use level::raise;
 pub use level::{NextLevel, Raise, next_level};
 pub use lifecycle::report;
 pub(crate) use lifecycle::{node_ready, overdue, settle_readiness, take_step};
-pub use members::{
-    Caution, FaultTolerance, FaultTolerancePhase, MemberAttributes, MemberCatalog, MemberNote, MembershipOptions,
-    Newcomer, NoteMember, PlanMembers, Recover, Recovered, Roster, UNNAMED, Way, When, check_members, may_fail,
-};
-pub use migration::{
-    ControlMigration, ImportEvents, ImportRows, ImportedEvent, ImportedRow, Migration, MigrationTable, PendingImport,
-    PlanMigration, StreamProgress, TableProgress,
-};
 pub use record::{Change, Stage, Subject, Upgrade};
 pub(crate) use record::{decode_others, decode_upgrades, encode_others, encode_upgrades};
-pub use security::{PlanSecurity, Security, SecurityChange};
-pub use takeover::{ActiveConfig, ClientStateRow, PlanTakeover, StepTakeover, Takeover, TakeoverStep};

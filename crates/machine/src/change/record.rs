@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use super::history::{self, ChangeEvent};
-use crate::codec::{Codec, Error, Reader, put_varint};
+use crate::log::codec::{Codec, Error, Reader, put_varint};
 use crate::{
     Catalog, ChangeId, Index, Level, Migration, NodeId, Raise, Readiness, Roster, SecurityChange, TableId, Takeover,
     Version, numbered,

@@ -4,7 +4,7 @@ use std::ops::Bound::{Excluded, Included, Unbounded};
 
 use super::rows::{Kind, Page, number_in, scan};
 use super::{ApplyContext, State};
-use crate::codec::Codec;
+use crate::log::codec::Codec;
 use crate::{Catalog, Decision, Index, Machine, Offset, StateError, StateRead, Stop, TimeMs, World, variants};
 
 /// One step of compaction or expiry.

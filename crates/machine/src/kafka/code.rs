@@ -1,6 +1,6 @@
 //! The error codes of the Kafka protocol.
 
-use crate::codec::{Codec, Error, Reader};
+use crate::log::codec::{Codec, Error, Reader};
 
 /// An error code of Kafka's protocol.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]

@@ -7,7 +7,7 @@ use serde_json::value::RawValue;
 
 use super::{ApplyContext, Code, KafkaError, OperationError, Record, replies_of};
 use crate::apply::{Tables, required_upcasts};
-use crate::json::quoted;
+use crate::tables::json::quoted;
 use crate::{Caller, EVENT_VERSION_FIRST, Offset, Outcome, Reply, RequestView};
 
 impl Record {
@@ -20,7 +20,7 @@ impl Record {
     #[must_use]
     pub fn command(&self) -> Option<&str> {
         let name = std::str::from_utf8(self.header("command").or(self.key.as_deref())?).ok();
-        name.filter(|name| crate::manifest::is_name(name))
+        name.filter(|name| crate::apps::manifest::is_name(name))
     }
 
     fn as_command<'a>(

@@ -7,7 +7,7 @@ use super::rows::Kind;
 use super::{
     ApplyContext, Code, Committed, Group, GroupStep, Identity, KafkaError, OperationError, Phase, Source, is_partition,
 };
-use crate::codec::Codec;
+use crate::log::codec::Codec;
 use crate::{Action, Caller, Consumer, Offset, Right, StateError, TimeMs, limits};
 
 /// Returns the permission that group membership requires: to consume any stream under the group's name.

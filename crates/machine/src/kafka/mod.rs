@@ -32,7 +32,7 @@ pub use rows::State;
 pub use source::{COMMANDS, Source, is_partition, replies_of};
 pub use topic::{ChangeTopic, Topic, TopicStep};
 
-use crate::codec::Codec;
+use crate::log::codec::Codec;
 use crate::{Action, Caller, Decision, Index, Machine, StateError, Stop, World, limits};
 
 /// The reason why an operation did not complete.
@@ -83,7 +83,7 @@ impl<'a, 'w> ApplyContext<'a, 'w> {
     fn require(&self, caller: Option<&Caller>, permission: &Action<'_>, otherwise: Code) -> Result<(), KafkaError> {
         match self.machine.catalog.allows(caller, permission) {
             true => Ok(()),
-            false => Err(otherwise.because(crate::access::denied(name_of(caller), permission))),
+            false => Err(otherwise.because(crate::security::access::denied(name_of(caller), permission))),
         }
     }
 }

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::{ApplyContext, Code, OperationError, Produce, ProducePayload, Source};
-use crate::codec::put_bytes;
+use crate::log::codec::put_bytes;
 use crate::{Action, Caller, Offset, Right};
 
 impl ApplyContext<'_, '_> {

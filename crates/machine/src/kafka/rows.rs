@@ -7,8 +7,8 @@ use bytes::Bytes;
 
 use super::{AppendTimes, ApplyContext, Extent, Group};
 use crate::apply::replace_row;
-use crate::codec::Codec;
-use crate::machine::{KAFKA_TABLE, decode};
+use crate::log::codec::Codec;
+use crate::state::machine::{KAFKA_TABLE, decode};
 use crate::{Row, Shape, StateError, StateRead, TimeMs, limits};
 
 /// The first byte of a key. Each variant describes the rest of the key.

@@ -1,8 +1,9 @@
 //! Submitting commands and control entries to the log, and their results.
 
 use super::Pending;
-use crate::codec::{Codec, Error, Reader};
-use crate::{Body, ChangeId, Index, NodeId, Reply, Request, SessionId, record, refusal};
+use crate::apply::refusal;
+use crate::log::codec::{Codec, Error, Reader};
+use crate::{Body, ChangeId, Index, NodeId, Reply, Request, SessionId, record};
 
 /// The maximum number of requests in an atomic batch.
 pub const ATOMIC_BATCH_COMMANDS_MAX: usize = 1024;

@@ -8,7 +8,8 @@ use std::io;
 
 use bytes::{Bytes, BytesMut};
 use environment::Stream;
-use machine::codec::{self, Codec, Reader};
+use machine::log::codec;
+use machine::log::codec::{Codec, Reader};
 use machine::{ClusterId, GroupId, Level, NodeId, record};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 

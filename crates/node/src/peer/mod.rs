@@ -1,10 +1,14 @@
 //! The peer protocol: a framed protocol over TCP, whose handshake negotiates the version and verifies the cluster id.
 
+pub mod address_book;
 pub mod caller;
-pub mod door;
+pub(crate) mod calls;
+#[doc(hidden)]
+pub mod decoders;
 pub mod frames;
+pub(crate) mod latency;
 pub mod server;
-pub mod whereabouts;
+pub mod startup_listener;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -16,8 +20,8 @@ use machine::{ClusterId, Index, LEVEL_MAX, Level, NodeId};
 use parking_lot::Mutex;
 
 use crate::limits::{PEER_CONNECT_TIMEOUT, PEER_HELLO_TIMEOUT};
-use crate::measures::Metrics;
-use crate::published::AppliedState;
+use crate::metrics::Metrics;
+use crate::pipeline::applied_state::AppliedState;
 use frames::{Dismissed, Hello};
 
 /// Maximum number of addresses retained for a member that keeps announcing new ones.
@@ -267,7 +271,7 @@ impl Peers {
         let hello = Hello {
             peer_address: self.address.clone(),
             level_max: self.level_max,
-            ..crate::upkeep::hello(self.cluster, self.node)
+            ..crate::storage::maintenance::hello(self.cluster, self.node)
         };
         let connected = connect(&self.environment, &address, &hello).await;
         let (stream, welcome) = connected.inspect_err(|error| {
@@ -306,7 +310,7 @@ mod tests {
     use machine::{Catalog, Node};
 
     use super::*;
-    use crate::published::AppliedSummary;
+    use crate::pipeline::applied_state::AppliedSummary;
 
     #[tokio::test]
     async fn host_certificate_matches_registered_address() {
@@ -328,7 +332,7 @@ mod tests {
         });
         let metrics = Arc::new(Metrics::new(NodeId(1), environment.clock.clone()));
         let peers = Peers::new(environment, ClusterId(7), "a.example:7071".into(), published, metrics);
-        let hello = crate::upkeep::hello(ClusterId(7), NodeId(2));
+        let hello = crate::storage::maintenance::hello(ClusterId(7), NodeId(2));
         assert_eq!(peers.caller_certificate_mismatch(&hello, &["b.example".into()]), None);
         assert!(
             peers

@@ -9,7 +9,7 @@ use bytes::{Bytes, BytesMut};
 use environment::channel::{Semaphore, mpsc};
 use environment::measure::Rarely;
 use environment::{HostLimit, HostPermit, Listener, Stream, timeout};
-use machine::codec::{Codec, Reader};
+use machine::log::codec::{Codec, Reader};
 use machine::{ClusterId, Level, NodeId, Pending, RegisterNode};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt, BufReader};
 use tracing::{debug, warn};
@@ -17,7 +17,7 @@ use tracing::{debug, warn};
 use super::Peers;
 use super::frames::{self, Frame, Hello, Kind, MAGIC, VERSION_MAX, VERSION_MIN, Welcome};
 use crate::limits::{PEER_CALLS_MAX, PEER_CONNECTIONS_MAX, PEER_HANDSHAKES_MAX, PEER_HELLO_TIMEOUT, PEER_INPUT_BYTES};
-use crate::published::AppliedState;
+use crate::pipeline::applied_state::AppliedState;
 use crate::raft::PeerService;
 
 /// Minimum interval between log messages about failed connections, which any host can cause.

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use machine::codec::{Codec, Error, Reader};
+use machine::log::codec::{Codec, Error, Reader};
 use machine::{GroupId, Index, NodeId, Term};
 use openraft::EntryPayload;
 use openraft::impls::{BasicNode, leader_id_std};
@@ -264,7 +264,7 @@ pub fn decode_transfer(bytes: &[u8]) -> Result<TransferLeaderRequest<Types>, Err
     Ok(TransferLeaderRequest::new(from, to, last))
 }
 
-/// Decodes the bytes as each kind of Raft message. See [`crate::decoders`].
+/// Decodes the bytes as each kind of Raft message. See [`crate::peer::decoders`].
 pub fn decode_as_each(bytes: &Bytes) {
     let _ = decode_append(bytes);
     let _ = decode_append_response(bytes);

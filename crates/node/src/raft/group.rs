@@ -21,11 +21,11 @@ use super::queue::Queue;
 use super::state_machine::StateMachine;
 use super::types::{Applied, Payload, StoredMembership, Types, from_index, to_index, to_log_id};
 use crate::limits::{APPEND_ENTRIES_MAX, ELECTION_MS_MAX, ELECTION_MS_MIN, HEARTBEAT_MS, LOG_PURGE_ENTRIES_MIN};
-use crate::measures::Metrics;
+use crate::metrics::Metrics;
 use crate::peer::Peers;
 use crate::peer::caller::{Caller, Callers};
-use crate::progress::Progress;
-use crate::retained::ReplayRetention;
+use crate::pipeline::progress::Progress;
+use crate::storage::retained::ReplayRetention;
 
 pub(super) type Handle = Raft<Types, StateMachine>;
 

@@ -13,9 +13,9 @@ mod runtime;
 mod state_machine;
 mod types;
 
-mod group;
 #[cfg(test)]
-mod hostile;
+mod fuzz_tests;
+mod group;
 mod serve;
 mod succession;
 

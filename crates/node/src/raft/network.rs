@@ -10,7 +10,7 @@ use environment::{Clock, Moment, Stream};
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use futures::{FutureExt, StreamExt};
-use machine::codec::{Codec, Error as CodecError};
+use machine::log::codec::{Codec, Error as CodecError};
 use machine::{Index, NodeId};
 use openraft::OptionalSend;
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable};
@@ -27,11 +27,11 @@ use tokio::io::{AsyncWriteExt, BufReader, WriteHalf};
 use super::codec;
 use super::responses::{Appended, InFlight, Responses};
 use super::types::Types;
-use crate::calls::Offer;
 use crate::limits::{CALL_TIMEOUT_FACTOR, PEER_CALL_TIMEOUT, PEER_INPUT_BYTES, SNAPSHOT_OFFER_TIME, SNAPSHOT_POLL};
-use crate::measures::PeerMetrics;
+use crate::metrics::PeerMetrics;
 use crate::peer::Peers;
 use crate::peer::caller::{self, Caller, Callers};
+use crate::peer::calls::Offer;
 use crate::peer::frames::{self, Frame, Kind};
 
 type Rpc<T> = Result<T, RPCError<Types>>;
@@ -325,7 +325,7 @@ mod tests {
     use openraft::Snapshot;
 
     use super::*;
-    use crate::measures::Metrics;
+    use crate::metrics::Metrics;
     use crate::peer::frames::Welcome;
 
     const CLUSTER: ClusterId = ClusterId(7);

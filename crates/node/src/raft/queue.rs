@@ -18,7 +18,7 @@ use store::log::Record;
 use super::codec;
 use super::types::{Applied, Entry, Membership, Payload, Types, from_log_id};
 use crate::limits::{APPLY_QUEUE_BYTES_MAX, APPLY_QUEUE_ENTRIES_MAX};
-use crate::measures::Metrics;
+use crate::metrics::Metrics;
 
 /// Sends the result of one entry to its proposer. Sending consumes the responder and requires the result, so a reply
 /// cannot precede apply.
@@ -80,7 +80,7 @@ impl Committed {
     ///
     /// # Errors
     /// Fails if the record cannot be decoded.
-    pub fn read(record: Record) -> Result<Committed, machine::codec::Error> {
+    pub fn read(record: Record) -> Result<Committed, machine::log::codec::Error> {
         codec::from_record(record).map(|entry| Committed::of(entry, None))
     }
 

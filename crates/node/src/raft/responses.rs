@@ -17,7 +17,7 @@ use tokio::io::AsyncRead;
 use super::codec;
 use super::types::{LogId, Types};
 use crate::limits::PEER_APPEND_TIMEOUT;
-use crate::measures::PeerMetrics;
+use crate::metrics::PeerMetrics;
 use crate::peer::frames::{self, Kind};
 
 /// The outcome of an append, as openraft expects it.
@@ -141,7 +141,7 @@ mod tests {
     use tokio::io::DuplexStream;
 
     use super::*;
-    use crate::measures::Metrics;
+    use crate::metrics::Metrics;
     use crate::peer::frames::Frame;
     use crate::raft::types::to_log_id;
 

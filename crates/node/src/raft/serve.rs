@@ -16,9 +16,9 @@ use super::codec;
 use super::group::Group;
 use super::succession::Succession;
 use super::types::{Entry, Payload, Types};
-use crate::condition::Lifecycle;
+use crate::lifecycle::status::Lifecycle;
 use crate::peer::frames::{self, Frame, Kind};
-use crate::room::{DiskSpace, Purpose};
+use crate::storage::disk_space::{DiskSpace, Purpose};
 
 /// Maximum number of append requests per stream that are queued for the local log.
 const APPENDS_WAITING: usize = 64;

@@ -19,8 +19,8 @@ use store::snapshot::Header;
 use super::group::stored_membership;
 use super::queue::Queue;
 use super::types::{LogId, StoredMembership, Types, to_log_id};
-use crate::checkpoint::MembersRow;
-use crate::snapshots::SnapshotStore;
+use crate::storage::checkpoint::MembersRow;
+use crate::storage::snapshots::SnapshotStore;
 
 /// openraft's end of the apply queue.
 pub struct StateMachine {

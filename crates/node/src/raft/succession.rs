@@ -8,7 +8,7 @@ use environment::Environment;
 use machine::NodeId;
 
 use super::group::Group;
-use crate::condition::Lifecycle;
+use crate::lifecycle::status::Lifecycle;
 use crate::limits::{ELECTION_MS_MAX, SUCCESSION_ATTEMPTS, SUCCESSION_SPREAD_MS};
 
 /// Starts an election early when the leader's process has exited.

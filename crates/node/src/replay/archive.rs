@@ -12,14 +12,14 @@ use store::log::{Identity, Log, LogOptions};
 use store::snapshot::{Header, Reader, Snapshots};
 use store::state::{self, Backend, MemoryBackend, State};
 
+use super::overlay_disk::OverlayDisk;
 use super::player::Skips;
 use super::proof::Witnesses;
-use super::untouched::OverlayDisk;
 use super::{Error, Proof, Replay, Source, Witness};
-use crate::condition::Lifecycle;
+use crate::lifecycle::status::Lifecycle;
 use crate::limits::{APPEND_BYTES_MAX, REPLAY_COPY_BYTES, REPLAY_LOAD_ROWS};
 use crate::raft::Committed;
-use crate::repair::OpenBackend;
+use crate::storage::repair::OpenBackend;
 
 /// Options for reading the node's own checkpoint. The backend writes to its directory when it is opened, so a copy is
 /// opened instead.

@@ -12,7 +12,7 @@ use store::log::{Identity, Log, LogOptions, read_page};
 use store::snapshot::{Reader, Snapshots};
 
 use super::Error;
-use crate::repair::wait_for;
+use crate::storage::repair::wait_for;
 
 const LOG: &str = "log";
 const SNAPSHOTS: &str = "snapshots";

@@ -8,13 +8,13 @@ mod candidate;
 mod copy;
 mod error;
 mod judging;
+mod overlay_disk;
 mod player;
 mod proof;
 mod recording;
 mod replaying;
 mod rules;
 mod tables;
-mod untouched;
 mod what_if;
 
 pub use archive::{Archive, Checkpointed, start};

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use environment::Disk;
 use host::Registry;
-use machine::codec::{Codec, Error as CodecError};
+use machine::log::codec::{Codec, Error as CodecError};
 use machine::{
     Application, Body, Caller, Catalog, Entry, FailureCode, Index, LEVEL_MAX, Machine, Manifest, Outcome, Output,
     Request, RequestView, RequestsBy, Row, Shape, StateRead, TRANSFORM, TableId, TimeMs, Version, record,

@@ -3,7 +3,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use host::Registry;
-use machine::codec::Codec;
+use machine::log::codec::Codec;
 use machine::{
     Body, Catalog, Decision, Entry, Event, Index, Outcome, Output, Read, ReadError, ReadValue, Reply, Request,
     RequestView, StateDigest, TimeMs, Version,
@@ -14,9 +14,9 @@ use store::state::State;
 use super::player::Player;
 use super::proof::Witnesses;
 use super::{Candidate, Error, Proof, RuleChange, Source, Witness, rules};
-use crate::checkpoint::members_of;
 use crate::limits::APPEND_BYTES_MAX;
 use crate::raft::{Committed, CommittedPayload};
+use crate::storage::checkpoint::members_of;
 
 /// A state machine that replays a log.
 pub struct Replay {

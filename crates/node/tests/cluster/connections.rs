@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use environment::{BoxFuture, Listener, Network, Stream, timeout};
 use machine::Role;
-use machine::codec::Codec;
+use machine::log::codec::Codec;
 use node::limits::{PEER_CONNECTIONS_MAX, PEER_HANDSHAKES_MAX};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 
 use environment::{BoxFuture, Tasks, enter, timeout};
-use machine::codec::Codec;
+use machine::log::codec::Codec;
 use machine::{Body, Catalog, Entry, Index, Role, Status};
 use node::ExitReason;
 

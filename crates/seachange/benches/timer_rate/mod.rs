@@ -9,7 +9,7 @@ use client::{Admin, Client, Options};
 use environment::Environment;
 use futures::{StreamExt, TryStreamExt};
 use sdk::{Application, Command, Context, Refusal, Reply};
-use seachange::package::{Package, PackagedCode, PlanOptions};
+use seachange::commands::apps::package::{Package, PackagedCode, PlanOptions};
 use seachange::{NativeApplication, Running, Server, Version};
 
 /// The number of commands, timers or expiries in one measurement.

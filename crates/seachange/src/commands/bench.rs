@@ -4,12 +4,13 @@ use std::time::Duration;
 
 use environment::Environment;
 
-use crate::bench::{self, Plan};
-use crate::connection::address;
-use crate::interrupt::unless_interrupted;
-use crate::output;
-use crate::quantity::seconds_within;
-use crate::signing_in::Credentials;
+use crate::cli::connection::address;
+use crate::cli::credentials::Credentials;
+use crate::cli::interrupt::unless_interrupted;
+use crate::cli::output;
+use crate::cli::quantity::seconds_within;
+use crate::demo::bench;
+use crate::demo::bench::Plan;
 
 /// The subcommands of `bench`.
 #[derive(Debug, clap::Subcommand)]

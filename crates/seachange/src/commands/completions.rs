@@ -3,7 +3,7 @@
 use clap::CommandFactory;
 use clap_complete::Shell;
 
-use crate::output;
+use crate::cli::output;
 
 /// Flags of `completions`.
 #[derive(Debug, clap::Args)]

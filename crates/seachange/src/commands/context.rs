@@ -2,11 +2,11 @@
 
 use std::path::PathBuf;
 
-use crate::connection::address;
-use crate::contexts::{AT, Context, Contexts};
-use crate::exit::CliError;
-use crate::output;
-use crate::signing_in::Credentials;
+use crate::cli::connection::address;
+use crate::cli::contexts::{AT, Context, Contexts};
+use crate::cli::credentials::Credentials;
+use crate::cli::exit::CliError;
+use crate::cli::output;
 
 /// The subcommands of `context`.
 #[derive(Debug, clap::Subcommand)]
@@ -74,7 +74,7 @@ impl Command {
         let mut all = Contexts::load()?;
         match self {
             Command::Add(AddArguments { name, at }) => {
-                if !machine::manifest::is_name(&name) {
+                if !machine::apps::manifest::is_name(&name) {
                     let what = format!("{name:?} is not a valid context name");
                     return Err(CliError::usage(what, "Use a-z 0-9 - _, starting with a letter.").into());
                 }

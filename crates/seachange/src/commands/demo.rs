@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use environment::Environment;
 
+use crate::cli::exit::CliError;
+use crate::cli::interrupt::{interrupted, unless_interrupted};
+use crate::cli::output;
+use crate::cli::quantity::seconds_within;
+use crate::demo::local_cluster::LocalCluster;
 use crate::demo::{self, side_by_side, tables};
-use crate::exit::CliError;
-use crate::interrupt::{interrupted, unless_interrupted};
-use crate::local_cluster::LocalCluster;
-use crate::output;
-use crate::quantity::seconds_within;
 
 /// The scenarios of the demo.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]

@@ -7,12 +7,12 @@ use credentials::{Plaintext, SecureNetwork};
 use edge::{AuthOptions, Edge, EdgeOptions};
 use environment::Environment;
 
-use crate::connection::address;
-use crate::exit::CliError;
-use crate::gateway::Gateway;
-use crate::interrupt::interrupted;
-use crate::output;
-use crate::signing_in::Credentials;
+use crate::cli::connection::address;
+use crate::cli::credentials::Credentials;
+use crate::cli::exit::CliError;
+use crate::cli::interrupt::interrupted;
+use crate::cli::output;
+use crate::server::gateway::Gateway;
 
 /// The time that running requests have to complete when the gateway stops.
 const DRAIN_MAX: Duration = Duration::from_secs(30);

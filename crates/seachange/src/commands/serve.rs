@@ -11,11 +11,12 @@ use serde::{Deserialize, Serialize};
 use tokio::signal::unix::{SignalKind, signal};
 use tracing_subscriber::EnvFilter;
 
-use crate::config::{Config, Flags, LogLevels};
-use crate::departed::{self, DataState};
-use crate::exit::CliError;
-use crate::output;
-use crate::running::Running;
+use crate::cli::exit::CliError;
+use crate::cli::output;
+use crate::server::config::{Config, Flags, LogLevels};
+use crate::server::departed;
+use crate::server::departed::DataState;
+use crate::server::running::Running;
 
 /// The node logs a warning at startup if its open file limit is below this value.
 const RECOMMENDED_OPEN_FILES: u64 = 4096;
@@ -205,7 +206,7 @@ fn start_log(config: &Config, environment: &Environment) -> anyhow::Result<()> {
             "Specify a level (error, warn, info, debug, trace), or levels per component, such as info,node=debug.";
         CliError::usage(format!("invalid --log {directives:?}: {error}"), remedy)
     })?;
-    let log = crate::log::start(environment, config.log_json);
+    let log = crate::server::log::start(environment, config.log_json);
     let lines = tracing_subscriber::fmt()
         .with_env_filter(filter)
         // The subscriber would write its internal errors directly to standard error.
@@ -214,7 +215,7 @@ fn start_log(config: &Config, environment: &Environment) -> anyhow::Result<()> {
     let started = if config.log_json {
         lines.json().try_init()
     } else {
-        lines.with_ansi(crate::style::on_stderr()).try_init()
+        lines.with_ansi(crate::cli::style::on_stderr()).try_init()
     };
     started.map_err(|error| anyhow::anyhow!("cannot initialize logging: {error}"))?;
     for word in unknown {

@@ -3,7 +3,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::package::Package;
+use crate::commands::apps::package::Package;
 
 /// The account into which ledger 2 pays fees.
 pub const FEES: &str = "fees";
@@ -132,7 +132,7 @@ pub fn parse_id(id: &str) -> Option<(usize, usize)> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::package::PackagedCode;
+    use crate::commands::apps::package::PackagedCode;
 
     #[test]
     fn accounts_of_both_shapes_are_read() {

@@ -8,8 +8,8 @@ use client::wire::CommandOutcome;
 use environment::Environment;
 use environment::channel::oneshot;
 
-use crate::acknowledgements::Acknowledgements;
-use crate::connection::client_at;
+use super::acknowledgements::Acknowledgements;
+use crate::cli::connection::client_at;
 
 /// Generates the commands of one client.
 pub trait Script: Send + 'static {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::package::Package;
+use crate::commands::apps::package::Package;
 
 /// Returns the embedded package of resources 1, which stores each resource and its properties in one document.
 ///

@@ -8,16 +8,16 @@ use client::wire::{MigrationRecord, MigrationRequest, Stage, TakeoverRequest};
 use environment::{Environment, Moment};
 
 use super::load::{Counts, Load};
+use super::local_cluster::LocalCluster;
 use super::report::per_second;
 use super::resources;
 use super::tables::report::{MovedReport, Report};
 use super::tables::sets::Sets;
 use super::tables::{Phase, Plan, conclude, import};
 use super::{SETTLE, kill_leader, start, switched};
-use crate::connection::{admin_at, explain};
-use crate::local_cluster::LocalCluster;
-use crate::output;
-use crate::package::PlanOptions;
+use crate::cli::connection::{admin_at, explain};
+use crate::cli::output;
+use crate::commands::apps::package::PlanOptions;
 
 /// Interval for polling the progress of a migration or takeover.
 const POLL: Duration = Duration::from_millis(20);

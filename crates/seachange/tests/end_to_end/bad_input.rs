@@ -7,9 +7,9 @@ use std::time::Duration;
 use client::wire::frames::{self, FromClient, FromServer, Submit};
 use client::wire::{Code, limits};
 use environment::{Environment, Stream};
-use machine::codec::Codec;
+use machine::log::codec::Codec;
 use machine::{ClusterId, Level, NodeId};
-use seachange::local_cluster::LocalCluster;
+use seachange::demo::local_cluster::LocalCluster;
 use serde_json::Value;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 

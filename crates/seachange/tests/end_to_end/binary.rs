@@ -4,7 +4,7 @@ use std::process::{Child, ChildStdout, Command, Output, Stdio};
 use std::sync::Once;
 
 use environment::Environment;
-use seachange::local_cluster::LocalCluster;
+use seachange::demo::local_cluster::LocalCluster;
 
 /// Returns the path of the binary under test.
 pub fn program() -> &'static Path {

@@ -9,7 +9,7 @@ use client::{Http, HttpRequest, Options};
 use credentials::{Accepted, Authority, Certificate, Files, Keeper, Purpose, TLS_FIRST_BYTE};
 use environment::channel::mpsc;
 use environment::{Environment, Stream, real};
-use machine::codec::Codec;
+use machine::log::codec::Codec;
 use machine::{Caller, Requester};
 use serde_json::Value;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};

@@ -9,7 +9,7 @@ use client::{Admin, Client, Options};
 use environment::Environment;
 use environment::channel::oneshot;
 use futures::StreamExt;
-use seachange::local_cluster::LocalCluster;
+use seachange::demo::local_cluster::LocalCluster;
 use serde_json::Value;
 
 use crate::binary::{CommandLine, app, cluster};

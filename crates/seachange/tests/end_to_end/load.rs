@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use client::{Client, Options};
 use environment::Environment;
-use seachange::local_cluster::LocalCluster;
+use seachange::demo::local_cluster::LocalCluster;
 use tokio::sync::{oneshot, watch};
 
 /// Pause between commands, which leaves CPU time for concurrent tests.

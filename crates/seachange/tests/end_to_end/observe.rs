@@ -6,8 +6,8 @@ use std::process::Command;
 use std::time::Duration;
 
 use environment::{Environment, timeout};
-use seachange::connection::metrics_of;
-use seachange::local_cluster::LocalCluster;
+use seachange::cli::connection::metrics_of;
+use seachange::demo::local_cluster::LocalCluster;
 use serde_json::Value;
 
 use crate::binary::{CommandLine, cluster, run};
@@ -265,7 +265,7 @@ async fn trace_shows_stages_and_doctor_finds_frozen_node() {
 }
 
 async fn node_id(cluster: &LocalCluster, number: usize, environment: &Environment) -> u64 {
-    let status = seachange::connection::status_of(cluster.nodes()[number].http(), environment).await;
+    let status = seachange::cli::connection::status_of(cluster.nodes()[number].http(), environment).await;
     status.expect("a status").node
 }
 

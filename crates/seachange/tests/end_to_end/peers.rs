@@ -4,7 +4,7 @@ use client::{Http, HttpRequest, Options};
 use environment::Environment;
 use machine::ClusterId;
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
-use seachange::local_cluster::LocalCluster;
+use seachange::demo::local_cluster::LocalCluster;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::bad_input::peer_hello;

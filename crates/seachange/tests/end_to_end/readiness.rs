@@ -5,8 +5,8 @@ use std::time::Duration;
 use client::Admin;
 use client::wire::{HandoverRequest, HandoverStepName, Health};
 use environment::{Environment, timeout};
-use seachange::connection::{admin_at, health_of};
-use seachange::local_cluster::LocalCluster;
+use seachange::cli::connection::{admin_at, health_of};
+use seachange::demo::local_cluster::LocalCluster;
 
 use crate::binary::{CommandLine, cluster};
 

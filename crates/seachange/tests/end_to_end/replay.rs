@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use seachange::local_cluster::LocalCluster;
+use seachange::demo::local_cluster::LocalCluster;
 use serde_json::{Value, json};
 
 use crate::binary::{self, CommandLine, CommandOutput, app, cluster, program};

@@ -1,7 +1,7 @@
 //! Certificates, tokens and roles, as users work with them.
 
 use client::{Client, Http, HttpRequest, Options};
-use machine::codec::Codec;
+use machine::log::codec::Codec;
 use machine::{Caller, Requester};
 
 use crate::binary::{CommandLine, cluster, program, run};

@@ -6,7 +6,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use environment::Environment;
-use seachange::local_cluster::LocalCluster;
+use seachange::demo::local_cluster::LocalCluster;
 use serde_json::{Value, json};
 
 use crate::binary::{CommandLine, CommandOutput, cluster, program, run};

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use credentials::{Files, Keeper, Plaintext, SecureNetwork};
 use environment::Environment;
-use seachange::local_cluster::LocalCluster;
+use seachange::demo::local_cluster::LocalCluster;
 
 use crate::binary::{CommandLine, CommandOutput, program, run, start_cluster};
 

@@ -7,8 +7,8 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use environment::timeout;
+use seachange::cli::connection::metrics_of;
 use seachange::commands::serve::Ready;
-use seachange::connection::metrics_of;
 use serde_json::Value;
 
 use crate::binary::{CommandLine, program};

@@ -1,10 +1,10 @@
 //! Oracles: invariants that must hold in every run, under any faults. Each reports violations under its name.
 
-pub mod complaints;
 pub mod durability;
 pub mod durable_log;
 pub mod ending;
 pub mod linearizable;
+pub mod logged_errors;
 pub mod sessions;
 pub mod staleness;
 pub mod watch;

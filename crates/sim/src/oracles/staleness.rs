@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use ::machine::codec::Codec;
 use ::machine::{Body, Catalog, ChangeId, ClusterId, Entry, Index, Role, Serving, Status, Term};
+use machine::log::codec::Codec;
 use store::log::Log;
 
 use super::watch::Finding;

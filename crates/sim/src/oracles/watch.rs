@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use ::machine::codec::{Codec, Reader};
 use ::machine::{Index, Role, StateDigest, Status, Term};
+use machine::log::codec::{Codec, Reader};
 use store::log::{Log, Record, Vote};
 use xxhash_rust::xxh3::xxh3_64;
 

@@ -5,7 +5,7 @@
 
 use machine::LEVEL_MAX;
 
-use super::trouble::Fault;
+use super::faults::Fault;
 use super::{Plan, sizes};
 use crate::fleet::Number;
 use crate::script::{Action, Condition, Event, NodeSelector, Script, Statement};

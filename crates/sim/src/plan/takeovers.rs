@@ -4,7 +4,7 @@
 use std::ops::RangeInclusive;
 
 use super::Plan;
-use super::trouble::Fault;
+use super::faults::Fault;
 use crate::fleet::Number;
 use crate::script::{Action, Condition, Event, NodeSelector, Script, Statement};
 use crate::world::{MILLISECOND, Nanos, Rng, SECOND};

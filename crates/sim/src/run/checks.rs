@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use super::Run;
 use crate::fleet::{FIRST, Number};
-use crate::oracles::complaints;
+use crate::oracles::logged_errors;
 use crate::oracles::watch::Finding;
 use crate::script::{Area, Event};
 use crate::world::{IncarnationId, Message};
@@ -102,14 +102,14 @@ impl Run {
     /// Checks the warnings and errors that the last step has logged.
     pub(super) fn check_logged_errors(&mut self, life: IncarnationId) -> Result<(), Finding> {
         let node = || self.fleet.of_life(life);
-        if let Some(warning) = complaints::take_warning()
+        if let Some(warning) = logged_errors::take_warning()
             && let Some(machine) = node()
         {
             machine.observed.lock().warning = Some(warning);
         }
-        for complaint in complaints::take() {
+        for complaint in logged_errors::take() {
             let number = node().map_or(0, |machine| machine.number);
-            if complaint.contains(complaints::LOG_REVERTED) {
+            if complaint.contains(logged_errors::LOG_REVERTED) {
                 if self.damage.log.is_empty() {
                     return Err(("follower logs never revert", format!("node {number}: {complaint}")));
                 }

@@ -2,7 +2,7 @@
 //! recordings stay stable.
 
 use machine::{Catalog, TimeMs};
-use seachange::commands::status;
+use seachange::commands::cluster::status;
 
 use super::Run;
 use crate::fleet::FIRST;

@@ -1,6 +1,6 @@
 //! Starts the script's workloads, and checks after the faults that each makes progress and finishes.
 
-use super::rest::SETTLE_MAX;
+use super::final_checks::SETTLE_MAX;
 use super::{Run, SET_UP_MAX};
 use crate::fleet::{FIRST, HTTP_PORT, Machine, data, start_client_machine};
 use crate::oracles::watch::Finding;
@@ -73,7 +73,7 @@ impl Run {
 
 /// Returns a node's HTTP address and the secret of its data directory.
 fn owner(machine: &Machine) -> Option<(String, String)> {
-    let path = seachange::owner::path(&data());
+    let path = seachange::server::owner::path(&data());
     let secret = machine.offline_disk().read_whole(&path, OWNER_SECRET_BYTES_MAX).ok()?;
     let address = Host(machine.number).address(HTTP_PORT).to_string();
     Some((address, String::from_utf8(secret).ok()?))

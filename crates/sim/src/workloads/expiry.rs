@@ -6,7 +6,7 @@ use host::NativeApplication;
 use machine::Version;
 use machine::limits::TIMERS_OF_ENTRY_MAX;
 use sdk::{Command, Query, Refusal, Reply};
-use seachange::package::{Package, PackagedCode, PlanOptions};
+use seachange::commands::apps::package::{Package, PackagedCode, PlanOptions};
 use serde::{Deserialize, Serialize};
 
 use super::context::{Context, ensure};

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use environment::{Disk, File};
-use machine::codec::{Codec, Reader};
+use machine::log::codec::{Codec, Reader};
 use machine::{Row, Shape, TableId};
 use parking_lot::Mutex;
 use store::state::{Backend, Error, MemoryBackend, View, Write};

@@ -8,10 +8,10 @@
 mod backend;
 mod clock;
 mod compiler;
-mod dice;
 mod disk;
-mod life;
+mod incarnation;
 mod network;
+mod rng;
 mod trace;
 mod worker;
 
@@ -28,10 +28,10 @@ use parking_lot::Mutex;
 pub use backend::JournalBackend;
 pub use clock::NodeClock;
 pub use compiler::with_compile_time;
-pub use dice::Rng;
 pub use disk::{DiskFault, Durable, FileKind, SimDisk};
-pub use life::{Incarnation, IncarnationId, ProcessResources};
+pub use incarnation::{Incarnation, IncarnationId, ProcessResources};
 pub use network::{Disconnect, Host, Link, Message, SimNetwork};
+pub use rng::Rng;
 pub use trace::Trace;
 
 /// Simulated time, in nanoseconds since the start of the run.

@@ -8,8 +8,8 @@
 //! - `CHAOS_SECONDS`: the duration of fault injection. Startup, convergence and checks take additional time.
 //! - `CHAOS_KEEP`: retains the nodes' directories for inspection.
 
-mod evidence;
 mod faults;
+mod final_state;
 mod history;
 mod links;
 mod load;

@@ -6,7 +6,7 @@ use anyhow::{Context, bail};
 use client::wire::{ChangeRecord, Stage};
 use client::{Admin, Error, Options};
 use environment::Environment;
-use seachange::package::{Package, PlanOptions};
+use seachange::commands::apps::package::{Package, PlanOptions};
 
 use crate::nodes::application;
 

@@ -11,7 +11,8 @@ use std::sync::Arc;
 
 use environment::{Environment, Stream};
 use futures::{FutureExt, select_biased};
-use machine::codec::{self, Codec, Reader};
+use machine::log::codec;
+use machine::log::codec::{Codec, Reader};
 use machine::{ClusterId, NodeId};
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};

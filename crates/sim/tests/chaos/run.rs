@@ -11,8 +11,9 @@ use sim::oracles::linearizable::{self, Action, Operation};
 
 use sim::world::Rng;
 
-use crate::evidence::{self, LedgerState};
 use crate::faults::Faults;
+use crate::final_state;
+use crate::final_state::LedgerState;
 use crate::history::{History, Outcome, Transfer};
 use crate::load::Load;
 use crate::nodes::{Nodes, SMALL};
@@ -66,7 +67,7 @@ pub async fn run(settings: Settings, environment: Environment) -> anyhow::Result
     faults.log("the nodes are serving and the accounts are open");
     let outcome = run_with_faults(&mut faults, &load, &operator, &plan, settings.time, rng).await;
     outcome.map_err(|error| with_logs(&error, &faults.nodes))?;
-    let statuses = evidence::settle(&faults.nodes, &environment).await?;
+    let statuses = final_state::settle(&faults.nodes, &environment).await?;
     faults.log(&format!("the nodes have converged at entry {}", statuses[0].applied));
     check_oracles(&mut faults, &load, &operator)
         .await
@@ -125,12 +126,12 @@ async fn run_with_faults(
 async fn check_oracles(faults: &mut Faults, load: &Load, operator: &Operator) -> anyhow::Result<()> {
     let mut states = Vec::new();
     for number in 0..NODES {
-        states.push(evidence::read_ledger(&faults.nodes, number).await?);
+        states.push(final_state::read_ledger(&faults.nodes, number).await?);
     }
     let sent = load.history.transfers.lock().clone();
     oracles::transfers::check(&sent, &states)?;
     check_lost_transfer_is_detected(&sent, &states)?;
-    evidence::read_all_registers(load, &faults.nodes).await?;
+    final_state::read_all_registers(load, &faults.nodes).await?;
     let mut registers = load.history.registers.lock().clone();
     linearizable::check(&registers)
         .map_err(|violation| anyhow::anyhow!("the history is not linearizable: {violation:#?}"))?;

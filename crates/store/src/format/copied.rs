@@ -6,7 +6,7 @@ use std::path::Path;
 use environment::Disk;
 use machine::{ClusterId, Index, NodeId, StateDigest, record};
 
-use super::{COPIED, Error, whole};
+use super::{COPIED, Error, atomic_file};
 use crate::limits::COPIED_BYTES_MAX;
 
 /// The name of the marker file.
@@ -44,7 +44,7 @@ record!(ReportedDigest { index, digest });
 /// # Errors
 /// See [`Error`].
 pub fn read(disk: &(dyn Disk + 'static), directory: &Path) -> Result<Option<Copied>, Error> {
-    whole::read(&COPIED, disk, &directory.join(COPIED_FILE), COPIED_BYTES_MAX)
+    atomic_file::read(&COPIED, disk, &directory.join(COPIED_FILE), COPIED_BYTES_MAX)
 }
 
 /// Durably marks `directory` as a copy.
@@ -52,7 +52,7 @@ pub fn read(disk: &(dyn Disk + 'static), directory: &Path) -> Result<Option<Copi
 /// # Errors
 /// Returns [`Error::Disk`] on an I/O error.
 pub fn write(disk: &(dyn Disk + 'static), directory: &Path, copied: &Copied) -> Result<(), Error> {
-    whole::write(&COPIED, disk, &directory.join(COPIED_FILE), copied)
+    atomic_file::write(&COPIED, disk, &directory.join(COPIED_FILE), copied)
 }
 
 #[cfg(test)]
@@ -77,7 +77,7 @@ mod tests {
         write(&RealDisk, directory.path(), &copied).unwrap();
         assert_eq!(read(&RealDisk, directory.path()), Ok(Some(copied)));
         let path = directory.path().join(COPIED_FILE);
-        whole::assert_corruption_is_detected(&path, || read(&RealDisk, directory.path()).is_err());
+        atomic_file::assert_corruption_is_detected(&path, || read(&RealDisk, directory.path()).is_err());
     }
 
     #[test]

@@ -5,7 +5,7 @@ use std::path::Path;
 use environment::Disk;
 use machine::{Index, record};
 
-use super::{Error, FAULT, whole};
+use super::{Error, FAULT, atomic_file};
 use crate::limits::NOTES_BYTES_MAX;
 
 /// Name of the file in a data directory.
@@ -35,7 +35,7 @@ record!(Fault {
 /// # Errors
 /// See [`Error`].
 pub fn read(disk: &(dyn Disk + 'static), directory: &Path) -> Result<Option<Fault>, Error> {
-    whole::read(&FAULT, disk, &directory.join(FAULT_FILE), NOTES_BYTES_MAX)
+    atomic_file::read(&FAULT, disk, &directory.join(FAULT_FILE), NOTES_BYTES_MAX)
 }
 
 /// Durably replaces the fault record.
@@ -43,7 +43,7 @@ pub fn read(disk: &(dyn Disk + 'static), directory: &Path) -> Result<Option<Faul
 /// # Errors
 /// Returns [`Error::Disk`] on an I/O error.
 pub fn write(disk: &(dyn Disk + 'static), directory: &Path, fault: &Fault) -> Result<(), Error> {
-    whole::write(&FAULT, disk, &directory.join(FAULT_FILE), fault)
+    atomic_file::write(&FAULT, disk, &directory.join(FAULT_FILE), fault)
 }
 
 #[cfg(test)]
@@ -65,6 +65,6 @@ mod tests {
         write(&RealDisk, directory.path(), &fault).unwrap();
         assert_eq!(read(&RealDisk, directory.path()), Ok(Some(fault)));
         let path = directory.path().join(FAULT_FILE);
-        whole::assert_corruption_is_detected(&path, || read(&RealDisk, directory.path()).is_err());
+        atomic_file::assert_corruption_is_detected(&path, || read(&RealDisk, directory.path()).is_err());
     }
 }

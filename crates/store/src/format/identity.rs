@@ -108,8 +108,8 @@ pub fn raise(disk: &(dyn Disk + 'static), directory: &Path, level: Level) -> Res
 mod tests {
     use environment::real::RealDisk;
 
-    use super::super::whole;
     use super::*;
+    use crate::format::atomic_file;
 
     const IDENTITY_OF_ONE: StoredIdentity = StoredIdentity {
         cluster: ClusterId(7),
@@ -166,7 +166,7 @@ mod tests {
             };
             write(&RealDisk, directory.path(), &identity).unwrap();
             let path = directory.path().join(IDENTITY_FILE);
-            whole::assert_corruption_is_detected(&path, || read(&RealDisk, directory.path()).is_err());
+            atomic_file::assert_corruption_is_detected(&path, || read(&RealDisk, directory.path()).is_err());
         }
     }
 

@@ -3,12 +3,12 @@
 //! Each file begins with eight magic bytes and its little-endian format number. A released format must remain readable
 //! under its number indefinitely, so a change of layout requires a new number.
 
+mod atomic_file;
 pub mod copied;
 mod error;
 pub mod fault;
 pub mod identity;
 pub mod notes;
-mod whole;
 
 use std::io::ErrorKind;
 use std::path::Path;

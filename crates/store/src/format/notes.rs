@@ -5,10 +5,11 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use environment::Disk;
-use machine::codec::{self, Codec, Reader, put_varint};
+use machine::log::codec;
+use machine::log::codec::{Codec, Reader, put_varint};
 use machine::{Index, NodeId, record};
 
-use super::{Error, NOTES, whole};
+use super::{Error, NOTES, atomic_file};
 use crate::limits::NOTES_BYTES_MAX;
 
 /// Name of the notes file in a data directory.
@@ -83,7 +84,7 @@ impl Codec for Repair {
 /// # Errors
 /// See [`Error`].
 pub fn read(disk: &(dyn Disk + 'static), directory: &Path) -> Result<NodeMetadata, Error> {
-    let notes = whole::read(&NOTES, disk, &directory.join(NOTES_FILE), NOTES_BYTES_MAX)?;
+    let notes = atomic_file::read(&NOTES, disk, &directory.join(NOTES_FILE), NOTES_BYTES_MAX)?;
     Ok(notes.unwrap_or_default())
 }
 
@@ -92,7 +93,7 @@ pub fn read(disk: &(dyn Disk + 'static), directory: &Path) -> Result<NodeMetadat
 /// # Errors
 /// Returns [`Error::Disk`] on an I/O error.
 pub fn write(disk: &(dyn Disk + 'static), directory: &Path, notes: &NodeMetadata) -> Result<(), Error> {
-    whole::write(&NOTES, disk, &directory.join(NOTES_FILE), notes)
+    atomic_file::write(&NOTES, disk, &directory.join(NOTES_FILE), notes)
 }
 
 #[cfg(test)]
@@ -122,7 +123,7 @@ mod tests {
             assert_eq!(read(&RealDisk, directory.path()), Ok(notes));
         }
         let path = directory.path().join(NOTES_FILE);
-        whole::assert_corruption_is_detected(&path, || read(&RealDisk, directory.path()).is_err());
+        atomic_file::assert_corruption_is_detected(&path, || read(&RealDisk, directory.path()).is_err());
     }
 
     #[test]

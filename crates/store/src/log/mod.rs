@@ -13,8 +13,8 @@
 
 mod error;
 mod files;
-mod measures;
 mod memory;
+mod metrics;
 mod page;
 mod record;
 mod recover;
@@ -34,7 +34,7 @@ use machine::{ClusterId, Index, NodeId, Term};
 use parking_lot::Mutex;
 
 pub use error::Error;
-pub use measures::LogMetrics;
+pub use metrics::LogMetrics;
 pub use page::{PageDamaged, read_page, write_page};
 pub use record::Record;
 pub use vote::Vote;

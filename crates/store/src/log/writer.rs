@@ -10,8 +10,8 @@ use machine::{Index, Term};
 use parking_lot::Mutex;
 
 use super::files::Files;
-use super::measures::LogMetrics;
 use super::memory::{Memory, Segment};
+use super::metrics::LogMetrics;
 use super::record::{Frame, Tag, frame_bytes};
 use super::segment::{self, HEADER_BYTES, Header};
 use super::{Flushed, Identity, Record};

@@ -1,7 +1,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use machine::codec::{Codec, Error, Reader};
+use machine::log::codec::{Codec, Error, Reader};
 use machine::{ClusterId, GroupId, Index, Offset, StateDigest, Term, record};
 
 /// The metadata of a snapshot.

@@ -2,7 +2,8 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use environment::{Disk, File};
-use machine::codec::{self, Codec};
+use machine::log::codec;
+use machine::log::codec::Codec;
 use machine::{Row, RowSums, Shape, TableId};
 
 use super::block::{self, HEAD_BYTES, Kind};

@@ -1,7 +1,7 @@
 use std::path::Path;
 
 use environment::{Disk, File};
-use machine::codec::{Codec, put_bytes, put_varint};
+use machine::log::codec::{Codec, put_bytes, put_varint};
 use machine::{NODE_TABLE, Row, RowSums, TableId};
 
 use super::block::{self, Kind};

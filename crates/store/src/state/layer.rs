@@ -5,9 +5,9 @@ use std::ops::Bound;
 use machine::{Row, RowHash, TableId};
 use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 
+use super::arena::Arena;
 use super::backend::Write;
 use super::key::{FullKey, HashedKey, StoredKey, TABLE_BYTES, parts};
-use super::packed::Arena;
 use crate::limits::STATE_ROW_OVERHEAD_BYTES;
 
 /// A row with its hash, which is needed when the row is replaced.

@@ -5,6 +5,7 @@
 //! in memory up to a limit, because recently written rows are often needed again. A read checks these in-memory rows
 //! first, then a bounded cache of previously read rows, and then the backend.
 
+mod arena;
 mod backend;
 mod cache;
 mod error;
@@ -13,7 +14,6 @@ mod gaps;
 mod key;
 mod layer;
 mod memory;
-mod packed;
 mod rows;
 mod scan;
 

@@ -84,6 +84,6 @@ number. Every node also describes each code at `/v1/errors/{code}`.
 | later | The request had no effect. Retry it after a delay. |
 | same_claim | The request may have taken effect. Retry only reads, and writes that carry the same session and sequence number. |
 
-A test generates this page from `crates/client/src/wire/code.rs`.
+A test generates this page from `crates/client/src/wire/code/mod.rs`.
 ";
 }

@@ -3,8 +3,8 @@
 use machine::{CallOutcome, Trap};
 
 use super::{apply, guest, guest_with};
+use crate::guest_log::{Diagnostics, TrapDetails};
 use crate::testing::Memory;
-use crate::told::{Diagnostics, TrapDetails};
 use crate::wasm::engine::with_guest_stack;
 use crate::wasm::{Instance, Module};
 

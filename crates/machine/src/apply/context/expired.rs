@@ -10,8 +10,8 @@ use bytes::Bytes;
 
 use super::CommandContext;
 use super::expiry::expiry_time;
-use crate::indexes::position_of;
-use crate::timers::{TIMER_TABLE, key_of, owner_of_rows};
+use crate::tables::indexes::position_of;
+use crate::tables::timers::{TIMER_TABLE, key_of, owner_of_rows};
 use crate::{Cause, Feature, Misuse, Row, TableId, TimeMs, limits};
 
 // These values determine the outcome of commands. Changing one requires a new level.

@@ -4,8 +4,9 @@
 use bytes::Bytes;
 
 use super::CommandContext;
-use crate::failure::Oversize;
-use crate::timers::{self, EXPIRY, TIMER_TABLE};
+use crate::apply::failure::Oversize;
+use crate::tables::timers;
+use crate::tables::timers::{EXPIRY, TIMER_TABLE};
 use crate::{Cause, Feature, Misuse, MoveProgram, Row, StoredMove, TableId, TimeMs, limits};
 
 /// Returns the expiry time in a row of the timer table. The row begins with the time of the next attempt to delete. If that was

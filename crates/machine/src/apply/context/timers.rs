@@ -3,9 +3,9 @@
 use bytes::Bytes;
 
 use super::CommandContext;
-use crate::failure::Oversize;
-use crate::indexes::prefix_range;
-use crate::timers::{TIMER_TABLE, TIMERS, Timer, due_key, failure_key, key_of, parts, row_of, with_version};
+use crate::apply::failure::Oversize;
+use crate::tables::indexes::prefix_range;
+use crate::tables::timers::{TIMER_TABLE, TIMERS, Timer, due_key, failure_key, key_of, parts, row_of, with_version};
 use crate::{Cause, Feature, Misuse, Pair, Row, Shape, TimeMs, limits};
 
 impl CommandContext<'_> {

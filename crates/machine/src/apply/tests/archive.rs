@@ -3,7 +3,7 @@
 use super::level::enable;
 use super::*;
 use crate::limits::RECENT_VERSIONS_KEPT;
-use crate::machine::ARCHIVE_TABLE;
+use crate::state::machine::ARCHIVE_TABLE;
 
 const NEWEST: u32 = 30;
 

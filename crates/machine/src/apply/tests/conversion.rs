@@ -50,7 +50,7 @@ impl Run {
             .rows
             .rows
             .iter()
-            .filter(|((table, _), _)| *table >= crate::machine::ARCHIVE_TABLE)
+            .filter(|((table, _), _)| *table >= crate::state::machine::ARCHIVE_TABLE)
         {
             digest.add(RowHash::of(*table, key, row));
         }

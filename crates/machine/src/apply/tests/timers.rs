@@ -30,7 +30,7 @@ impl Run {
         self.rows
             .rows
             .keys()
-            .filter(|(id, _)| *id == crate::timers::TIMER_TABLE)
+            .filter(|(id, _)| *id == crate::tables::timers::TIMER_TABLE)
             .count()
     }
 }

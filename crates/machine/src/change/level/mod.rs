@@ -10,8 +10,8 @@ pub(crate) mod features;
 
 use std::collections::BTreeSet;
 
+use crate::apply::refusal::refused;
 use crate::change::lifecycle;
-use crate::refusal::refused;
 use crate::{
     Blocker, BlockerKind, Catalog, Change, ChangeEventKind, Decision, Feature, Index, Level, Node, NodeId,
     RaiseWithout, RegisterNode, Stage, Subject, TimeMs,
@@ -99,10 +99,10 @@ pub(crate) fn raise(catalog: &mut Catalog, (index, time): (Index, TimeMs), reque
     let had_partial_rows = catalog.has(Feature::PartialRows);
     catalog.cluster.level = level;
     if !had_fingerprints && catalog.has(Feature::UniqueValues) {
-        crate::indexes::rescan_incomplete(catalog, time);
+        crate::tables::indexes::rescan_incomplete(catalog, time);
     }
     if !had_partial_rows && catalog.has(Feature::PartialRows) {
-        crate::moves::partial::start_search(catalog);
+        crate::tables::moves::partial::start_search(catalog);
     }
     if !had_tables && catalog.has(Feature::KeptTables) {
         catalog.find_kept_tables();

@@ -14,7 +14,7 @@ use tempfile::TempDir;
 
 use super::*;
 use crate::raft::types::StoredMembership;
-use crate::snapshots::SnapshotStore;
+use crate::storage::snapshots::SnapshotStore;
 
 fn open() -> (TempDir, LogStore) {
     let environment = real::environment();

@@ -3,7 +3,7 @@
 use serde::Serialize;
 
 use super::tally::Findings;
-use crate::output::{columns, grouped};
+use crate::cli::output::{columns, grouped};
 
 /// The results of the scenario.
 #[derive(Debug, Clone, PartialEq, Serialize)]

@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde::Serialize;
 
 use super::tally::Findings;
-use crate::output::{columns, grouped};
+use crate::cli::output::{columns, grouped};
 
 /// The results of the demo.
 #[derive(Debug, Clone, PartialEq, Serialize)]

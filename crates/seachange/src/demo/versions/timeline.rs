@@ -7,7 +7,7 @@ use super::report::{
     gap_ms, per_second,
 };
 use super::tally::Transfer;
-use crate::acknowledgements::Window;
+use crate::demo::acknowledgements::Window;
 use crate::demo::load::{Counts, End, Sent};
 
 /// A point in time, with the clients' cumulative counts.

@@ -8,10 +8,10 @@ use client::Admin;
 use client::wire::Row;
 use environment::Environment;
 
-use crate::connection::{admin_at, explain};
+use crate::cli::connection::{admin_at, explain};
 use crate::demo::each_row;
 use crate::demo::ledger::{Account, Transferred};
-use crate::local_cluster::LocalCluster;
+use crate::demo::local_cluster::LocalCluster;
 
 /// The cluster's final state.
 pub struct FinalState {

@@ -11,7 +11,7 @@ use kafka::batch::{self, Batch};
 use kafka::messages::*;
 use machine::kafka::{Record, Sequenced};
 use machine::{Offset, TimeMs};
-use seachange::local_cluster::LocalCluster;
+use seachange::demo::local_cluster::LocalCluster;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::binary::{CommandLine, program, start_cluster};

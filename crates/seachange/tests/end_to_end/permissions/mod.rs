@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use client::wire::HERE_HEADER;
 use client::{Http, HttpRequest, HttpResponse, Options};
-use seachange::local_cluster::LocalCluster;
+use seachange::demo::local_cluster::LocalCluster;
 use serde_json::{Value, json};
 
 use crate::binary::{CommandLine, program, start_cluster};

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::process::Command;
 
 use environment::Environment;
-use seachange::local_cluster::LocalCluster;
+use seachange::demo::local_cluster::LocalCluster;
 
 use super::{V0_1_0, V0_2_0, assert_converged, becomes_true, install, ok, open_account, replace};
 use crate::binary::{CommandLine, app, program, run, start_cluster};

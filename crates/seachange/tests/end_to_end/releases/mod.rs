@@ -12,7 +12,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use environment::Environment;
-use seachange::local_cluster::LocalCluster;
+use seachange::demo::local_cluster::LocalCluster;
 
 use crate::binary::{app, program, run};
 use crate::prerequisites::skip;

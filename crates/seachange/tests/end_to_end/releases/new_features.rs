@@ -7,7 +7,7 @@ use std::path::Path;
 
 use futures::future::LocalBoxFuture;
 use machine::{Feature, LEVEL_MAX, Level};
-use seachange::local_cluster::LocalCluster;
+use seachange::demo::local_cluster::LocalCluster;
 
 use super::{V0_2_0, install, ok, open_account};
 use crate::binary::{app, program, start_cluster};

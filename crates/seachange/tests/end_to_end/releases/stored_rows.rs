@@ -3,7 +3,7 @@
 use client::{Http, HttpRequest, Options};
 use environment::Environment;
 use machine::limits::RECENT_VERSIONS_KEPT;
-use seachange::local_cluster::LocalCluster;
+use seachange::demo::local_cluster::LocalCluster;
 use serde_json::json;
 
 use super::{V0_2_0, becomes_true, install, ok, replace};

@@ -1,7 +1,7 @@
 //! Changes of the source's collections and applications during a migration.
 
 use client::{Admin, Http, HttpRequest, Options};
-use seachange::local_cluster::LocalCluster;
+use seachange::demo::local_cluster::LocalCluster;
 use serde_json::{Value, json};
 
 use super::{POLL_INTERVAL, ledgers, put};

@@ -126,7 +126,7 @@ fn with_snappy(plain: &[u8]) -> Bytes {
     let (header, records) = plain.split_at(HEADER_BYTES);
     let mut out = header.to_vec();
     out[CODEC_AT] = 2;
-    machine::codec::put_varint(records.len() as u64, &mut out);
+    machine::log::codec::put_varint(records.len() as u64, &mut out);
     for literal in records.chunks(LITERAL_BYTES_MAX) {
         out.push((literal.len() as u8 - 1) << 2);
         out.extend_from_slice(literal);

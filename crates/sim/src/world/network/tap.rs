@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use machine::codec::{Codec, Error, Reader};
+use machine::log::codec::{Codec, Error, Reader};
 use machine::{Index, NodeId, Term};
 
 use super::Direction;

@@ -2,7 +2,7 @@ use std::collections::BTreeMap;
 
 use anyhow::{Context, bail, ensure};
 
-use crate::evidence::{Event, LedgerState};
+use crate::final_state::{Event, LedgerState};
 use crate::history::{Balances, Outcome, Transfer};
 use crate::load::{ACCOUNTS, INITIAL_BALANCE, account};
 

@@ -2,7 +2,8 @@
 
 use expect_test::{Expect, expect};
 
-use super::{BUDGET, Call, Ending, metered, twin::instrument_reference};
+use super::reference::instrument_reference;
+use super::{BUDGET, Call, Ending, metered};
 
 /// Calls `run` with each argument list, both metered and in the reference implementation. It uses ample fuel, and then
 /// budgets at and below the total.

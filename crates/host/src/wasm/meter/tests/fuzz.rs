@@ -7,7 +7,8 @@ use super::super::guest::Guest;
 use super::super::{Error, RequiredExport, ValType, instrument};
 use crate::mutations::cases;
 
-use super::{Call, Ending, IMPORTS, policy, twin::instrument_reference};
+use super::reference::instrument_reference;
+use super::{Call, Ending, IMPORTS, policy};
 
 const CORPUS: &[&str] = &[
     r#"(module (import "app_1" "put" (func $put (param i32 i32 i32 i32)))

@@ -7,8 +7,8 @@
 use bytes::Bytes;
 
 use super::CommandContext;
-use crate::indexes::{Listing, RowViolation, ViolationDelta, prefix_range};
-use crate::json::quoted;
+use crate::tables::indexes::{Listing, RowViolation, ViolationDelta, prefix_range};
+use crate::tables::json::quoted;
 use crate::{Feature, Misuse, Row, StoredIndex, TableId, limits};
 
 impl CommandContext<'_> {

@@ -1,10 +1,10 @@
-//! Tracks the rows of a split table that a revert would restore with a part missing. See [`crate::moves::partial`].
+//! Tracks the rows of a split table that a revert would restore with a part missing. See [`crate::tables::moves::partial`].
 
 use bytes::Bytes;
 
 use super::{CommandContext, DirectedMove};
-use crate::indexes::RowViolation;
-use crate::moves::{RunningMoves, links};
+use crate::tables::indexes::RowViolation;
+use crate::tables::moves::{RunningMoves, links};
 use crate::{Feature, Misuse};
 
 /// The effect of a command on one part of a split row.

@@ -1,0 +1,347 @@
+//! Routing of a batch. The batch runs locally or on the leader, waits while there is no leader, and resumes at the
+//! first command without a result.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use client::Lines;
+use client::wire::{BatchAnswer, BatchOutcome, Code};
+use environment::channel::mpsc;
+use environment::timeout;
+use futures::stream::BoxStream;
+use futures::{StreamExt, stream};
+use machine::{NodeId, Outcome, Pending, Reply, Request, SubmitError};
+
+use super::parse::Batch;
+use crate::codes::{self, ApiError};
+use crate::http::Api;
+use crate::migration::successor;
+use crate::routing::forward;
+use crate::routing::forward::{BatchForwarded, Destination, Forward};
+use crate::routing::router::{Router, replaced, too_slow};
+
+/// A batch in progress.
+pub(super) struct Submission {
+    api: Arc<Api>,
+    batch: Batch,
+    request: Forward,
+    answers: mpsc::Sender<Result<BatchAnswer, ApiError>>,
+    /// The number of commands whose results have been sent. These commands are always a prefix of the batch.
+    done: usize,
+}
+
+/// The outcome of one command in one attempt.
+enum CommandResult {
+    /// The command has a definite outcome.
+    Completed(BatchAnswer),
+    /// The command may have been applied, or may be applied later.
+    Unknown(String),
+    /// This attempt will apply neither this command nor any later one. They can be retried on another node.
+    NotHere,
+    /// This attempt will apply neither this command nor any later one, and a retry on another node would not help.
+    Rejected(ApiError),
+}
+
+/// The result of an attempt, for the commands that still have no outcome.
+enum AttemptResult {
+    /// The remaining commands were not applied, and can be retried on another node.
+    NotHere,
+    /// The remaining commands may have been applied, but their session makes a retry safe.
+    InDoubt(String),
+    /// The remaining commands fail with this error.
+    Rejected(ApiError),
+}
+
+impl Submission {
+    pub fn new(
+        api: Arc<Api>,
+        batch: Batch,
+        request: Forward,
+        answers: mpsc::Sender<Result<BatchAnswer, ApiError>>,
+    ) -> Self {
+        Submission {
+            api,
+            batch,
+            request,
+            answers,
+            done: 0,
+        }
+    }
+
+    /// Runs until every command has a result, or the entire batch is rejected.
+    pub async fn run(mut self) {
+        let Err(refusal) = self.route().await else {
+            return;
+        };
+        if self.done == 0 {
+            // A send error means that the client has disconnected.
+            let _ = self.answers.send(Err(refusal)).await;
+            return;
+        }
+        while !self.is_done() {
+            self.send_result(refusal.to_batch_result(0)).await;
+        }
+    }
+
+    fn is_done(&self) -> bool {
+        self.done == self.batch.commands.len()
+    }
+
+    /// Sends the result of the next command, with that command's line number.
+    async fn send_result(&mut self, answer: BatchAnswer) {
+        self.done += 1;
+        let line = self.done as u64;
+        let _ = self.answers.send(Ok(BatchAnswer { line, ..answer })).await;
+    }
+
+    async fn route(&mut self) -> Result<(), ApiError> {
+        let api = self.api.clone();
+        let router = &api.router;
+        let mut retry = router.begin();
+        loop {
+            let before = self.done;
+            let successor = router.successor(&self.request);
+            let here = match &successor {
+                Some(fence) => {
+                    let address = successor::address(fence, retry.holds());
+                    self.forward(&api, None, (Destination::Successor, address)).await
+                }
+                None => self.submit_locally(&api).await,
+            };
+            if self.is_done() {
+                return Ok(());
+            }
+            let mut ended = here;
+            let mut avoid = None;
+            let status = api.cluster.status();
+            let leader = status.leader.filter(|leader| *leader != status.node);
+            if matches!(ended, AttemptResult::NotHere) && successor.is_none() {
+                if self.request.from_peer {
+                    return Err(retry.final_error(router.not_leader(leader)));
+                }
+                if let Some((node, address)) = leader.and_then(|node| Some((node, router.address(node)?))) {
+                    if router.can_use_peer_connection(&self.request) {
+                        ended = self.submit_to_leader(&api, node).await;
+                    }
+                    if matches!(ended, AttemptResult::NotHere) && !self.is_done() {
+                        ended = self.forward(&api, Some(node), (Destination::Leader, &address)).await;
+                    }
+                    avoid = Some(node);
+                }
+            }
+            if self.is_done() {
+                return Ok(());
+            }
+            if self.done > before {
+                // Reset the retry state, because its deadline and any unknown outcome belonged to commands that are now
+                // complete.
+                retry = router.begin();
+            }
+            match ended {
+                AttemptResult::NotHere => {}
+                AttemptResult::InDoubt(reason) => retry.maybe_applied = Some(reason),
+                AttemptResult::Rejected(refusal) => return Err(retry.final_error(refusal)),
+            }
+            if self.request.from_peer {
+                // The forwarding node tracks which results it has received, and retries the rest itself.
+                let refusal = router.not_leader(leader);
+                return Err(retry.final_error(refusal));
+            }
+            let bytes = self.rest_bytes();
+            router.hold(&mut retry, bytes, avoid).await?;
+        }
+    }
+
+    fn rest_bytes(&self) -> usize {
+        let rest = &self.batch.commands[self.done..];
+        rest.iter().map(|command| command.line.len() + 1).sum()
+    }
+
+    /// Submits the remaining commands on this node.
+    async fn submit_locally(&mut self, api: &Api) -> AttemptResult {
+        let rest = &self.batch.commands[self.done..];
+        let requests: Vec<Request> = rest.iter().map(|command| command.request.clone()).collect();
+        let pending = api.cluster.submit_in_order(requests);
+        let lines = stream::iter(pending).then(|answer| async move { read_reply(answer.await) });
+        self.consume_results(api, lines.boxed()).await
+    }
+
+    /// Submits the remaining commands to the leader over the existing peer connection.
+    async fn submit_to_leader(&mut self, api: &Api, leader: NodeId) -> AttemptResult {
+        let rest = &self.batch.commands[self.done..];
+        let requests: Vec<Request> = rest.iter().map(|command| command.request.clone()).collect();
+        let pending = api.cluster.submit_in_order_to(leader, requests);
+        let lines = lines_while_leading(pending, (&api.router, leader, self.batch.repeatable));
+        self.consume_results(api, lines).await
+    }
+
+    /// Forwards the remaining commands as an HTTP request, for cases in which the peer connection cannot be used
+    /// ([`Router::can_use_peer_connection`]).
+    async fn forward(&mut self, api: &Api, leader: Option<NodeId>, to: (Destination, &str)) -> AttemptResult {
+        let rest = &self.batch.commands[self.done..];
+        let mut body = Vec::with_capacity(self.rest_bytes());
+        for command in rest {
+            body.extend_from_slice(&command.line);
+            body.push(b'\n');
+        }
+        let first = rest.first().and_then(|command| command.request.claim);
+        let request = self.request.part(body.into(), first.map(|claim| claim.sequence.0));
+        let limit = api.limits.request_time_max;
+        let begun = forward::forward_batch(&api.environment, limit, to, &request);
+        let begun = api.router.while_leading(leader, self.batch.repeatable, begun).await;
+        match begun.unwrap_or_else(|| BatchForwarded::Unknown(replaced(leader.unwrap_or_default()))) {
+            BatchForwarded::Streaming(lines) => {
+                let leadership = (&*api.router, leader, self.batch.repeatable);
+                let lines = lines_of_leader(lines, rest.len(), leadership);
+                self.consume_results(api, lines).await
+            }
+            BatchForwarded::NotApplied(reason) => {
+                tracing::debug!(address = to.1, reason, "a forwarded batch was not accepted");
+                AttemptResult::NotHere
+            }
+            BatchForwarded::Rejected(refusal) => AttemptResult::Rejected(refusal),
+            BatchForwarded::Unknown(reason) if self.batch.repeatable => AttemptResult::InDoubt(reason),
+            BatchForwarded::Unknown(reason) => AttemptResult::Rejected(unknown(reason)),
+        }
+    }
+
+    /// Consumes the outcomes of one attempt, and sends the results that are final.
+    async fn consume_results(&mut self, api: &Api, mut lines: BoxStream<'_, CommandResult>) -> AttemptResult {
+        let limit = api.limits.request_time_max;
+        let mut doubt: Option<String> = None;
+        loop {
+            let line = match timeout(&api.environment, limit, lines.next()).await {
+                Ok(Some(line)) => line,
+                Ok(None) => break,
+                Err(_) => return AttemptResult::Rejected(too_slow(limit)),
+            };
+            match line {
+                // The retry starts at the earlier command with an unknown outcome, and returns this result again.
+                CommandResult::Completed(_) if self.batch.repeatable && doubt.is_some() => {}
+                CommandResult::Completed(answer) => self.send_result(answer).await,
+                CommandResult::Unknown(reason) => {
+                    if !self.batch.repeatable {
+                        self.send_result(unknown(reason.clone()).to_batch_result(0)).await;
+                    }
+                    doubt.get_or_insert(reason);
+                }
+                CommandResult::NotHere | CommandResult::Rejected(_) if self.batch.repeatable && doubt.is_some() => {
+                    break;
+                }
+                // A retry now could apply this command before an earlier one that may still be applied.
+                CommandResult::NotHere | CommandResult::Rejected(_) if doubt.is_some() => {
+                    return AttemptResult::Rejected(blocked_by_unknown_outcome());
+                }
+                CommandResult::NotHere => return AttemptResult::NotHere,
+                CommandResult::Rejected(refusal) => return AttemptResult::Rejected(refusal),
+            }
+        }
+        match doubt {
+            Some(reason) => AttemptResult::InDoubt(reason),
+            None => AttemptResult::NotHere,
+        }
+    }
+}
+
+fn unknown(reason: String) -> ApiError {
+    codes::from_submit_error(&SubmitError::OutcomeUnknown(reason))
+}
+
+fn blocked_by_unknown_outcome() -> ApiError {
+    ApiError::new(
+        Code::Unavailable,
+        "the command was not attempted, because an earlier command in the batch has an unknown outcome and must \
+             not be overtaken; check the application's state, then send the command again",
+    )
+}
+
+fn read_reply(answered: Result<Reply, SubmitError>) -> CommandResult {
+    let reply = match answered {
+        Ok(reply) => reply,
+        Err(SubmitError::NotLeader { .. }) => return CommandResult::NotHere,
+        Err(SubmitError::OutcomeUnknown(reason)) => return CommandResult::Unknown(reason),
+        Err(
+            error @ (SubmitError::Overloaded(_)
+            | SubmitError::TooLarge(_)
+            | SubmitError::DiskFull(_)
+            | SubmitError::Unavailable(_)),
+        ) => return CommandResult::Rejected(codes::from_submit_error(&error)),
+    };
+    let answered = |outcome, reply_bytes: Bytes| BatchAnswer {
+        line: 0,
+        outcome,
+        index: Some(reply.index.0),
+        reply: reply_bytes,
+        code: None,
+        detail: String::new(),
+    };
+    CommandResult::Completed(match reply.outcome {
+        Outcome::Applied(bytes) => answered(BatchOutcome::Applied, bytes),
+        Outcome::Refused(bytes) => answered(BatchOutcome::Refused, bytes),
+        Outcome::Failed(failure) => codes::from_failure(&failure, reply.index).to_batch_result(0),
+        Outcome::SessionExpired => codes::session_expired().to_batch_result(0),
+    })
+}
+
+/// Streams the leader's replies. Once the leader is replaced, all remaining outcomes are unknown.
+fn lines_while_leading<'a>(
+    pending: Vec<Pending<'a, Result<Reply, SubmitError>>>,
+    (router, leader, repeatable): (&'a Router, NodeId, bool),
+) -> BoxStream<'a, CommandResult> {
+    stream::unfold((pending.into_iter(), false), move |(mut pending, gone)| async move {
+        let answer = pending.next()?;
+        let answer = match gone {
+            true => None,
+            false => router.while_leading(leader, repeatable, answer).await,
+        };
+        let gone = answer.is_none();
+        let line = answer.map_or_else(|| CommandResult::Unknown(replaced(leader)), read_reply);
+        Some((line, (pending, gone)))
+    })
+    .boxed()
+}
+
+/// Streams the leader's HTTP results for `count` commands. Missing results have an unknown outcome.
+fn lines_of_leader(
+    lines: Lines,
+    count: usize,
+    (router, leader, repeatable): (&Router, Option<NodeId>, bool),
+) -> BoxStream<'_, CommandResult> {
+    stream::unfold((Some(lines), 0), move |(lines, received)| async move {
+        if received == count {
+            return None;
+        }
+        let lost = |reason: String| CommandResult::Unknown(format!("the leader's response was lost ({reason})"));
+        let Some(mut lines) = lines else {
+            return Some((lost("it ended early".to_owned()), (None, received + 1)));
+        };
+        let next = router.while_leading(leader, repeatable, lines.next()).await;
+        match next {
+            Some(Ok(Some(line))) => Some((read_line(&line), (Some(lines), received + 1))),
+            Some(Ok(None)) => Some((lost("it ended early".to_owned()), (None, received + 1))),
+            Some(Err(error)) => Some((lost(error.to_string()), (None, received + 1))),
+            None => Some((
+                CommandResult::Unknown(replaced(leader.unwrap_or_default())),
+                (None, received + 1),
+            )),
+        }
+    })
+    .boxed()
+}
+
+fn read_line(line: &[u8]) -> CommandResult {
+    let answer: BatchAnswer = match serde_json::from_slice(line) {
+        Ok(answer) => answer,
+        Err(error) => return CommandResult::Unknown(format!("the leader's response could not be parsed ({error})")),
+    };
+    // A result with a log index or without an error code is final.
+    let Some(code) = answer.code.filter(|_| answer.index.is_none()) else {
+        return CommandResult::Completed(answer);
+    };
+    match code {
+        Code::SessionExpired => CommandResult::Completed(answer),
+        code if code.outcome_unknown() => CommandResult::Unknown(answer.detail),
+        code if forward::is_reroutable(code) => CommandResult::NotHere,
+        code => CommandResult::Rejected(ApiError::new(code, answer.detail)),
+    }
+}

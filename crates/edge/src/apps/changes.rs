@@ -1,0 +1,551 @@
+//! `GET|POST /v1/changes`, `GET /v1/changes/{id}`, `GET …/watch`, `POST …/approve|revert|finalize|confirm|abort`
+
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::{Request, State};
+use axum::http::{HeaderMap, StatusCode};
+use axum::response::{IntoResponse, Response};
+use bytes::Bytes;
+use client::wire;
+use client::wire::{
+    AnyChange, AnyChangeList, ChangeKind, ChangeList, ChangeRecord, Code, CodeSource, NodeReadiness, PlanRequest,
+    Planned, StepRequest, StepTaken, WithoutRequest,
+};
+use futures::FutureExt;
+use machine::{
+    Blocker, Body, Caller, Catalog, Change, ChangeEvent, ChangeId, ChangeStep, Digest, GoOnWithout, Index, MeterNumber,
+    NodeId, PlanApplication, PlanGuarded, Readiness, RevertCause, Safeguards, Stage, Step, Upgrade,
+};
+
+use super::{programs, rehearsal};
+use crate::codes::ApiError;
+use crate::http::body;
+use crate::http::body::Media;
+use crate::http::extract::UrlPath;
+use crate::http::feed::{Feed, FeedFormat, last_event_id};
+use crate::http::json::{parse, parse_optional};
+use crate::http::openapi::problems::{ANY, WRITE, problems};
+use crate::http::{Api, Now, check_numbers};
+use crate::limits::{DOCUMENT_BODY_BYTES_MAX, FOLLOW_PAUSE};
+use crate::security::authenticate::principal_of;
+use crate::security::redact;
+use crate::tables::conversion;
+use crate::{apps, members};
+
+problems!(ListProblems: ANY, &[Code::Unavailable]);
+problems!(ShowProblems: ANY, &[Code::UnknownChange, Code::Unavailable]);
+problems!(PlanProblems: WRITE, &[
+    Code::ManifestInvalid, Code::ModuleInvalid, Code::ModuleIncomplete, Code::ModuleDigestMismatch, Code::ChangeRefused,
+    Code::UnknownApplication,
+]);
+problems!(StepProblems: WRITE, &[Code::NotFound, Code::UnknownChange, Code::ChangeRefused]);
+
+/// List the retained application changes
+#[utoipa::path(
+    get, path = "/v1/changes", tag = "changes", operation_id = "list_changes",
+    responses((status = 200, description = "The changes, ordered by id.", body = ChangeList), ListProblems),
+)]
+pub(crate) async fn list(State(api): State<Arc<Api>>, headers: HeaderMap) -> Result<Json<ChangeList>, ApiError> {
+    let (index, catalog) = api.fresh_catalog().await?;
+    let (now, caller) = (api.now(), principal_of(&headers).caller);
+    let changes = catalog
+        .upgrades()
+        .map(|upgrade| record(&catalog, upgrade, now, caller.as_ref()));
+    Ok(Json(ChangeList {
+        index: index.0,
+        changes: changes.collect(),
+    }))
+}
+
+/// List changes of all kinds
+///
+/// Returns the fields that all kinds of change share. `GET /v1/changes` returns more detail, but only for application
+/// changes, because clients of the first release support no other kind.
+#[utoipa::path(
+    get, path = "/v1/changes/all", tag = "changes", operation_id = "list_all_changes",
+    responses((status = 200, description = "The changes, ordered by id.", body = AnyChangeList), ListProblems),
+)]
+pub(crate) async fn list_all(State(api): State<Arc<Api>>, headers: HeaderMap) -> Result<Json<AnyChangeList>, ApiError> {
+    let (index, catalog) = api.fresh_catalog().await?;
+    let (now, caller) = (api.now(), principal_of(&headers).caller);
+    let show = |(id, change): (&ChangeId, &Change)| {
+        let shows_data = redact::may_see_data(&catalog, change, caller.as_ref());
+        let blockers = redact::blockers(machine::change::report(&catalog, *id, now.log).blockers, shows_data);
+        AnyChange {
+            id: id.0,
+            kind: change.subject.kind().to_owned(),
+            subject: change.subject.to_string(),
+            stage: show_stage(change.stage),
+            switch_index: change.switch_index.map(|index| index.0),
+            confirm_by_ms: confirm_by(&catalog, *id, now),
+            readiness: show_readiness(&catalog, change),
+            blockers: show_blockers(&catalog, blockers, now),
+            history: show_history(change, shows_data),
+        }
+    };
+    Ok(Json(AnyChangeList {
+        index: index.0,
+        changes: catalog.changes.iter().map(show).collect(),
+    }))
+}
+
+fn confirm_by(catalog: &Catalog, id: ChangeId, now: Now) -> Option<u64> {
+    let deadline = catalog.guarded.get(&id)?.deadline?;
+    Some(now.to_wall_clock(deadline))
+}
+
+/// Show a change
+///
+/// Returns the change's stage, each node's readiness, the blockers and the history.
+#[utoipa::path(
+    get, path = "/v1/changes/{change}", tag = "changes", operation_id = "show_change",
+    params(("change" = u64, Path, description = "The change's id.", example = 5)),
+    responses((status = 200, description = "The change.", body = ChangeRecord), ShowProblems),
+)]
+pub(crate) async fn show(
+    State(api): State<Arc<Api>>,
+    UrlPath(id): UrlPath<u64>,
+    headers: HeaderMap,
+) -> Result<Json<ChangeRecord>, ApiError> {
+    let caller = principal_of(&headers).caller;
+    let (_, catalog) = api.fresh_catalog().await?;
+    match catalog.upgrade_record(ChangeId(id)) {
+        Some(upgrade) => Ok(Json(record(&catalog, upgrade, api.now(), caller.as_ref()))),
+        None => Err(unknown(id)),
+    }
+}
+
+/// Plan a change
+///
+/// Installs an application or upgrades it to a new version. Upload the module first with `PUT /v1/modules/{module}`.
+/// The cluster prepares the version and then switches automatically. The change can be reverted until it is finalized.
+///
+/// With `rehearse`, the version first runs on live commands on non-leader nodes, and the switch happens only if the
+/// rehearsal passes. With `verify_data`, every stored row is first converted to the new shape and back.
+///
+/// The change is reverted automatically at the first command on which only the new version traps (`revert_on_trap`),
+/// when the new version refuses too many commands that the old one would apply (`refusals_max`), or if it is not
+/// confirmed in time (`confirm_within_ms`).
+///
+/// The plan is rejected if a program in the manifest does not compile. It is also rejected if it drops commands that
+/// clients may still send, unless `allow_breaking` gives a reason.
+#[utoipa::path(
+    post, path = "/v1/changes", tag = "changes", operation_id = "plan_change",
+    request_body(content = PlanRequest, description = "The new version.", example = json!({
+        "manifest": {
+            "application": "ledger", "version": 2, "commands": [{"name": "open"}, {"name": "transfer"}],
+            "queries": [{"name": "total"}], "tables": [{"name": "accounts", "shape": 2, "converts": [1]}],
+            "streams": [{"name": "ledger.transfers"}]
+        },
+        "code": {"module": "7f01db2b00000000000000000000000000000000000000000000000000000000"}
+    })),
+    responses((status = 200, description = "The change's id.", body = Planned), PlanProblems),
+)]
+pub(crate) async fn plan(State(api): State<Arc<Api>>, request: Request) -> Result<Response, ApiError> {
+    body::check_media(request.headers(), Media::Json)?;
+    let request = api.buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a plan").await?;
+    let (plan, safeguards) = super::internal_commands::parse_plan(&request.body, &api)?;
+    // Apply repeats this check on every node. Checking here keeps an invalid manifest out of the log.
+    plan.manifest
+        .check()
+        .map_err(|error| ApiError::new(Code::ManifestInvalid, format!("{error}; the request had no effect")))?;
+    programs::require(&api, &plan.manifest, safeguards.contract.as_deref()).await?;
+    let body = match safeguards.is_none() {
+        true => Body::PlanApplication(plan),
+        false => Body::PlanGuarded(PlanGuarded { plan, safeguards }),
+    };
+    api.propose_plan(request, body).await
+}
+
+/// Approve, abort, revert, confirm or finalize a change
+///
+/// `approve` accepts the findings that block the switch or the revert. `abort` cancels the change before its switch,
+/// and `revert` rolls it back afterwards. `confirm` prevents the automatic revert at the deadline. `finalize` makes the
+/// change permanent.
+#[utoipa::path(
+    post, path = "/v1/changes/{change}/{step}", tag = "changes", operation_id = "step_change",
+    params(
+        ("change" = u64, Path, description = "The change's id.", example = 5),
+        ("step" = String, Path, description = "`approve`, `revert`, `finalize`, `confirm` or `abort`.", example = "finalize"),
+    ),
+    request_body(content = Option<StepRequest>, description = "An optional reason.", example = json!({"reason": "it works"})),
+    responses((status = 200, description = "The index of the log entry that applied the step.", body = StepResponse), StepProblems),
+)]
+pub(crate) async fn step(
+    State(api): State<Arc<Api>>,
+    UrlPath((id, step)): UrlPath<(u64, String)>,
+    request: Request,
+) -> Result<Response, ApiError> {
+    let step = step_named(&step)?;
+    body::check_media(request.headers(), Media::Json)?;
+    let request = api.buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a step").await?;
+    let requested: StepRequest = parse_optional(&request.body, "a step, {\"reason\"} or an empty body")?;
+    let body = Body::ChangeStep(ChangeStep {
+        change: ChangeId(id),
+        step,
+        reason: requested.reason.unwrap_or_default(),
+    });
+    // The leader builds the response, so its catalog is the one that matters.
+    let warnings = if step == Step::Revert {
+        api.cluster.catalog().untracked_split_warnings(ChangeId(id))
+    } else {
+        Vec::new()
+    };
+    api.propose_and_respond(request, body, false, |index| StepResponse {
+        change: id,
+        index: index.0,
+        warnings,
+    })
+    .await
+}
+
+/// The result of a step.
+#[derive(serde::Serialize, utoipa::ToSchema)]
+pub(crate) struct StepResponse {
+    /// The id of the change.
+    change: u64,
+    /// The log index of the step.
+    index: u64,
+    /// After a revert, a warning for each table that may contain partial rows which the cluster cannot find. Omitted if empty.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    #[schema(required = false)]
+    warnings: Vec<String>,
+}
+
+/// Returns the step that a client may request under `name`.
+pub(crate) fn step_named(name: &str) -> Result<Step, ApiError> {
+    match name {
+        "revert" => Ok(Step::Revert),
+        "finalize" => Ok(Step::Finalize),
+        "confirm" => Ok(Step::Confirm),
+        "approve" => Ok(Step::Approve),
+        "abort" => Ok(Step::Abort),
+        other => Err(ApiError::new(
+            Code::NotFound,
+            format!("unknown step {other:?}: the steps are approve, revert, finalize, confirm and abort"),
+        )),
+    }
+}
+
+/// Continue a change without unavailable voters
+///
+/// The change proceeds once all other voters are ready and form a quorum. A voter that returns prepares the change
+/// before it applies further entries. A change to a WebAssembly module automatically proceeds without a voter that has
+/// been down for 5 s.
+#[utoipa::path(
+    post, path = "/v1/changes/{change}/without", tag = "changes", operation_id = "change_without",
+    params(("change" = u64, Path, description = "The change's id.", example = 5)),
+    request_body(content = WithoutRequest, description = "The names of the unavailable voters.", example = json!({"nodes": ["c"]})),
+    responses((status = 200, description = "The index of the log entry that applied the request.", body = StepTaken), StepProblems),
+)]
+pub(crate) async fn without(
+    State(api): State<Arc<Api>>,
+    UrlPath(id): UrlPath<u64>,
+    request: Request,
+) -> Result<Response, ApiError> {
+    body::check_media(request.headers(), Media::Json)?;
+    let request = api
+        .buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a list of nodes")
+        .await?;
+    let requested: WithoutRequest = parse(&request.body, "{\"nodes\": [names]}")?;
+    let body = Body::GoOnWithout(GoOnWithout {
+        change: ChangeId(id),
+        nodes: members::resolve_names(&api.cluster.catalog(), &requested.nodes)?,
+    });
+    api.propose_and_respond(request, body, false, |index| StepTaken {
+        change: id,
+        index: index.0,
+    })
+    .await
+}
+
+/// Watch a change
+///
+/// Streams the change's current record, and a new record after each update, until the change ends. The format is
+/// NDJSON, or server-sent events with `Accept: text/event-stream`.
+#[utoipa::path(
+    get, path = "/v1/changes/{change}/watch", tag = "changes", operation_id = "watch_change",
+    params(("change" = u64, Path, description = "The change's id.", example = 5)),
+    responses(
+        (status = 200, description = "A stream of change records.", content(
+            (ChangeRecord = "application/x-ndjson"), (ChangeRecord = "text/event-stream"),
+        )),
+        (status = 204, description = "The request resumes server-sent events, but the change has ended and the client already has its last \
+             record."),
+        ShowProblems,
+    ),
+)]
+pub(crate) async fn watch(
+    State(api): State<Arc<Api>>,
+    UrlPath(id): UrlPath<u64>,
+    headers: HeaderMap,
+) -> Result<Response, ApiError> {
+    let (_, catalog) = api.fresh_catalog().await?;
+    let Some((_, change, _)) = catalog.upgrade_record(ChangeId(id)) else {
+        return Err(unknown(id));
+    };
+    let form = FeedFormat::of(&headers);
+    if form.is_reconnect(&headers) && change.stage.is_final() {
+        let last = change.history.last().map_or(id, |event| event.index.0);
+        if last_event_id(&headers)? == Some(last) {
+            return Ok(StatusCode::NO_CONTENT.into_response());
+        }
+    }
+    Ok(form.response(Watch {
+        api,
+        form,
+        caller: principal_of(&headers).caller,
+        id: ChangeId(id),
+        last_sent: None,
+        ended: false,
+    }))
+}
+
+fn unknown(id: u64) -> ApiError {
+    ApiError::new(
+        Code::UnknownChange,
+        format!("change {id} does not exist or is no longer retained: `GET /v1/changes` lists the changes"),
+    )
+}
+
+/// The expected form of a plan, for error messages.
+pub(crate) const PLAN_FORM: &str = "a plan, {\"manifest\", \"code\", \"finalize\", \"confirm_within_ms\", \"revert_on_trap\", \"refusals_max\", \
+     \"allow_breaking\", \"rehearse\", \"verify_data\"}";
+
+pub(crate) fn read_plan(plan: PlanRequest, api: &Api) -> Result<(PlanApplication, Safeguards), ApiError> {
+    super::manifest_depth::check(&api.cluster.catalog(), &plan.manifest)?;
+    for command in &plan.manifest.commands {
+        let is_schema = |spec: &wire::SchemaSpec| spec.schema.is_object() || spec.schema.is_boolean();
+        if let Some(spec) = command.schemas.iter().find(|spec| !is_schema(spec)) {
+            return Err(ApiError::malformed(format!(
+                "the schema of version {} of command {} is invalid: `schema` must be an object or a boolean; the \
+                     request had no effect",
+                spec.version, command.name
+            )));
+        }
+    }
+    check_numbers([plan.confirm_within_ms, plan.refusals_max])?;
+    if let Some(requested) = &plan.rehearse {
+        check_numbers([
+            requested.commands,
+            requested.for_ms,
+            requested.one_in,
+            requested.differences_max,
+        ])?;
+    }
+    let contract = apps::read_contract(&plan.manifest)
+        .map_err(|reason| ApiError::malformed(format!("invalid manifest: {reason}; the request had no effect")))?;
+    let mut safeguards = Safeguards {
+        confirm_within_ms: plan.confirm_within_ms,
+        revert_on_trap: plan.revert_on_trap.unwrap_or(!plan.finalize),
+        refusals_max: plan.refusals_max,
+        allow_breaking: plan.allow_breaking,
+        rehearse: plan.rehearse.map(rehearsal::read).transpose()?,
+        verify_data: plan.verify_data,
+        contract: contract.map(Box::new),
+        thorough: false,
+    };
+    // The flag matters only for a change that is rehearsed or can revert automatically.
+    safeguards.thorough = safeguards.rehearse.is_some() || safeguards.may_revert();
+    let plan = PlanApplication {
+        manifest: apps::read_manifest(plan.manifest),
+        code: read_code(plan.code, api.meter)?,
+        finalize: plan.finalize,
+    };
+    Ok((plan, safeguards))
+}
+
+fn read_code(code: CodeSource, meter_default: MeterNumber) -> Result<machine::Code, ApiError> {
+    match code {
+        CodeSource::Native => Ok(machine::Code::Native),
+        CodeSource::Module { digest, meter } => Ok(machine::Code::Wasm {
+            module: Digest::parse(&digest).ok_or_else(|| {
+                ApiError::malformed(format!(
+                    "{digest:?} is not a SHA-256 digest: specify 64 hexadecimal digits; the request had no effect"
+                ))
+            })?,
+            meter: meter.map_or(meter_default, MeterNumber),
+        }),
+    }
+}
+
+/// Builds the API record of a change as of `now`. Application data is redacted unless the caller `to` may read it.
+pub(crate) fn record(
+    catalog: &Catalog,
+    (id, change, upgrade): (ChangeId, &Change, &Upgrade),
+    now: Now,
+    to: Option<&Caller>,
+) -> ChangeRecord {
+    let blockers = machine::change::report(catalog, id, now.log).blockers;
+    let guarded = catalog.guarded.get(&id);
+    let refusals_max = guarded.and_then(|guarded| guarded.safeguards.refusals_max);
+    let shows_data = redact::may_see_data(catalog, change, to);
+    let mut record = ChangeRecord {
+        id: id.0,
+        kind: ChangeKind::Application,
+        application: upgrade.application.clone(),
+        from: upgrade.from.map(|version| version.0),
+        to: upgrade.to.0,
+        stage: show_stage(change.stage),
+        finalize: upgrade.finalize,
+        switch_index: change.switch_index.map(|index| index.0),
+        reverts_on_trap: catalog.reverts_on_trap(id),
+        refusals: guarded
+            .filter(|_| refusals_max.is_some())
+            .map(|guarded| guarded.refusals),
+        refusals_max,
+        confirm_by_ms: confirm_by(catalog, id, now),
+        reverted: guarded.and_then(|guarded| guarded.reverted).map(|at| wire::RevertedAt {
+            index: at.index.0,
+            command: at.place,
+            cause: guarded.and_then(|guarded| guarded.cause.as_ref()).map(show_cause),
+        }),
+        rehearsal: rehearsal::record(catalog, id),
+        verified: conversion::verified(catalog, id),
+        readiness: show_readiness(catalog, change),
+        blockers: show_blockers(catalog, redact::blockers(blockers, shows_data), now),
+        history: show_history(change, shows_data),
+    };
+    if !shows_data {
+        redact::redact_record(&mut record);
+    }
+    record
+}
+
+fn show_history(change: &Change, shows_data: bool) -> Vec<wire::ChangeEvent> {
+    let show = |event: &ChangeEvent| wire::ChangeEvent {
+        index: event.index.0,
+        time_ms: event.time.0,
+        code: event.what.code().to_owned(),
+        what: match shows_data {
+            true => event.to_string(),
+            false => redact::redacted_event(event).to_string(),
+        },
+    };
+    change.history.iter().map(show).collect()
+}
+
+/// Converts a change's blockers to their wire form.
+pub(crate) fn show_blockers(catalog: &Catalog, blockers: Vec<Blocker>, now: Now) -> Vec<wire::Blocker> {
+    let show = |blocker: Blocker| wire::Blocker {
+        node: blocker.node.map(|node| node.0),
+        name: blocker.node.map(|node| catalog.node_name(node)),
+        since_ms: now.to_wall_clock(blocker.since),
+        code: blocker.what.code().to_owned(),
+        what: blocker.what.to_string(),
+    };
+    blockers.into_iter().map(show).collect()
+}
+
+pub(crate) fn show_stage(stage: Stage) -> wire::Stage {
+    match stage {
+        Stage::Preparing => wire::Stage::Preparing,
+        Stage::Ready => wire::Stage::Ready,
+        Stage::Switched => wire::Stage::Switched,
+        Stage::Finalized => wire::Stage::Finalized,
+        Stage::Aborted => wire::Stage::Aborted,
+        Stage::Reverted => wire::Stage::Reverted,
+    }
+}
+
+fn show_cause(cause: &RevertCause) -> wire::RevertCause {
+    let (code, command, detail) = match cause {
+        RevertCause::Unconfirmed(_) => ("unconfirmed", None, cause.to_string()),
+        RevertCause::Failed(command, failure) => (failure.code().name(), Some(command), failure.to_string()),
+        RevertCause::Refused(command, reply) => ("refusals", Some(command), reply.clone()),
+    };
+    wire::RevertCause {
+        code: code.to_owned(),
+        command: command.cloned(),
+        detail,
+    }
+}
+
+fn show_readiness(catalog: &Catalog, change: &Change) -> Vec<NodeReadiness> {
+    let show = |(node, readiness): (&NodeId, &Readiness)| {
+        let (ready, instrumented, reason) = match readiness {
+            Readiness::Ready { instrumented } => (true, Some(instrumented.to_string()), None),
+            Readiness::Failed { reason } => (false, None, Some(reason.clone())),
+        };
+        NodeReadiness {
+            node: node.0,
+            name: catalog.node_name(*node),
+            ready,
+            instrumented,
+            reason,
+        }
+    };
+    change.readiness.iter().map(show).collect()
+}
+
+struct Watch {
+    api: Arc<Api>,
+    form: FeedFormat,
+    caller: Option<Caller>,
+    id: ChangeId,
+    last_sent: Option<ChangeRecord>,
+    ended: bool,
+}
+
+impl Feed for Watch {
+    async fn next(&mut self) -> Result<Option<Bytes>, String> {
+        while !self.ended {
+            let index = self.api.cluster.status().applied;
+            let catalog = self.api.cluster.catalog();
+            let Some(upgrade) = catalog.upgrade_record(self.id) else {
+                return Ok(None);
+            };
+            // Compare records built for a fixed time, so that a blocker's growing age does not count as an update.
+            let timeless = record(&catalog, upgrade, Now::default(), self.caller.as_ref());
+            if self.last_sent.as_ref() != Some(&timeless) {
+                self.last_sent = Some(timeless);
+                let (_, change, _) = upgrade;
+                self.ended = change.stage.is_final();
+                let mut out = Vec::new();
+                let id = change.history.last().map_or(self.id.0, |event| event.index.0);
+                self.form.put(
+                    id,
+                    &record(&catalog, upgrade, self.api.now(), self.caller.as_ref()),
+                    &mut out,
+                )?;
+                return Ok(Some(out.into()));
+            }
+            drop(catalog);
+            match self.wait(index.next()).await {
+                Woken::Applied => {}
+                Woken::Stopped => return Ok(None),
+                Woken::Heartbeat => return Ok(Some(self.form.heartbeat())),
+            }
+        }
+        Ok(None)
+    }
+}
+
+/// The event that ended a wait for updates.
+enum Woken {
+    Applied,
+    Heartbeat,
+    Stopped,
+}
+
+impl Watch {
+    async fn wait(&self, index: Index) -> Woken {
+        let environment = &self.api.environment;
+        let applied = async {
+            self.api.cluster.applied(index).await;
+            // Throttle the loop: a busy cluster applies thousands of entries per second, and few of them affect this
+            // change.
+            environment.sleep(FOLLOW_PAUSE).await;
+        }
+        .fuse();
+        let heartbeat = environment.sleep(self.api.limits.heartbeat).fuse();
+        let stopped = self.api.stopping.triggered().fuse();
+        futures::pin_mut!(applied, heartbeat, stopped);
+        futures::select_biased! {
+            () = applied => Woken::Applied,
+            () = stopped => Woken::Stopped,
+            () = heartbeat => Woken::Heartbeat,
+        }
+    }
+}

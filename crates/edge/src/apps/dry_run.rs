@@ -1,0 +1,98 @@
+//! `POST /v1/changes/dry-run`
+
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::{Request, State};
+use client::wire::{Check, Code, DryRun, Forecast, PlanRequest, StepAhead, Verdict};
+use machine::change::{self, Preview};
+
+use super::{internal_commands, programs, usage};
+use crate::codes::{self, ApiError};
+use crate::http::Api;
+use crate::http::body;
+use crate::http::body::Media;
+use crate::http::openapi::problems::{READ, problems};
+use crate::limits::DOCUMENT_BODY_BYTES_MAX;
+use crate::tables::{moves, timers};
+
+problems!(Problems: READ, &[Code::Malformed, Code::TooLarge, Code::UnsupportedMediaType, Code::Overloaded, Code::ChangeRefused]);
+
+/// Dry-run a change
+///
+/// Evaluates all preconditions of a plan, and lists the steps that the change would take and how to undo each one.
+/// Nothing is written. If the module has not been uploaded, its check is reported as pending. A failed check has the
+/// same message as the error that the real request would return.
+#[utoipa::path(
+    post, path = "/v1/changes/dry-run", tag = "changes", operation_id = "dry_run_change",
+    request_body(content = PlanRequest, description = "The plan, as for `POST /v1/changes`.", example = json!({
+        "manifest": {
+            "application": "ledger", "version": 2, "commands": [{"name": "open"}, {"name": "transfer"}],
+            "queries": [{"name": "total"}], "tables": [{"name": "accounts", "shape": 2, "converts": [1]}],
+            "streams": [{"name": "ledger.transfers"}]
+        },
+        "code": {"module": "7f01db2b00000000000000000000000000000000000000000000000000000000"}
+    })),
+    responses((status = 200, description = "The results of the checks, and the predicted steps.", body = DryRun), Problems),
+)]
+pub(crate) async fn look(State(api): State<Arc<Api>>, request: Request) -> Result<Json<DryRun>, ApiError> {
+    body::check_media(request.headers(), Media::Json)?;
+    let request = api.buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a plan").await?;
+    let principal = request.principal();
+    let (plan, safeguards) = internal_commands::parse_plan(&request.body, &api)?;
+    let index = api.read_barrier(machine::Consistency::Linearizable).await?;
+    let permission = machine::Action::with(machine::Right::Change, &plan.manifest.application);
+    api.require(&api.cluster.catalog(), &principal, &permission)?;
+    let preview = change::preview(&api.cluster.catalog(), &plan, &safeguards);
+    let Preview {
+        from,
+        checks,
+        steps,
+        moves,
+    } = preview;
+    let moved = moves::size(&api, &plan, &moves).await?;
+    let dropped_usage = usage::check_dropped_commands(&api, (&plan, &safeguards), api.now().log.0).await?;
+    let stranded = timers::check_dropped_commands(&api, &plan, &safeguards).await?;
+    let compiled = programs::checks(&api, &plan.manifest, safeguards.contract.as_deref()).await?;
+    let checks: Vec<Check> = checks
+        .into_iter()
+        .map(|check| Check {
+            name: check.name.to_owned(),
+            verdict: show_verdict(check.verdict),
+            what: match check.code {
+                Some(code) => codes::from_rejection(code, &check.what).0.detail,
+                None => check.what,
+            },
+        })
+        .chain(moved)
+        .chain(dropped_usage)
+        .chain(stranded)
+        .chain(usage::check_dropped_tables(&api, (&plan, &safeguards), api.now().log.0))
+        .chain(compiled)
+        .collect();
+    Ok(Json(DryRun {
+        index: index.0,
+        application: plan.manifest.application,
+        from: from.map(|version| version.0),
+        to: plan.manifest.version.0,
+        forecast: Forecast::of(&checks),
+        checks,
+        steps: steps
+            .into_iter()
+            .map(|step| StepAhead {
+                name: step.name.to_owned(),
+                what: step.what,
+                undo: step.undo,
+            })
+            .collect(),
+    }))
+}
+
+fn show_verdict(verdict: change::Verdict) -> Verdict {
+    match verdict {
+        change::Verdict::Met => Verdict::Met,
+        change::Verdict::Pending => Verdict::Pending,
+        change::Verdict::Warning => Verdict::Warning,
+        change::Verdict::Refused => Verdict::Refused,
+    }
+}

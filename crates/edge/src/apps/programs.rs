@@ -1,0 +1,118 @@
+//! Compilation of a planned version's manifest programs before the plan is written to the log.
+
+use client::wire::{Check, Code, Verdict};
+use environment::channel::oneshot;
+use environment::timeout;
+use machine::{Contract, Manifest, SubmitError, TransformError, Upcast};
+
+use crate::codes::{self, ApiError};
+use crate::http::Api;
+use crate::server::edge::CompiledPrograms;
+
+/// Rejects a plan with a program that does not compile. No node could prepare such a plan, and it would block all other
+/// plans.
+pub(crate) async fn require(api: &Api, manifest: &Manifest, contract: Option<&Contract>) -> Result<(), ApiError> {
+    let compiled = compile(api, manifest, contract).await?;
+    match compiled
+        .iter()
+        .find_map(|(what, compiled)| compile_error(what, compiled))
+    {
+        Some(reason) => Err(ApiError::new(
+            Code::ManifestInvalid,
+            format!("{reason}; the request had no effect"),
+        )),
+        None => Ok(()),
+    }
+}
+
+/// Rejects a standalone program, such as a migration's, if it does not compile.
+pub(crate) async fn require_program(api: &Api, program: &str) -> Result<(), ApiError> {
+    let contract = Contract {
+        upcasts: vec![Upcast {
+            command: String::new(),
+            from: 1,
+            to: 2,
+            program: program.to_owned(),
+        }],
+        ..Contract::default()
+    };
+    let compiled = compile_all(api, contract).await?;
+    match compiled
+        .iter()
+        .find_map(|(_, compiled)| compile_error("the program", compiled))
+    {
+        Some(reason) => Err(ApiError::new(
+            Code::ChangeRefused,
+            format!("{reason}; the request had no effect"),
+        )),
+        None => Ok(()),
+    }
+}
+
+/// Compiles a plan's programs, and returns the results as dry-run checks.
+pub(crate) async fn checks(
+    api: &Api,
+    manifest: &Manifest,
+    contract: Option<&Contract>,
+) -> Result<Vec<Check>, ApiError> {
+    compile(api, manifest, contract).await.map(show)
+}
+
+/// Converts compilation results to dry-run checks.
+pub(crate) fn show(compiled: CompiledPrograms) -> Vec<Check> {
+    let checks = compiled.into_iter().map(|(what, compiled)| {
+        let (verdict, what) = match (&compiled, compile_error(&what, &compiled)) {
+            (_, Some(reason)) => (Verdict::Refused, reason),
+            (Err(TransformError::Stop(stop)), None) => (
+                Verdict::Warning,
+                format!("{what} could not be checked: {}", stop.reason()),
+            ),
+            (Ok(()) | Err(TransformError::Failed(_)), None) => (Verdict::Met, format!("{what} compiles")),
+        };
+        Check {
+            name: "program".to_owned(),
+            verdict,
+            what,
+        }
+    });
+    checks.collect()
+}
+
+/// Returns the compilation error, if any. A failure that is specific to this node gives `None`, because other nodes may
+/// succeed.
+fn compile_error(what: &str, compiled: &Result<(), TransformError>) -> Option<String> {
+    match compiled {
+        Err(TransformError::Failed(reason)) => Some(format!("{what} cannot be compiled: {reason}")),
+        Err(TransformError::Stop(_)) | Ok(()) => None,
+    }
+}
+
+/// Compiles the contract's programs. An invalid contract is skipped, because it is rejected anyway.
+async fn compile(api: &Api, manifest: &Manifest, contract: Option<&Contract>) -> Result<CompiledPrograms, ApiError> {
+    let has_programs = |contract: &&Contract| contract.programs().next().is_some() && contract.check(manifest).is_ok();
+    match contract.filter(has_programs) {
+        Some(contract) => compile_all(api, contract.clone()).await,
+        None => Ok(Vec::new()),
+    }
+}
+
+/// Compiles the programs on a worker thread. Compilations share the concurrency limit of module uploads.
+async fn compile_all(api: &Api, contract: Contract) -> Result<CompiledPrograms, ApiError> {
+    let Some(check) = api.program_check.clone() else {
+        return Ok(Vec::new());
+    };
+    let Ok(Ok(_permit)) = timeout(&api.environment, api.limits.hold_max, api.uploads.acquire()).await else {
+        let reason = "too many versions are being validated".to_owned();
+        return Err(codes::from_submit_error(&SubmitError::Overloaded(reason)));
+    };
+    let (answer, answered) = oneshot::channel();
+    let catalog = api.cluster.catalog();
+    api.environment.spawn_worker("edge-program-check", async move {
+        // A send error means that the client has disconnected.
+        let _ = answer.send(check(&catalog, &contract));
+    });
+    answered.await.map_err(|_| {
+        let what = "program validation ended without a result, so the request had no effect: please report this bug";
+        ApiError::new(Code::Internal, what)
+    })
+}

@@ -1,0 +1,100 @@
+//! `POST /v1/apps/{app}/queries/{query}`
+
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::{Request, State};
+use axum::response::{IntoResponse, Response};
+use client::wire::{Code, Consistency, ConsistencyParameter, QueryOutcome, QueryReply};
+use machine::{Read, ReadValue};
+use serde_json::value::RawValue;
+
+use crate::codes::{self, ApiError};
+use crate::http::body;
+use crate::http::body::Media;
+use crate::http::extract::{UrlPath, UrlQuery};
+use crate::http::openapi::problems::{CALL, READ, problems};
+use crate::http::{Api, consistency};
+use crate::migration::cutover_redirect;
+use crate::migration::successor;
+use crate::routing::forward::Forward;
+
+problems!(Problems: READ, CALL, &[Code::UnknownQuery, Code::TooLarge, Code::UnsupportedMediaType]);
+
+/// Run a query
+///
+/// Runs one of the application's read-only queries on the node that receives the request.
+#[utoipa::path(
+    post, path = "/v1/apps/{app}/queries/{query}", tag = "reads", operation_id = "ask_query",
+    params(
+        ("app" = String, Path, description = "The application's name.", example = "ledger"),
+        ("query" = String, Path, description = "The query's name.", example = "total"),
+        ConsistencyParameter,
+    ),
+    request_body(content = serde_json::Value, description = "The query's optional payload.",
+        content_type = "application/json", example = json!({})),
+    responses((status = 200, description = "The query's result, or the application's refusal.", body = QueryReply), Problems),
+)]
+pub(crate) async fn ask(
+    State(api): State<Arc<Api>>,
+    UrlPath((application, query)): UrlPath<(String, String)>,
+    UrlQuery(parameters): UrlQuery<ConsistencyParameter>,
+    request: Request,
+) -> Result<Response, ApiError> {
+    let request = read_payload(&api, request).await?;
+    let accepts_local_state =
+        request.from_peer || request.targets_this_cluster || parameters.consistency == Consistency::Stale;
+    loop {
+        if !accepts_local_state {
+            cutover_redirect::up_to_date(&api).await?;
+        }
+        let fences = api.cluster.catalog().cluster.service.fences;
+        let query = (application.clone(), query.clone());
+        let answer = run_locally(&api, query, &parameters, &request).await?;
+        if api.router.successor(&request).is_some() {
+            // The query started after another cluster took over, but before this node learned of the takeover.
+            return successor::proxy(&api.environment, (&api.cluster, false), request.to_original_request()?).await;
+        }
+        if accepts_local_state || api.cluster.catalog().cluster.service.is_latest(fences) {
+            return Ok(Json(answer).into_response());
+        }
+    }
+}
+
+/// Buffers a query's payload.
+pub(crate) async fn read_payload(api: &Api, request: Request) -> Result<Forward, ApiError> {
+    body::check_media(request.headers(), Media::Json)?;
+    api.buffer_request(request, machine::limits::COMMAND_BYTES_MAX, "a query's payload")
+        .await
+}
+
+/// Runs a query against this cluster's application.
+pub(crate) async fn run_locally(
+    api: &Api,
+    (application, query): (String, String),
+    parameters: &ConsistencyParameter,
+    request: &Forward,
+) -> Result<QueryReply, ApiError> {
+    // Allow an empty payload, because many queries have no parameters.
+    if !request.body.is_empty()
+        && let Err(error) = serde_json::from_slice::<&RawValue>(&request.body)
+    {
+        return Err(ApiError::malformed(format!("the payload is not valid JSON: {error}")));
+    }
+    let read = Read::Query {
+        application,
+        query,
+        payload: request.body.clone(),
+    };
+    let answer = api.read(read, consistency(parameters.consistency)).await?;
+    let (outcome, bytes) = match answer.value {
+        ReadValue::Answer(bytes) => (QueryOutcome::Answered, bytes),
+        ReadValue::Refused(bytes) => (QueryOutcome::Refused, bytes),
+        ReadValue::Document(_) | ReadValue::Pairs { .. } | ReadValue::Usage(_) => return Err(codes::wrong_value()),
+    };
+    Ok(QueryReply {
+        index: answer.index.0,
+        outcome,
+        answer: bytes,
+    })
+}

@@ -1,0 +1,117 @@
+//! `POST /v1/apps/{app}/remove`, `POST /v1/apps/{app}/purge` and `POST /v1/apps/{app}/tables/{table}/purge`
+
+use std::sync::Arc;
+
+use axum::extract::{Request, State};
+use axum::response::Response;
+use client::wire::{ApplicationPurged, ApplicationRemoved, Code, RemovalRequest, TablePurged};
+use machine::{Body, PurgeApplication, PurgeTable, RemoveApplication};
+
+use crate::codes::ApiError;
+use crate::http::Api;
+use crate::http::body;
+use crate::http::body::Media;
+use crate::http::extract::UrlPath;
+use crate::http::json::parse_optional;
+use crate::http::openapi::problems::{WRITE, problems};
+use crate::limits::DOCUMENT_BODY_BYTES_MAX;
+
+problems!(Problems: WRITE, &[Code::UnknownApplication, Code::ChangeRefused]);
+
+/// Remove an application
+///
+/// From the removal's log entry on, the application accepts no commands or queries. Its rows and events are retained,
+/// and are available again if it is reinstalled.
+#[utoipa::path(
+    post, path = "/v1/apps/{app}/remove", tag = "applications", operation_id = "remove_application",
+    params(("app" = String, Path, description = "The application's name.", example = "ledger")),
+    request_body(content = Option<RemovalRequest>, description = "An optional reason.", example = json!({"reason": "moved"})),
+    responses((status = 200, description = "The index of the log entry that removed the application.", body = ApplicationRemoved), Problems),
+)]
+pub(crate) async fn remove(
+    State(api): State<Arc<Api>>,
+    UrlPath(application): UrlPath<String>,
+    request: Request,
+) -> Result<Response, ApiError> {
+    body::check_media(request.headers(), Media::Json)?;
+    let request = api
+        .buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a removal request")
+        .await?;
+    let requested: RemovalRequest = parse_optional(&request.body, "a removal request, {\"reason\"} or an empty body")?;
+    let body = Body::RemoveApplication(RemoveApplication {
+        application: application.clone(),
+        reason: requested.reason.unwrap_or_default(),
+    });
+    api.propose_and_respond(request, body, false, |index| ApplicationRemoved {
+        application,
+        index: index.0,
+    })
+    .await
+}
+
+/// Purge a removed application
+///
+/// Permanently deletes a bounded number of the application's rows, so that other requests are not delayed. Repeat the
+/// request until `gone` is true. The application's events and consumers are then deleted as well.
+#[utoipa::path(
+    post, path = "/v1/apps/{app}/purge", tag = "applications", operation_id = "purge_application",
+    params(("app" = String, Path, description = "The application's name.", example = "ledger")),
+    responses((status = 200, description = "Whether the purge is complete.", body = ApplicationPurged), Problems),
+)]
+pub(crate) async fn purge(
+    State(api): State<Arc<Api>>,
+    UrlPath(application): UrlPath<String>,
+    request: Request,
+) -> Result<Response, ApiError> {
+    let request = api
+        .buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a purge request")
+        .await?;
+    let body = Body::PurgeApplication(PurgeApplication {
+        application: application.clone(),
+    });
+    api.propose_and_respond(request, body, false, |index| {
+        let gone = !api.cluster.catalog().removed.contains_key(&application);
+        ApplicationPurged {
+            application,
+            index: index.0,
+            gone,
+        }
+    })
+    .await
+}
+
+/// Purge a dropped table
+///
+/// A table that the active version does not declare retains its rows, and a later version that declares it gets them
+/// back. This request permanently deletes a bounded number of those rows. Repeat it until `gone` is true.
+#[utoipa::path(
+    post, path = "/v1/apps/{app}/tables/{table}/purge", tag = "applications", operation_id = "purge_table",
+    params(
+        ("app" = String, Path, description = "The application's name.", example = "ledger"),
+        ("table" = String, Path, description = "The table's name.", example = "totals"),
+    ),
+    responses((status = 200, description = "Whether the purge is complete.", body = TablePurged), Problems),
+)]
+pub(crate) async fn purge_table(
+    State(api): State<Arc<Api>>,
+    UrlPath((application, table)): UrlPath<(String, String)>,
+    request: Request,
+) -> Result<Response, ApiError> {
+    let request = api
+        .buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a purge request")
+        .await?;
+    let body = Body::PurgeTable(PurgeTable {
+        application: application.clone(),
+        table: table.clone(),
+    });
+    api.propose_and_respond(request, body, false, |index| {
+        let gone = api.cluster.catalog().kept_table(&application, &table).is_none();
+        TablePurged {
+            application,
+            table,
+            index: index.0,
+            gone,
+        }
+    })
+    .await
+}

@@ -1,0 +1,38 @@
+//! `POST /v1/sessions`
+
+use std::sync::Arc;
+
+use axum::extract::{Request, State};
+use axum::response::Response;
+use client::wire::SessionOpened;
+use machine::{Body, Decision};
+
+use crate::codes::{self, ApiError};
+use crate::http::openapi::problems::{WRITE, problems};
+use crate::http::{Api, write_response};
+use crate::limits::DOCUMENT_BODY_BYTES_MAX;
+use crate::routing::router::Routed;
+
+problems!(Problems: WRITE);
+
+/// Open a session
+///
+/// A session makes commands safe to retry: a command that is sent again with the same session and sequence number is
+/// not applied again, and returns its original reply. A session expires after 30 minutes without use.
+#[utoipa::path(
+    post, path = "/v1/sessions", tag = "commands", operation_id = "open_session",
+    responses((status = 200, description = "The session's id.", body = SessionOpened), Problems),
+)]
+pub(crate) async fn open(State(api): State<Arc<Api>>, request: Request) -> Result<Response, ApiError> {
+    let request = api
+        .buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "this body")
+        .await?;
+    // An unused session expires automatically, so a retry that opens a second one is harmless.
+    match api.propose(request, Body::OpenSession, true).await? {
+        Routed::Local(Decision::SessionOpened { session, index }) => {
+            Ok(write_response(index, SessionOpened { session: session.0 }))
+        }
+        Routed::Local(decision) => Err(codes::unexpected(&decision)),
+        Routed::Remote(response) => Ok(response),
+    }
+}

@@ -1,0 +1,165 @@
+//! `GET /v1/level`, `POST /v1/level/raise`, `POST /v1/level/hold` and `POST /v1/level/release`
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::{Request, State};
+use axum::response::{IntoResponse, Response};
+use client::wire::{Code, LevelAhead, LevelDecided, LevelInfo, LevelKnown, LevelRaised, RaiseRequest};
+use machine::{Body, Catalog, Index, NextLevel, RaiseWithout, next_level};
+
+use crate::apps::changes;
+use crate::codes::ApiError;
+use crate::http::Api;
+use crate::http::body;
+use crate::http::body::Media;
+use crate::http::json::parse_optional;
+use crate::http::openapi::problems::{ANY, WRITE, problems};
+use crate::limits::DOCUMENT_BODY_BYTES_MAX;
+use crate::members;
+
+problems!(ShowProblems: ANY, &[Code::Unavailable]);
+problems!(Problems: WRITE, &[Code::ChangeRefused]);
+
+/// Show the cluster's level
+///
+/// Nodes of two releases can run side by side. The features of the newer release form a numbered level, which a log
+/// entry enables once every member supports it. Until then, each node can be downgraded to its old binary.
+#[utoipa::path(
+    get, path = "/v1/level", tag = "cluster", operation_id = "show_level",
+    responses((status = 200, description = "The current level, and the blockers of the next one.", body = LevelInfo), ShowProblems),
+)]
+pub(crate) async fn show(State(api): State<Arc<Api>>) -> Result<Json<LevelInfo>, ApiError> {
+    let (index, catalog) = api.fresh_catalog().await?;
+    let next = next_level(&catalog, &BTreeSet::new(), api.now().log);
+    let show_next = |next: NextLevel| LevelAhead {
+        level: next.level.0,
+        blockers: changes::show_blockers(&catalog, next.blockers, api.now()),
+    };
+    let members = catalog.voters.union(&catalog.learners);
+    let known = members.filter_map(|id| Some((id, catalog.cluster.nodes.get(id)?)));
+    let raised = catalog.raises().filter_map(|(change, raise)| {
+        let event = change.history.last()?;
+        Some(LevelRaised {
+            index: event.index.0,
+            time_ms: event.time.0,
+            from: raise.from.0,
+            to: raise.to.0,
+        })
+    });
+    Ok(Json(LevelInfo {
+        index: index.0,
+        level: catalog.cluster.level.0,
+        faults: catalog.faults().map(str::to_owned).collect(),
+        held: catalog.is_level_held(),
+        nodes: known
+            .map(|(id, node)| LevelKnown {
+                node: id.0,
+                name: node.name.clone(),
+                binary: node.version().to_owned(),
+                knows: node.holds().unwrap_or(node.level_max).0,
+            })
+            .collect(),
+        raised: raised.collect(),
+        next: next.map(show_next),
+    }))
+}
+
+/// Raise the level
+///
+/// Raises the level by one, permanently. The new level applies from the next entry on, and binaries that do not support
+/// it can no longer start. Repeating the request raises the level again if every member supports a higher one.
+#[utoipa::path(
+    post, path = "/v1/level/raise", tag = "cluster", operation_id = "raise_level",
+    request_body(content = Option<RaiseRequest>, description = "Optional.", example = json!({"without": ["c"]})),
+    responses((status = 200, description = "The new level, and the index of the log entry that raised it.", body = LevelDecided), Problems),
+)]
+pub(crate) async fn raise(State(api): State<Arc<Api>>, request: Request) -> Result<Response, ApiError> {
+    body::check_media(request.headers(), Media::Json)?;
+    let request = api
+        .buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a request to raise the level")
+        .await?;
+    let requested: RaiseRequest = parse_optional(
+        &request.body,
+        "a request to raise the level, {\"without\": [names]} or an empty body",
+    )?;
+    let (index, catalog) = api.fresh_catalog().await?;
+    let without = members::resolve_names(&catalog, &requested.without)?;
+    let Some(next) = next_level(&catalog, &without, api.now().log) else {
+        return Err(refused(format!(
+            "the level is {}, and no member supports a higher one: upgrade all members to a newer binary first",
+            catalog.cluster.level
+        )));
+    };
+    if !next.blockers.is_empty() {
+        let reasons: Vec<String> = next
+            .blockers
+            .into_iter()
+            .map(|blocker| blocker.what.to_string())
+            .collect();
+        return Err(refused(reasons.join("; ")));
+    }
+    if requested.dry_run {
+        let (index, level) = (index.0, next.level.0);
+        return Ok(Json(LevelDecided { index, level }).into_response());
+    }
+    let body = match without.is_empty() {
+        true => Body::RaiseLevel(next.level),
+        false => Body::RaiseWithout(RaiseWithout {
+            level: next.level,
+            without,
+        }),
+    };
+    api.propose_and_respond(request, body, false, |index| decided(&api, index))
+        .await
+}
+
+/// Hold the level
+///
+/// Until the hold is released, the level is not raised automatically and cannot be raised manually. Every member can
+/// therefore still be downgraded to its old binary.
+#[utoipa::path(
+    post, path = "/v1/level/hold", tag = "cluster", operation_id = "hold_level",
+    responses((status = 200, description = "The level, and the log index at which it is held.", body = LevelDecided), Problems),
+)]
+pub(crate) async fn hold(State(api): State<Arc<Api>>, request: Request) -> Result<Response, ApiError> {
+    let request = api
+        .buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a request to hold the level")
+        .await?;
+    let (_, catalog) = api.fresh_catalog().await?;
+    if catalog.hold_level().is_empty() && !catalog.is_level_held() {
+        return Err(refused(
+            "the level does not need a hold: no member supports a higher level".to_owned(),
+        ));
+    }
+    api.propose_registrations(request, Catalog::hold_level, |index| decided(&api, index))
+        .await
+}
+
+/// Release the hold on the level
+///
+/// The level can be raised again. It is raised automatically ten minutes after the last member starts a binary that
+/// supports the next level.
+#[utoipa::path(
+    post, path = "/v1/level/release", tag = "cluster", operation_id = "release_level",
+    responses((status = 200, description = "The level, and the log index at which the hold is released.", body = LevelDecided), Problems),
+)]
+pub(crate) async fn release(State(api): State<Arc<Api>>, request: Request) -> Result<Response, ApiError> {
+    let request = api
+        .buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a request to release the level")
+        .await?;
+    api.propose_registrations(request, Catalog::release_level, |index| decided(&api, index))
+        .await
+}
+
+fn decided(api: &Api, index: Index) -> LevelDecided {
+    LevelDecided {
+        index: index.0,
+        level: api.cluster.catalog().cluster.level.0,
+    }
+}
+
+fn refused(detail: String) -> ApiError {
+    ApiError::new(Code::ChangeRefused, detail)
+}

@@ -1,0 +1,9 @@
+//! Routes for the state and maintenance of the cluster.
+
+pub(crate) mod copies;
+pub(crate) mod entries;
+pub(crate) mod level;
+pub(crate) mod settings;
+pub(crate) mod snapshots;
+pub(crate) mod status;
+pub(crate) mod watch;

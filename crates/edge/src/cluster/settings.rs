@@ -1,0 +1,101 @@
+//! `GET /v1/settings`, and `PUT` and `DELETE /v1/settings/{name}`
+
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::{Request, State};
+use axum::response::Response;
+use client::wire::{Code, SettingChanged, SettingList, SettingRecord, SettingRequest};
+use machine::{Body, ChangeSetting, Setting};
+
+use crate::codes::ApiError;
+use crate::http::Api;
+use crate::http::body;
+use crate::http::body::Media;
+use crate::http::extract::UrlPath;
+use crate::http::json::parse;
+use crate::http::openapi::problems::{ANY, WRITE, problems};
+use crate::limits::DOCUMENT_BODY_BYTES_MAX;
+use crate::routing::forward::Forward;
+
+problems!(ListProblems: ANY, &[Code::Unavailable]);
+problems!(Problems: WRITE, &[Code::ChangeRefused, Code::NotFound]);
+
+/// List cluster settings
+///
+/// For a setting that is not set, each node uses its own command-line flag.
+#[utoipa::path(
+    get, path = "/v1/settings", tag = "cluster", operation_id = "list_settings",
+    responses((status = 200, description = "All settings.", body = SettingList), ListProblems),
+)]
+pub(crate) async fn list(State(api): State<Arc<Api>>) -> Result<Json<SettingList>, ApiError> {
+    let (index, catalog) = api.fresh_catalog().await?;
+    let record = |setting: Setting| SettingRecord {
+        name: setting.name().to_owned(),
+        value: catalog.setting(setting),
+        min: *setting.range().start(),
+        max: *setting.range().end(),
+    };
+    Ok(Json(SettingList {
+        index: index.0,
+        settings: Setting::ALL.into_iter().map(record).collect(),
+    }))
+}
+
+/// Change a cluster setting
+///
+/// The value applies on every node from the returned log index on, and overrides the node's flag.
+#[utoipa::path(
+    put, path = "/v1/settings/{name}", tag = "cluster", operation_id = "change_setting",
+    params(("name" = String, Path, description = "The setting's name, as listed by `GET /v1/settings`.", example = "stream-retain-hours")),
+    request_body(content = SettingRequest, description = "The new value.", example = json!({"value": 720})),
+    responses((status = 200, description = "The log entry that changed the setting.", body = SettingChanged), Problems),
+)]
+pub(crate) async fn set(
+    State(api): State<Arc<Api>>,
+    UrlPath(name): UrlPath<String>,
+    request: Request,
+) -> Result<Response, ApiError> {
+    let setting = named(&name)?;
+    body::check_media(request.headers(), Media::Json)?;
+    let request = api
+        .buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a setting")
+        .await?;
+    let input: SettingRequest = parse(&request.body, "{\"value\"}")?;
+    change(&api, request, setting, Some(input.value)).await
+}
+
+/// Unset a cluster setting
+///
+/// Each node uses its own command-line flag again.
+#[utoipa::path(
+    delete, path = "/v1/settings/{name}", tag = "cluster", operation_id = "unset_setting",
+    params(("name" = String, Path, description = "The setting's name, as listed by `GET /v1/settings`.", example = "stream-retain-hours")),
+    responses((status = 200, description = "The log entry that unset the setting.", body = SettingChanged), Problems),
+)]
+pub(crate) async fn unset(
+    State(api): State<Arc<Api>>,
+    UrlPath(name): UrlPath<String>,
+    request: Request,
+) -> Result<Response, ApiError> {
+    let setting = named(&name)?;
+    let request = api
+        .buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a setting")
+        .await?;
+    change(&api, request, setting, None).await
+}
+
+async fn change(api: &Api, request: Forward, setting: Setting, value: Option<u64>) -> Result<Response, ApiError> {
+    let body = Body::ChangeSetting(ChangeSetting { setting, value });
+    api.propose_and_respond(request, body, true, |index| SettingChanged {
+        index: index.0,
+        name: setting.name().to_owned(),
+        value,
+    })
+    .await
+}
+
+fn named(name: &str) -> Result<Setting, ApiError> {
+    let unknown = || format!("there is no setting {name:?}: `GET /v1/settings` lists them; nothing was done");
+    Setting::named(name).ok_or_else(|| ApiError::new(Code::NotFound, unknown()))
+}

@@ -1,0 +1,99 @@
+//! `POST /v1/snapshots`, `GET /v1/snapshots/{index}/files/{file}`, `POST /v1/verify`: operations on this node's own
+//! disk.
+
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::State;
+use axum::http::header;
+use axum::response::{IntoResponse, Response};
+use client::wire::{Code, PieceParameters, SnapshotFile, SnapshotRecord, VerifyRecord};
+use machine::Index;
+
+use crate::codes::{self, ApiError};
+use crate::http::Api;
+use crate::http::extract::{Parameters, UrlPath, UrlQuery};
+use crate::http::openapi::problems::{ANY, problems};
+
+impl Parameters for PieceParameters {
+    const NAMES: &'static [&'static str] = &["from"];
+    const NUMBERS: &'static [&'static str] = Self::NAMES;
+}
+
+problems!(MakeProblems: ANY, &[Code::ReadUnconfirmed, Code::DiskDamaged, Code::Unavailable]);
+problems!(PieceProblems: ANY, &[Code::UnknownSnapshot, Code::Unavailable]);
+problems!(VerifyProblems: ANY, &[Code::DiskDamaged, Code::Unavailable]);
+
+/// Create a snapshot
+///
+/// Writes the complete state at one index to files on the node that receives the request. The node continues to serve
+/// meanwhile. The snapshot includes every command that was acknowledged before the request; an existing snapshot is
+/// reused if it is recent enough. This can take a long time.
+#[utoipa::path(
+    post, path = "/v1/snapshots", tag = "cluster", operation_id = "make_snapshot",
+    responses((status = 200, description = "The snapshot's files.", body = SnapshotRecord), MakeProblems),
+)]
+pub(crate) async fn make(State(api): State<Arc<Api>>) -> Result<Json<SnapshotRecord>, ApiError> {
+    let listing = api
+        .cluster
+        .snapshot()
+        .await
+        .map_err(|error| codes::from_read_error(&error))?;
+    let files = listing.files.into_iter().map(|file| SnapshotFile {
+        name: file.name,
+        bytes: file.bytes,
+    });
+    Ok(Json(SnapshotRecord {
+        cluster: format!("{:016x}", listing.cluster.0),
+        index: listing.index.0,
+        digest: listing.digest.to_string(),
+        files: files.collect(),
+    }))
+}
+
+/// Read a snapshot file
+///
+/// Returns about 1 MiB, starting at the given byte offset. An empty response marks the end of the file.
+#[utoipa::path(
+    get, path = "/v1/snapshots/{index}/files/{file}", tag = "cluster", operation_id = "read_snapshot",
+    params(
+        ("index" = u64, Path, description = "The snapshot's index."),
+        ("file" = String, Path, description = "The file's name, with slashes escaped as `%2F`."),
+        PieceParameters,
+    ),
+    responses(
+        (status = 200, description = "A chunk of the file.", body = Vec<u8>, content_type = "application/octet-stream"),
+        PieceProblems,
+    ),
+)]
+pub(crate) async fn piece(
+    State(api): State<Arc<Api>>,
+    UrlPath((index, file)): UrlPath<(u64, String)>,
+    UrlQuery(parameters): UrlQuery<PieceParameters>,
+) -> Result<Response, ApiError> {
+    let chunk = api.cluster.snapshot_chunk(Index(index), file, parameters.from).await;
+    let bytes = chunk.map_err(|error| codes::from_read_error(&error))?;
+    Ok(([(header::CONTENT_TYPE, "application/octet-stream")], bytes).into_response())
+}
+
+/// Verify a node's disk
+///
+/// Reads and checks all data on the disk of the node that receives the request, and then has all members report their
+/// digests. The node shuts down if it finds corruption. This can take a long time.
+#[utoipa::path(
+    post, path = "/v1/verify", tag = "cluster", operation_id = "verify",
+    responses((status = 200, description = "The data is intact.", body = VerifyRecord), VerifyProblems),
+)]
+pub(crate) async fn verify(State(api): State<Arc<Api>>) -> Result<Json<VerifyRecord>, ApiError> {
+    let scanned = api
+        .cluster
+        .scan_disk()
+        .await
+        .map_err(|error| codes::from_read_error(&error))?;
+    Ok(Json(VerifyRecord {
+        name: api.cluster.catalog().node_name(api.cluster.status().node),
+        index: scanned.index.0,
+        rows: scanned.rows,
+        troubles: api.cluster.status().problems,
+    }))
+}

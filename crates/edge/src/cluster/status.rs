@@ -1,0 +1,263 @@
+//! `GET /v1/status`, `GET /healthz`, `GET /readyz`
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Json;
+use axum::extract::{RawQuery, State};
+use axum::http::{HeaderName, StatusCode, header};
+use bytes::Bytes;
+use client::wire;
+use client::wire::{Code, Health, Member};
+use environment::timeout;
+use futures::FutureExt;
+use machine::{Consistency, FAILED_TIMERS, Feature, Index, Read, ReadError, ReadValue, Setting, Version};
+
+use crate::http::Api;
+use crate::http::openapi::problems::{ANY, problems};
+use crate::limits::{READY_LAG_MAX, READY_TIME_MAX};
+
+/// The maximum number of failed timers that are counted per application.
+const FAILED_TIMERS_COUNT_MAX: usize = 1_000;
+/// The timeout for counting failed timers. A node must report its status even if it cannot read its state.
+const FAILED_TIMERS_TIME_MAX: Duration = Duration::from_secs(3);
+
+problems!(ShowProblems: ANY);
+problems!(AliveProblems: ANY);
+// The 503 of `/readyz` is documented as a normal response, not as a problem.
+problems!(ReadyProblems: &[Code::Malformed, Code::Internal]);
+
+/// Get the status of the node and its cluster
+///
+/// Returns the role, leader, term, log and apply progress, state digest, members, and timer backlog.
+#[utoipa::path(
+    get, path = "/v1/status", tag = "cluster", operation_id = "show_status",
+    params(("failed_timers" = Option<bool>, Query, description = "Also count the failed timers of each application, up to 1,000.")),
+    responses((status = 200, description = "The status as seen by the node that receives the request.", body = wire::StatusDetails), ShowProblems),
+)]
+pub(crate) async fn show(State(api): State<Arc<Api>>, RawQuery(query): RawQuery) -> Json<wire::StatusDetails> {
+    let backlog = api.cluster.timer_backlog();
+    let backlog = wire::TimerBacklog::new(backlog.due, backlog.lag_ms);
+    let mut details = wire::StatusDetails::new(of_node(&api), backlog);
+    // Unlike other routes, this one has always ignored unknown parameters.
+    if query.is_some_and(|query| query.split('&').any(|pair| pair == "failed_timers=true")) {
+        let counted = timeout(&api.environment, FAILED_TIMERS_TIME_MAX, failed_timers(&api)).await;
+        details.failed_timers = counted.ok().and_then(Result::ok);
+    }
+    Json(details)
+}
+
+/// Counts the failed timers in this node's state. Each count is a read that delays apply, so it is done only on request.
+async fn failed_timers(api: &Api) -> Result<Vec<wire::FailedTimers>, ReadError> {
+    let catalog = api.cluster.catalog();
+    let mut all = Vec::new();
+    // A cluster that has handed over runs no timers. Its successor has them now.
+    if !catalog.has(Feature::FailedTimers) || !catalog.serves() {
+        return Ok(all);
+    }
+    for application in catalog
+        .applications
+        .keys()
+        .filter(|name| catalog.active_version(name).is_some())
+    {
+        let read = Read::Scan {
+            application: application.clone(),
+            table: FAILED_TIMERS.to_owned(),
+            start: Bytes::new(),
+            end: None,
+            limit: FAILED_TIMERS_COUNT_MAX,
+            reverse: false,
+        };
+        if let ReadValue::Pairs { pairs, more } = api.cluster.read(read, Consistency::Stale).await?.value
+            && !pairs.is_empty()
+        {
+            all.push(wire::FailedTimers::new(application.clone(), pairs.len() as u64, more));
+        }
+    }
+    Ok(all)
+}
+
+/// Converts the node's status to the API's wire type.
+pub(crate) fn of_node(api: &Api) -> wire::Status {
+    let status = api.cluster.status();
+    let catalog = api.cluster.catalog();
+    let members = status.members.iter().map(|member| {
+        let known = catalog.cluster.nodes.get(&member.node);
+        let notes = catalog.member_attributes(member.node);
+        Member {
+            node: member.node.0,
+            name: catalog.node_name(member.node),
+            http_address: known.map(|node| node.http_address.clone()).unwrap_or_default(),
+            peer_address: known.map(|node| node.peer_address.clone()).unwrap_or_default(),
+            voter: member.voter,
+            leader: status.leader == Some(member.node),
+            matched: member.matched.map(|index| index.0),
+            binary: known.map(|node| node.binary.clone()).unwrap_or_default(),
+            zone: notes.zone,
+            learner: notes.learner,
+            drained: notes.drained,
+            lacks_bytes: member.lacks_bytes,
+            caught_up_in_seconds: member.caught_up_in_ms.map(|ms| ms.div_ceil(1000)),
+        }
+    });
+    let clients = api.router.observer.metrics.clients.count();
+    wire::Status {
+        node: status.node.0,
+        name: catalog.node_name(status.node),
+        cluster: format!("{:016x}", status.cluster.0),
+        binary: api.binary.clone(),
+        role: show_role(status.role),
+        term: status.term.0,
+        leader: status.leader.map(|leader| leader.0),
+        leader_http: status.leader.and_then(|leader| api.router.address(leader)),
+        last: status.last.0,
+        committed: status.committed.0,
+        applied: status.applied.0,
+        digest: status.digest.to_string(),
+        refuses: status.refuses,
+        clock_off_ms: status.clock_off_ms,
+        level: status.level.0,
+        level_faults: catalog.faults().map(str::to_owned).collect(),
+        members: members.collect(),
+        epoch: catalog.epoch(),
+        lost_behind: catalog.cluster.members.recoveries.last().map(|last| last.how.held.0),
+        parked: status.parked,
+        troubles: status.problems,
+        served_at: catalog
+            .cluster
+            .service
+            .successor()
+            .map(|fence| fence.addresses.clone())
+            .unwrap_or_default(),
+        elections: status.elections,
+        log_ahead_ms: status.log_ahead_ms,
+        linked: api.linked.clone(),
+        process_ms: u64::try_from(api.environment.clock.now().0.as_millis()).ok(),
+        clients: clients.into_iter().map(show_clients).collect(),
+        rolling_since_ms: catalog.setting(Setting::RollingSince),
+    }
+}
+
+fn show_clients((binary, connections): (String, u64)) -> wire::ConnectedClients {
+    wire::ConnectedClients { binary, connections }
+}
+
+pub(crate) fn show_linked((application, version): &(String, Version)) -> wire::LinkedVersion {
+    wire::LinkedVersion {
+        application: application.clone(),
+        version: version.0,
+    }
+}
+
+/// Returns the reason why the node is not ready, if any. `confirmed` is the result of [`confirmed`].
+pub(crate) async fn not_ready(api: &Api, confirmed: Result<Index, String>) -> Option<String> {
+    let status = api.cluster.status();
+    if api.leaving.is_triggered() || api.stopping.is_triggered() {
+        return Some("the node is stopping".to_owned());
+    }
+    if let Some(parked) = status.parked {
+        return Some(format!("the node is parked at index {}: {parked}", status.applied));
+    }
+    if api.cluster.catalog().is_drained(status.node) {
+        return Some("the node is about to be stopped (seachange members drain)".to_owned());
+    }
+    let confirmed = match status.leader {
+        Some(_) => confirmed,
+        None => {
+            Err("no leader is known: a majority of the voters must be running and able to reach each other".to_owned())
+        }
+    };
+    let confirmed = match confirmed {
+        Ok(index) => index,
+        // The node's own problem may be why there is no leader. The check is not awaited, because the
+        // confirmation may already have used up the probe's timeout.
+        Err(no_leader) => match api.cluster.readiness().now_or_never() {
+            Some(Err(own)) => return Some(format!("{own}; {no_leader}")),
+            _ => return Some(no_leader),
+        },
+    };
+    // A rebuilt node learns the commit index only gradually, so the confirmed index is considered too.
+    let lag = status.committed.max(confirmed).0.saturating_sub(status.applied.0);
+    if lag > READY_LAG_MAX {
+        return Some(format!(
+            "the node is {lag} entries behind the commit index, and is catching up"
+        ));
+    }
+    api.cluster.readiness().await.err()
+}
+
+/// Returns the leader's commit index, if the leader has a quorum and this node can reach it. A partitioned node keeps
+/// reporting the last leader that it knew of, so only a response from the leader proves connectivity.
+pub(crate) async fn confirmed(api: &Api) -> Result<Index, String> {
+    match timeout(&api.environment, READY_TIME_MAX, api.cluster.read_index()).await {
+        Ok(Ok(index)) => Ok(index),
+        Ok(Err(ReadError::Unconfirmed(_))) => {
+            Err("no leader confirmed that this node reaches it and a majority of the voters".to_owned())
+        }
+        Ok(Err(error)) => Err(error.to_string()),
+        Err(_) => Err(format!(
+            "no leader confirmed within {} ms that this node reaches it and a majority of the voters",
+            READY_TIME_MAX.as_millis()
+        )),
+    }
+}
+
+/// Headers that prevent a health response from being cached.
+type HealthHeaders = [(HeaderName, &'static str); 1];
+const NO_STORE: HealthHeaders = [(header::CACHE_CONTROL, "no-store")];
+const HEALTHY: Health = Health {
+    ok: true,
+    reason: None,
+    leader: None,
+};
+
+fn show_role(role: machine::Role) -> wire::Role {
+    match role {
+        machine::Role::Leader => wire::Role::Leader,
+        machine::Role::Follower => wire::Role::Follower,
+        machine::Role::Candidate => wire::Role::Candidate,
+        machine::Role::Learner => wire::Role::Learner,
+    }
+}
+
+/// Check liveness
+///
+/// For supervisors that restart dead processes, such as a Kubernetes `livenessProbe`. It also succeeds on a node that
+/// is waiting for a leader, catching up or parked, because a restart would not help.
+#[utoipa::path(
+    get, path = "/healthz", tag = "health", operation_id = "alive",
+    responses((status = 200, description = "The process is responding.", body = Health), AliveProblems),
+)]
+pub(crate) async fn alive() -> (HealthHeaders, Json<Health>) {
+    (NO_STORE, Json(HEALTHY))
+}
+
+/// Check readiness
+///
+/// For load balancers and the Kubernetes `readinessProbe`. Returns 503 with a reason if the node is starting, stopping,
+/// drained, parked, lagging or diverged, does not vote yet, cannot run an active application version, or cannot reach a
+/// leader and a quorum, or if neither its cluster nor a successor serves.
+#[utoipa::path(
+    get, path = "/readyz", tag = "health", operation_id = "ready",
+    responses(
+        (status = 200, description = "The node is ready for requests.", body = Health, example = json!({"ok": true})),
+        (status = 503, description = "The node is not ready; `reason` explains why.", body = Health,
+         example = json!({"ok": false, "reason": "the node is stopping", "leader": true})),
+        ReadyProblems,
+    ),
+)]
+pub(crate) async fn ready(State(api): State<Arc<Api>>) -> (StatusCode, HealthHeaders, Json<Health>) {
+    let confirmed = confirmed(&api).await;
+    let leader = confirmed.is_ok();
+    match not_ready(&api, confirmed).await {
+        None => (StatusCode::OK, NO_STORE, Json(HEALTHY)),
+        Some(reason) => {
+            let health = Health {
+                ok: false,
+                reason: Some(reason),
+                leader: Some(leader),
+            };
+            (StatusCode::SERVICE_UNAVAILABLE, NO_STORE, Json(health))
+        }
+    }
+}

@@ -1,0 +1,227 @@
+//! The built-in `documents` application: which module a cluster runs, and the manifests that are derived from it.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use client::wire::{Code, CodeSource, ExtendedPlanRequest, Manifest, PlanRequest, TableSpec};
+use machine::limits::CONTRACT_BYTES_MAX;
+use machine::{Catalog, Digest, Feature, TIMERS};
+use serde_json::{Map, Value};
+
+use super::{APPLICATION, expiry, has};
+use crate::apps;
+use crate::codes::ApiError;
+use crate::http::Api;
+
+/// The prefix of the configuration members that tell the module which collections have an index.
+const INDEXED: &str = "/indexed/";
+
+/// One release of the `documents` application.
+#[derive(Debug, Clone)]
+pub(super) struct Release {
+    manifest: Manifest,
+    internal_commands: BTreeSet<String>,
+    pub module: Bytes,
+    pub digest: Digest,
+}
+
+impl Release {
+    fn new((manifest, module): (Manifest, Bytes)) -> Release {
+        let digest = Digest::of(&module);
+        Release {
+            manifest,
+            internal_commands: BTreeSet::new(),
+            module,
+            digest,
+        }
+    }
+
+    /// Returns whether the cluster runs this module.
+    pub fn is_active(&self, catalog: &Catalog) -> bool {
+        let code = catalog.active_version(APPLICATION).map(|version| &version.code);
+        matches!(code, Some(machine::Code::Wasm { module, .. }) if *module == self.digest)
+    }
+
+    /// Returns the plan that activates `manifest` with this module.
+    pub fn plan(&self, manifest: Manifest) -> ExtendedPlanRequest {
+        let plan = PlanRequest {
+            manifest,
+            code: CodeSource::module(self.digest.to_string()),
+            finalize: true,
+            confirm_within_ms: None,
+            revert_on_trap: None,
+            refusals_max: None,
+            allow_breaking: None,
+            rehearse: None,
+            verify_data: false,
+        };
+        ExtendedPlanRequest::new(plan, self.internal_commands.clone())
+    }
+}
+
+/// The application that implements collections, as a binary embeds it.
+#[derive(Debug, Clone)]
+pub struct Documents {
+    pub(super) level_2: Release,
+    pub(super) current: Release,
+}
+
+impl Documents {
+    /// Combines the manifest and module that clusters run below level 3 with those that they run from level 3 on.
+    #[must_use]
+    pub fn new(level_2: (Manifest, Bytes), current: (Manifest, Bytes)) -> Documents {
+        Documents {
+            level_2: Release::new(level_2),
+            current: Release::new(current),
+        }
+    }
+
+    /// Reserves commands of the current module for its timers.
+    #[must_use]
+    pub fn with_internal_commands(mut self, commands: BTreeSet<String>) -> Documents {
+        self.current.internal_commands = commands;
+        self
+    }
+
+    /// Returns the release for the cluster's level.
+    pub(super) fn release(&self, catalog: &Catalog) -> &Release {
+        if catalog.has(Feature::DocumentsUpgrade) {
+            &self.current
+        } else {
+            &self.level_2
+        }
+    }
+
+    /// Returns whether a user has installed another application under the name.
+    fn is_foreign(&self, catalog: &Catalog) -> bool {
+        let active = catalog.active_version(APPLICATION);
+        active.is_some_and(|version| version.manifest.about != self.current.manifest.about)
+    }
+
+    /// Returns the tables and configuration of the active version, in the built-in manifest. Reads no other version.
+    fn active_manifest(&self, catalog: &Catalog) -> Result<Option<Manifest>, ApiError> {
+        let Some(active) = catalog
+            .active_version(APPLICATION)
+            .filter(|_| !self.is_foreign(catalog))
+        else {
+            return Ok(None);
+        };
+        let contract = catalog.contract(APPLICATION, active.manifest.version);
+        let mut indexes = apps::show_indexes(contract);
+        let tables = active.manifest.tables.iter().map(|table| TableSpec {
+            indexes: indexes.remove(&table.name).unwrap_or_default(),
+            ..apps::show_table(table)
+        });
+        let mut config = parse_config(contract.map_or("", |contract| &contract.config))?;
+        // Timers are set once, when their version becomes active.
+        config.remove(TIMERS);
+        config.retain(|name, _| !name.starts_with(INDEXED));
+        Ok(Some(Manifest {
+            tables: tables.collect(),
+            config,
+            ..self.release(catalog).manifest.clone()
+        }))
+    }
+
+    /// Applies `alter` to the active manifest. Returns `None` if neither the manifest nor the module would change.
+    pub(super) fn next_manifest(
+        &self,
+        catalog: &Catalog,
+        alter: &(dyn Fn(&mut Manifest) + Send + Sync),
+    ) -> Result<Option<Manifest>, ApiError> {
+        if !catalog.has(Feature::Config) {
+            let detail = format!(
+                "collections require cluster level {}, so the request had no effect: raise the level first \
+                     (seachange level raise)",
+                Feature::Config.level()
+            );
+            return Err(ApiError::new(Code::ChangeRefused, detail));
+        }
+        self.check_origin(catalog)?;
+        let release = self.release(catalog);
+        let active = self.active_manifest(catalog)?;
+        let mut manifest = active.clone().unwrap_or_else(|| release.manifest.clone());
+        alter(&mut manifest);
+        let has_upgrade = catalog.has(Feature::DocumentsUpgrade);
+        if active.as_ref() == Some(&manifest) && (!has_upgrade || release.is_active(catalog)) {
+            return Ok(None);
+        }
+        let own_tables = release.manifest.tables.iter();
+        let missing: Vec<TableSpec> = own_tables
+            .filter(|table| !has(&manifest, &table.name))
+            .cloned()
+            .collect();
+        manifest.tables.extend(missing);
+        manifest.module = None;
+        manifest.version = next_version(catalog);
+        if let Some(active) = active.filter(|_| has_upgrade) {
+            if self.level_2.is_active(catalog) {
+                expiry::adopt_history(catalog, &mut manifest);
+            }
+            expiry::follow_rules(catalog, &active, &mut manifest);
+        }
+        if has_upgrade {
+            list_indexed(&mut manifest);
+        }
+        Ok(Some(manifest))
+    }
+
+    /// Fails if a user has installed another application under the name.
+    pub(super) fn check_origin(&self, catalog: &Catalog) -> Result<(), ApiError> {
+        if self.is_foreign(catalog) {
+            let detail =
+                "a user-installed application is named documents and will not be modified; the request had no effect";
+            return Err(ApiError::new(Code::ChangeRefused, detail));
+        }
+        Ok(())
+    }
+}
+
+/// Lists the collections with an index in the configuration, so that the module rejects duplicate keys in their documents.
+fn list_indexed(manifest: &mut Manifest) {
+    let mut config = manifest.config.clone();
+    let indexed = manifest.tables.iter().filter(|table| !table.indexes.is_empty());
+    config.extend(indexed.map(|table| (format!("{INDEXED}{}", table.name), Value::Bool(true))));
+    // Rules that 0.2.0 stored can fill the configuration, and must not block the upgrade or a drop.
+    if serde_json::to_vec(&config).is_ok_and(|config| config.len() <= CONTRACT_BYTES_MAX) {
+        manifest.config = config;
+    }
+}
+
+/// Parses a stored configuration. Treating an unreadable one as empty would drop every rule at the next change.
+pub(super) fn parse_config(config: &str) -> Result<Map<String, Value>, ApiError> {
+    if config.is_empty() {
+        return Ok(Map::new());
+    }
+    json::parse_object(config).map_err(|error| {
+        ApiError::new(
+            Code::Internal,
+            format!("cannot read the rules of the collections: {error}"),
+        )
+    })
+}
+
+/// Returns a version number above all that are stored.
+pub(crate) fn next_version(catalog: &Catalog) -> u32 {
+    let application = catalog.applications.get(APPLICATION);
+    let stored = application.and_then(|application| application.versions.keys().next_back());
+    let switched = application.and_then(|application| application.history.last());
+    let highest = stored.max(switched.map(|(_, version)| version));
+    highest.map_or(0, |version| version.0) + 1
+}
+
+impl Api {
+    pub(super) fn builtin(&self) -> Result<&Documents, ApiError> {
+        self.documents.as_ref().ok_or_else(|| {
+            let detail = "this binary does not include the documents application, so the request had no effect: use a node \
+                 that includes it";
+            ApiError::new(Code::NotFound, detail)
+        })
+    }
+
+    /// Returns the manifest that defines the collections, or `None` if the application is not installed.
+    pub(super) fn collections_manifest(&self, catalog: &Catalog) -> Result<Option<Manifest>, ApiError> {
+        let documents = self.documents.as_ref();
+        documents.map_or(Ok(None), |documents| documents.active_manifest(catalog))
+    }
+}

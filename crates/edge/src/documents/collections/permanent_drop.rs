@@ -1,0 +1,258 @@
+//! Permanent drops. A request that is rejected has deleted nothing.
+//!
+//! From level 3 on, one change of the manifest decides the drop, and nothing is deleted before its switch. The change replaces the
+//! collection's rules with a marker, which hides the collection and makes the module refuse writes, and sets a timer that deletes
+//! the data. A second change removes the table once the timer has finished. The leader plans that change if the request does not,
+//! and sets the timer again if it was lost, as it is when a takeover is reverted.
+//!
+//! The module of 0.2.0 has neither the marker nor the timer. At level 2 the request therefore validates the drop, deletes the data
+//! and then plans the drop.
+
+use std::sync::Arc;
+
+use axum::extract::State;
+use axum::http::{HeaderMap, Method};
+use bytes::Bytes;
+use client::wire::{Code, CollectionRules, CommandOutcome, CommandReply, Manifest, SEQUENCE_HEADER, SESSION_HEADER};
+use machine::change::preview;
+use machine::{Catalog, Consistency, Feature, Read, ReadValue, TIMERS};
+use serde_json::{Value, json};
+
+use super::builtin::parse_config;
+use super::{
+    APPLICATION, Changed, HISTORY, change, expiry, has, plan, put_collection, remove_collection, require_module,
+    unknown, upgrade,
+};
+use crate::apps::{commands, internal_commands};
+use crate::codes::{self, ApiError};
+use crate::http::{Api, inner};
+use crate::limits::REROUTE_PAUSE;
+use crate::{documents, tables};
+
+/// The member of a collection's rules that marks it as dropped.
+const MARKER: &str = "/dropped";
+
+/// Returns whether a collection's stored rules are the marker.
+pub(super) fn is_marker(rules: &Value) -> bool {
+    rules.get(MARKER).is_some()
+}
+
+/// Returns the collections that were dropped and whose tables still exist.
+fn pending(catalog: &Catalog) -> Vec<String> {
+    let active = catalog.active_version(APPLICATION);
+    let contract = active.and_then(|active| catalog.contract(APPLICATION, active.manifest.version));
+    // Every request for a document calls this, and the configuration rarely has a marker.
+    let config = contract.filter(|contract| contract.config.contains(MARKER));
+    let config = config.and_then(|contract| parse_config(&contract.config).ok());
+    let marked = config.into_iter().flatten().filter(|(_, rules)| is_marker(rules));
+    marked.map(|(name, _)| name).collect()
+}
+
+/// Returns whether the collection was dropped and its table still exists.
+pub(crate) fn is_pending(catalog: &Catalog, name: &str) -> bool {
+    pending(catalog).iter().any(|pending| pending == name)
+}
+
+pub(super) fn is_any_pending(catalog: &Catalog) -> bool {
+    !pending(catalog).is_empty()
+}
+
+/// Rejects a manifest that would end a pending drop, and so leave some of the data behind.
+pub(super) fn check_preserved(catalog: &Catalog, next: &Manifest) -> Result<(), ApiError> {
+    let is_ended = |name: &String| !next.config.get(name).is_some_and(is_marker);
+    let ended = pending(catalog).into_iter().find(is_ended);
+    ended.map_or(Ok(()), |name| Err(still_deleting(&name)))
+}
+
+fn still_deleting(name: &str) -> ApiError {
+    let detail =
+        format!("the dropped collection {name} is still being deleted, so the request had no effect: retry later");
+    ApiError::new(Code::Unavailable, detail)
+}
+
+/// Drops a collection with its documents, versions and files.
+pub(super) async fn run(api: &Arc<Api>, headers: &HeaderMap, name: &str) -> Result<Changed, ApiError> {
+    require_module(api, headers).await?;
+    if !api.cluster.catalog().has(Feature::DocumentsUpgrade) {
+        return run_at_level_2(api, headers, name).await;
+    }
+    let changed = change(api, headers, &|manifest| mark(manifest, name)).await?;
+    if changed.change.is_none() {
+        return Err(unknown(name));
+    }
+    let done = changed.done && wait(api, headers, name).await;
+    Ok(Changed::new(changed.change, done))
+}
+
+fn mark(manifest: &mut Manifest, name: &str) {
+    if !has(manifest, name) {
+        return;
+    }
+    put_collection(manifest, name, &CollectionRules::default());
+    manifest.config.insert(name.to_owned(), json!({MARKER: true}));
+    expiry::cancel_recomputation(manifest, name);
+    let key = timer_key(name);
+    let payload = json!({"collection": name, "timer": key});
+    let timer = json!({"at_ms": 0, "command": "clear_dropped", "version": 1, "payload": payload});
+    expiry::set_timer(manifest, &key, timer);
+}
+
+fn timer_key(name: &str) -> String {
+    format!("drop/{name}")
+}
+
+/// Waits until the name is free for a new collection.
+pub(super) async fn require_finished(api: &Arc<Api>, headers: &HeaderMap, name: &str) -> Result<(), ApiError> {
+    if wait(api, headers, name).await {
+        return Ok(());
+    }
+    Err(still_deleting(name))
+}
+
+/// Waits until no drop of the collection is pending. Returns `false` if that takes too long.
+async fn wait(api: &Arc<Api>, headers: &HeaderMap, name: &str) -> bool {
+    let deadline = api.environment.clock.now() + api.limits.hold_max;
+    let mut has_planned = false;
+    loop {
+        let catalog = api.cluster.catalog();
+        if !is_pending(&catalog, name) {
+            return true;
+        }
+        if api.environment.clock.now() > deadline {
+            return false;
+        }
+        if !has_planned && let Some(manifest) = next_step(api, &catalog).await {
+            // This only saves the wait for the leader's next poll, so a failure needs no retry.
+            has_planned = true;
+            if let Err(refusal) = plan(api, headers, &catalog, manifest).await {
+                tracing::debug!(error = %refusal.0.detail, "leaving the removal of a dropped collection to the leader");
+            }
+        }
+        api.environment.sleep(REROUTE_PAUSE).await;
+    }
+}
+
+/// Plans the next step of the pending drops. Runs on the leader.
+pub(super) async fn finish_pending(api: &Api) -> Result<(), ApiError> {
+    // A new leader may still be replaying its log.
+    api.cluster
+        .fresh()
+        .await
+        .map_err(|error| codes::from_read_error(&error))?;
+    let catalog = api.cluster.catalog();
+    let release = api.builtin()?.release(&catalog);
+    if release.is_active(&catalog)
+        && catalog.cluster.service.successor().is_none()
+        && let Some(manifest) = next_step(api, &catalog).await
+    {
+        upgrade::propose_plan(api, release.plan(manifest)).await?;
+    }
+    Ok(())
+}
+
+/// Returns a manifest that advances the pending drops without a timer, if there are any and it can be planned now. It removes the
+/// empty tables, and sets the timers of the others. Its version number makes the plan conditional on `catalog`.
+async fn next_step(api: &Api, catalog: &Catalog) -> Option<Manifest> {
+    let (mut empty, mut stalled) = (Vec::new(), Vec::new());
+    for name in pending(catalog) {
+        // A table that appears empty can still have expired rows, which only the timer sees.
+        if !lacks_timer(api, &name).await {
+            continue;
+        }
+        if is_empty(api, &name, "").await && is_empty(api, HISTORY, &format!("{name}/")).await {
+            empty.push(name);
+        } else {
+            stalled.push(name);
+        }
+    }
+    if empty.is_empty() && stalled.is_empty() {
+        return None;
+    }
+    let alter = |manifest: &mut Manifest| {
+        empty.iter().for_each(|name| remove_collection(manifest, name));
+        stalled.iter().for_each(|name| mark(manifest, name));
+    };
+    let manifest = api.builtin().ok()?.next_manifest(catalog, &alter).ok()??;
+    check_plan(api, catalog, manifest.clone()).ok()?;
+    Some(manifest)
+}
+
+/// Returns whether the drop is known to have no timer.
+async fn lacks_timer(api: &Api, name: &str) -> bool {
+    let read = Read::Get {
+        application: APPLICATION.to_owned(),
+        table: TIMERS.to_owned(),
+        key: timer_key(name).into(),
+    };
+    let value = api.read(read, Consistency::Stale).await.map(|answer| answer.value);
+    matches!(value, Ok(ReadValue::Document(None)))
+}
+
+/// Returns whether the table is known to have no key with the prefix.
+async fn is_empty(api: &Api, table: &str, prefix: &str) -> bool {
+    let start = Bytes::from(prefix.to_owned());
+    let read = Read::Scan {
+        application: APPLICATION.to_owned(),
+        table: table.to_owned(),
+        end: tables::after_prefix(&start),
+        start,
+        limit: 1,
+        // The deletion starts at the first key, so a forward scan would pass all of its tombstones.
+        reverse: true,
+    };
+    let value = api.read(read, Consistency::Stale).await.map(|answer| answer.value);
+    matches!(value, Ok(ReadValue::Pairs { pairs, more: false }) if pairs.is_empty())
+}
+
+/// Returns the error with which apply would reject the manifest.
+fn check_plan(api: &Api, catalog: &Catalog, manifest: Manifest) -> Result<(), ApiError> {
+    let (plan, safeguards) = internal_commands::read_plan(api.builtin()?.release(catalog).plan(manifest), api)?;
+    let checks = preview(catalog, &plan, &safeguards).checks;
+    let mut refused = checks
+        .iter()
+        .filter(|check| check.verdict == machine::change::Verdict::Refused);
+    refused.next().map_or(Ok(()), |check| {
+        Err(codes::from_rejection(check.code.unwrap_or(check.name), &check.what))
+    })
+}
+
+async fn run_at_level_2(api: &Arc<Api>, headers: &HeaderMap, name: &str) -> Result<Changed, ApiError> {
+    let remove = |manifest: &mut Manifest| remove_collection(manifest, name);
+    let (_, catalog) = api.fresh_catalog().await?;
+    let manifest = api.builtin()?.next_manifest(&catalog, &remove)?;
+    check_plan(api, &catalog, manifest.ok_or_else(|| unknown(name))?)?;
+    if !clear_page(api, headers, name).await? {
+        return change(api, headers, &remove).await;
+    }
+    // Data has been deleted, so no later error may look like a rejection.
+    let finish = async {
+        while clear_page(api, headers, name).await? {}
+        change(api, headers, &remove).await
+    };
+    finish.await.map_err(|refusal| {
+        let detail = format!(
+            "the drop of {name} was interrupted by the error {} after some or all of its documents were deleted: repeat the \
+             request to complete it",
+            refusal.code()
+        );
+        ApiError::new(Code::OutcomeUnknown, detail)
+    })
+}
+
+/// Deletes one page of a collection's data. Returns whether it deleted anything.
+async fn clear_page(api: &Arc<Api>, headers: &HeaderMap, name: &str) -> Result<bool, ApiError> {
+    let mut headers = headers.clone();
+    for name in [SESSION_HEADER, SEQUENCE_HEADER] {
+        headers.remove(name);
+    }
+    let payload = json!({"collection": name}).to_string();
+    let path = format!("/v1/apps/{APPLICATION}/commands/clear");
+    let request = inner::request(&headers, (Method::POST, &path), ("application/json", payload))?;
+    let names = (APPLICATION.to_owned(), "clear".to_owned());
+    let response = commands::submit_v1(State(api.clone()), names, request).await?;
+    let reply: CommandReply = inner::parse_response(response).await?;
+    if reply.outcome == CommandOutcome::Refused {
+        return Err(documents::error_from_refusal(&reply.reply));
+    }
+    Ok(&*reply.reply != b"false")
+}

@@ -1,0 +1,161 @@
+//! Validation of a new schema, and of the stored documents against it.
+
+use axum::http::HeaderMap;
+use client::wire::Code;
+use machine::{Consistency, Feature, Read, ReadValue, Shape};
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+use super::{APPLICATION, HISTORY, SHAPE, exists, may_read, read_query};
+use crate::codes::ApiError;
+use crate::http::Api;
+
+/// The reply to the query `misfits`.
+#[derive(Deserialize)]
+struct Misfits {
+    misfits: Vec<Misfit>,
+    next: Option<String>,
+}
+
+#[derive(Deserialize)]
+struct Misfit {
+    id: String,
+    why: String,
+}
+
+/// Rejects a schema that is not supported, or that a stored document violates. This includes the retained documents of a dropped
+/// collection, which return when it is created again.
+pub(super) async fn check(api: &Api, headers: &HeaderMap, name: &str, schema: &Value) -> Result<(), ApiError> {
+    let catalog = api.cluster.catalog();
+    let is_dropped = catalog.kept_table(APPLICATION, name).is_some();
+    // The query needs a table, and this range of the history is empty. It therefore checks only the schema.
+    find_misfits(api, schema, HISTORY, Some(&char::MAX.to_string()), None).await?;
+    if !is_dropped && !exists(&catalog, name) {
+        return Ok(());
+    }
+    let (mut after, mut limit) = (None, None);
+    loop {
+        let found = match find_misfits(api, schema, name, after.as_deref(), limit).await {
+            // With one document per call, validation has as much fuel as it has in a write.
+            Err(refusal) if is_exhausted(&refusal) && limit.is_none() => {
+                limit = Some(1);
+                continue;
+            }
+            Err(refusal) if is_exhausted(&refusal) => {
+                let detail = explain_exhausted(api, headers, name, after.as_deref(), is_dropped).await;
+                return Err(ApiError::new(Code::FuelExhausted, detail));
+            }
+            found => found?,
+        };
+        if !found.misfits.is_empty() {
+            let listed = may_read(api, headers, name).then_some(found.misfits.as_slice());
+            return Err(violated(name, is_dropped, listed));
+        }
+        match found.next {
+            Some(next) => after = Some(next),
+            None => return Ok(()),
+        }
+    }
+}
+
+async fn find_misfits(
+    api: &Api,
+    schema: &Value,
+    table: &str,
+    after: Option<&str>,
+    limit: Option<usize>,
+) -> Result<Misfits, ApiError> {
+    let payload = json!({"collection": table, "schema": schema, "after": after, "limit": limit});
+    let read = Read::QueryWithKeptTable {
+        application: APPLICATION.to_owned(),
+        query: "misfits".to_owned(),
+        payload: payload.to_string().into(),
+        table: table.to_owned(),
+        shape: Shape(SHAPE),
+    };
+    read_query(api, read).await
+}
+
+/// Returns whether a call of the module ran out of fuel or memory. A module that runs out of memory traps.
+pub(crate) fn is_exhausted(refusal: &ApiError) -> bool {
+    matches!(refusal.code(), Code::FuelExhausted | Code::ApplicationTrapped)
+}
+
+/// Returns the message for one document whose validation exhausts a call.
+pub(crate) fn too_expensive(name: &str, id: Option<&str>) -> String {
+    let document = id.map_or_else(|| "a document".to_owned(), |id| format!("document {id:?}"));
+    format!(
+        "{document} of {name} is too expensive to validate against the schema: it exceeds the fuel or memory \
+             limit of one call. Split the document, store it as a file, or simplify the schema; the request had no \
+             effect"
+    )
+}
+
+/// Describes the failure to validate the first document after `after`.
+async fn explain_exhausted(
+    api: &Api,
+    headers: &HeaderMap,
+    name: &str,
+    after: Option<&str>,
+    is_dropped: bool,
+) -> String {
+    if !api.cluster.catalog().has(Feature::DocumentsUpgrade) {
+        // The module of 0.2.0 cannot validate one document at a time.
+        return format!(
+            "the documents of {name} are too expensive to validate against the schema at level 2: raise the \
+                 level and repeat the request; the request had no effect"
+        );
+    }
+    let anonymous = too_expensive(name, None);
+    if !may_read(api, headers, name) {
+        return format!("{anonymous}. Identifying the document requires `read documents {name}`");
+    }
+    if is_dropped {
+        // A dropped table cannot be scanned.
+        return format!(
+            "{anonymous}. To identify the document, create the collection without the schema and then set the schema"
+        );
+    }
+    too_expensive(name, next_id(api, name, after).await.as_deref())
+}
+
+/// Returns the id of the first document after the cursor `after`, if it can be determined.
+async fn next_id(api: &Api, name: &str, after: Option<&str>) -> Option<String> {
+    // A cursor is the previous id, unless the module escaped it because that id is not UTF-8.
+    if after.is_some_and(|after| after.starts_with(char::REPLACEMENT_CHARACTER)) {
+        return None;
+    }
+    let read = Read::Scan {
+        application: APPLICATION.to_owned(),
+        table: name.to_owned(),
+        start: after.map_or_else(String::new, |after| format!("{after}\0")).into(),
+        end: None,
+        limit: 1,
+        reverse: false,
+    };
+    let ReadValue::Pairs { pairs, .. } = api.read(read, Consistency::Linearizable).await.ok()?.value else {
+        return None;
+    };
+    pairs.first().map(|(id, _)| String::from_utf8_lossy(id).into_owned())
+}
+
+fn violated(name: &str, is_dropped: bool, listed: Option<&[Misfit]>) -> ApiError {
+    let describe = |misfit: &Misfit| format!("{:?}: {}", misfit.id, misfit.why);
+    let details = listed.map_or_else(
+        || format!("listing them requires `read documents {name}`"),
+        |misfits| misfits.iter().map(describe).collect::<Vec<_>>().join("; "),
+    );
+    let detail = if is_dropped {
+        format!(
+            "some documents of the dropped collection {name} violate the schema ({details}): create the \
+                 collection without the schema, then fix the documents or drop it with ?for_good=true; the request \
+                 had no effect"
+        )
+    } else {
+        format!(
+            "some documents of {name} violate the schema ({details}): fix the documents or the schema first; the \
+                 request had no effect"
+        )
+    };
+    ApiError::new(Code::DocumentInvalid, detail)
+}

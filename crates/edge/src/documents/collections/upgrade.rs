@@ -1,0 +1,131 @@
+//! The automatic upgrade of the built-in `documents` module when the cluster reaches level 3.
+//!
+//! The upgrade is an ordinary change that the leader proposes. Its version number makes it conditional: apply refuses it if
+//! another change of the collections came first. It replaces only the module of 0.2.0, so binaries of different releases never
+//! undo each other's upgrade.
+//!
+//! The same task completes [permanent drops](super::permanent_drop).
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use client::wire::{Code, ExtendedPlanRequest};
+use environment::timeout;
+use machine::limits::MODULE_CHUNK_BYTES;
+use machine::{Body, Catalog, Decision, Feature, ModuleChunk, PlanGuarded};
+
+use super::{APPLICATION, Documents, permanent_drop};
+use crate::apps::internal_commands;
+use crate::codes::{self, ApiError};
+use crate::http::Api;
+
+/// Interval at which a node checks whether the upgrade is due.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// Longest delay between two attempts. Each attempt adds entries to the log.
+const BACKOFF_MAX: Duration = Duration::from_secs(600);
+
+/// Starts the task that upgrades the module. It ends when the node stops.
+pub(crate) fn start(api: &Arc<Api>) {
+    let task = api.clone();
+    api.environment.spawn("documents-upgrade", async move {
+        if let Some(documents) = &task.documents {
+            task.stopping.unless_triggered(run(&task, documents)).await;
+        }
+    });
+}
+
+async fn run(api: &Api, documents: &Documents) {
+    let mut delay = POLL_INTERVAL;
+    loop {
+        api.environment.sleep(delay).await;
+        if !is_due(documents, &api.cluster.catalog()) || !is_leader(api) {
+            delay = POLL_INTERVAL;
+            finish_drops(api).await;
+            continue;
+        }
+        delay = (delay * 2).min(BACKOFF_MAX);
+        match timeout(&api.environment, api.limits.request_time_max, propose(api, documents)).await {
+            Ok(Ok(())) => {}
+            Ok(Err(refusal)) => {
+                tracing::warn!(error = %refusal.0.detail, "cannot upgrade the documents module; retrying")
+            }
+            Err(_) => tracing::warn!("the upgrade of the documents module timed out; retrying"),
+        }
+    }
+}
+
+async fn finish_drops(api: &Api) {
+    if !permanent_drop::is_any_pending(&api.cluster.catalog()) || !is_leader(api) {
+        return;
+    }
+    let finishing = permanent_drop::finish_pending(api);
+    if let Ok(Err(refusal)) = timeout(&api.environment, api.limits.request_time_max, finishing).await {
+        tracing::debug!(error = %refusal.0.detail, "cannot complete the drop of a collection; retrying");
+    }
+}
+
+fn is_leader(api: &Api) -> bool {
+    let status = api.cluster.status();
+    status.leader == Some(status.node) && status.parked.is_none()
+}
+
+fn is_due(documents: &Documents, catalog: &Catalog) -> bool {
+    catalog.has(Feature::DocumentsUpgrade)
+        && documents.level_2.is_active(catalog)
+        && documents.check_origin(catalog).is_ok()
+        && catalog.running_change(APPLICATION).is_none()
+        && catalog.cluster.service.successor().is_none()
+}
+
+/// Uploads the module and plans the change, unless current state shows that the upgrade is no longer due.
+async fn propose(api: &Api, documents: &Documents) -> Result<(), ApiError> {
+    // A new leader may still be replaying its log.
+    api.cluster
+        .fresh()
+        .await
+        .map_err(|error| codes::from_read_error(&error))?;
+    if !is_due(documents, &api.cluster.catalog()) {
+        return Ok(());
+    }
+    let release = &documents.current;
+    for at in (0..release.module.len()).step_by(MODULE_CHUNK_BYTES) {
+        let chunk = ModuleChunk {
+            module: release.digest,
+            bytes_total: release.module.len() as u64,
+            at: at as u64,
+            bytes: release
+                .module
+                .slice(at..release.module.len().min(at + MODULE_CHUNK_BYTES)),
+        };
+        commit(api, Body::ModuleChunk(chunk)).await?;
+    }
+    let catalog = api.cluster.catalog();
+    if !is_due(documents, &catalog) {
+        return Ok(());
+    }
+    let Some(manifest) = documents.next_manifest(&catalog, &|_| ())? else {
+        return Err(ApiError::new(Code::Internal, "this binary embeds no newer module"));
+    };
+    propose_plan(api, release.plan(manifest)).await?;
+    tracing::info!(module = %release.digest, "planned the upgrade of the documents module");
+    Ok(())
+}
+
+/// Plans a change with the leader's own authority.
+pub(super) async fn propose_plan(api: &Api, plan: ExtendedPlanRequest) -> Result<(), ApiError> {
+    let (plan, safeguards) = internal_commands::read_plan(plan, api)?;
+    let body = if safeguards.is_none() {
+        Body::PlanApplication(plan)
+    } else {
+        Body::PlanGuarded(PlanGuarded { plan, safeguards })
+    };
+    commit(api, body).await
+}
+
+async fn commit(api: &Api, body: Body) -> Result<(), ApiError> {
+    let decision = api.cluster.propose(body).await;
+    if let Decision::Refused { code, reason } = decision.map_err(|error| codes::from_submit_error(&error))? {
+        return Err(codes::from_rejection(code, &reason));
+    }
+    Ok(())
+}

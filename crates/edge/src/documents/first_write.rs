@@ -1,0 +1,75 @@
+//! Evaluates writes against an empty collection, so that a rejected request does not create one.
+//!
+//! The checks mirror those of the module, in the same order. A new collection has no rules, so they need no state.
+
+use std::collections::BTreeSet;
+
+use client::wire::{Code, DocumentHow, DocumentWrite};
+use machine::limits::DOCUMENT_BYTES_MAX;
+
+use super::collections;
+use super::input::invalid;
+use crate::codes::ApiError;
+
+/// A first version's row without its document.
+const ROW_METADATA: &str = r#"{"version":1,"etag":"0123456789abcdef","changed_ms":1000000000000,"document":}"#;
+
+/// Returns the error of writes to a collection that does not exist, or `Ok` if they should create it.
+pub(super) fn check(collection: &str, writes: &[DocumentWrite], is_file: bool) -> Result<(), ApiError> {
+    if writes.iter().all(|write| write.how == DocumentHow::Delete) {
+        return Err(collections::unknown(collection));
+    }
+    // The ids that earlier writes of the request have created.
+    let mut ids = BTreeSet::new();
+    for write in writes {
+        let id = write.id.as_deref();
+        if id == Some("") {
+            return Err(invalid("the id is empty"));
+        }
+        check_state(collection, write, id.is_some_and(|id| ids.contains(id)))?;
+        if write.how == DocumentHow::Delete {
+            ids.remove(id.unwrap_or_default());
+            continue;
+        }
+        if id.is_some_and(|id| id.contains('\0')) {
+            return Err(invalid("the id must not contain a NUL character"));
+        }
+        if !is_file {
+            check_document(write)?;
+        }
+        ids.extend(id);
+    }
+    Ok(())
+}
+
+fn check_state(collection: &str, write: &DocumentWrite, exists: bool) -> Result<(), ApiError> {
+    // The ETag of a document that this request creates is random, so only `*` can match it.
+    let matches = |tags: &Vec<String>| exists && tags.iter().any(|tag| tag == "*");
+    let (code, problem) = match (write.how, exists) {
+        _ if !write.if_match.as_ref().is_none_or(matches) => {
+            (Code::PreconditionFailed, "does not match the precondition")
+        }
+        (DocumentHow::Create, true) => (Code::PreconditionFailed, "already exists"),
+        (DocumentHow::Merge | DocumentHow::Delete, false) => (Code::RowNotFound, "does not exist"),
+        _ => return Ok(()),
+    };
+    let id = write.id.as_deref().unwrap_or_default();
+    let detail = format!("document {id:?} of {collection} {problem}; the request had no effect");
+    Err(ApiError::new(code, detail))
+}
+
+fn check_document(write: &DocumentWrite) -> Result<(), ApiError> {
+    let document = write.document.as_ref().map(|document| document.get());
+    let Some(document) = document.filter(|document| *document != "null") else {
+        return Err(invalid("the document is missing or null"));
+    };
+    let bytes = ROW_METADATA.len() + document.len();
+    if bytes > DOCUMENT_BYTES_MAX {
+        let detail = format!(
+            "the document has {bytes} bytes with its metadata, but the limit is {DOCUMENT_BYTES_MAX}: store it \
+                 as a file; the request had no effect"
+        );
+        return Err(ApiError::new(Code::TooLarge, detail));
+    }
+    Ok(())
+}

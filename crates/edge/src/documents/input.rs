@@ -1,0 +1,213 @@
+//! Limits on documents and rules, checked before a request has any effect. Stored data is exempt from them.
+
+use std::borrow::Cow;
+use std::collections::BTreeSet;
+
+use axum::http::{HeaderMap, header};
+use client::wire::{Code, CollectionRules, DocumentHow, DocumentWrite};
+use machine::limits::KEY_BYTES_MAX;
+
+use super::collections;
+use crate::codes::ApiError;
+use crate::http::Api;
+use crate::limits::{BULK_WRITES_MAX, CONTENT_TYPE_BYTES_MAX, DOCUMENT_DEPTH_MAX, EXPIRES_AT_MS_MIN, SCHEMA_DEPTH_MAX};
+
+pub(super) fn invalid(detail: &str) -> ApiError {
+    ApiError::new(Code::DocumentInvalid, format!("{detail}; the request had no effect"))
+}
+
+/// Validates new rules. A schema that the collection already has is exempt.
+pub(crate) fn check_rules(rules: &CollectionRules, active: &CollectionRules) -> Result<(), ApiError> {
+    if rules.expire_after_ms == Some(0) && active.expire_after_ms != Some(0) {
+        return Err(ApiError::malformed(
+            "expire_after_ms=0 would delete every document as it is written: omit the rule to keep documents; \
+                 the request had no effect",
+        ));
+    }
+    let schema = rules.schema.as_ref().filter(|_| rules.schema != active.schema);
+    if schema.is_some_and(|schema| inspect(&schema.to_string(), SCHEMA_DEPTH_MAX).is_too_deep) {
+        return Err(invalid(&format!(
+            "the schema is nested more than {SCHEMA_DEPTH_MAX} levels deep: move parts of it to $defs"
+        )));
+    }
+    Ok(())
+}
+
+/// Validates the content type that is stored with a file.
+pub(super) fn check_content_type(headers: &HeaderMap) -> Result<(), ApiError> {
+    let bytes = headers.get(header::CONTENT_TYPE).map_or(0, |media| media.len());
+    if bytes > CONTENT_TYPE_BYTES_MAX {
+        let detail = format!(
+            "the content type has {bytes} bytes, but the limit is {CONTENT_TYPE_BYTES_MAX}; the request had no \
+                 effect"
+        );
+        return Err(ApiError::new(Code::UnsupportedMediaType, detail));
+    }
+    Ok(())
+}
+
+/// Validates the id and the expiry time of a write.
+pub(super) fn check_target(id: Option<&str>, expires_at_ms: Option<u64>) -> Result<(), ApiError> {
+    if let Some(bytes) = id.map(str::len).filter(|bytes| *bytes > KEY_BYTES_MAX) {
+        return Err(invalid(&format!(
+            "the id has {bytes} bytes, and the limit is {KEY_BYTES_MAX}"
+        )));
+    }
+    if let Some(at_ms) = expires_at_ms.filter(|at_ms| *at_ms < EXPIRES_AT_MS_MIN) {
+        return Err(ApiError::malformed(format!(
+            "expires_at_ms={at_ms} is in 1973 or earlier, and looks like seconds: use milliseconds since the \
+                 Unix epoch; the request had no effect"
+        )));
+    }
+    Ok(())
+}
+
+/// Validates the writes of a bulk request.
+pub(super) fn check_bulk(writes: &[DocumentWrite]) -> Result<(), ApiError> {
+    if writes.len() > BULK_WRITES_MAX {
+        let detail = format!(
+            "the request has {} writes, but the limit is {BULK_WRITES_MAX}: split it; the request had no effect",
+            writes.len()
+        );
+        return Err(ApiError::new(Code::TooLarge, detail));
+    }
+    let mut stored = writes.iter().filter(|write| write.how != DocumentHow::Delete);
+    stored.try_for_each(|write| check_target(write.id.as_deref(), write.expires_at_ms))
+}
+
+/// Validates the structure of documents and patches.
+///
+/// Parsers disagree about the value of a duplicate key, so neither a schema nor an index can make a guarantee about it. Other
+/// collections store such documents unchanged.
+pub(super) fn check_documents<'a>(
+    api: &Api,
+    collection: &str,
+    writes: impl Iterator<Item = &'a DocumentWrite>,
+) -> Result<(), ApiError> {
+    let mut has_duplicate_key = false;
+    for document in writes.filter_map(|write| write.document.as_ref()) {
+        let structure = inspect(document.get(), DOCUMENT_DEPTH_MAX);
+        if structure.is_too_deep {
+            return Err(invalid(&format!(
+                "a document is nested more than {DOCUMENT_DEPTH_MAX} levels deep: flatten it, or store it as a file"
+            )));
+        }
+        has_duplicate_key |= structure.has_duplicate_key;
+    }
+    if has_duplicate_key
+        && let Some(rules) = collections::rules_of(api, &api.cluster.catalog(), collection)?
+        && (rules.schema.is_some() || !rules.indexes.is_empty())
+    {
+        return Err(invalid(
+            "an object has a duplicate key, which a collection with a schema or an index does not accept: send each key once",
+        ));
+    }
+    Ok(())
+}
+
+#[derive(Debug, Default, PartialEq, Eq)]
+struct Structure {
+    is_too_deep: bool,
+    has_duplicate_key: bool,
+}
+
+/// Scans valid JSON without recursion.
+fn inspect(json: &str, depth_max: usize) -> Structure {
+    let mut structure = Structure::default();
+    // The keys of each open object or array.
+    let mut open: Vec<BTreeSet<Cow<'_, str>>> = Vec::new();
+    let mut last_string = "";
+    let mut bytes = json.bytes().enumerate();
+    while let Some((start, byte)) = bytes.next() {
+        match byte {
+            b'{' | b'[' if open.len() == depth_max => {
+                structure.is_too_deep = true;
+                break;
+            }
+            b'{' | b'[' => open.push(BTreeSet::new()),
+            b'}' | b']' => drop(open.pop()),
+            b'"' => {
+                let mut is_escaped = false;
+                let end = bytes.find(|(_, byte)| {
+                    let is_end = *byte == b'"' && !is_escaped;
+                    is_escaped = *byte == b'\\' && !is_escaped;
+                    is_end
+                });
+                last_string = end.map_or("", |(end, _)| &json[start..=end]);
+            }
+            b':' => {
+                structure.has_duplicate_key |= open.last_mut().is_some_and(|keys| !keys.insert(unquote(last_string)))
+            }
+            _ => {}
+        }
+    }
+    structure
+}
+
+fn unquote(quoted: &str) -> Cow<'_, str> {
+    if !quoted.contains('\\') {
+        return quoted.trim_matches('"').into();
+    }
+    // An unpaired surrogate cannot be decoded.
+    serde_json::from_str::<String>(quoted).map_or(quoted.into(), Cow::Owned)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn nested(depth: usize) -> String {
+        "[".repeat(depth) + &"]".repeat(depth)
+    }
+
+    #[test]
+    fn duplicate_keys_are_found() {
+        for (json, expected) in [
+            (r#"{"a":{"a":1},"b":[{"a":1},{"a":"a"}],"c":"\":{\\"}"#, false),
+            (r#"{"a":1,"b":{},"a" :2}"#, true),
+            (r#"[{"x":{"\u0061":1,"a":2}}]"#, true),
+            (r#"{"":1,"":2}"#, true),
+        ] {
+            assert_eq!(inspect(json, DOCUMENT_DEPTH_MAX).has_duplicate_key, expected, "{json}");
+        }
+    }
+
+    #[test]
+    fn depth_ignores_strings() {
+        let is_too_deep = |json: &str| inspect(json, DOCUMENT_DEPTH_MAX).is_too_deep;
+        assert!(!is_too_deep(&nested(DOCUMENT_DEPTH_MAX)));
+        assert!(is_too_deep(&nested(DOCUMENT_DEPTH_MAX + 1)));
+        assert!(!is_too_deep(&json!(nested(DOCUMENT_DEPTH_MAX + 1)).to_string()));
+    }
+
+    #[test]
+    fn only_new_schemas_are_limited() {
+        let rules = |depth| CollectionRules {
+            schema: serde_json::from_str(&nested(depth)).ok(),
+            ..CollectionRules::default()
+        };
+        let (fits, deep) = (rules(SCHEMA_DEPTH_MAX), rules(SCHEMA_DEPTH_MAX + 1));
+        assert_eq!(check_rules(&fits, &CollectionRules::default()), Ok(()));
+        assert_eq!(check_rules(&deep, &fits).unwrap_err().code(), Code::DocumentInvalid);
+        assert_eq!(check_rules(&deep, &deep), Ok(()));
+    }
+
+    #[test]
+    fn limits_are_inclusive() {
+        let write: DocumentWrite = serde_json::from_str(r#"{"how":"delete"}"#).unwrap();
+        for (excess, is_accepted) in [(0, true), (1, false)] {
+            let mut headers = HeaderMap::new();
+            let media = "x".repeat(CONTENT_TYPE_BYTES_MAX + excess);
+            headers.insert(header::CONTENT_TYPE, media.parse().unwrap());
+            let results = [
+                check_content_type(&headers),
+                check_bulk(&vec![write.clone(); BULK_WRITES_MAX + excess]),
+                check_target(Some(&"x".repeat(KEY_BYTES_MAX + excess)), None),
+                check_target(None, Some(EXPIRES_AT_MS_MIN - excess as u64)),
+            ];
+            assert_eq!(results.map(|result| result.is_ok()), [is_accepted; 4]);
+        }
+    }
+}

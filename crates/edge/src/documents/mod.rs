@@ -1,0 +1,695 @@
+//! `/v1/collections/{collection}/documents`
+
+pub(crate) mod collections;
+mod first_write;
+pub(super) mod input;
+pub(super) mod preconditions;
+mod versions;
+mod write;
+
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::{Request, State};
+use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, Uri, header};
+use axum::response::{IntoResponse, Response};
+use bytes::Bytes;
+use client::wire::{
+    Blob, Code, Consistency, DocumentHow, DocumentParameters, DocumentReadParameters, DocumentValue, DocumentWrite,
+    DocumentWrites, DocumentWritten, DocumentsParameters, IndexRowsParameters, Rows, RowsParameters,
+};
+use machine::{EXPIRY, Index, Read, ReadValue};
+use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
+
+use super::tables;
+use crate::codes::{self, ApiError};
+use crate::http::body;
+use crate::http::body::Media;
+use crate::http::extract::{Parameters, UrlPath, UrlQuery, parameter_bytes};
+use crate::http::json::parse;
+use crate::http::openapi::problems::{CALL, READ, WRITE, problems};
+use crate::http::{Api, INDEX_HEADER, consistency};
+use crate::tables::blobs;
+use crate::tables::blobs::Upload;
+use crate::tables::indexes;
+use collections::{APPLICATION, permanent_drop};
+
+/// The expiry time of the document that was read, in milliseconds since the Unix epoch.
+const EXPIRES_HEADER: HeaderName = HeaderName::from_static("seachange-expires-at-ms");
+
+problems!(ReadProblems: READ, &[Code::UnknownTable, Code::RowNotFound, Code::PreconditionFailed, Code::MigrationFailed]);
+problems!(ListProblems: READ, &[Code::UnknownTable, Code::UnknownIndex, Code::MigrationFailed]);
+problems!(WriteProblems: WRITE, CALL, &[
+    Code::UnknownApplication, Code::UnknownCommand, Code::UnknownCommandVersion, Code::SessionExpired, Code::SequenceReused,
+    Code::UnknownTable, Code::NotFound, Code::RowNotFound, Code::PreconditionFailed, Code::DocumentInvalid,
+    Code::DocumentDuplicate, Code::ManifestInvalid, Code::ChangeRefused, Code::ModuleInvalid, Code::ModuleIncomplete,
+    Code::ModuleDigestMismatch, Code::ServedElsewhere,
+]);
+
+impl Parameters for DocumentsParameters {
+    const NAMES: &'static [&'static str] = &[
+        "by",
+        "equals",
+        "prefix",
+        "start",
+        "end",
+        "limit",
+        "reverse",
+        "cursor",
+        "consistency",
+    ];
+}
+
+impl Parameters for DocumentReadParameters {
+    const NAMES: &'static [&'static str] = &["version", "consistency"];
+    const NUMBERS: &'static [&'static str] = &["version"];
+}
+
+impl Parameters for DocumentParameters {
+    const NAMES: &'static [&'static str] = &["expires_at_ms"];
+    const NUMBERS: &'static [&'static str] = &["expires_at_ms"];
+}
+
+/// The query string of a list of versions.
+#[derive(Deserialize, utoipa::IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(super) struct VersionsParameters {
+    /// Requests a page with at most this many earlier versions. The first page also has the current one.
+    limit: Option<usize>,
+    /// The `next` of the previous page.
+    cursor: Option<String>,
+    /// The consistency level of the read.
+    #[serde(default)]
+    consistency: Consistency,
+}
+
+impl Parameters for VersionsParameters {
+    const NAMES: &'static [&'static str] = &["limit", "cursor", "consistency"];
+    const NUMBERS: &'static [&'static str] = &["limit"];
+}
+
+/// A document with its metadata.
+// This type and the next extend the released types of `client::wire`, which cannot gain fields.
+#[derive(Serialize, utoipa::ToSchema)]
+pub(super) struct Document {
+    /// The document's id.
+    id: String,
+    /// The number of times that the document has been written.
+    version: u64,
+    /// The entity tag of this version.
+    etag: String,
+    /// The time of the write, in milliseconds since the Unix epoch.
+    changed_ms: u64,
+    /// The expiry time, in milliseconds since the Unix epoch. Absent if the document does not expire, and for earlier versions.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    expires_at_ms: Option<u64>,
+    /// The document as it was sent.
+    #[schema(value_type = Value)]
+    document: Box<RawValue>,
+    /// The content type and length, if the document is a file.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    value: Option<DocumentValue>,
+}
+
+/// A page of documents or versions.
+#[derive(Serialize, utoipa::ToSchema)]
+pub(super) struct DocumentList {
+    /// The log index as of which the page was read.
+    index: u64,
+    /// The documents, in the requested order.
+    documents: Vec<Document>,
+    /// Whether another page follows.
+    more: bool,
+    /// The `cursor` of the next page.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    next: Option<String>,
+}
+
+/// A row of a collection, as the application writes it.
+#[derive(Deserialize)]
+pub(super) struct Stored {
+    pub version: u64,
+    etag: String,
+    changed_ms: u64,
+    document: Box<RawValue>,
+    #[serde(default)]
+    value: Option<Blob>,
+}
+
+impl Stored {
+    pub fn read(row: &[u8]) -> Result<Stored, ApiError> {
+        serde_json::from_slice(row).map_err(|error| {
+            let detail = format!("a row of the documents application is not a valid document: {error}");
+            ApiError::new(Code::Internal, detail)
+        })
+    }
+
+    /// Returns whether the row contains exactly this JSON document, and no file.
+    pub fn has_document(&self, document: &RawValue) -> bool {
+        self.value.is_none() && self.document.get() == document.get()
+    }
+
+    fn show(self, id: String, expires_at_ms: Option<u64>) -> Document {
+        Document {
+            id,
+            version: self.version,
+            etag: self.etag,
+            changed_ms: self.changed_ms,
+            expires_at_ms,
+            document: self.document,
+            value: self.value.map(|value| DocumentValue {
+                media: value.media,
+                bytes: value.bytes,
+            }),
+        }
+    }
+}
+
+/// Get a document
+///
+/// Returns the document as it was written, with its content type. The `ETag` identifies this version of the document.
+/// Send it as `If-Match` to make a write succeed only if the document has not changed since.
+#[utoipa::path(
+    get, path = "/v1/collections/{collection}/documents/{id}", tag = "documents", operation_id = "get_document",
+    params(
+        ("collection" = String, Path, description = "The collection.", example = "books"),
+        ("id" = String, Path, description = "The document's id.", example = "dune"),
+        DocumentReadParameters,
+    ),
+    responses(
+        (status = 200, description = "The document.", body = serde_json::Value, headers(
+            ("Seachange-Expires-At-Ms" = u64, description = "The expiry time in milliseconds since the Unix epoch, if the document expires."),
+        )),
+        (status = 304, description = "The document's ETag matches `If-None-Match`."),
+        ReadProblems,
+    ),
+)]
+pub(super) async fn get_one(
+    State(api): State<Arc<Api>>,
+    UrlPath((collection, id)): UrlPath<(String, String)>,
+    UrlQuery(parameters): UrlQuery<DocumentReadParameters>,
+    headers: HeaderMap,
+) -> Result<Response, ApiError> {
+    preconditions::reject_others(&headers, &[header::IF_MATCH, header::IF_NONE_MATCH])?;
+    let (index, current) = read_row(&api, &collection, &id, consistency(parameters.consistency)).await?;
+    let is_current = |version: &u64| current.as_ref().is_some_and(|current| current.version == *version);
+    if let Some(version) = parameters.version.filter(|version| !is_current(version)) {
+        let stored = versions::read_earlier(&api, &collection, &id, version).await?;
+        let stored = stored.ok_or_else(|| {
+            let detail = format!("version {version} of document {id:?} in {collection} is not retained");
+            ApiError::new(Code::RowNotFound, detail).at(index)
+        })?;
+        return show_one(api, index, stored, &headers);
+    }
+    let stored = current.ok_or_else(|| missing(&collection, &id).at(index))?;
+    let expires = expires_at(&api, &collection, &id).await?;
+    let expires = expires.map(|at_ms| [(EXPIRES_HEADER, HeaderValue::from(at_ms))]);
+    Ok((expires, show_one(api, index, stored, &headers)?).into_response())
+}
+
+async fn read_row(
+    api: &Api,
+    table: &str,
+    key: &str,
+    consistency: machine::Consistency,
+) -> Result<(Index, Option<Stored>), ApiError> {
+    let read = Read::Get {
+        application: APPLICATION.to_owned(),
+        table: table.to_owned(),
+        key: Bytes::from(key.to_owned()),
+    };
+    let answer = api.read(read, consistency).await;
+    let answer = answer.map_err(|refusal| as_unknown_collection(refusal, table))?;
+    reject_dropped(api, table)?;
+    let ReadValue::Document(row) = answer.value else {
+        return Err(codes::wrong_value());
+    };
+    Ok((answer.index, row.map(|row| Stored::read(&row)).transpose()?))
+}
+
+/// Fails for a collection that is being deleted. Call it after a read, so that the catalog is at least as fresh as the rows.
+fn reject_dropped(api: &Api, collection: &str) -> Result<(), ApiError> {
+    if permanent_drop::is_pending(&api.cluster.catalog(), collection) {
+        return Err(collections::unknown(collection));
+    }
+    Ok(())
+}
+
+/// Returns the expiry time of a document that this node has just read.
+async fn expires_at(api: &Api, collection: &str, id: &str) -> Result<Option<u64>, ApiError> {
+    let catalog = api.cluster.catalog();
+    let application = catalog.applications.get(APPLICATION);
+    let table = application.and_then(|application| application.tables.get(collection));
+    if table.is_some_and(|table| !catalog.expiring.contains(table)) {
+        return Ok(None);
+    }
+    let read = Read::Get {
+        application: APPLICATION.to_owned(),
+        table: format!("{EXPIRY}{collection}"),
+        key: Bytes::from(id.to_owned()),
+    };
+    let ReadValue::Document(at_ms) = api.read(read, machine::Consistency::Stale).await?.value else {
+        return Err(codes::wrong_value());
+    };
+    Ok(at_ms.and_then(|at_ms| std::str::from_utf8(&at_ms).ok()?.parse().ok()))
+}
+
+fn show_one(api: Arc<Api>, index: Index, stored: Stored, headers: &HeaderMap) -> Result<Response, ApiError> {
+    let matches = |tags: Vec<String>| {
+        tags.iter()
+            .any(|entity_tag| *entity_tag == "*" || *entity_tag == stored.etag)
+    };
+    if !entity_tags(headers, &header::IF_MATCH)?.is_none_or(matches) {
+        let detail = "the document's ETag does not match If-Match: read the document without that header";
+        return Err(ApiError::new(Code::PreconditionFailed, detail).at(index));
+    }
+    let is_known = entity_tags(headers, &header::IF_NONE_MATCH)?.is_some_and(matches);
+    let headers = [
+        (INDEX_HEADER, HeaderValue::from(index.0)),
+        (header::ETAG, etag(&stored.etag)),
+    ];
+    if is_known {
+        return Ok((StatusCode::NOT_MODIFIED, headers).into_response());
+    }
+    if let Some(value) = stored.value {
+        return Ok((headers, blobs::answer(api, APPLICATION, value)).into_response());
+    }
+    let body = stored.document.get().to_owned();
+    let media = [(header::CONTENT_TYPE, HeaderValue::from_static("application/json"))];
+    Ok((headers, media, body).into_response())
+}
+
+/// List documents
+///
+/// Returns one page of a collection's documents, ordered by id or by the index that `by` names. While `more` is true,
+/// repeat the request with `cursor` set to `next` to get the next page.
+#[utoipa::path(
+    get, path = "/v1/collections/{collection}/documents", tag = "documents", operation_id = "list_documents",
+    params(("collection" = String, Path, description = "The collection.", example = "books"), DocumentsParameters),
+    responses((status = 200, description = "One page of documents.", body = DocumentList), ListProblems),
+)]
+pub(super) async fn list(
+    State(api): State<Arc<Api>>,
+    UrlPath(collection): UrlPath<String>,
+    uri: Uri,
+    UrlQuery(parameters): UrlQuery<DocumentsParameters>,
+    headers: HeaderMap,
+) -> Result<Json<DocumentList>, ApiError> {
+    // A list has no ETag, so `If-None-Match` never matches.
+    preconditions::reject_others(&headers, &[header::IF_NONE_MATCH])?;
+    let DocumentsParameters {
+        by,
+        equals,
+        prefix,
+        start,
+        end,
+        limit,
+        reverse,
+        cursor,
+        consistency,
+    } = parameters;
+    let application = APPLICATION.to_owned();
+    let page = match by {
+        Some(index) => {
+            let names = UrlPath((application, collection.clone(), index));
+            let parameters = UrlQuery(IndexRowsParameters {
+                equals,
+                prefix,
+                start,
+                end,
+                limit,
+                reverse,
+                cursor,
+                consistency,
+            });
+            indexes::rows(State(api.clone()), names, parameters).await
+        }
+        None if equals.is_some() => {
+            return Err(ApiError::malformed("`equals` requires an index: specify one with `by`"));
+        }
+        None => {
+            let names = UrlPath((application, collection.clone()));
+            let parameters = UrlQuery(RowsParameters {
+                prefix,
+                start,
+                end,
+                limit,
+                reverse,
+                cursor,
+                consistency,
+            });
+            tables::rows(State(api.clone()), names, uri, parameters).await
+        }
+    };
+    reject_dropped(&api, &collection)?;
+    let Json(page) = page.map_err(|refusal| as_unknown_collection(refusal, &collection))?;
+    show_rows(&api, &collection, page).await.map(Json)
+}
+
+async fn show_rows(api: &Api, collection: &str, page: Rows) -> Result<DocumentList, ApiError> {
+    let mut documents = Vec::with_capacity(page.rows.len());
+    for row in &page.rows {
+        let id = String::from_utf8_lossy(&row.key).into_owned();
+        let expires_at_ms = expires_at(api, collection, &id).await?;
+        documents.push(Stored::read(&row.document)?.show(id, expires_at_ms));
+    }
+    Ok(DocumentList {
+        index: page.index,
+        documents,
+        more: page.more,
+        next: page.next,
+    })
+}
+
+/// List the versions of a document
+///
+/// Returns the current document followed by its retained earlier versions, newest first. Without `limit` and `cursor`,
+/// the response contains all of them. With either, it is one page of at most about 4 MiB: while `more` is true, repeat
+/// the request with `cursor` set to `next`.
+#[utoipa::path(
+    get, path = "/v1/collections/{collection}/documents/{id}/versions", tag = "documents", operation_id = "list_document_versions",
+    params(
+        ("collection" = String, Path, description = "The collection.", example = "books"),
+        ("id" = String, Path, description = "The document's id.", example = "dune"),
+        VersionsParameters,
+    ),
+    responses((status = 200, description = "All versions, or the requested page.", body = DocumentList), ReadProblems),
+)]
+pub(super) async fn versions(
+    State(api): State<Arc<Api>>,
+    UrlPath((collection, id)): UrlPath<(String, String)>,
+    UrlQuery(parameters): UrlQuery<VersionsParameters>,
+    headers: HeaderMap,
+) -> Result<Response, ApiError> {
+    preconditions::reject_others(&headers, &[header::IF_NONE_MATCH])?;
+    if parameters.limit == Some(0) {
+        return Err(ApiError::malformed("limit must be at least 1"));
+    }
+    let is_paged = parameters.limit.is_some() || parameters.cursor.is_some();
+    let cursor = parameters.cursor.as_deref().filter(|cursor| !cursor.is_empty());
+    let (index, current) = read_row(&api, &collection, &id, consistency(parameters.consistency)).await?;
+    let history = versions::History::new(&collection, &id, current.as_ref());
+    let page = history.read_page(&api, cursor, parameters.limit).await?;
+    let mut documents = Vec::new();
+    if let Some(current) = current.filter(|_| cursor.is_none()) {
+        documents.push(current.show(id.clone(), expires_at(&api, &collection, &id).await?));
+    }
+    documents.extend(page.documents);
+    if documents.is_empty() && cursor.is_none() && page.next.is_none() {
+        return Err(missing(&collection, &id).at(index));
+    }
+    let first = DocumentList {
+        index: index.0,
+        documents,
+        more: page.next.is_some(),
+        next: page.next,
+    };
+    if is_paged || !first.more {
+        return Ok(Json(first).into_response());
+    }
+    Ok(history.stream_all(api, first))
+}
+
+/// Create a document with a generated id
+///
+/// The response body and the `Location` header contain the id.
+#[utoipa::path(
+    post, path = "/v1/collections/{collection}/documents", tag = "documents", operation_id = "create_document",
+    params(("collection" = String, Path, description = "The collection.", example = "books"), DocumentParameters),
+    request_body(content = serde_json::Value, description = "The document.", content_type = "application/json",
+        example = json!({"title": "Dune", "author": "Frank Herbert"})),
+    responses((status = 201, description = "The document was created.", body = DocumentWritten), WriteProblems),
+)]
+pub(super) async fn create(
+    State(api): State<Arc<Api>>,
+    UrlPath(collection): UrlPath<String>,
+    UrlQuery(parameters): UrlQuery<DocumentParameters>,
+    request: Request,
+) -> Result<Response, ApiError> {
+    // A generated id is new, so `If-None-Match` always holds.
+    write_one(&api, (collection, None), DocumentHow::Create, parameters, request).await
+}
+
+/// Create or replace a document
+///
+/// The body is JSON of up to 1 MiB or, with any other content type, a file of up to 16 MiB. It replaces any existing
+/// document. With `If-Match`, the write succeeds only if the document's ETag matches. With `If-None-Match: *`, it
+/// succeeds only if the document does not exist.
+#[utoipa::path(
+    put, path = "/v1/collections/{collection}/documents/{id}", tag = "documents", operation_id = "put_document",
+    params(
+        ("collection" = String, Path, description = "The collection.", example = "books"),
+        ("id" = String, Path, description = "The document's id.", example = "dune"),
+        DocumentParameters,
+        ("If-Match" = Option<String>, Header, description = "Write only if the document has one of these ETags."),
+        ("If-None-Match" = Option<String>, Header, description = "`*`: write only if the document does not exist."),
+    ),
+    request_body(content = serde_json::Value, description = "The document.", content_type = "application/json",
+        example = json!({"title": "Dune", "author": "Frank Herbert"})),
+    responses(
+        (status = 200, description = "An existing document was replaced.", body = DocumentWritten),
+        (status = 201, description = "The document was created.", body = DocumentWritten),
+        WriteProblems,
+    ),
+)]
+pub(super) async fn put_one(
+    State(api): State<Arc<Api>>,
+    UrlPath((collection, id)): UrlPath<(String, String)>,
+    UrlQuery(parameters): UrlQuery<DocumentParameters>,
+    request: Request,
+) -> Result<Response, ApiError> {
+    let how = match entity_tags(request.headers(), &header::IF_NONE_MATCH)? {
+        None => DocumentHow::Replace,
+        Some(tags) if tags == ["*"] => DocumentHow::Create,
+        Some(_) => {
+            let detail = "this route supports only `*` in If-None-Match, which writes the document if it does not exist; the \
+                 request had no effect";
+            return Err(ApiError::malformed(detail));
+        }
+    };
+    write_one(&api, (collection, Some(id)), how, parameters, request).await
+}
+
+/// Patch a document
+///
+/// Applies a JSON merge patch (RFC 7396). The patch's members replace those of the document, and null removes a member.
+#[utoipa::path(
+    patch, path = "/v1/collections/{collection}/documents/{id}", tag = "documents", operation_id = "patch_document",
+    params(
+        ("collection" = String, Path, description = "The collection.", example = "books"),
+        ("id" = String, Path, description = "The document's id.", example = "dune"),
+        DocumentParameters,
+        ("If-Match" = Option<String>, Header, description = "Write only if the document has one of these ETags."),
+    ),
+    request_body(content = serde_json::Value, description = "The patch.", content_type = "application/merge-patch+json",
+        example = json!({"year": 1965})),
+    responses((status = 200, description = "The document was updated.", body = DocumentWritten), WriteProblems),
+)]
+pub(super) async fn patch_one(
+    State(api): State<Arc<Api>>,
+    UrlPath((collection, id)): UrlPath<(String, String)>,
+    UrlQuery(parameters): UrlQuery<DocumentParameters>,
+    request: Request,
+) -> Result<Response, ApiError> {
+    write_one(&api, (collection, Some(id)), DocumentHow::Merge, parameters, request).await
+}
+
+/// Delete a document
+#[utoipa::path(
+    delete, path = "/v1/collections/{collection}/documents/{id}", tag = "documents", operation_id = "delete_document",
+    params(
+        ("collection" = String, Path, description = "The collection.", example = "books"),
+        ("id" = String, Path, description = "The document's id.", example = "dune"),
+        ("If-Match" = Option<String>, Header, description = "Delete only if the document has one of these ETags."),
+    ),
+    responses((status = 204, description = "The document was deleted."), WriteProblems),
+)]
+pub(super) async fn delete_one(
+    State(api): State<Arc<Api>>,
+    UrlPath((collection, id)): UrlPath<(String, String)>,
+    request: Request,
+) -> Result<Response, ApiError> {
+    let parameters = DocumentParameters::default();
+    write_one(&api, (collection, Some(id)), DocumentHow::Delete, parameters, request).await
+}
+
+/// Write multiple documents
+///
+/// The writes are atomic: either all are applied in one log entry, or none is.
+#[utoipa::path(
+    post, path = "/v1/collections/{collection}/bulk", tag = "documents", operation_id = "write_documents",
+    params(("collection" = String, Path, description = "The collection.", example = "books")),
+    request_body(content = DocumentWrites, description = "The writes. At most 5,000 writes and 1 MiB.", example = json!({"writes": [
+        {"how": "replace", "id": "dune", "document": {"title": "Dune"}}, {"how": "delete", "id": "draft"}
+    ]})),
+    responses((status = 200, description = "All writes were applied.", body = Vec<DocumentWritten>), WriteProblems),
+)]
+pub(super) async fn bulk(
+    State(api): State<Arc<Api>>,
+    UrlPath(collection): UrlPath<String>,
+    request: Request,
+) -> Result<Response, ApiError> {
+    preconditions::reject_others(request.headers(), &[])?;
+    if parameter_bytes(request.uri(), "expires_at_ms").is_some() {
+        let detail = "a bulk request does not support ?expires_at_ms=, so it had no effect: set `expires_at_ms` in each \
+                 write";
+        return Err(ApiError::malformed(detail));
+    }
+    body::check_media(request.headers(), Media::Json)?;
+    let headers = request.headers().clone();
+    let request = api
+        .buffer_request(request, machine::limits::COMMAND_BYTES_MAX, "documents")
+        .await?;
+    let form = "{\"writes\": [{\"how\", \"id\", \"document\", \"if_match\", \"expires_at_ms\"}]}";
+    let DocumentWrites { writes } = parse(&request.body, form)?;
+    input::check_bulk(&writes)?;
+    let (index, written) = write::run(&api, &headers, &collection, &writes, None).await?;
+    Ok(([(INDEX_HEADER, HeaderValue::from(index.0))], Json(written)).into_response())
+}
+
+async fn write_one(
+    api: &Arc<Api>,
+    (collection, id): (String, Option<String>),
+    how: DocumentHow,
+    parameters: DocumentParameters,
+    request: Request,
+) -> Result<Response, ApiError> {
+    let headers = request.headers().clone();
+    match how {
+        DocumentHow::Create => preconditions::reject_others(&headers, &[header::IF_MATCH, header::IF_NONE_MATCH])?,
+        DocumentHow::Replace | DocumentHow::Merge | DocumentHow::Delete => {
+            preconditions::reject_others(&headers, &[header::IF_MATCH])?;
+        }
+    }
+    if how != DocumentHow::Delete {
+        input::check_target(id.as_deref(), parameters.expires_at_ms)?;
+        input::check_content_type(&headers)?;
+    }
+    let if_match = entity_tags(&headers, &header::IF_MATCH)?;
+    let (document, file) = match how {
+        DocumentHow::Delete => (None, None),
+        DocumentHow::Create | DocumentHow::Replace if body::check_media(&headers, Media::Json).is_err() => {
+            let permit = blobs::admit(api, &headers).await?;
+            let upload = Upload::receive(api, APPLICATION, &headers, request).await?;
+            (None, Some((upload, permit)))
+        }
+        DocumentHow::Create | DocumentHow::Replace | DocumentHow::Merge => (Some(read_json(api, request).await?), None),
+    };
+    let write_of_one = DocumentWrite {
+        id,
+        how,
+        document,
+        if_match,
+        expires_at_ms: parameters.expires_at_ms,
+    };
+    let upload = file.as_ref().map(|(upload, _)| upload);
+    let (index, written) = write::run(api, &headers, &collection, &[write_of_one], upload).await?;
+    let written = written.into_iter().next().ok_or_else(codes::wrong_value)?;
+    let index = [(INDEX_HEADER, HeaderValue::from(index.0))];
+    let Some(entity_tag) = &written.etag else {
+        return Ok((StatusCode::NO_CONTENT, index).into_response());
+    };
+    let entity_tag = [(header::ETAG, etag(entity_tag))];
+    if !written.created {
+        return Ok((index, entity_tag, Json(written)).into_response());
+    }
+    let path = format!("/v1/collections/{collection}/documents/{}", client::escape(&written.id));
+    let location = HeaderValue::try_from(path).map(|path| [(header::LOCATION, path)]);
+    let location = location.map_err(|_| codes::wrong_value())?;
+    Ok((StatusCode::CREATED, index, entity_tag, location, Json(written)).into_response())
+}
+
+async fn read_json(api: &Api, request: Request) -> Result<Box<RawValue>, ApiError> {
+    body::check_media(request.headers(), Media::Json)?;
+    let bytes_max = machine::limits::COMMAND_BYTES_MAX;
+    let request = api.buffer_request(request, bytes_max, "a document").await?;
+    serde_json::from_slice(&request.body).map_err(|error| {
+        ApiError::malformed(format!(
+            "the document is not valid JSON: {error}; the request had no effect: send a file with its own \
+                 content type, and plain text as application/octet-stream"
+        ))
+    })
+}
+
+/// Converts a refusal by the `documents` application to an API error.
+pub(super) fn error_from_refusal(reply: &[u8]) -> ApiError {
+    #[derive(Deserialize)]
+    struct Refused {
+        code: String,
+        reason: String,
+    }
+    let Ok(Refused { code, reason }) = serde_json::from_slice(reply) else {
+        return codes::wrong_value();
+    };
+    let code = match code.as_str() {
+        "changed" | "exists" => Code::PreconditionFailed,
+        "unknown_document" => Code::RowNotFound,
+        "dropped" => Code::UnknownTable,
+        "too_large" => Code::TooLarge,
+        "duplicate" => Code::DocumentDuplicate,
+        _ => Code::DocumentInvalid,
+    };
+    ApiError::new(code, format!("{reason}; the request had no effect"))
+}
+
+/// Reports a missing `documents` application or table as an unknown collection.
+fn as_unknown_collection(refusal: ApiError, collection: &str) -> ApiError {
+    match refusal.code() {
+        Code::UnknownApplication | Code::UnknownTable | Code::ApplicationMisuse => collections::unknown(collection),
+        _ => refusal,
+    }
+}
+
+fn missing(collection: &str, id: &str) -> ApiError {
+    ApiError::new(
+        Code::RowNotFound,
+        format!("there is no document {id:?} in {collection}"),
+    )
+}
+
+fn etag(entity_tag: &str) -> HeaderValue {
+    HeaderValue::try_from(format!("\"{entity_tag}\"")).unwrap_or(HeaderValue::from_static("\"\""))
+}
+
+/// Parses the entity tags in a header and removes their quotes (RFC 9110, section 13.1). Returns `None` if the header
+/// is absent.
+fn entity_tags(headers: &HeaderMap, name: &header::HeaderName) -> Result<Option<Vec<String>>, ApiError> {
+    let mut tags = Vec::new();
+    for value in headers.get_all(name) {
+        for entity_tag in value.to_str().unwrap_or_default().split(',').map(str::trim) {
+            let tag = entity_tag.strip_prefix("W/").unwrap_or(entity_tag);
+            match tag.strip_prefix('"').and_then(|tag| tag.strip_suffix('"')) {
+                Some(tag) => tags.push(tag.to_owned()),
+                None if tag == "*" => tags.push(tag.to_owned()),
+                None => {
+                    let detail = format!(
+                        "{name} contains {entity_tag:?}, which is not a valid ETag: include the quotes, or use `*`; \
+                             the request had no effect"
+                    );
+                    return Err(ApiError::malformed(detail));
+                }
+            }
+        }
+    }
+    Ok((!tags.is_empty()).then_some(tags))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn entity_tags_require_quotes() {
+        let named = |value: &'static str| {
+            let mut headers = HeaderMap::new();
+            headers.insert(header::IF_MATCH, HeaderValue::from_static(value));
+            entity_tags(&headers, &header::IF_MATCH)
+        };
+        let text = |tags: &[&str]| Ok(Some(tags.iter().map(|entity_tag| (*entity_tag).to_owned()).collect()));
+        assert_eq!(named(r#""a", W/"b""#), text(&["a", "b"]));
+        assert_eq!(named("*"), text(&["*"]));
+        assert!(named("a").is_err());
+        assert_eq!(entity_tags(&HeaderMap::new(), &header::IF_MATCH), Ok(None));
+    }
+}

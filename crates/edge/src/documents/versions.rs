@@ -1,0 +1,140 @@
+//! Reads of a document's retained versions. They use the history table directly, because a query's reply is limited to 1 MiB.
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::http::header;
+use axum::response::{IntoResponse, Response};
+use bytes::Bytes;
+use futures::{StreamExt, stream};
+use machine::limits::{KEY_BYTES_MAX, SCAN_ROWS_MAX};
+use machine::{Consistency, Read, ReadValue};
+
+use super::collections::{APPLICATION, HISTORY};
+use super::{Document, DocumentList, Stored, as_unknown_collection, read_row};
+use crate::codes::{self, ApiError};
+use crate::http::Api;
+use crate::http::cursor::{self, Range};
+use crate::tables;
+
+/// The number of hexadecimal digits in the version number at the end of a key.
+const VERSION_DIGITS: usize = 16;
+
+/// Returns the common prefix of the keys of a document's versions, as `apps/documents/src/versions.rs` writes them. The
+/// end-to-end test `history_keys_match_the_module` compares the two.
+fn prefix(collection: &str, id: &str) -> String {
+    let plain = format!("{collection}/{id}\0");
+    if plain.len() + VERSION_DIGITS <= KEY_BYTES_MAX {
+        return plain;
+    }
+    let hash = id
+        .bytes()
+        .fold(0x6c62_272e_07bb_0142_62b8_2175_6295_c58d_u128, |hash, byte| {
+            (hash ^ u128::from(byte)).wrapping_mul(0x0100_0000_0000_0000_0000_013b)
+        });
+    format!("{collection}/\0{hash:032x}\0")
+}
+
+/// Reads an earlier version. The caller must have read the document first, which makes this read as fresh as that one.
+pub(super) async fn read_earlier(
+    api: &Api,
+    collection: &str,
+    id: &str,
+    version: u64,
+) -> Result<Option<Stored>, ApiError> {
+    let key = format!("{}{version:0VERSION_DIGITS$x}", prefix(collection, id));
+    Ok(read_row(api, HISTORY, &key, Consistency::Stale).await?.1)
+}
+
+/// One page of a document's earlier versions.
+pub(super) struct Page {
+    /// The versions, newest first.
+    pub documents: Vec<Document>,
+    pub next: Option<String>,
+}
+
+/// The earlier versions of a document that has just been read.
+pub(super) struct History {
+    collection: String,
+    id: String,
+    /// The version number and the time of the write, if the document exists.
+    current: Option<(u64, u64)>,
+}
+
+impl History {
+    pub fn new(collection: &str, id: &str, current: Option<&Stored>) -> History {
+        History {
+            collection: collection.to_owned(),
+            id: id.to_owned(),
+            current: current.map(|current| (current.version, current.changed_ms)),
+        }
+    }
+
+    /// Reads the first page, or the page after `cursor`.
+    pub async fn read_page(&self, api: &Api, cursor: Option<&str>, limit: Option<usize>) -> Result<Page, ApiError> {
+        let start = Bytes::from(prefix(&self.collection, &self.id));
+        let key_bytes = start.len() + VERSION_DIGITS;
+        let end = tables::after_prefix(&start);
+        let mut range = Range { start, end };
+        if let Some(cursor) = cursor {
+            range = cursor::remaining_range(cursor, range, true)?;
+        }
+        let read = Read::Scan {
+            application: APPLICATION.to_owned(),
+            table: HISTORY.to_owned(),
+            start: range.start,
+            end: range.end,
+            limit: limit.unwrap_or(SCAN_ROWS_MAX).min(SCAN_ROWS_MAX),
+            reverse: true,
+        };
+        let answer = api.read(read, Consistency::Stale).await;
+        let answer = answer.map_err(|refusal| as_unknown_collection(refusal, &self.collection))?;
+        let ReadValue::Pairs { pairs, more } = answer.value else {
+            return Err(codes::wrong_value());
+        };
+        // A longer key belongs to another id, which contains NUL.
+        let rows = pairs.iter().filter(|(key, _)| key.len() == key_bytes);
+        let mut earlier: Vec<Stored> = rows.map(|(_, row)| Stored::read(row)).collect::<Result<_, _>>()?;
+        if let Some((version, changed_ms)) = self.current {
+            // A write since the document was read has archived versions that were not earlier at that time.
+            earlier.retain(|stored| stored.version < version || stored.changed_ms < changed_ms);
+        }
+        let show = |stored: Stored| stored.show(self.id.clone(), None);
+        Ok(Page {
+            documents: earlier.into_iter().map(show).collect(),
+            next: pairs.last().filter(|_| more).map(|(key, _)| cursor::at(key, true)),
+        })
+    }
+
+    /// Responds with `first` and all later pages as one [`DocumentList`], and holds one page in memory at a time. If a read fails,
+    /// the response is aborted before the JSON is complete, so it cannot be mistaken for the whole history.
+    pub fn stream_all(self, api: Arc<Api>, first: DocumentList) -> Response {
+        let head = format!(r#"{{"index":{},"documents":["#, first.index).into_bytes();
+        let mut has_items = false;
+        let head = append_items(head, &first.documents, &mut has_items);
+        let state = (api, self, first.next, has_items);
+        let pages = stream::try_unfold(state, |(api, history, cursor, mut has_items)| async move {
+            let Some(cursor) = cursor else { return Ok(None) };
+            let page = history.read_page(&api, Some(&cursor), None).await;
+            let page = page.map_err(|refusal| std::io::Error::other(refusal.0.detail))?;
+            let mut chunk = append_items(Vec::new(), &page.documents, &mut has_items)?;
+            if page.next.is_none() {
+                chunk.extend_from_slice(br#"],"more":false}"#);
+            }
+            Ok(Some((chunk, (api, history, page.next, has_items))))
+        });
+        let body = Body::from_stream(stream::iter([head]).chain(pages));
+        ([(header::CONTENT_TYPE, "application/json")], body).into_response()
+    }
+}
+
+/// Continues a JSON array.
+fn append_items(mut json: Vec<u8>, documents: &[Document], has_items: &mut bool) -> std::io::Result<Vec<u8>> {
+    for document in documents {
+        if std::mem::replace(has_items, true) {
+            json.push(b',');
+        }
+        serde_json::to_writer(&mut json, document)?;
+    }
+    Ok(json)
+}

@@ -1,0 +1,186 @@
+//! Submits the writes of a request as one command.
+//!
+//! Creating the collection and storing a file's chunks take earlier log entries, which a rejected command does not undo. Both
+//! steps are therefore skipped if the command is expected to fail. In a session the command is always submitted, because only
+//! apply can return the response to an earlier attempt, and record this one.
+
+use std::sync::Arc;
+
+use axum::extract::State;
+use axum::http::{HeaderMap, Method};
+use client::wire::{Blob, Code, CommandOutcome, CommandReply, DocumentHow, DocumentWrite, DocumentWritten};
+use machine::limits::COMMAND_BYTES_MAX;
+use machine::{Cause, Consistency, Failure, Index};
+use serde::Serialize;
+use serde_json::Value;
+
+use super::collections;
+use super::collections::{APPLICATION, schema};
+use super::{as_unknown_collection, error_from_refusal, first_write, input, read_row};
+use crate::apps::commands;
+use crate::codes::{self, ApiError};
+use crate::http::{Api, inner};
+use crate::tables::blobs::Upload;
+
+/// Applies the writes atomically, and creates the collection if necessary. A `file` is the content of the only write.
+pub(super) async fn run(
+    api: &Arc<Api>,
+    headers: &HeaderMap,
+    collection: &str,
+    writes: &[DocumentWrite],
+    file: Option<&Upload>,
+) -> Result<(Index, Vec<DocumentWritten>), ApiError> {
+    input::check_documents(api, collection, writes.iter())?;
+    let is_in_session = commands::idempotency_key(headers)?.is_some();
+    let payload = encode(collection, writes, file.map(|file| &file.blob))?;
+    let check_first = || first_write::check(collection, writes, file.is_some());
+    let mut may_succeed = true;
+    if !collections::find(api, collection).await? {
+        match check_first() {
+            Ok(()) => collections::require(api, headers, collection).await?,
+            Err(_) if is_in_session && !writes.is_empty() => may_succeed = false,
+            Err(refusal) => return Err(refusal),
+        }
+    }
+    if let (Some(file), [write]) = (file, writes)
+        && may_succeed
+        && !violates_precondition(api, collection, write).await
+    {
+        file.store(api, APPLICATION, headers).await?;
+    }
+    let reply = match submit(api, headers, payload).await {
+        Ok(reply) => reply,
+        // A session may have recorded this failure, so the response must not depend on whether the collection exists now.
+        Err(refusal) if is_missing_collection(&refusal, collection) => {
+            return Err(check_first().err().unwrap_or_else(|| collections::unknown(collection)));
+        }
+        Err(refusal) => return Err(explain_failure(api, collection, writes, refusal)),
+    };
+    match reply.outcome {
+        CommandOutcome::Applied => {
+            let written = serde_json::from_slice(&reply.reply).map_err(|_| codes::wrong_value())?;
+            Ok((Index(reply.index), written))
+        }
+        CommandOutcome::Refused => Err(explain_refusal(&reply.reply, writes).at(Index(reply.index))),
+    }
+}
+
+fn encode(collection: &str, writes: &[DocumentWrite], value: Option<&Blob>) -> Result<Vec<u8>, ApiError> {
+    #[derive(Serialize)]
+    struct Writes<'a> {
+        writes: Vec<InCollection<'a>>,
+    }
+    #[derive(Serialize)]
+    struct InCollection<'a> {
+        collection: &'a str,
+        #[serde(flatten)]
+        write: &'a DocumentWrite,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        value: Option<&'a Blob>,
+    }
+    let writes = writes.iter().map(|write| InCollection {
+        collection,
+        write,
+        value,
+    });
+    // Serialize directly instead of through a `Value`, so that documents retain their original formatting.
+    let payload = serde_json::to_vec(&Writes {
+        writes: writes.collect(),
+    });
+    let payload = payload.map_err(|error| ApiError::malformed(error.to_string()))?;
+    if payload.len() > COMMAND_BYTES_MAX {
+        let detail = format!(
+            "the request has {} bytes with its metadata, but the limit is {COMMAND_BYTES_MAX}: split a bulk \
+                 request, or store a large document as a file; the request had no effect",
+            payload.len()
+        );
+        return Err(ApiError::new(Code::TooLarge, detail));
+    }
+    Ok(payload)
+}
+
+async fn submit(api: &Arc<Api>, headers: &HeaderMap, payload: Vec<u8>) -> Result<CommandReply, ApiError> {
+    let path = format!("/v1/apps/{APPLICATION}/commands/write");
+    let request = inner::request(headers, (Method::POST, &path), ("application/json", payload))?;
+    let names = (APPLICATION.to_owned(), "write".to_owned());
+    inner::parse_response(commands::submit_v1(State(api.clone()), names, request).await?).await
+}
+
+fn has_precondition(write: &DocumentWrite) -> bool {
+    write.if_match.is_some() || (write.how == DocumentHow::Create && write.id.is_some())
+}
+
+/// Returns whether a linearizable read shows that the precondition is false. If the read fails, apply decides alone.
+async fn violates_precondition(api: &Api, collection: &str, write: &DocumentWrite) -> bool {
+    if !has_precondition(write) {
+        return false;
+    }
+    // A generated id has no document that `If-Match` could match.
+    let Some(id) = &write.id else { return true };
+    let Ok((_, current)) = read_row(api, collection, id, Consistency::Linearizable).await else {
+        return false;
+    };
+    let Some(current) = current else {
+        return write.if_match.is_some();
+    };
+    let matches = |tags: &Vec<String>| tags.iter().any(|tag| tag == "*" || *tag == current.etag);
+    write.how == DocumentHow::Create || !write.if_match.as_ref().is_none_or(matches)
+}
+
+fn is_missing_collection(refusal: &ApiError, collection: &str) -> bool {
+    // The module of 0.2.0 fails with the same code for a key or row past its limit.
+    let name = collection.to_owned();
+    let missing_table = Failure::from(Cause::UndeclaredTable { name }).to_string();
+    refusal.code() == Code::UnknownApplication
+        || (refusal.code() == Code::ApplicationMisuse && refusal.0.detail == missing_table)
+}
+
+fn explain_failure(api: &Api, collection: &str, writes: &[DocumentWrite], refusal: ApiError) -> ApiError {
+    let catalog = api.cluster.catalog();
+    if !collections::exists(&catalog, collection) {
+        return as_unknown_collection(refusal, collection);
+    }
+    let has_schema =
+        || matches!(collections::rules_of(api, &catalog, collection), Ok(Some(rules)) if rules.schema.is_some());
+    if !schema::is_exhausted(&refusal) || writes.iter().all(|write| write.document.is_none()) || !has_schema() {
+        return refusal;
+    }
+    // The caller supplied the id, so naming it reveals nothing.
+    let detail = match writes {
+        [write] => schema::too_expensive(collection, write.id.as_deref()),
+        _ => format!(
+            "the writes exceed the fuel or memory limit of one command, which includes validation against the \
+                 schema of {collection}: split the request; the request had no effect"
+        ),
+    };
+    let explained = ApiError::new(Code::FuelExhausted, detail);
+    match refusal.0.index {
+        Some(index) => explained.at(Index(index)),
+        None => explained,
+    }
+}
+
+fn explain_refusal(reply: &[u8], writes: &[DocumentWrite]) -> ApiError {
+    // The chunks were skipped because the precondition was false, and a concurrent write then made it true.
+    let lacks_chunks = serde_json::from_slice::<Value>(reply).is_ok_and(|reply| reply["code"] == "incomplete");
+    if lacks_chunks && writes.iter().any(has_precondition) {
+        let detail = "the document changed during the upload: read it again; the request had no effect";
+        return ApiError::new(Code::PreconditionFailed, detail);
+    }
+    error_from_refusal(reply)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn skipped_chunks_fail_the_precondition() {
+        let code = |write: &str| {
+            let reply = br#"{"code":"incomplete","reason":""}"#;
+            explain_refusal(reply, &[serde_json::from_str(write).unwrap()]).code()
+        };
+        assert_eq!(code(r#"{"how":"create","id":"a"}"#), Code::PreconditionFailed);
+        assert_eq!(code(r#"{"how":"replace","id":"a"}"#), Code::DocumentInvalid);
+    }
+}

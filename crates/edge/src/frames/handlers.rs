@@ -1,0 +1,264 @@
+//! Request handlers for the binary client protocol.
+
+use std::time::Duration;
+
+use client::wire::Code;
+use client::wire::frames::{Failure, FromServer, Get, Outcome, Reply, Row};
+use client::wire::limits::LEADER_WAIT_MS_MAX;
+use environment::{Moment, timeout};
+use machine::{
+    Action, Body, Consistency, Decision, Feature, Index, NodeId, Read, ReadValue, Request, Right, SubmitError,
+};
+
+use super::batcher::{Commands, Job};
+use super::{Frames, SUBMIT, error_frame};
+use crate::codes::{self, ApiError};
+use crate::migration::successor;
+use crate::security::authenticator::AuthenticatedClient;
+use crate::telemetry::CompletedCommand;
+
+/// Responses, each paired with the correlation id of its request.
+pub(super) type Responses = Vec<(u64, FromServer)>;
+
+impl Frames {
+    /// Executes a request or batch of commands, and returns the responses.
+    pub(super) async fn handle(&self, job: Job, client: &AuthenticatedClient) -> Responses {
+        let received = self.router.observer.now();
+        let (correlation, answered, metrics) = match job {
+            Job::Batch(commands) => {
+                let (allowed, mut answers) = self.authorize_commands(commands, client);
+                if !allowed.requests.is_empty() {
+                    answers.append(&mut self.submit(allowed, client, received).await);
+                }
+                return answers;
+            }
+            Job::TooLarge(correlation, reason) => {
+                let refusal = codes::from_submit_error(&SubmitError::TooLarge(reason));
+                (correlation, Err(refusal), &self.submits)
+            }
+            Job::OpenSession(correlation) => (correlation, self.open_session(client).await, &self.sessions),
+            Job::Get(correlation, get) => (correlation, self.get(get, client).await, &self.gets),
+            Job::SecondHello(correlation) => {
+                let refusal = ApiError::malformed("received a second Hello: send only one per connection");
+                (correlation, Err(refusal), &self.sessions)
+            }
+        };
+        metrics.record(status_of(&answered), self.router.observer.now() - received);
+        vec![(correlation, answered.unwrap_or_else(|refusal| error_frame(&refusal)))]
+    }
+
+    /// Splits `commands` into the authorized commands and error responses for the rest. Denied commands never reach the
+    /// log.
+    fn authorize_commands(&self, mut commands: Commands, client: &AuthenticatedClient) -> (Commands, Responses) {
+        let (mut refused, mut is_allowed) = (Responses::new(), Vec::with_capacity(commands.requests.len()));
+        let (catalog, caller) = (self.cluster.catalog(), client.principal.caller.as_ref());
+        for alike in commands.requests.chunk_by(Request::needs_same_permission) {
+            let names = (alike[0].application.as_str(), alike[0].command.as_str());
+            let permission = catalog.permission_to_send(caller, names, &alike[0].payload);
+            let verdict = self.authenticator.require(client, &permission.action());
+            if let Err(refusal) = &verdict {
+                let correlations = &commands.correlations[is_allowed.len()..][..alike.len()];
+                refused.extend(correlations.iter().map(|each| (*each, error_frame(refusal))));
+                self.submits
+                    .record_batch(alike.len() as u64, refusal.0.status, Duration::ZERO);
+            }
+            is_allowed.extend(std::iter::repeat_n(verdict.is_ok(), alike.len()));
+        }
+        if !refused.is_empty() {
+            let all = commands.correlations.into_iter().zip(commands.requests).zip(is_allowed);
+            (commands.correlations, commands.requests) = all.filter_map(|(one, is)| is.then_some(one)).unzip();
+        }
+        (commands, refused)
+    }
+
+    /// Submits a batch of commands as part of a single log entry.
+    async fn submit(&self, commands: Commands, client: &AuthenticatedClient, received: Moment) -> Responses {
+        let Commands {
+            correlations,
+            mut requests,
+        } = commands;
+        let catalog = self.cluster.catalog();
+        let bytes = requests.iter().map(|request| request.payload.len()).sum();
+        let quotas = &self.authenticator.quotas;
+        // The permit is held until the responses are ready.
+        let _permit = match quotas.acquire(client, (requests.len(), bytes), &catalog).await {
+            Ok(share) => share,
+            Err(refusal) => {
+                let refused = correlations.into_iter().map(|each| (each, error_frame(&refusal)));
+                return refused.collect();
+            }
+        };
+        if !catalog.has(Feature::Access) {
+            requests.iter_mut().for_each(|request| request.caller = None);
+        }
+        let (status, answers) = match self.cluster.submit_batch(&requests).await {
+            Ok(replies) => {
+                let replied = requests.iter().zip(replies).map(|(request, reply)| {
+                    self.observe(received, request, reply.index);
+                    FromServer::Reply(reply_of(reply))
+                });
+                (200, correlations.into_iter().zip(replied).collect())
+            }
+            Err(error) => {
+                let claimed = requests.iter().all(|request| request.claim.is_some());
+                let bytes = requests.iter().map(Request::encoded_bytes_max).sum();
+                let refusal = Box::pin(self.redirect(error, claimed, bytes)).await;
+                let refused = correlations.into_iter().map(|each| (each, error_frame(&refusal)));
+                (refusal.0.status, refused.collect::<Responses>())
+            }
+        };
+        let took = self.router.observer.now() - received;
+        self.submits.record_batch(requests.len() as u64, status, took);
+        answers
+    }
+
+    fn observe(&self, received: Moment, request: &Request, index: Index) {
+        let answered = CompletedCommand {
+            route: SUBMIT,
+            application: &request.application,
+            command: &request.command,
+            status: 200,
+            index: Some(index),
+            requested_by_peer: false,
+            leader: None,
+        };
+        self.router.observer.command_completed(received, None, answered);
+    }
+
+    async fn open_session(&self, client: &AuthenticatedClient) -> Result<FromServer, ApiError> {
+        self.authenticator.require(client, &Action::to(Right::See))?;
+        let catalog = self.cluster.catalog();
+        let _permit = self.authenticator.quotas.acquire(client, (1, 0), &catalog).await?;
+        let body = match catalog.has(Feature::Access) {
+            true => Body::OpenSession.requested_by(client.principal.clone()),
+            false => Body::OpenSession,
+        };
+        match self.cluster.propose(body).await {
+            Ok(Decision::SessionOpened { session, .. }) => Ok(FromServer::SessionOpened(session.0)),
+            Ok(Decision::Refused { code, reason }) => Err(codes::from_rejection(code, &reason)),
+            Ok(
+                decision @ (Decision::Done { .. }
+                | Decision::Planned(_)
+                | Decision::Registered(_)
+                | Decision::Answered(_)),
+            ) => Err(codes::unexpected(&decision)),
+            // Retrying is safe, because an unused session expires automatically.
+            Err(error) => Err(Box::pin(self.redirect(error, true, 0)).await),
+        }
+    }
+
+    /// Reads one row. If no leader can confirm the read, it fails immediately and the client retries here or on another
+    /// node.
+    async fn get(&self, get: Get, client: &AuthenticatedClient) -> Result<FromServer, ApiError> {
+        let permission = Action::within(Right::Read, &get.application, &get.table);
+        self.authenticator.require(client, &permission)?;
+        let quotas = &self.authenticator.quotas;
+        let _permit = quotas.acquire(client, (1, 0), &self.cluster.catalog()).await?;
+        let is_stale = get.stale;
+        let consistency = match is_stale {
+            true => Consistency::Stale,
+            false => Consistency::Linearizable,
+        };
+        let read = Read::Get {
+            application: get.application.clone(),
+            table: get.table.clone(),
+            key: get.key,
+        };
+        let limit = self.limits.request_time_max;
+        let catalog = || self.cluster.catalog();
+        let job = async {
+            if is_stale || !successor::is_possible(&catalog().cluster.service) {
+                return self.cluster.read(read, consistency).await;
+            }
+            loop {
+                // During a takeover, the local state may lack writes that clients made in the source cluster.
+                if catalog().cluster.service.may_lack_writes() {
+                    self.cluster.decided().await;
+                }
+                let fences = catalog().cluster.service.fences;
+                let answer = self.cluster.read(read.clone(), consistency).await;
+                let service = &catalog().cluster.service;
+                if answer.is_err() || service.is_latest(fences) || service.successor().is_some() {
+                    return answer;
+                }
+            }
+        };
+        let answer = timeout(&self.environment, limit, job).await;
+        self.authenticator.recheck(client, &permission)?;
+        match answer {
+            // The read may have started after another cluster took over, but before this node learned of the takeover.
+            Ok(Ok(_)) if catalog().cluster.service.successor().is_some() => Err(handed_over()),
+            Ok(Ok(answer)) => match answer.value {
+                ReadValue::Document(document) => Ok(FromServer::Row(Row {
+                    index: answer.index.0,
+                    document,
+                })),
+                ReadValue::Pairs { .. } | ReadValue::Usage(_) | ReadValue::Answer(_) | ReadValue::Refused(_) => {
+                    Err(codes::wrong_value())
+                }
+            },
+            Ok(Err(error)) => Err(codes::from_read_error(&error)),
+            Err(_) => Err(ApiError::new(
+                Code::Timeout,
+                format!("the read timed out after {limit:?}: retry here or on another node"),
+            )),
+        }
+    }
+
+    /// Builds the error for a failed submission, with the leader's address if the client may retry. Waits briefly for a
+    /// leader to be known, because a client without an address could only poll.
+    async fn redirect(&self, error: SubmitError, repeatable: bool, bytes: usize) -> ApiError {
+        let leader: Option<NodeId> = match &error {
+            SubmitError::NotLeader { leader } => *leader,
+            SubmitError::OutcomeUnknown(_) if repeatable => None,
+            SubmitError::OutcomeUnknown(_)
+            | SubmitError::Overloaded(_)
+            | SubmitError::TooLarge(_)
+            | SubmitError::DiskFull(_)
+            | SubmitError::Unavailable(_) => return codes::from_submit_error(&error),
+        };
+        // An unknown outcome must stay unknown, so that the client never assumes that the request had no effect.
+        let in_doubt = matches!(error, SubmitError::OutcomeUnknown(_));
+        let limit = self.limits.hold_max.min(Duration::from_millis(LEADER_WAIT_MS_MAX));
+        let _ = timeout(&self.environment, limit, self.cluster.decided()).await;
+        if self.cluster.catalog().cluster.service.successor().is_some() && !in_doubt {
+            return handed_over();
+        }
+        match self.router.leader_http(leader, bytes, limit).await {
+            Ok(address @ Some(_)) => codes::from_submit_error(&error).with_leader(address),
+            Ok(None) | Err(_) if in_doubt => codes::from_submit_error(&error),
+            Ok(None) => self.router.no_leader(),
+            Err(refusal) => refusal,
+        }
+    }
+}
+
+fn handed_over() -> ApiError {
+    ApiError::new(
+        Code::Unavailable,
+        "another cluster has taken over, so the request had no effect: reconnect to reach that cluster",
+    )
+}
+
+/// Returns the equivalent HTTP status of a response.
+fn status_of(answered: &Result<FromServer, ApiError>) -> u16 {
+    match answered {
+        Ok(_) => 200,
+        Err(refusal) => refusal.0.status,
+    }
+}
+
+fn reply_of(reply: machine::Reply) -> Reply {
+    Reply {
+        index: reply.index.0,
+        outcome: match reply.outcome {
+            machine::Outcome::Applied(bytes) => Outcome::Applied(bytes),
+            machine::Outcome::Refused(bytes) => Outcome::Refused(bytes),
+            machine::Outcome::Failed(failure) => Outcome::Failed(Failure {
+                code: codes::from_failure_code(failure.code()),
+                detail: failure.to_string(),
+            }),
+            machine::Outcome::SessionExpired => Outcome::SessionExpired,
+        },
+    }
+}

@@ -1,0 +1,69 @@
+//! `GET /v1/docs`: an interactive API reference. All of its assets are embedded in this binary, and its content
+//! security policy allows requests only to the node that served it.
+
+use axum::http::{HeaderName, HeaderValue, header};
+use axum::response::{IntoResponse, Redirect, Response};
+use client::wire::Code;
+
+use super::problems::{ANY, problems};
+use crate::codes::ApiError;
+use crate::http::extract::UrlPath;
+
+problems!(Problems: ANY);
+problems!(FileProblems: ANY, &[Code::NotFound]);
+
+const PAGE: &str = include_str!("page.html");
+const STYLE: &str = include_str!("page.css");
+const SCRIPT: &str = include_str!("page.js");
+
+const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; img-src 'self' data:; \
+    base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
+
+/// Redirect to the API reference
+///
+/// Redirects a browser that opens the node's address to `/v1/docs`.
+#[utoipa::path(
+    get, path = "/", tag = "about", operation_id = "start",
+    responses((status = 307, description = "A redirect to /v1/docs."), Problems),
+)]
+pub(crate) async fn start() -> Redirect {
+    Redirect::temporary("/v1/docs")
+}
+
+/// Show the interactive API reference
+#[utoipa::path(
+    get, path = "/v1/docs", tag = "about", operation_id = "docs",
+    responses((status = 200, description = "The HTML page.", body = String, content_type = "text/html"), Problems),
+)]
+pub(crate) async fn page() -> Response {
+    asset("text/html; charset=utf-8", PAGE)
+}
+
+/// Get the API reference's script or stylesheet
+#[utoipa::path(
+    get, path = "/v1/docs/{file}", tag = "about", operation_id = "docs_file",
+    params(("file" = String, Path, description = "`page.js` or `page.css`.", example = "page.js")),
+    responses((status = 200, description = "The file.", body = String, content_type = "text/javascript"), FileProblems),
+)]
+pub(crate) async fn file(UrlPath(name): UrlPath<String>) -> Result<Response, ApiError> {
+    match name.as_str() {
+        "page.js" => Ok(asset("text/javascript; charset=utf-8", SCRIPT)),
+        "page.css" => Ok(asset("text/css; charset=utf-8", STYLE)),
+        other => Err(ApiError::new(
+            Code::NotFound,
+            format!("the API reference has no file {other:?}: see `GET /v1/docs`"),
+        )),
+    }
+}
+
+fn asset(media_type: &'static str, text: &'static str) -> Response {
+    let headers: [(HeaderName, HeaderValue); 5] = [
+        (header::CONTENT_TYPE, HeaderValue::from_static(media_type)),
+        (header::CONTENT_SECURITY_POLICY, HeaderValue::from_static(POLICY)),
+        (header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff")),
+        (header::REFERRER_POLICY, HeaderValue::from_static("no-referrer")),
+        // Browsers must revalidate the assets, because an upgrade of the node can change them.
+        (header::CACHE_CONTROL, HeaderValue::from_static("no-cache")),
+    ];
+    (headers, text).into_response()
+}

@@ -1,0 +1,133 @@
+//! `GET /v1/openapi.json`: the OpenAPI description, generated from the handlers.
+
+pub(crate) mod docs;
+pub(crate) mod errors;
+pub(crate) mod fixups;
+pub(crate) mod problems;
+
+use std::sync::LazyLock;
+
+use axum::http::header;
+use axum::response::{IntoResponse, Response};
+use bytes::Bytes;
+use serde_json::{Value, json};
+use utoipa::OpenApi;
+use utoipa::openapi::tag::TagBuilder;
+use utoipa::openapi::{InfoBuilder, LicenseBuilder};
+
+use super::routes::{Described, TABLE};
+use crate::security::route_permission::RoutePermission;
+use problems::{ANY, problems};
+
+problems!(Problems: ANY);
+
+/// The tags and their descriptions, in the order in which a new user needs them.
+const TAGS: [(&str, &str); 11] = [
+    (
+        "commands",
+        "Commands change an application's state. Each is applied exactly once, on every node, in the same order.",
+    ),
+    (
+        "reads",
+        "Table reads and application queries. Reads are linearizable unless the request specifies stale \
+             consistency.",
+    ),
+    (
+        "documents",
+        "Collections of JSON documents and files, which can be used without writing an application.",
+    ),
+    (
+        "streams",
+        "Events that applications emit. They can be read in order, without gaps, from any offset.",
+    ),
+    (
+        "applications",
+        "Installed applications, with their versions and manifests.",
+    ),
+    ("migrations", "Migration of data from another running cluster."),
+    (
+        "changes",
+        "Installing, upgrading and reverting applications without downtime.",
+    ),
+    ("cluster", "Members, status, and live updates about the cluster."),
+    (
+        "access",
+        "Authentication and authorization: roles, tokens and rejected clients.",
+    ),
+    ("health", "Health checks for load balancers and supervisors."),
+    (
+        "about",
+        "The API's OpenAPI description, error codes and interactive reference.",
+    ),
+];
+
+const ABOUT: &str = "The API for commands, reads, streams and changes in a Seachange cluster. Any node accepts any request, and a \
+     node that is not the leader forwards writes to the leader. Errors are problem details (RFC 9457) with a stable \
+     `code`; `GET /v1/errors` describes each code. The examples use the sample application `ledger`: `seachange app \
+     install apps/ledger-1`.";
+
+/// Builds the OpenAPI document.
+pub(crate) fn document() -> utoipa::openapi::OpenApi {
+    let mut document = Described::openapi();
+    let license = env!("CARGO_PKG_LICENSE");
+    let license = LicenseBuilder::new().name(license).identifier(Some(license)).build();
+    document.info = InfoBuilder::new()
+        .title("Seachange")
+        .version(concat!("v1, ", env!("CARGO_PKG_VERSION")))
+        .description(Some(ABOUT))
+        .license(Some(license))
+        .build();
+    let tags = TAGS
+        .iter()
+        .map(|(name, about)| TagBuilder::new().name(*name).description(Some(*about)).build());
+    document.tags = Some(tags.collect());
+    document
+}
+
+/// Returns the OpenAPI document as it is served, in JSON.
+pub(crate) fn text() -> Bytes {
+    static TEXT: LazyLock<Bytes> = LazyLock::new(|| {
+        // Serialization cannot fail for strings, numbers and maps, and a test verifies the output.
+        let mut value = serde_json::to_value(document()).unwrap_or_default();
+        fixups::fix_document(&mut value);
+        strip_doc_links(&mut value);
+        add_security_schemes(&mut value);
+        serde_json::to_vec(&value).unwrap_or_default().into()
+    });
+    TEXT.clone()
+}
+
+/// Adds the security scheme, and marks the routes that need no credentials.
+fn add_security_schemes(document: &mut Value) {
+    document["components"]["securitySchemes"] = json!({"token": {
+        "type": "http",
+        "scheme": "bearer",
+        "description": "A cluster token, or a JWT from the cluster's identity provider. A client certificate can be used \
+             instead. On loopback, credentials are optional until the cluster requires them.",
+    }});
+    document["security"] = json!([{}, {"token": []}]);
+    for (method, path, _) in TABLE.iter().filter(|(_, _, takes)| *takes == RoutePermission::Public) {
+        document["paths"][path][method]["security"] = json!([]);
+    }
+}
+
+/// Converts rustdoc links in descriptions to plain code spans: [`Row`] becomes `Row`.
+fn strip_doc_links(value: &mut Value) {
+    match value {
+        Value::String(text) if text.contains("[`") => *text = text.replace("[`", "`").replace("`]", "`"),
+        Value::Array(values) => values.iter_mut().for_each(strip_doc_links),
+        Value::Object(fields) => fields.values_mut().for_each(strip_doc_links),
+        Value::String(_) | Value::Null | Value::Bool(_) | Value::Number(_) => {}
+    }
+}
+
+/// Get the OpenAPI description
+///
+/// Returns an OpenAPI 3.1 document that is generated from the handlers.
+#[utoipa::path(
+    get, path = "/v1/openapi.json", tag = "about", operation_id = "openapi",
+    responses((status = 200, description = "The OpenAPI document.", body = Object), Problems),
+)]
+pub(crate) async fn show() -> Response {
+    ([(header::CONTENT_TYPE, "application/json")], text()).into_response()
+}

@@ -1,0 +1,195 @@
+//! The Kafka broker interface of a node. The cluster's leader leads all partitions and coordinates all consumer groups.
+//! Every node serves fetches.
+//!
+//! [`connection`] reads requests and dispatches each to the handler for its API. Writes reach the log through
+//! [`packer`].
+
+mod acls;
+mod batcher;
+mod configs;
+mod connection;
+mod coordinator;
+mod fetch;
+mod fetch_session;
+mod groups;
+mod membership;
+mod metadata;
+mod offsets;
+mod positions;
+mod produce;
+mod sign_in;
+pub(crate) mod topic_routes;
+mod topics;
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use environment::measure::Rarely;
+use environment::{Environment, timeout};
+use kafka::messages::ByTopic;
+use machine::kafka::{Code, KafkaError};
+use machine::{Body, Catalog, Cluster, Decision, NodeId, SubmitError, Topics};
+
+pub(crate) use connection::serve;
+
+use self::coordinator::Coordinator;
+use crate::limits::{CATCH_UP_TIME_MAX, Limits};
+use crate::migration::access_cutover;
+use crate::security::authenticator::Authenticator;
+use crate::server::stop::Stop;
+use crate::server::workers::Workers;
+use batcher::Batcher;
+
+/// The minimum interval between log messages about rejected clients.
+const REJECTION_LOG_INTERVAL: Duration = Duration::from_secs(10);
+
+/// The state shared by all Kafka connections.
+pub(crate) struct Broker {
+    environment: Environment,
+    cluster: Arc<dyn Cluster>,
+    topics: Arc<dyn Topics>,
+    authenticator: Arc<Authenticator>,
+    workers: Arc<Workers>,
+    node: NodeId,
+    /// The `HOST:PORT` that is advertised to clients.
+    address: String,
+    limits: Limits,
+    stopping: Stop,
+    batcher: Batcher,
+    coordinator: Coordinator,
+    rejection_log: Rarely,
+}
+
+impl Broker {
+    pub fn start(
+        environment: Environment,
+        (cluster, topics): (Arc<dyn Cluster>, Arc<dyn Topics>),
+        doorkeeper: Arc<Authenticator>,
+        workers: Arc<Workers>,
+        address: String,
+        limits: Limits,
+        stopping: Stop,
+    ) -> Arc<Broker> {
+        let (packer, waiting) = Batcher::new(limits.held_bytes_max);
+        let broker = Arc::new(Broker {
+            environment: environment.clone(),
+            node: cluster.status().node,
+            cluster,
+            topics,
+            authenticator: doorkeeper,
+            workers,
+            address,
+            limits,
+            stopping,
+            batcher: packer,
+            coordinator: Coordinator::default(),
+            rejection_log: Rarely::every(REJECTION_LOG_INTERVAL),
+        });
+        environment.spawn("kafka-packer", batcher::run(broker.clone(), waiting));
+        environment.spawn("kafka-coordinator", coordinator::run(broker.clone()));
+        broker
+    }
+
+    /// Logs why a connection was closed, because the Kafka protocol cannot tell the client. Rate-limited.
+    pub fn log_closed(&self, peer: SocketAddr, reason: &str) {
+        if let Some(also) = self.rejection_log.happened(self.environment.clock.now()) {
+            tracing::warn!(%peer, reason, also_since_the_last_line = also, "a connection to the Kafka port was closed");
+        }
+    }
+
+    /// Logs why a request was rejected, for cases in which clients display only an error code. Rate-limited.
+    fn log_rejected(&self, peer: SocketAddr, reason: &str) {
+        if let Some(also) = self.rejection_log.happened(self.environment.clock.now()) {
+            tracing::warn!(%peer, reason, also_since_the_last_line = also, "a Kafka client was rejected");
+        }
+    }
+
+    /// Returns the node that leads all partitions and coordinates all groups. This is the cluster's leader or, if the
+    /// leader has no Kafka port, the first member that has one.
+    fn leader(&self) -> Option<NodeId> {
+        let (catalog, leader) = (self.cluster.catalog(), self.cluster.status().leader?);
+        let brokers = || metadata::members(&catalog).map(|(node, _)| node);
+        brokers()
+            .find(|node| *node == leader)
+            .or_else(|| brokers().next())
+            .filter(|_| catalog.serves())
+    }
+
+    fn is_leader(&self) -> bool {
+        self.leader() == Some(self.node)
+    }
+
+    /// Waits until this node has applied every write acknowledged so far, and returns the catalog.
+    async fn fresh(&self) -> Result<Arc<Catalog>, KafkaError> {
+        let fresh = timeout(&self.environment, CATCH_UP_TIME_MAX, self.cluster.fresh()).await;
+        let catalog = self.cluster.catalog();
+        match fresh {
+            Ok(Ok(_)) if catalog.serves() => Ok(catalog),
+            Ok(_) | Err(_) => Err(Code::NOT_LEADER_OR_FOLLOWER.into()),
+        }
+    }
+
+    /// Proposes an entry, either locally or through `leader`. Clients retry on each of the returned errors.
+    async fn propose(&self, body: Body, leader: NodeId) -> Result<Decision, KafkaError> {
+        let is_guarded = access_cutover::applies_to(&body);
+        let proposal = async {
+            if leader == self.node {
+                return self.cluster.propose(body).await;
+            }
+            let decision = self.cluster.propose_to(leader, &body).await?;
+            // Catch up so that the client's next request to this node sees the write. The write has succeeded even if
+            // catching up fails.
+            let _ = self.fresh().await;
+            Ok(decision)
+        };
+        let proposed = async {
+            match is_guarded {
+                true => access_cutover::guard(&self.environment, &*self.cluster, proposal).await,
+                false => proposal.await,
+            }
+        };
+        let proposed = timeout(&self.environment, self.limits.request_time_max, proposed).await;
+        proposed.map_err(|_| Code::REQUEST_TIMED_OUT)?.map_err(|error| {
+            let code = match error {
+                SubmitError::NotLeader { .. } | SubmitError::Unavailable(_) => Code::NOT_LEADER_OR_FOLLOWER,
+                SubmitError::OutcomeUnknown(_) | SubmitError::Overloaded(_) => Code::REQUEST_TIMED_OUT,
+                SubmitError::TooLarge(_) => Code::MESSAGE_TOO_LARGE,
+                SubmitError::DiskFull(_) => Code::KAFKA_STORAGE_ERROR,
+            };
+            code.because(error.to_string())
+        })
+    }
+}
+
+/// Maps each partition of each topic, preserving the order.
+fn map_partitions<A, B>(topics: ByTopic<A>, mut answer: impl FnMut(&str, A) -> B) -> ByTopic<B> {
+    let answered = topics.into_iter().map(|(topic, partitions)| {
+        let answers = partitions.into_iter().map(|items| answer(&topic, items)).collect();
+        (topic, answers)
+    });
+    answered.collect()
+}
+
+/// Adds a partition to a response.
+fn add<T>(topics: &mut ByTopic<T>, topic: &str, partition: T) {
+    match topics.last_mut() {
+        Some((last, partitions)) if last == topic => partitions.push(partition),
+        Some(_) | None => topics.push((topic.to_owned(), vec![partition])),
+    }
+}
+
+/// Returns every partition paired with its topic name.
+fn flat<T>(topics: &ByTopic<T>) -> Vec<(&str, &T)> {
+    topics
+        .iter()
+        .flat_map(|(topic, partitions)| partitions.iter().map(move |one| (topic.as_str(), one)))
+        .collect()
+}
+
+/// Removes duplicates, so that a small request cannot amplify the response by repeating an item.
+fn distinct<T: Ord + Clone>(mut items: Vec<T>) -> Vec<T> {
+    let mut seen = std::collections::BTreeSet::new();
+    items.retain(|one| seen.insert(one.clone()));
+    items
+}

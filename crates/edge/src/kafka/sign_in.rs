@@ -1,0 +1,65 @@
+//! SaslHandshake and SaslAuthenticate. A client can reauthenticate on the same connection before its token expires
+//! (KIP-368).
+
+use kafka::Header;
+use kafka::messages::{SaslAuthenticate, SaslAuthenticateResponse, SaslHandshake, SaslHandshakeResponse};
+use machine::kafka::{Code, KafkaError};
+
+use super::connection::Connection;
+use crate::security::authenticator::{MECHANISMS, SaslStep};
+
+/// The maximum session lifetime reported to a client. The timers of some clients overflow at less than a month.
+const LIFETIME_MS_MAX: u64 = 24 * 60 * 60 * 1000;
+
+impl Connection {
+    pub(super) fn sasl_handshake(&mut self, header: &Header, request: &SaslHandshake) -> SaslHandshakeResponse {
+        let offered = || {
+            MECHANISMS
+                .into_iter()
+                .filter(|(_, sasl)| sasl.is_safe_on(&self.transport))
+        };
+        self.sasl = offered()
+            .find(|(name, _)| *name == request.mechanism)
+            .map(|(_, sasl)| sasl);
+        let code = match self.sasl {
+            // Version 0 sends SASL messages without Kafka framing, which is not supported.
+            _ if header.version == 0 => Code::UNSUPPORTED_VERSION,
+            Some(_) => Code::NONE,
+            None => Code::UNSUPPORTED_SASL_MECHANISM,
+        };
+        self.is_refused = code != Code::NONE;
+        SaslHandshakeResponse {
+            code,
+            mechanisms: offered().map(|(name, _)| name.to_owned()).collect(),
+        }
+    }
+
+    pub(super) async fn sasl_authenticate(&mut self, request: &SaslAuthenticate) -> SaslAuthenticateResponse {
+        // Catch up so that a newly created token is known, because clients do not retry authentication. Without a
+        // leader, fall back to the local state.
+        let _ = self.broker.fresh().await;
+        let answer = self.sasl_step(&request.bytes);
+        self.is_refused = answer.is_err();
+        let now_ms = self.broker.environment.clock.wall_ms();
+        let expires = self.client.expires.filter(|_| self.sasl.is_none());
+        SaslAuthenticateResponse {
+            bytes: answer.clone().unwrap_or_default().into(),
+            outcome: answer.into(),
+            lifetime_ms: expires.map_or(0, |expires| {
+                expires.0.saturating_sub(now_ms).clamp(1, LIFETIME_MS_MAX) as i64
+            }),
+        }
+    }
+
+    fn sasl_step(&mut self, message: &[u8]) -> Result<String, KafkaError> {
+        let expected = self.sasl.take().ok_or(Code::ILLEGAL_SASL_STATE)?;
+        let step = self.broker.authenticator.sasl(&self.transport, expected, message);
+        let (step, answer) = step.map_err(|refusal| Code::SASL_AUTHENTICATION_FAILED.because(refusal.0.detail))?;
+        match step {
+            SaslStep::Next(next) => self.sasl = Some(next),
+            // Reset the connection permit, so that the connection counts against the new principal's quota.
+            SaslStep::Authenticated(guest) => (self.client, self.transport.quota_permit) = (guest, Default::default()),
+        }
+        Ok(answer)
+    }
+}

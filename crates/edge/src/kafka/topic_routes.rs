@@ -1,0 +1,129 @@
+//! `/v1/topics`: plain Kafka topics, which do not belong to an application.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::{Request, State};
+use axum::response::Response;
+use client::wire::{Code, TopicChanged, TopicList, TopicRecord, TopicRequest};
+use machine::Body;
+use machine::kafka::{ChangeTopic, TopicStep};
+
+use crate::codes::ApiError;
+use crate::http::Api;
+use crate::http::body;
+use crate::http::body::Media;
+use crate::http::extract::UrlPath;
+use crate::http::json::parse;
+use crate::http::openapi::problems::{ANY, WRITE, problems};
+use crate::limits::DOCUMENT_BODY_BYTES_MAX;
+use crate::routing::forward::Forward;
+
+problems!(ListProblems: ANY, &[Code::Unavailable]);
+problems!(Problems: WRITE, &[Code::ChangeRefused]);
+
+/// List plain topics
+///
+/// Their records are written and read with the Kafka protocol.
+#[utoipa::path(
+    get, path = "/v1/topics", tag = "streams", operation_id = "list_topics",
+    responses((status = 200, description = "The topics, sorted by name.", body = TopicList), ListProblems),
+)]
+pub(crate) async fn list(State(api): State<Arc<Api>>) -> Result<Json<TopicList>, ApiError> {
+    let ((index, catalog), streams) = (api.fresh_catalog().await?, api.cluster.streams());
+    let topics = catalog.topics.values().map(|topic| TopicRecord {
+        name: topic.name.clone(),
+        partitions: topic.streams().collect(),
+        bytes: topic
+            .streams()
+            .filter_map(|stream| streams.get(&stream))
+            .map(|stream| stream.bytes)
+            .sum(),
+        configs: topic.configs.clone(),
+    });
+    Ok(Json(TopicList {
+        index: index.0,
+        topics: topics.collect(),
+    }))
+}
+
+/// Create a topic
+#[utoipa::path(
+    post, path = "/v1/topics/{topic}", tag = "streams", operation_id = "create_topic",
+    params(("topic" = String, Path, description = "The topic's name.", example = "orders")),
+    request_body(content = TopicRequest, description = "Partitions and configs.", example = json!({"partitions": 6})),
+    responses((status = 200, description = "The log entry that created the topic.", body = TopicChanged), Problems),
+)]
+pub(crate) async fn create(
+    State(api): State<Arc<Api>>,
+    UrlPath(topic): UrlPath<String>,
+    request: Request,
+) -> Result<Response, ApiError> {
+    let (request, input) = read(&api, request).await?;
+    let step = TopicStep::Create {
+        partitions: input.partitions.unwrap_or(1),
+        configs: configs(input),
+    };
+    change(&api, request, ChangeTopic { topic, step }).await
+}
+
+/// Add partitions to a topic, or change its configs
+#[utoipa::path(
+    patch, path = "/v1/topics/{topic}", tag = "streams", operation_id = "alter_topic",
+    params(("topic" = String, Path, description = "The topic's name.", example = "orders")),
+    request_body(content = TopicRequest, description = "Partitions and configs.", example = json!({"configs": {"retention.ms": "-1"}})),
+    responses((status = 200, description = "The log entry that changed the topic.", body = TopicChanged), Problems),
+)]
+pub(crate) async fn alter(
+    State(api): State<Arc<Api>>,
+    UrlPath(topic): UrlPath<String>,
+    request: Request,
+) -> Result<Response, ApiError> {
+    let (request, input) = read(&api, request).await?;
+    let step = TopicStep::Alter {
+        partitions: input.partitions,
+        configs: configs(input),
+    };
+    change(&api, request, ChangeTopic { topic, step }).await
+}
+
+/// Delete a topic, with its records and committed offsets
+#[utoipa::path(
+    delete, path = "/v1/topics/{topic}", tag = "streams", operation_id = "delete_topic",
+    params(("topic" = String, Path, description = "The topic's name.", example = "orders")),
+    responses((status = 200, description = "The log entry that deleted the topic.", body = TopicChanged), Problems),
+)]
+pub(crate) async fn delete(
+    State(api): State<Arc<Api>>,
+    UrlPath(topic): UrlPath<String>,
+    request: Request,
+) -> Result<Response, ApiError> {
+    let (request, step) = (
+        api.buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a topic").await?,
+        TopicStep::Delete,
+    );
+    change(&api, request, ChangeTopic { topic, step }).await
+}
+
+async fn read(api: &Api, request: Request) -> Result<(Forward, TopicRequest), ApiError> {
+    body::check_media(request.headers(), Media::Json)?;
+    let request = api.buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a topic").await?;
+    let input = parse(&request.body, "{\"partitions\", \"configs\"}")?;
+    Ok((request, input))
+}
+
+fn configs(input: TopicRequest) -> BTreeMap<String, Option<String>> {
+    input
+        .configs
+        .into_iter()
+        .map(|(name, value)| (name, Some(value).filter(|value| !value.is_empty())))
+        .collect()
+}
+
+async fn change(api: &Api, request: Forward, change: ChangeTopic) -> Result<Response, ApiError> {
+    api.propose_and_respond(request, Body::ChangeTopic(change), false, |index| TopicChanged {
+        index: index.0,
+    })
+    .await
+}

@@ -1,0 +1,141 @@
+//! Middleware that routes each request to the cluster that currently serves clients, so that the response reflects all
+//! their writes.
+
+use std::sync::Arc;
+
+use axum::extract::{Request, State};
+use axum::http::{HeaderMap, Method};
+use axum::middleware::Next;
+use axum::response::{IntoResponse, Response};
+use client::wire::{Code, HERE_HEADER};
+use environment::timeout;
+
+use super::successor;
+use crate::codes::ApiError;
+use crate::http::Api;
+use crate::routing::forward::FORWARDED_HEADER;
+
+/// Returns whether a request asks this cluster to handle it even if another one has taken over.
+pub(crate) fn is_local(headers: &HeaderMap) -> bool {
+    headers.contains_key(HERE_HEADER) || headers.contains_key(FORWARDED_HEADER)
+}
+
+/// Forwards the request to the successor cluster, if there is one. While this cluster is taking over, reads wait until
+/// it has all the writes of the source cluster.
+pub(crate) async fn route_to_serving_cluster(
+    State(api): State<Arc<Api>>,
+    mut request: Request,
+    next: Next,
+) -> Response {
+    let is_own = !api.is_gateway && is_local(request.headers());
+    if is_own || !successor::handles(request.uri().path(), api.is_gateway) {
+        return next.run(request).await;
+    }
+    if *request.method() != Method::GET {
+        // A write that is handled locally waits in the log until it is decided which cluster serves.
+        return match has_successor(&api) {
+            true => pass(&api, request).await,
+            false => next.run(request).await,
+        };
+    }
+    let allows_stale = !reads_data(request.uri().path()) || asks_for_stale(request.uri().query());
+    loop {
+        if !allows_stale && let Err(refusal) = up_to_date(&api).await {
+            return refusal.into_response();
+        }
+        if has_successor(&api) {
+            return pass(&api, request).await;
+        }
+        let service = &api.cluster.catalog().cluster.service;
+        if !successor::is_possible(service) {
+            let response = next.run(request).await;
+            if !has_successor(&api) {
+                return response;
+            }
+            // This node lagged so much that it did not know about the successor when the read began.
+            let message = "another cluster has taken over, so this cluster's data may be out of date: retry the read";
+            return ApiError::new(Code::Unavailable, message).into_response();
+        }
+        let (fences, again) = (service.fences, clone_read_request(&request));
+        let response = next.clone().run(request).await;
+        if !has_successor(&api) && (allows_stale || api.cluster.catalog().cluster.service.is_latest(fences)) {
+            return response;
+        }
+        // A takeover in either direction happened before this node learned of it. Retry now that the node knows.
+        request = again;
+    }
+}
+
+fn has_successor(api: &Api) -> bool {
+    api.cluster.catalog().cluster.service.successor().is_some()
+}
+
+async fn pass(api: &Api, request: Request) -> Response {
+    let passed = successor::proxy(&api.environment, (&api.cluster, api.is_gateway), request).await;
+    passed.unwrap_or_else(IntoResponse::into_response)
+}
+
+/// Clones a read request so that it can be retried.
+fn clone_read_request(request: &Request) -> Request {
+    let mut copy = Request::new(axum::body::Body::empty());
+    copy.uri_mut().clone_from(request.uri());
+    copy.headers_mut().clone_from(request.headers());
+    // The extensions hold the path parameters that the router extracted.
+    copy.extensions_mut().clone_from(request.extensions());
+    copy
+}
+
+/// Returns whether the path reads data that clients write. Applications and changes are shown from this cluster's state
+/// even while neither cluster serves.
+fn reads_data(target: &str) -> bool {
+    let mut parts = target.split('/').skip(2);
+    !matches!(
+        (parts.next(), parts.next(), parts.next()),
+        (Some("changes" | "modules"), ..) | (Some("apps"), _, None)
+    )
+}
+
+/// Returns whether the client accepts a stale read.
+fn asks_for_stale(query: Option<&str>) -> bool {
+    query.is_some_and(|query| query.split('&').any(|part| part == "consistency=stale"))
+}
+
+/// Waits while another cluster may have more recent writes.
+///
+/// # Errors
+/// Returns `Unavailable` if it is not decided in time which cluster serves.
+pub(crate) async fn up_to_date(api: &Api) -> Result<(), ApiError> {
+    let is_behind = || api.cluster.catalog().cluster.service.may_lack_writes();
+    if !is_behind() {
+        return Ok(());
+    }
+    let _ = timeout(&api.environment, api.limits.hold_max, api.cluster.decided()).await;
+    match is_behind() {
+        false => Ok(()),
+        true => Err(ApiError::new(
+            Code::Unavailable,
+            "it is not yet decided which of two clusters serves, and this cluster's data may be older than what \
+                 clients have written to the other: retry the read; GET /v1/handover shows which cluster serves, and \
+                 the header Seachange-Here: 1 reads this cluster's local data",
+        )),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn reads_data_matches_only_client_data() {
+        for path in [
+            "/v1/apps/ledger/tables/accounts/rows/a",
+            "/v1/collections/books/documents",
+            "/v1/streams/x",
+        ] {
+            assert!(reads_data(path), "{path}");
+        }
+        for path in ["/v1/apps", "/v1/apps/ledger", "/v1/changes/5/watch"] {
+            assert!(!reads_data(path), "{path}");
+        }
+    }
+}

@@ -1,0 +1,104 @@
+//! Refuses a handover to a cluster whose level cannot preserve this cluster's timers.
+//!
+//! The source checks this, because the destination may run release 0.2.0.
+
+use machine::{
+    Consistency, Decision, FAILED_TIMERS, Feature, HandOver, HandoverStep, Level, Read, ReadValue, Serving,
+    SubmitError, TIMERS, refused,
+};
+
+use crate::http::Api;
+use crate::migration::migrations::other_cluster;
+
+/// Proposes a handover step with `propose`, unless the destination would lose timers.
+///
+/// # Errors
+/// Returns an error if the proposal fails or the destination's level cannot be read.
+pub(super) async fn propose_unless_lossy<F: Future<Output = Result<Decision, SubmitError>>>(
+    api: &Api,
+    requested: HandOver,
+    propose: impl Fn(HandOver) -> F,
+) -> Result<Decision, SubmitError> {
+    let catalog = api.cluster.catalog();
+    match (&requested.step, &catalog.cluster.service.serving) {
+        (HandoverStep::Fence { addresses, .. }, Serving::Here) => {
+            if let Some(reason) = loss(api, addresses).await? {
+                return Ok(refused("handover_invalid", reason));
+            }
+        }
+        // A timer can fail between the first check and the fence.
+        (HandoverStep::Commit { fence: index }, Serving::Fenced { fence })
+            if (fence.to, fence.index) == (requested.to, *index) =>
+        {
+            if let Some(reason) = loss(api, &fence.addresses).await? {
+                // The destination gives up after a refused commit, so the refusal must be final: only the log may decide it.
+                let step = HandoverStep::Lift { fence: Some(*index) };
+                propose(HandOver {
+                    step,
+                    ..requested.clone()
+                })
+                .await?;
+                return Ok(match propose(requested).await? {
+                    Decision::Refused { code, .. } => refused(code, reason),
+                    decision => decision,
+                });
+            }
+        }
+        _ => {}
+    }
+    propose(requested).await
+}
+
+/// Describes the timers that the cluster at `addresses` would lose.
+async fn loss(api: &Api, addresses: &[String]) -> Result<Option<String>, SubmitError> {
+    let Some(timers) = timers_of_level_3(api).await? else {
+        return Ok(None);
+    };
+    let unknown = |reason: String| SubmitError::Unavailable(format!("cannot read the destination's level: {reason}"));
+    let destination = other_cluster(api, addresses).map_err(|refusal| unknown(refusal.0.detail))?;
+    let info = destination.level().await;
+    let level = Level(info.map_err(|error| unknown(error.to_string()))?.level);
+    Ok((level < Feature::FailedTimers.level())
+        .then(|| format!("the destination is at level {level} and would delete {timers}, or raise its level first")))
+}
+
+/// Describes the first timers that only level 3 preserves, and how to resolve them.
+async fn timers_of_level_3(api: &Api) -> Result<Option<String>, SubmitError> {
+    let catalog = api.cluster.catalog();
+    if !catalog.has(Feature::FailedTimers) {
+        return Ok(None);
+    }
+    for name in catalog
+        .applications
+        .keys()
+        .filter(|it| catalog.active_version(it).is_some())
+    {
+        if has_rows(api, name, FAILED_TIMERS).await? {
+            return Ok(Some(format!(
+                "the failed timers of {name}. Retry or cancel them (seachange app timers failed {name})"
+            )));
+        }
+        // The module of level 2 has none of the commands that these timers run.
+        if catalog.is_builtin_documents(name) && has_rows(api, name, TIMERS).await? {
+            let timers =
+                "the timers that apply a change of a collection to its documents. Wait until they have finished";
+            return Ok(Some(timers.to_owned()));
+        }
+    }
+    Ok(None)
+}
+
+async fn has_rows(api: &Api, application: &str, table: &str) -> Result<bool, SubmitError> {
+    let read = Read::Scan {
+        application: application.to_owned(),
+        table: table.to_owned(),
+        start: bytes::Bytes::new(),
+        end: None,
+        limit: 1,
+        reverse: false,
+    };
+    // The caller has confirmed that this node is a current leader.
+    let answer = api.read(read, Consistency::Stale).await;
+    let answer = answer.map_err(|refusal| SubmitError::Unavailable(refusal.0.detail))?;
+    Ok(matches!(answer.value, ReadValue::Pairs { pairs, .. } if !pairs.is_empty()))
+}

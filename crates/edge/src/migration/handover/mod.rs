@@ -1,0 +1,252 @@
+//! `/v1/handover`: the source cluster's side of a takeover.
+
+mod lower_level;
+mod stale;
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::{Request, State};
+use axum::http::header;
+use axum::response::{IntoResponse, Response};
+use client::wire::{
+    CarriedParameters, Code, HandoverDecided, HandoverRecord, HandoverRequest, HandoverStepName, ReopenRequest,
+    SUCCESSORS_HEADER, ServedBy,
+};
+use machine::log::codec::Codec;
+use machine::{
+    Body, Catalog, ChangeId, ClusterId, Consistency, Decision, HandOver, HandoverStep, Index, Serving, Stage, Subject,
+    Successors,
+};
+
+use super::migrations::other_cluster;
+use crate::codes::{self, ApiError};
+use crate::http::body;
+use crate::http::body::Media;
+use crate::http::extract::{Parameters, UrlQuery};
+use crate::http::json::parse;
+use crate::http::openapi::problems::{ANY, READ, WRITE, problems};
+use crate::http::{Api, check_numbers, cursor, index_of, write_response};
+use crate::limits::DOCUMENT_BODY_BYTES_MAX;
+use crate::routing::forward::Forward;
+use crate::routing::router::{PendingWrite, Routed};
+
+problems!(ShowProblems: ANY, &[Code::ReadUnconfirmed, Code::Unavailable]);
+problems!(StepProblems: WRITE, &[Code::ChangeRefused, Code::WrongCluster]);
+problems!(CarriedProblems: READ);
+
+impl Parameters for CarriedParameters {
+    const NAMES: &'static [&'static str] = &["behind"];
+}
+
+/// Show which cluster serves this cluster's clients
+///
+/// Either this cluster serves them, or another cluster has taken over. After a takeover, this cluster forwards all
+/// requests for applications and their data to the other cluster. With the header `Seachange-Here: 1`, it serves such a
+/// request from its own data instead.
+#[utoipa::path(
+    get, path = "/v1/handover", tag = "migrations", operation_id = "show_handover",
+    responses((status = 200, description = "The serving cluster.", body = HandoverRecord), ShowProblems),
+)]
+pub(crate) async fn show(State(api): State<Arc<Api>>) -> Result<Response, ApiError> {
+    let index = api.read_barrier(Consistency::Linearizable).await?;
+    let catalog = api.cluster.catalog();
+    let (served_by, fence) = match &catalog.cluster.service.serving {
+        Serving::Here => (ServedBy::Itself, None),
+        Serving::Fenced { fence } => (ServedBy::Undecided, Some(fence)),
+        Serving::TakingOver { .. } | Serving::Unresolved { .. } => (ServedBy::Undecided, None),
+        Serving::HandedOver { fence, .. } => (ServedBy::Another, Some(fence)),
+    };
+    let record = HandoverRecord {
+        index: index.0,
+        cluster: catalog.cluster.id.name(),
+        served_by,
+        other: fence.map(|fence| fence.to.name()),
+        addresses: fence.map(|fence| fence.addresses.clone()).unwrap_or_default(),
+        predecessors: catalog
+            .cluster
+            .service
+            .predecessors
+            .iter()
+            .map(|one| one.name())
+            .collect(),
+    };
+    Ok(([(SUCCESSORS_HEADER, successors(&catalog))], Json(record)).into_response())
+}
+
+/// Lists the clusters that have taken over from this one, as far as the retained changes show.
+fn successors(catalog: &Catalog) -> String {
+    let earlier = catalog.changes.values().filter_map(|change| {
+        let Subject::Takeover(takeover) = &change.subject else {
+            return None;
+        };
+        (takeover.is_reverse() || change.stage == Stage::Reverted).then_some(takeover.plan.cluster)
+    });
+    let current = catalog.cluster.service.successor().map(|fence| fence.to);
+    let names: BTreeSet<String> = earlier.chain(current).map(|cluster| cluster.name()).collect();
+    Vec::from_iter(names).join(",")
+}
+
+/// Hand over to another cluster
+///
+/// The leader of the target cluster sends this request. After a `fence`, this cluster holds client requests for at most
+/// a few seconds. `commit` makes the target cluster serve. After `lift`, or if neither step arrives in time, this
+/// cluster resumes serving. A `fence` for a takeover that has ended is rejected.
+#[utoipa::path(
+    post, path = "/v1/handover", tag = "migrations", operation_id = "hand_over",
+    request_body(content = HandoverRequest, description = "The target cluster and the step.", example = json!({
+        "cluster": "850f34d3569e2d1d", "to": "5a1b5c0742b2b1ad", "change": 12, "step": "fence", "addresses": ["127.0.0.1:8001"], "hold_ms": 5000
+    })),
+    responses((status = 200, description = "The index of the log entry that applied the step.", body = HandoverDecided), StepProblems),
+)]
+pub(crate) async fn step(State(api): State<Arc<Api>>, request: Request) -> Result<Response, ApiError> {
+    body::check_media(request.headers(), Media::Json)?;
+    let request = api.buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a step").await?;
+    let form = "{\"cluster\", \"to\", \"change\", \"step\", \"fence\", \"addresses\", \"hold_ms\"}";
+    let requested: HandoverRequest = parse(&request.body, form)?;
+    check_numbers([Some(requested.change), requested.fence, requested.hold_ms])?;
+    let to = u64::from_str_radix(&requested.to, 16).map(ClusterId);
+    let to = to.map_err(|_| {
+        ApiError::malformed(format!(
+            "{:?} is not a valid cluster id; the request had no effect",
+            requested.to
+        ))
+    })?;
+    let own = api.cluster.catalog().cluster.id.name();
+    if requested.cluster != own {
+        let detail = format!(
+            "this is cluster {own}, but the request is for cluster {}; the request had no effect",
+            requested.cluster
+        );
+        return Err(ApiError::new(Code::WrongCluster, detail));
+    }
+    let fence = requested.fence.map(Index);
+    let missing = || ApiError::malformed("`commit` requires the `fence` field; the request had no effect");
+    let step = match requested.step {
+        HandoverStepName::Fence => HandoverStep::Fence {
+            addresses: requested.addresses,
+            hold_ms: requested.hold_ms.unwrap_or(super::takeovers::HOLD_MS),
+        },
+        HandoverStepName::Commit => HandoverStep::Commit {
+            fence: fence.ok_or_else(missing)?,
+        },
+        HandoverStepName::Lift => HandoverStep::Lift { fence },
+        HandoverStepName::Announce => HandoverStep::Announce {
+            addresses: requested.addresses,
+        },
+    };
+    let change = ChangeId(requested.change);
+    propose_unless_stale(&api, request, HandOver { to, change, step }, fence).await
+}
+
+/// Routes the request to the leader, which checks it before every attempt: a request that was held may have become stale.
+async fn propose_unless_stale(
+    api: &Api,
+    request: Forward,
+    requested: HandOver,
+    known_fence: Option<Index>,
+) -> Result<Response, ApiError> {
+    let (body, catalog) = (Body::HandOver(requested.clone()), api.cluster.catalog());
+    api.authenticator
+        .precheck_entry(&request.principal(), &body.required_action(&catalog))?;
+    let work = PendingWrite {
+        bytes: request.body.len(),
+        repeatable: true,
+        time_max: api.limits.request_time_max,
+        request,
+    };
+    let propose = |step| {
+        let body = work.request.attribute(Body::HandOver(step), &api.cluster.catalog());
+        api.cluster.propose(body)
+    };
+    let attempt = || async {
+        match stale::check(api, &requested, known_fence).await? {
+            Ok(checked) => lower_level::propose_unless_lossy(api, checked, &propose).await,
+            Err(refusal) => Ok(refusal),
+        }
+    };
+    match api.router.route(&work, attempt).await? {
+        Routed::Local(Decision::Done { index }) => Ok(write_response(index, HandoverDecided { index: index.0 })),
+        Routed::Local(Decision::Refused { code, reason }) => Err(codes::from_rejection(code, &reason)),
+        Routed::Local(decision) => Err(codes::unexpected(&decision)),
+        Routed::Remote(response) => {
+            api.wait_for_forwarded(index_of(response.headers())).await;
+            Ok(response)
+        }
+    }
+}
+
+/// Resume serving after losing the successor
+///
+/// Use this if the cluster that took over is lost. This cluster resumes with all data from before the takeover, and
+/// with the later writes that were replicated back to it. Any other write that the successor acknowledges is lost, so
+/// the successor must be down permanently. While it is reachable, the request is rejected unless `force` is set.
+#[utoipa::path(
+    post, path = "/v1/handover/reopen", tag = "migrations", operation_id = "reopen",
+    request_body(content = Option<ReopenRequest>, description = "Optional.", example = json!({"force": true})),
+    responses((status = 200, description = "The index of the log entry that applied the request.", body = HandoverDecided), StepProblems),
+)]
+pub(crate) async fn reopen(State(api): State<Arc<Api>>, request: Request) -> Result<Response, ApiError> {
+    let request = api.buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a step").await?;
+    let ReopenRequest { force } = match request.body.is_empty() {
+        true => ReopenRequest::default(),
+        false => parse(&request.body, "{\"force\"}")?,
+    };
+    let others = api.cluster.catalog().cluster.service.others();
+    if !force && let Some(address) = find_reachable_node(&api, &others).await {
+        let detail = format!(
+            "the other cluster is reachable at {address}, and the writes that it has accepted since the takeover \
+                 would be lost: revert the takeover (seachange migrate revert), stop the other cluster permanently, \
+                 or set `force`; the request had no effect"
+        );
+        return Err(ApiError::new(Code::ChangeRefused, detail));
+    }
+    let body = Body::HandOver(HandOver {
+        to: ClusterId(0),
+        change: ChangeId(0),
+        step: HandoverStep::Reopen,
+    });
+    api.propose_and_respond(request, body, true, |index| HandoverDecided { index: index.0 })
+        .await
+}
+
+/// Returns the address of a reachable node of any of these clusters.
+pub(crate) async fn find_reachable_node(api: &Api, clusters: &Successors) -> Option<String> {
+    let probe = async |(cluster, address): (&ClusterId, &String)| {
+        let remote = other_cluster(api, std::slice::from_ref(address)).ok()?;
+        let status = remote.status().await.ok()?;
+        (status.cluster == cluster.name()).then(|| address.clone())
+    };
+    let nodes = clusters
+        .iter()
+        .flat_map(|(cluster, addresses)| addresses.iter().map(move |address| (cluster, address)));
+    let requested = futures::future::join_all(nodes.map(probe));
+    requested.await.into_iter().flatten().next()
+}
+
+/// Read the client state for a takeover
+///
+/// Returns sessions, consumers and timers in the binary format that the target cluster reads, in pages of about 1 MiB.
+#[utoipa::path(
+    get, path = "/v1/handover/carried", tag = "migrations", operation_id = "read_carried",
+    params(CarriedParameters),
+    responses(
+        (status = 200, description = "One page of client state.", body = Vec<u8>, content_type = "application/octet-stream"),
+        CarriedProblems,
+    ),
+)]
+pub(crate) async fn carried(
+    State(api): State<Arc<Api>>,
+    UrlQuery(parameters): UrlQuery<CarriedParameters>,
+) -> Result<Response, ApiError> {
+    let behind =
+        cursor::from_hex(&parameters.behind).ok_or_else(|| ApiError::malformed("`behind` is not a valid cursor"))?;
+    api.read_barrier(Consistency::Linearizable).await?;
+    let carried = api
+        .cluster
+        .client_state(behind)
+        .await
+        .map_err(|error| codes::from_read_error(&error))?;
+    Ok(([(header::CONTENT_TYPE, "application/octet-stream")], carried.to_bytes()).into_response())
+}

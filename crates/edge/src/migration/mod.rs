@@ -1,0 +1,10 @@
+//! Migration from another cluster, and the cutover between two clusters.
+
+pub(crate) mod access_cutover;
+pub(crate) mod cutover_redirect;
+pub(crate) mod handover;
+pub(crate) mod import;
+pub(crate) mod migrations;
+pub(crate) mod successor;
+pub(crate) mod sync_schema;
+pub(crate) mod takeovers;

@@ -1,0 +1,204 @@
+//! Schema synchronization before a takeover. It copies the tables and collection rules that the source cluster has
+//! gained since the migration started.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use axum::extract::State;
+use axum::http::{HeaderMap, HeaderValue, Method};
+use client::Admin;
+use client::wire::{
+    Code, Collection, CollectionList, CollectionRules, HERE_HEADER, HandoverRequest, HandoverStepName, IndexSpec,
+    MigrationRequest, MigrationTableSpec, Planned,
+};
+use machine::{Catalog, ChangeId, ClusterId, Migration, Stage};
+
+use super::migrations::{self, remote_error};
+use crate::codes::ApiError;
+use crate::documents::collections;
+use crate::documents::collections::takeover;
+use crate::documents::collections::takeover::Followed;
+use crate::http::{Api, inner};
+use crate::limits::REROUTE_PAUSE;
+
+/// Tells the source cluster that this cluster may take over from it.
+pub(crate) async fn announce(api: &Api, source_admin: &Admin, cluster: ClusterId) -> Result<(), ApiError> {
+    let catalog = api.cluster.catalog();
+    let requested = HandoverRequest {
+        cluster: cluster.name(),
+        to: catalog.cluster.id.name(),
+        change: 0,
+        step: HandoverStepName::Announce,
+        fence: None,
+        addresses: catalog.http_addresses(),
+        hold_ms: None,
+    };
+    source_admin.hand_over(&requested).await.map(drop).map_err(remote_error)
+}
+
+/// Copies the source's new tables and the rules of its collections. Tables are added only to applications that are migrated as a
+/// whole. The source keeps serving meanwhile, so the takeover compares both again after the fence.
+pub(crate) async fn sync(
+    api: &Arc<Api>,
+    headers: &HeaderMap,
+    (source_admin, cluster): (&Admin, ClusterId),
+    left_behind: &[String],
+) -> Result<(), ApiError> {
+    // Before a revert, this cluster would otherwise forward its own changes to the other one.
+    let mut headers = headers.clone();
+    headers.insert(HERE_HEADER, HeaderValue::from_static("1"));
+    let headers = &headers;
+    let catalog = api.fresh_catalog().await?.1;
+    let whole = catalog.migrations_from(cluster).map(|(.., migration)| migration);
+    let whole = whole.filter(|migration| migration.plan.whole);
+    // Deduplicate by application, because several migrations can copy tables of the same application.
+    let whole: BTreeMap<&String, &Migration> = whole.map(|one| (&one.plan.application, one)).collect();
+    for (application, migration) in whole {
+        let tables = source_admin.tables(application).await.map_err(remote_error)?.tables;
+        let known = migrated_tables(&catalog, cluster, application);
+        let is_new = |table: &String| {
+            let is_excluded =
+                left_behind.contains(application) || left_behind.contains(&format!("{application}.{table}"));
+            let has_target = application == collections::APPLICATION
+                || catalog
+                    .active_version(application)
+                    .is_some_and(|here| here.manifest.table(table).is_some());
+            !is_excluded && has_target && !known.contains(table.as_str())
+        };
+        let new: Vec<String> = tables.into_iter().map(|table| table.name).filter(is_new).collect();
+        if !new.is_empty() {
+            follow(api, headers, migration, new).await?;
+        }
+    }
+    sync_rules(api, headers, (source_admin, cluster)).await
+}
+
+/// Returns the source names of the application's tables that migrations from `cluster` copy.
+fn migrated_tables<'a>(catalog: &'a Catalog, cluster: ClusterId, application: &str) -> BTreeSet<&'a str> {
+    let all = catalog.migrations_from(cluster).map(|(.., migration)| &migration.plan);
+    let its = all.filter(|plan| plan.application == application);
+    its.flat_map(|plan| plan.tables.iter().map(|table| table.from.as_str()))
+        .collect()
+}
+
+async fn follow(
+    api: &Arc<Api>,
+    headers: &HeaderMap,
+    migration: &Migration,
+    tables: Vec<String>,
+) -> Result<(), ApiError> {
+    let table = |from| MigrationTableSpec {
+        from,
+        to: None,
+        program: None,
+        undo: None,
+        command: None,
+    };
+    let requested = MigrationRequest {
+        from: migration.plan.from.clone(),
+        application: migration.plan.application.clone(),
+        tables: tables.into_iter().map(table).collect(),
+        follow: true,
+        events: Some(false),
+        rows_per_second: Some(migration.plan.rate),
+        within_ms: None,
+    };
+    let body = serde_json::to_vec(&requested).unwrap_or_default();
+    let request = inner::request(headers, (Method::POST, "/v1/migrations"), ("application/json", body))?;
+    let planned = migrations::plan(State(api.clone()), request).await?;
+    let Planned { change } = inner::parse_response(planned).await?;
+    wait_for_initial_copy(api, ChangeId(change)).await
+}
+
+/// Waits until a migration has finished its initial copy, or half of the request's hold time has passed.
+async fn wait_for_initial_copy(api: &Api, id: ChangeId) -> Result<(), ApiError> {
+    let deadline = api.environment.clock.now() + api.limits.hold_max / 2;
+    loop {
+        let catalog = api.cluster.catalog();
+        let stage = catalog.changes.get(&id).map(|change| change.stage);
+        if stage.is_some_and(|stage| stage != Stage::Preparing) {
+            return Ok(());
+        }
+        if api.environment.clock.now() > deadline {
+            let detail =
+                format!("migration {id} is still copying the source cluster's new tables: retry when it has finished");
+            return Err(ApiError::new(Code::ChangeRefused, detail));
+        }
+        api.environment.sleep(REROUTE_PAUSE).await;
+    }
+}
+
+async fn sync_rules(
+    api: &Arc<Api>,
+    headers: &HeaderMap,
+    (source_admin, cluster): (&Admin, ClusterId),
+) -> Result<(), ApiError> {
+    let catalog = api.fresh_catalog().await?.1;
+    let plans = catalog.migrations_from(cluster).map(|(.., migration)| &migration.plan);
+    let plans: Vec<_> = plans
+        .filter(|plan| plan.follow && catalog.is_builtin_documents(&plan.application))
+        .collect();
+    if plans.is_empty() {
+        return Ok(());
+    }
+    let list: CollectionList = source_admin
+        .http()
+        .get_json("/v1/collections")
+        .await
+        .map_err(remote_error)?;
+    if list.collections.is_empty() {
+        return Ok(());
+    }
+    let source = source_admin.app(collections::APPLICATION).await.map_err(remote_error)?;
+    let followed = |Collection { name: from, rules }| {
+        let mut tables = plans.iter().flat_map(|plan| &plan.tables);
+        // Transformed documents may need other rules.
+        let table = tables.find(|table| table.from == from && table.program.is_empty() && table.command.is_empty())?;
+        let to = table.to.clone();
+        Some(Followed { from, to, rules })
+    };
+    let followed: Vec<Followed> = list.collections.into_iter().filter_map(followed).collect();
+    // If the operator chose the tables, they may have chosen the rules too.
+    let is_revert = catalog.cluster.service.successor().is_some();
+    let replace = is_revert || plans.iter().any(|plan| plan.whole);
+    takeover::adopt_rules(api, headers, &source, &followed, replace).await
+}
+
+/// Returns the serving cluster's rules for a collection, plus any non-unique indexes that only the other cluster has.
+pub(crate) fn merge_rules(serving: &CollectionRules, other: &CollectionRules) -> CollectionRules {
+    let mut both = serving.clone();
+    let is_new = |index: &&IndexSpec| !index.unique && serving.indexes.iter().all(|known| known.name != index.name);
+    both.indexes.extend(other.indexes.iter().filter(is_new).cloned());
+    both
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn merge_prefers_serving_rules_and_keeps_indexes() {
+        let index = |name: &str, field: &str| IndexSpec {
+            name: name.into(),
+            fields: vec![field.into()],
+            unique: false,
+        };
+        let serving = CollectionRules {
+            indexes: vec![index("author", "author")],
+            versions: Some(3),
+            ..CollectionRules::default()
+        };
+        let other = CollectionRules {
+            indexes: vec![index("author", "writer"), index("year", "year")],
+            versions: Some(10),
+            expire_after_ms: Some(5),
+            ..CollectionRules::default()
+        };
+        let expected = CollectionRules {
+            indexes: vec![index("author", "author"), index("year", "year")],
+            versions: Some(3),
+            ..CollectionRules::default()
+        };
+        assert_eq!(merge_rules(&serving, &other), expected);
+    }
+}

@@ -1,0 +1,309 @@
+//! Forwarding of a write to the leader, in the form of the original HTTP request.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::Body as HttpBody;
+use axum::http::request::Parts;
+use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header};
+use axum::response::{IntoResponse, Response};
+use bytes::Bytes;
+use client::wire::{Code, HERE_HEADER, Problem, SEQUENCE_HEADER, SESSION_HEADER, TRACE_HEADER, TRACEPARENT_HEADER};
+use client::{Begun, Error, Http, HttpRequest, HttpResponse, Lines, Options, Repeat};
+use environment::Environment;
+use machine::{Body, Caller, Catalog, Feature, Requester};
+
+use crate::codes::ApiError;
+use crate::migration::successor;
+use crate::migration::successor::HOPS_HEADER;
+use crate::security::authenticate;
+use crate::security::authenticate::PRINCIPAL_HEADER;
+use crate::telemetry::{Parent, RequestTimings};
+
+/// Marks a request that a node has forwarded. The receiver does not forward it again, which prevents a loop between two
+/// nodes that each consider the other the leader.
+pub(crate) const FORWARDED_HEADER: HeaderName = HeaderName::from_static("seachange-forwarded");
+
+/// The trace header's value when a forwarding node requests the stage timings to merge them into its own trace.
+pub(crate) const TRACE_REQUESTED_BY_NODE: &str = "node";
+
+/// A buffered HTTP write request that can be handled locally or forwarded.
+#[derive(Clone)]
+pub(crate) struct Forward {
+    pub method: Method,
+    /// The path and query string.
+    pub target: String,
+    pub headers: HeaderMap,
+    pub body: Bytes,
+    /// Whether another node forwarded the request to this one.
+    pub from_peer: bool,
+    /// The number of times that a cluster has relayed the request to its successor.
+    pub cluster_hops: u32,
+    /// Whether the request targets this cluster even if another one has taken over.
+    pub targets_this_cluster: bool,
+    /// The trace timings collected for the request.
+    pub trace: Option<Arc<RequestTimings>>,
+}
+
+/// The result of forwarding a write.
+pub(crate) enum Forwarded {
+    /// The leader's response, which may be an error.
+    Response(Response),
+    /// The receiver did not accept the write, so it had no effect.
+    NotApplied(String),
+    /// The write may have been applied.
+    Unknown(String),
+}
+
+/// The result of forwarding a batch of writes.
+pub(crate) enum BatchForwarded {
+    /// The leader has started to stream the results, one per line.
+    Streaming(Lines),
+    /// The leader rejected the entire batch, so it had no effect.
+    Rejected(ApiError),
+    /// The receiver did not accept the batch, so it had no effect.
+    NotApplied(String),
+    /// Any part of the batch may have been applied.
+    Unknown(String),
+}
+
+/// The request headers that are forwarded to the leader.
+const FORWARDED_REQUEST_HEADERS: [HeaderName; 5] = [
+    HeaderName::from_static(SESSION_HEADER),
+    HeaderName::from_static(SEQUENCE_HEADER),
+    header::CONTENT_TYPE,
+    header::AUTHORIZATION,
+    PRINCIPAL_HEADER,
+];
+
+/// Vendor-specific trace data, which is forwarded unchanged (W3C Trace Context, section 3.3).
+const TRACESTATE: HeaderName = HeaderName::from_static("tracestate");
+
+/// The response headers that are specific to one connection, and are therefore not relayed to the client.
+const STRIPPED_RESPONSE_HEADERS: [HeaderName; 4] = [
+    header::CONNECTION,
+    header::CONTENT_LENGTH,
+    header::TRANSFER_ENCODING,
+    header::DATE,
+];
+
+impl Forward {
+    pub fn new(parts: &Parts, body: Bytes) -> Self {
+        let mut headers = HeaderMap::new();
+        for name in FORWARDED_REQUEST_HEADERS {
+            if let Some(value) = parts.headers.get(&name) {
+                headers.insert(name, value.clone());
+            }
+        }
+        // Without a valid `traceparent`, a new trace starts, so the old trace's state must be dropped.
+        if Parent::of(&parts.headers).is_some() {
+            for state in parts.headers.get_all(TRACESTATE) {
+                headers.append(TRACESTATE, state.clone());
+            }
+        }
+        let target = parts.uri.path_and_query().map_or("/", |target| target.as_str());
+        Forward {
+            method: parts.method.clone(),
+            target: target.to_owned(),
+            headers,
+            body,
+            from_peer: parts.headers.contains_key(FORWARDED_HEADER),
+            cluster_hops: successor::hop_count(&parts.headers),
+            targets_this_cluster: parts.headers.contains_key(HERE_HEADER),
+            trace: parts.extensions.get::<Arc<RequestTimings>>().cloned(),
+        }
+    }
+
+    /// Returns the principal that sent the request.
+    pub fn principal(&self) -> Requester {
+        authenticate::principal_of(&self.headers)
+    }
+
+    /// Returns the authenticated caller, if the cluster's level supports recording callers in the log.
+    pub fn caller(&self, catalog: &Catalog) -> Option<Arc<Caller>> {
+        let known = catalog.has(Feature::Access).then(|| self.principal())?;
+        known.caller.map(Arc::new)
+    }
+
+    /// Attributes a control entry to the request's principal, if the cluster's level supports that.
+    pub fn attribute(&self, body: Body, catalog: &Catalog) -> Body {
+        match catalog.has(Feature::Access) {
+            true => body.requested_by(self.principal()),
+            false => body,
+        }
+    }
+
+    /// Returns a copy of the request for part of a batch, with that part's body and the sequence number of its first
+    /// command.
+    pub fn part(&self, body: Bytes, sequence: Option<u64>) -> Forward {
+        let mut headers = self.headers.clone();
+        if let Some(sequence) = sequence {
+            headers.insert(HeaderName::from_static(SEQUENCE_HEADER), HeaderValue::from(sequence));
+        }
+        Forward {
+            method: self.method.clone(),
+            target: self.target.clone(),
+            headers,
+            body,
+            from_peer: self.from_peer,
+            cluster_hops: self.cluster_hops,
+            targets_this_cluster: self.targets_this_cluster,
+            trace: self.trace.clone(),
+        }
+    }
+
+    /// Reconstructs the original request, so that it can be relayed in full.
+    pub fn to_original_request(&self) -> Result<axum::extract::Request, ApiError> {
+        let mut request = axum::extract::Request::builder()
+            .method(self.method.clone())
+            .uri(&self.target)
+            .body(HttpBody::from(self.body.clone()))
+            .map_err(|error| ApiError::new(Code::Internal, error.to_string()))?;
+        request.headers_mut().clone_from(&self.headers);
+        Ok(request)
+    }
+
+    fn to_request(&self, environment: &Environment, to: Destination) -> HttpRequest {
+        let passed = self.headers.iter();
+        let as_text = |value: &HeaderValue| value.to_str().unwrap_or_default().to_owned();
+        let mut headers: Vec<(String, String)> = passed
+            .map(|(name, value)| (name.as_str().to_owned(), as_text(value)))
+            .collect();
+        headers.push(match to {
+            Destination::Leader => (FORWARDED_HEADER.as_str().to_owned(), "1".to_owned()),
+            Destination::Successor => (HOPS_HEADER.as_str().to_owned(), (self.cluster_hops + 1).to_string()),
+        });
+        if let Some(notes) = &self.trace {
+            let trace_context = notes.span_context(&*environment.chance);
+            headers.push((TRACE_HEADER.to_owned(), TRACE_REQUESTED_BY_NODE.to_owned()));
+            headers.push((TRACEPARENT_HEADER.to_owned(), trace_context.to_header()));
+        }
+        HttpRequest {
+            method: self.method.clone(),
+            path: self.target.clone(),
+            headers,
+            body: self.body.clone(),
+            repeat: Repeat::IfNotDone,
+        }
+    }
+}
+
+/// The destination of a forwarded write.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Destination {
+    /// The leader of this cluster.
+    Leader,
+    /// A node of the cluster that has taken over. That node routes the write to its own leader.
+    Successor,
+}
+
+/// Forwards a write once, without retries.
+pub(crate) async fn forward(
+    environment: &Environment,
+    limit: Duration,
+    (to, address): (Destination, &str),
+    request: &Forward,
+) -> Forwarded {
+    let options = Options::new([address]).named("node").deadline(limit);
+    let http = match Http::new(environment.clone(), options) {
+        Ok(http) => http,
+        Err(error) => return Forwarded::NotApplied(error.to_string()),
+    };
+    match http.send_to(address, &request.to_request(environment, to)).await {
+        Ok(response) => classify(response),
+        Err(Error::Unavailable(reason) | Error::Invalid(reason)) => Forwarded::NotApplied(reason),
+        Err(error @ (Error::OutcomeUnknown(_) | Error::Problem(_) | Error::Unreadable { .. })) => {
+            Forwarded::Unknown(lost(&error))
+        }
+    }
+}
+
+/// Forwards a batch of writes once, without retries.
+pub(crate) async fn forward_batch(
+    environment: &Environment,
+    limit: Duration,
+    (to, address): (Destination, &str),
+    request: &Forward,
+) -> BatchForwarded {
+    let options = Options::new([address]).named("node").deadline(limit);
+    let http = match Http::new(environment.clone(), options) {
+        Ok(http) => http,
+        Err(error) => return BatchForwarded::NotApplied(error.to_string()),
+    };
+    let response = match http
+        .send_to_for_lines(address, &request.to_request(environment, to))
+        .await
+    {
+        Ok(Begun::Lines(lines)) => return BatchForwarded::Streaming(lines),
+        Ok(Begun::Whole(response)) => response,
+        Err(Error::Unavailable(reason) | Error::Invalid(reason)) => return BatchForwarded::NotApplied(reason),
+        Err(error @ (Error::OutcomeUnknown(_) | Error::Problem(_) | Error::Unreadable { .. })) => {
+            return BatchForwarded::Unknown(lost(&error));
+        }
+    };
+    match serde_json::from_slice::<Problem>(&response.body) {
+        Ok(problem) if is_reroutable(problem.code) => BatchForwarded::NotApplied(problem.detail),
+        Ok(problem) if problem.code.outcome_unknown() => BatchForwarded::Unknown(problem.detail),
+        Ok(problem) => BatchForwarded::Rejected(ApiError(Box::new(problem))),
+        Err(error) => BatchForwarded::Unknown(format!("the leader's response could not be parsed ({error})")),
+    }
+}
+
+/// Returns whether `code` means that the request had no effect and must be sent to another node.
+pub(crate) fn is_reroutable(code: Code) -> bool {
+    matches!(code, Code::NotLeader | Code::NoLeader | Code::Unavailable)
+}
+
+fn lost(error: &Error) -> String {
+    format!("the leader's response was lost ({error})")
+}
+
+/// Classifies the leader's response. Routing errors and unknown outcomes go back to the router, and all other responses
+/// go to the client.
+fn classify(response: HttpResponse) -> Forwarded {
+    if response.status < 400 {
+        return relay_response(response);
+    }
+    let Ok(problem) = serde_json::from_slice::<Problem>(&response.body) else {
+        return relay_response(response);
+    };
+    if is_reroutable(problem.code) {
+        return Forwarded::NotApplied(problem.detail);
+    }
+    if problem.code == Code::OutcomeUnknown {
+        return Forwarded::Unknown("the leader could not determine the outcome either".into());
+    }
+    relay_response(response)
+}
+
+fn relay_response(response: HttpResponse) -> Forwarded {
+    let mut headers = response.headers;
+    for name in STRIPPED_RESPONSE_HEADERS {
+        headers.remove(name);
+    }
+    let status = StatusCode::from_u16(response.status).unwrap_or(StatusCode::BAD_GATEWAY);
+    Forwarded::Response((status, headers, HttpBody::from(response.body)).into_response())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn tracestate_requires_valid_traceparent() {
+        let passed = |parent: &str| {
+            let request = axum::http::Request::post("/v1/sessions")
+                .header(TRACEPARENT_HEADER, parent)
+                .header(TRACESTATE, "rojo=00f067aa0ba902b7")
+                .header(TRACESTATE, "congo=t61rcWkgMzE");
+            let (parts, ()) = request.body(()).unwrap().into_parts();
+            let forward = Forward::new(&parts, Bytes::new());
+            let request = forward.to_request(&environment::real::environment(), Destination::Leader);
+            let states = request.headers.iter().filter(|(name, _)| name == TRACESTATE.as_str());
+            states.map(|(_, state)| state.clone()).collect::<Vec<_>>()
+        };
+        let parent = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01";
+        assert_eq!(passed(parent), ["rojo=00f067aa0ba902b7", "congo=t61rcWkgMzE"]);
+        assert_eq!(passed("00-0-0-01"), [""; 0]);
+    }
+}

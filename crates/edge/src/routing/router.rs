@@ -1,0 +1,445 @@
+//! Routes writes. A write is handled locally if this node is the leader. Otherwise it is forwarded to the leader, or
+//! held until there is one.
+//!
+//! A write is retried automatically only if it was not executed, or if it is idempotent. Once an attempt may have been
+//! applied, a later rejection cannot rule that out, so the error is `outcome_unknown`.
+
+use std::future::Future;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::response::Response;
+use client::wire::{Code, StageName};
+use environment::channel::{OwnedSemaphorePermit, Semaphore};
+use environment::{Environment, Moment, timeout};
+use machine::{Body, Cluster, Decision, Feature, Fence, NodeId, Pending, Reply, Request, SubmitError};
+
+use super::forward;
+use super::forward::{Destination, Forward, Forwarded};
+use crate::codes::{self, ApiError};
+use crate::http::INDEX_HEADER;
+use crate::limits::{self, Limits};
+use crate::migration::successor;
+use crate::telemetry::{Observer, RequestTimings};
+
+/// The maximum apply lag, in entries, at which a node still reports the leader's decision itself. Its own state then
+/// reflects the decision soon.
+const DECIDED_LAG_MAX: u64 = 1_000;
+
+/// Routes each write to the node that can execute it.
+pub(crate) struct Router {
+    environment: Environment,
+    cluster: Arc<dyn Cluster>,
+    held: Arc<Semaphore>,
+    hold_max: Duration,
+    pub observer: Arc<Observer>,
+}
+
+/// A write that is being routed.
+pub(crate) struct PendingWrite {
+    /// The number of bytes that the write counts against the limit while it is held.
+    pub bytes: usize,
+    /// Whether the write is idempotent, and therefore safe to retry.
+    pub repeatable: bool,
+    /// The timeout of one attempt.
+    pub time_max: Duration,
+    /// The write as an HTTP request, for forwarding to the leader.
+    pub request: Forward,
+}
+
+impl PendingWrite {
+    fn record_timing(&self, note: impl FnOnce(&RequestTimings)) {
+        if let Some(notes) = &self.request.trace {
+            note(notes);
+        }
+    }
+}
+
+/// The result of a routed write.
+pub(crate) enum Routed<T> {
+    /// This node produced the result.
+    Local(T),
+    /// The leader produced a response, which is relayed unchanged.
+    Remote(Response),
+}
+
+/// The retry state of one write.
+pub(crate) struct RetryState {
+    deadline: Moment,
+    pause: Duration,
+    holds: u32,
+    /// The reason why an earlier attempt may have been applied, if any.
+    pub maybe_applied: Option<String>,
+    /// The write's reservation in the byte limit for held requests. It is acquired when the write is first held.
+    permit: Option<OwnedSemaphorePermit>,
+}
+
+impl RetryState {
+    /// Returns the number of times that the write was held.
+    pub fn holds(&self) -> u32 {
+        self.holds
+    }
+
+    /// Returns the final error. If an earlier attempt may have been applied, any later definite rejection becomes
+    /// `outcome_unknown`.
+    pub fn final_error(&self, refusal: ApiError) -> ApiError {
+        match &self.maybe_applied {
+            Some(reason) if refusal.code() != Code::OutcomeUnknown => {
+                let detail = format!("{reason}, and then: {}", refusal.0.detail);
+                codes::from_submit_error(&SubmitError::OutcomeUnknown(detail))
+            }
+            Some(_) | None => refusal,
+        }
+    }
+}
+
+impl Router {
+    pub fn new(environment: Environment, cluster: Arc<dyn Cluster>, limits: &Limits, observer: Arc<Observer>) -> Self {
+        Router {
+            environment,
+            cluster,
+            held: Arc::new(Semaphore::new(limits.held_bytes_max.min(Semaphore::MAX_PERMITS))),
+            hold_max: limits.hold_max,
+            observer,
+        }
+    }
+
+    /// Routes a write to the leader. `attempt` tries to execute it through this node.
+    ///
+    /// # Errors
+    /// Fails if the write is rejected, times out or has an unknown outcome, or if no leader is found in time.
+    pub async fn route<T, F>(&self, work: &PendingWrite, attempt: impl Fn() -> F) -> Result<Routed<T>, ApiError>
+    where
+        F: Future<Output = Result<T, SubmitError>>,
+    {
+        let mut retry = self.begin();
+        loop {
+            if let Some(fence) = self.successor(&work.request) {
+                if let Some(response) = self.forward_to_successor(work, &fence, &mut retry).await? {
+                    return Ok(Routed::Remote(response));
+                }
+                self.hold(&mut retry, work.bytes, None).await?;
+                continue;
+            }
+            work.record_timing(|notes| notes.submitted(self.observer.now()));
+            let leader = match timeout(&self.environment, work.time_max, attempt()).await {
+                Ok(Ok(value)) => return Ok(Routed::Local(value)),
+                Ok(Err(SubmitError::NotLeader { leader })) => leader,
+                Ok(Err(SubmitError::OutcomeUnknown(reason))) if work.repeatable => {
+                    retry.maybe_applied = Some(reason);
+                    None
+                }
+                Ok(Err(error)) => return Err(retry.final_error(codes::from_submit_error(&error))),
+                Err(_) => return Err(too_slow(work.time_max)),
+            };
+            let leader = leader.filter(|leader| *leader != self.cluster.status().node);
+            if work.request.from_peer {
+                return Err(retry.final_error(self.not_leader(leader)));
+            }
+            let mut avoid = None;
+            if let Some((node, address)) = leader.and_then(|node| Some((node, self.address(node)?))) {
+                match self.forward(work, (node, &address), &mut retry).await? {
+                    Some(response) => return Ok(Routed::Remote(response)),
+                    None => avoid = Some(node),
+                }
+            }
+            let started = self.observer.now();
+            let held = self.hold(&mut retry, work.bytes, avoid).await;
+            work.record_timing(|notes| notes.waited(StageName::Held, started, self.observer.now()));
+            held?;
+        }
+    }
+
+    /// Submits a command locally, and forwards it over the peer connection if another node is the leader.
+    pub async fn submit(&self, work: &PendingWrite, request: &Request) -> Result<Reply, SubmitError> {
+        let local = self.cluster.submit(request.clone()).await;
+        let remote = |leader| -> Pending<'_, _> { Box::pin(self.submit_to(work, leader, request)) };
+        self.or_forward(work, local, remote).await
+    }
+
+    /// Submits a command to the leader. If the request is traced, the leader also reports its stage times.
+    async fn submit_to(&self, work: &PendingWrite, leader: NodeId, request: &Request) -> Result<Reply, SubmitError> {
+        let Some(notes) = work.request.trace.as_ref().filter(|notes| notes.is_recorded()) else {
+            return self.cluster.submit_to(leader, request).await;
+        };
+        let timed = self.cluster.submit_timed_to(leader, request).await?;
+        notes.record_leader_times(leader, timed.times);
+        Ok(timed.reply)
+    }
+
+    /// Like [`Router::submit`], but for a control entry. The response is built from this node's own state, so a node
+    /// that is parked or lagging does not use the peer connection.
+    pub async fn propose(&self, work: &PendingWrite, body: &Body) -> Result<Decision, SubmitError> {
+        let local = self.cluster.propose(body.clone()).await;
+        let status = self.cluster.status();
+        if status.parked.is_some() || status.committed.0 > status.applied.0 + DECIDED_LAG_MAX {
+            return local;
+        }
+        let remote = |leader| self.cluster.propose_to(leader, body);
+        self.or_forward(work, local, remote).await
+    }
+
+    /// Returns whether a request can be forwarded over the existing peer connection. If the cluster's level does not
+    /// support that, the original HTTP request is forwarded instead.
+    pub fn can_use_peer_connection(&self, request: &Forward) -> bool {
+        !request.from_peer && self.cluster.catalog().has(Feature::PassedCommands)
+    }
+
+    async fn or_forward<'a, T>(
+        &self,
+        work: &PendingWrite,
+        local: Result<T, SubmitError>,
+        remote: impl FnOnce(NodeId) -> Pending<'a, Result<T, SubmitError>>,
+    ) -> Result<T, SubmitError> {
+        let leader = match local {
+            Err(SubmitError::NotLeader { leader: Some(leader) }) if self.can_use_peer_connection(&work.request) => {
+                leader
+            }
+            answered => return answered,
+        };
+        let started = self.observer.now();
+        let result = self.while_leading(leader, work.repeatable, remote(leader)).await;
+        let result = result.unwrap_or_else(|| Err(SubmitError::OutcomeUnknown(replaced(leader))));
+        let metrics = &self.observer.metrics;
+        match &result {
+            // The write is forwarded over HTTP next, and is counted there.
+            Err(SubmitError::NotLeader { .. }) => return result,
+            Err(SubmitError::OutcomeUnknown(_)) => metrics.forwarded_unknown.increment(),
+            Ok(_) | Err(_) => metrics.forwarded.increment(),
+        }
+        work.record_timing(|notes| notes.waited(StageName::Forwarded, started, self.observer.now()));
+        result
+    }
+
+    /// Forwards a write to the leader over HTTP. Returns `None` if it should be retried.
+    async fn forward(
+        &self,
+        work: &PendingWrite,
+        (leader, address): (NodeId, &str),
+        retry: &mut RetryState,
+    ) -> Result<Option<Response>, ApiError> {
+        let started = self.observer.now();
+        let to = (Destination::Leader, address);
+        let result = forward::forward(&self.environment, work.time_max, to, &work.request);
+        let result = self.while_leading(leader, work.repeatable, result).await;
+        let forwarded = result.unwrap_or_else(|| Forwarded::Unknown(replaced(leader)));
+        work.record_timing(|notes| notes.waited(StageName::Forwarded, started, self.observer.now()));
+        self.handle_forwarded(work, address, forwarded, retry)
+    }
+
+    /// Returns the fence that names the successor cluster, if there is one and it handles this request.
+    pub fn successor(&self, request: &Forward) -> Option<Fence> {
+        let catalog = self.cluster.catalog();
+        let fence = catalog.cluster.service.successor()?;
+        let is_own = request.from_peer || request.targets_this_cluster;
+        (!is_own && successor::handles(&request.target, false)).then(|| fence.clone())
+    }
+
+    /// Forwards a write to a successor cluster that took over while the write was held. Returns `None` if it should be
+    /// retried.
+    async fn forward_to_successor(
+        &self,
+        work: &PendingWrite,
+        fence: &Fence,
+        retry: &mut RetryState,
+    ) -> Result<Option<Response>, ApiError> {
+        let address = successor::address(fence, retry.holds);
+        let to = (Destination::Successor, address);
+        let forwarded = forward::forward(&self.environment, work.time_max, to, &work.request).await;
+        let mut response = self.handle_forwarded(work, address, forwarded, retry)?;
+        if let Some(response) = &mut response {
+            // The index refers to the other cluster's log.
+            response.headers_mut().remove(INDEX_HEADER);
+        }
+        Ok(response)
+    }
+
+    /// Interprets the result of forwarding a write. Returns `None` if it should be retried.
+    fn handle_forwarded(
+        &self,
+        work: &PendingWrite,
+        address: &str,
+        forwarded: Forwarded,
+        retry: &mut RetryState,
+    ) -> Result<Option<Response>, ApiError> {
+        let metrics = &self.observer.metrics;
+        match &forwarded {
+            Forwarded::Response(_) => metrics.forwarded.increment(),
+            Forwarded::NotApplied(_) => metrics.forwarded_not_executed.increment(),
+            Forwarded::Unknown(_) => metrics.forwarded_unknown.increment(),
+        }
+        match forwarded {
+            // The leader's rejection of this attempt does not rule out that an earlier attempt was applied.
+            Forwarded::Response(response) if retry.maybe_applied.is_some() && is_rejected_unprocessed(&response) => {
+                let reason = retry.maybe_applied.take().unwrap_or_default();
+                Err(codes::from_submit_error(&SubmitError::OutcomeUnknown(reason)))
+            }
+            Forwarded::Response(response) => Ok(Some(response)),
+            Forwarded::NotApplied(reason) => {
+                tracing::debug!(address, reason, "the leader did not accept a forwarded request");
+                Ok(None)
+            }
+            Forwarded::Unknown(reason) if work.repeatable => {
+                retry.maybe_applied = Some(reason);
+                Ok(None)
+            }
+            Forwarded::Unknown(reason) => Err(codes::from_submit_error(&SubmitError::OutcomeUnknown(reason))),
+        }
+    }
+
+    /// Waits for the leader's response. Returns `None` if another node becomes the leader first. A hung leader keeps
+    /// its connections open, so the new leader is the only sign that no response will arrive.
+    pub async fn while_leading<T>(
+        &self,
+        leader: impl Into<Option<NodeId>>,
+        repeatable: bool,
+        result: impl Future<Output = T>,
+    ) -> Option<T> {
+        // This node does not track the leader of another cluster.
+        let Some(leader) = leader.into() else {
+            return Some(result.await);
+        };
+        let replaced = async {
+            self.cluster.leader_known(Some(leader)).await;
+            if !repeatable {
+                self.environment.sleep(limits::REPLACED_TIME_MAX).await;
+            }
+        };
+        futures::pin_mut!(result, replaced);
+        match futures::future::select(result, replaced).await {
+            futures::future::Either::Left((result, _)) => Some(result),
+            futures::future::Either::Right(((), _)) => None,
+        }
+    }
+
+    /// Returns the initial retry state for a write that arrives now.
+    pub fn begin(&self) -> RetryState {
+        RetryState {
+            deadline: self.environment.clock.now() + self.hold_max,
+            pause: limits::REROUTE_PAUSE,
+            holds: 0,
+            maybe_applied: None,
+            permit: None,
+        }
+    }
+
+    /// Waits until a retry may succeed, which is when a leader other than `avoid` is known. `avoid` is the node that
+    /// did not accept the last attempt.
+    ///
+    /// # Errors
+    /// Fails if the limit on held bytes is reached, or if the write's deadline has passed.
+    pub async fn hold(&self, retry: &mut RetryState, bytes: usize, avoid: Option<NodeId>) -> Result<(), ApiError> {
+        if retry.permit.is_none() {
+            retry.permit = Some(self.reserve(bytes).map_err(|refusal| retry.final_error(refusal))?);
+        }
+        let metrics = &self.observer.metrics;
+        let _counted = (metrics.held.hold(1), metrics.held_bytes.hold(bytes as u64));
+        let clock = &self.environment.clock;
+        let started = clock.now();
+        let left = retry.deadline - started;
+        if left.is_zero() {
+            return Err(retry.final_error(self.no_leader()));
+        }
+        // The node that did not accept the write may still be the leader, and have just restarted or been elected.
+        let wait_max = match avoid {
+            Some(_) => left.min(retry.pause),
+            None => left,
+        };
+        let known = async {
+            self.cluster.leader_known(avoid).await;
+            // No node accepts the write during a takeover in either direction.
+            self.cluster.decided().await;
+        };
+        let _ = timeout(&self.environment, wait_max, known).await;
+        // The first retry is immediate. Later ones back off, so that nodes that disagree about the leader do not cause
+        // a busy loop.
+        if retry.holds > 0 {
+            self.environment
+                .sleep(retry.pause - (clock.now() - started).min(retry.pause))
+                .await;
+            retry.pause = (retry.pause * 2).min(limits::REROUTE_PAUSE_MAX);
+        }
+        retry.holds += 1;
+        Ok(())
+    }
+
+    /// Returns the leader's HTTP address, for redirecting a client. Waits at most `limit` for a leader, and returns
+    /// `None` if there is still none.
+    ///
+    /// # Errors
+    /// Fails if the limit on held bytes is reached.
+    pub async fn leader_http(
+        &self,
+        leader: Option<NodeId>,
+        bytes: usize,
+        limit: Duration,
+    ) -> Result<Option<String>, ApiError> {
+        if let Some(address) = leader.and_then(|leader| self.address(leader)) {
+            return Ok(Some(address));
+        }
+        let _place = self.reserve(bytes)?;
+        let known = self.cluster.leader_known(None);
+        let _ = timeout(&self.environment, limit, known).await;
+        Ok(self.cluster.status().leader.and_then(|leader| self.address(leader)))
+    }
+
+    /// Returns a node's HTTP address, if it is in this node's catalog.
+    pub fn address(&self, node: NodeId) -> Option<String> {
+        let catalog = self.cluster.catalog();
+        Some(catalog.cluster.nodes.get(&node)?.http_address.clone())
+    }
+
+    /// Returns the error for a write that this node may not forward although it is not the leader.
+    pub fn not_leader(&self, leader: Option<NodeId>) -> ApiError {
+        let address = leader.and_then(|leader| self.address(leader));
+        codes::from_submit_error(&SubmitError::NotLeader { leader }).with_leader(address)
+    }
+
+    /// Returns the error for a write for which no leader was found.
+    pub fn no_leader(&self) -> ApiError {
+        if self.cluster.catalog().cluster.service.is_undecided() {
+            return ApiError::new(
+                Code::NoLeader,
+                "a takeover is in progress and it is not yet decided which cluster serves, so nothing was done: \
+                     retry after a pause; if this persists, `GET /v1/status` shows why",
+            );
+        }
+        ApiError::new(
+            Code::NoLeader,
+            "no leader accepted the request in time, and nothing was done: a majority of the voters must be \
+                 running and able to reach each other; retry after a pause, and see `GET /v1/status` for the members",
+        )
+    }
+
+    fn reserve(&self, bytes: usize) -> Result<OwnedSemaphorePermit, ApiError> {
+        let permits = u32::try_from(bytes).unwrap_or(u32::MAX);
+        self.held.clone().try_acquire_many_owned(permits).map_err(|_| {
+            codes::from_submit_error(&SubmitError::Overloaded(
+                "no leader is known, and this node has reached its limit of requests that wait for one".into(),
+            ))
+        })
+    }
+}
+
+/// Returns the reason why the outcome is unknown for a write that was sent to a leader that has since been replaced.
+pub(crate) fn replaced(leader: NodeId) -> String {
+    format!("node {leader}, the former leader, is not responding, and another node is now the leader")
+}
+
+pub(crate) fn too_slow(limit: Duration) -> ApiError {
+    let waited = limit.as_secs();
+    codes::from_submit_error(&SubmitError::OutcomeUnknown(format!(
+        "the cluster did not respond within {waited} s"
+    )))
+}
+
+/// Returns whether the response's status means that the request was rejected before it was processed.
+fn is_rejected_unprocessed(response: &Response) -> bool {
+    use axum::http::StatusCode;
+    [
+        StatusCode::SERVICE_UNAVAILABLE,
+        StatusCode::TOO_MANY_REQUESTS,
+        StatusCode::PAYLOAD_TOO_LARGE,
+    ]
+    .contains(&response.status())
+}

@@ -1,0 +1,177 @@
+//! `/v1/access`: the authentication requirement, the caller's identity, permission checks and rejected clients.
+
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::{Request, State};
+use axum::http::HeaderMap;
+use axum::response::Response;
+use client::wire::{
+    AccessChanged, AccessCheck, AccessCheckParameters, AccessInfo, AccessRecovery, AccessRequest, Code, RefusedList,
+    RefusedRecord,
+};
+use machine::{Action, Body, Caller, ChangeAccess, Grant, Holder, Verdict};
+
+use super::authenticate;
+use super::authenticator;
+use crate::codes::ApiError;
+use crate::http::Api;
+use crate::http::body;
+use crate::http::body::Media;
+use crate::http::extract::{Parameters, UrlQuery};
+use crate::http::json::parse;
+use crate::http::openapi::problems::{ANY, WRITE, problems};
+use crate::limits::DOCUMENT_BODY_BYTES_MAX;
+use crate::routing::forward::Forward;
+
+problems!(ShowProblems: ANY, &[Code::Unavailable]);
+problems!(pub(crate) ChangeProblems: WRITE, &[Code::ChangeRefused]);
+
+/// Show the caller's identity and whether credentials are required
+#[utoipa::path(
+    get, path = "/v1/access", tag = "access", operation_id = "show_access",
+    responses((status = 200, description = "The caller's identity as authenticated by this node, and whether credentials are required.", body = AccessInfo), ShowProblems),
+)]
+pub(crate) async fn show(State(api): State<Arc<Api>>, headers: HeaderMap) -> Result<Json<AccessInfo>, ApiError> {
+    let (index, catalog) = api.fresh_catalog().await?;
+    let principal = authenticate::principal_of(&headers);
+    let groups = principal.caller.iter().flat_map(|caller| caller.groups.iter().cloned());
+    Ok(Json(AccessInfo {
+        index: index.0,
+        required: catalog.cluster.access.required,
+        you: authenticator::name_of(&principal).to_owned(),
+        groups: groups.collect(),
+    }))
+}
+
+/// Enable or disable required authentication
+///
+/// While credentials are not required, every client may perform every operation. `GET /v1/access/refused` lists the
+/// clients that a node would reject.
+#[utoipa::path(
+    put, path = "/v1/access", tag = "access", operation_id = "change_access",
+    request_body(content = AccessRequest, description = "Whether to require credentials.", example = json!({"required": true})),
+    responses((status = 200, description = "The index of the log entry that applied the change.", body = AccessChanged), ChangeProblems),
+)]
+pub(crate) async fn set(State(api): State<Arc<Api>>, request: Request) -> Result<Response, ApiError> {
+    body::check_media(request.headers(), Media::Json)?;
+    let request = api
+        .buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "this body")
+        .await?;
+    let requested: AccessRequest = parse(&request.body, "{\"required\"}")?;
+    let credentials = requested.required;
+    change(&api, request, ChangeAccess::Require { credentials }).await
+}
+
+/// Check whether a principal has a permission, and through which grant
+#[utoipa::path(
+    get, path = "/v1/access/check", tag = "access", operation_id = "check_access",
+    params(AccessCheckParameters),
+    responses((status = 200, description = "Whether the permission is granted, and by which role.", body = AccessCheck), ShowProblems),
+)]
+pub(crate) async fn check(
+    State(api): State<Arc<Api>>,
+    UrlQuery(parameters): UrlQuery<AccessCheckParameters>,
+) -> Result<Json<AccessCheck>, ApiError> {
+    let (index, catalog) = api.fresh_catalog().await?;
+    let requested = parameters.right.parse::<Grant>();
+    requested.map_err(|error| ApiError::malformed(error.to_string()))?;
+    let mut words = parameters.right.split_whitespace();
+    let right = words.next().and_then(machine::Right::read);
+    let right = right.unwrap_or(machine::Right::See);
+    // An omitted resource name defaults to `*`.
+    let mut name = |position: usize| words.next().or((position < right.names()).then_some("*"));
+    let (of, what) = (name(0), name(1));
+    let permission = Action { right, of, what };
+    let groups = parameters
+        .groups
+        .as_deref()
+        .unwrap_or_default()
+        .split(',')
+        .map(str::trim);
+    let (name, group) = match Holder::from(parameters.principal.as_str()) {
+        Holder::Principal { name } => (name, None),
+        Holder::Group { name } => (String::new(), Some(name)),
+    };
+    let groups = groups.filter(|group| !group.is_empty()).map(str::to_owned);
+    let caller = Caller {
+        groups: groups.chain(group).collect(),
+        ..Caller::named(name)
+    };
+    let (allowed, role, grant, holder) = match catalog.cluster.access.evaluate(Some(&caller), &permission) {
+        Verdict::Granted { to, role, grant } => (
+            true,
+            Some(role.to_owned()),
+            Some(grant.to_string()),
+            Some(to.to_string()),
+        ),
+        Verdict::Owner | Verdict::Denied | Verdict::Revoked => (false, None, None, None),
+    };
+    Ok(Json(AccessCheck {
+        index: index.0,
+        allowed,
+        role,
+        grant,
+        holder,
+    }))
+}
+
+impl Parameters for AccessCheckParameters {
+    const NAMES: &'static [&'static str] = &["principal", "right", "groups"];
+}
+
+/// List the clients that this node rejected
+///
+/// The list includes the clients that would be rejected if credentials were required, so check it before you require
+/// them. Each node has its own list, which is reset when the node restarts.
+#[utoipa::path(
+    get, path = "/v1/access/refused", tag = "access", operation_id = "list_refused",
+    responses((status = 200, description = "The rejected clients, most recent first.", body = RefusedList), ShowProblems),
+)]
+pub(crate) async fn refused(State(api): State<Arc<Api>>) -> Json<RefusedList> {
+    let listed = api.authenticator.rejections.list().into_iter();
+    let refused = listed.map(|(attempt, seen)| RefusedRecord {
+        principal: attempt.name,
+        from: attempt.from,
+        what: attempt.reason,
+        refused: attempt.is_enforced,
+        count: seen.count,
+        last_ms: seen.last.0,
+    });
+    Json(RefusedList {
+        refused: refused.collect(),
+    })
+}
+
+/// Report that the administrators' credentials are lost
+///
+/// Authenticate with the owner secret from a member's data directory. After the owners of a majority of the voters have
+/// sent this request within one hour, the owner of any member can create a new administrator with `POST /v1/tokens`.
+#[utoipa::path(
+    post, path = "/v1/access/recover", tag = "access", operation_id = "recover_access",
+    responses((status = 200, description = "The number of owners that have reported the loss, and the number required.", body = AccessRecovery), ChangeProblems),
+)]
+pub(crate) async fn recover(State(api): State<Arc<Api>>, request: Request) -> Result<Response, ApiError> {
+    let request = api
+        .buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "this body")
+        .await?;
+    let answer = |index: machine::Index| {
+        let catalog = api.cluster.catalog();
+        let access = &catalog.cluster.access;
+        AccessRecovery {
+            index: index.0,
+            said: access.claims.len(),
+            needed: catalog.voters.len() / 2 + 1,
+            recovered: access.reclaimed,
+        }
+    };
+    api.propose_and_respond(request, Body::ChangeAccess(ChangeAccess::Recover), true, answer)
+        .await
+}
+
+/// Proposes a change to tokens, roles or the authentication requirement.
+pub(crate) async fn change(api: &Api, request: Forward, requested: ChangeAccess) -> Result<Response, ApiError> {
+    let answer = |index: machine::Index| AccessChanged { index: index.0 };
+    api.propose_and_respond(request, Body::ChangeAccess(requested), true, answer)
+        .await
+}

@@ -1,0 +1,211 @@
+//! The entries that record rejected requests.
+//!
+//! An entry contains only what the audit stream shows: its kind, the required permission and a short description.
+//!
+//! The caller may be granted the permission between the node's check and apply. Where the entry has a field that the audit stream
+//! does not show, that field is invalid, so apply rejects the entry in any case. Every other entry is exactly the requested
+//! operation, so apply never accepts an operation that was not both requested and permitted.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use client::wire::{AccessRequest, SettingRequest, TlsRequest};
+use machine::limits::{ADDRESS_BYTES_MAX, NAME_BYTES_MAX, REASON_BYTES_MAX, ZONE_BYTES_MAX};
+use machine::log::codec::Codec;
+use machine::{
+    Body, Catalog, ChangeAccess, ChangeId, ChangeSetting, ChangeStep, Code, ControlConversion, DOCUMENTS, Digest,
+    GoOnWithout, Manifest, MemberNote, MembershipOptions, MeterNumber, NoteMember, Offset, PlanApplication,
+    PlanGuarded, PlanMembers, PlanSecurity, PurgeApplication, PurgeTable, RegisterNode, RemoveApplication,
+    ResolveTimers, Safeguards, Setting, SwitchFeed, TimerAction, TrimStreams, Version, Way,
+};
+
+use crate::apps::changes;
+use crate::documents::collections;
+use crate::http::json::parse;
+use crate::members;
+use crate::security::route_permission::RequestTarget;
+use crate::security::tls;
+
+/// The maximum length of a name from the request's path that an entry retains, in bytes. The audit stream shows a
+/// shorter prefix.
+const NAME_KEPT_BYTES_MAX: usize = 320;
+// Truncation must not turn an invalid name into a valid one.
+const _: () = assert!(NAME_KEPT_BYTES_MAX > 2 * NAME_BYTES_MAX);
+
+/// The maximum number of bytes that a request to trust certificate authorities may add to its entry.
+const AUTHORITIES_KEPT_BYTES_MAX: usize = 4 << 10;
+
+/// An operation whose rejection is recorded in the audit stream.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Operation {
+    CancelTimers,
+    ChangeCollections,
+    ChangeMembers,
+    ChangeTls,
+    DisableFeed,
+    EnableFeed,
+    ProceedWithoutNodes,
+    HoldLevel,
+    UpdateMember,
+    PurgeApplication,
+    PurgeTable,
+    RaiseLevel,
+    ReleaseLevel,
+    RemoveApplication,
+    RetryTimers,
+    SetAccess,
+    SetSetting,
+    ControlConversion,
+    TakeStep,
+    TrimStream,
+    UnsetSetting,
+}
+
+impl Operation {
+    /// Returns whether the audit stream shows a part of the request's body.
+    pub(super) fn is_described_by_body(self) -> bool {
+        matches!(
+            self,
+            Operation::ChangeTls | Operation::SetAccess | Operation::SetSetting
+        )
+    }
+
+    /// Returns the entry that records the request, or `None` if its arguments describe no operation.
+    pub(super) fn entry(self, route: &RequestTarget, body: &Bytes, catalog: &Catalog) -> Option<Body> {
+        let name = |parameter| {
+            let name = route.value(parameter);
+            name[..name.floor_char_boundary(NAME_KEPT_BYTES_MAX)].to_owned()
+        };
+        let (application, table) = (name("{app}"), name("{table}"));
+        let change = route.value("{change}").parse().ok().map(ChangeId);
+        let setting = |value| Setting::named(route.value("{name}")).map(|setting| ChangeSetting { setting, value });
+        Some(match self {
+            // These entries are the requested operation.
+            Operation::ChangeTls => security_plan(catalog, parse(body, "").ok()?)?,
+            Operation::DisableFeed | Operation::EnableFeed => {
+                let on = self == Operation::EnableFeed;
+                Body::SwitchFeed(SwitchFeed { application, table, on })
+            }
+            Operation::PurgeApplication => Body::PurgeApplication(PurgeApplication { application }),
+            Operation::PurgeTable => Body::PurgeTable(PurgeTable { application, table }),
+            Operation::SetAccess => Body::ChangeAccess(ChangeAccess::Require {
+                credentials: parse::<AccessRequest>(body, "").ok()?.required,
+            }),
+            Operation::SetSetting => Body::ChangeSetting(setting(Some(parse::<SettingRequest>(body, "").ok()?.value))?),
+            Operation::UnsetSetting => Body::ChangeSetting(setting(None)?),
+            Operation::TakeStep => Body::ChangeStep(ChangeStep {
+                change: change?,
+                step: changes::step_named(route.value("{step}")).ok()?,
+                reason: String::new(),
+            }),
+            // These entries are invalid.
+            Operation::CancelTimers => no_timers(application, TimerAction::Cancel),
+            Operation::RetryTimers => no_timers(application, TimerAction::Retry),
+            Operation::ChangeCollections => invalid_documents_plan(catalog),
+            Operation::ChangeMembers => invalid_members_plan(catalog),
+            Operation::ProceedWithoutNodes => Body::GoOnWithout(GoOnWithout {
+                change: change?,
+                nodes: BTreeSet::new(),
+            }),
+            Operation::HoldLevel => invalid_registration(catalog, catalog.hold_level().pop()),
+            Operation::ReleaseLevel => invalid_registration(catalog, catalog.release_level().pop()),
+            // An earlier release stops at an entry that names a level it does not know, even if the entry is rejected.
+            Operation::RaiseLevel => Body::RaiseLevel(catalog.cluster.level),
+            Operation::UpdateMember => Body::NoteMember(NoteMember {
+                node: members::resolve_names(catalog, &[name("{member}")]).ok()?.pop_first()?,
+                what: MemberNote::Zone {
+                    name: longer_than(ZONE_BYTES_MAX),
+                },
+            }),
+            Operation::RemoveApplication => Body::RemoveApplication(RemoveApplication {
+                application,
+                reason: longer_than(REASON_BYTES_MAX),
+            }),
+            Operation::ControlConversion => Body::SteerConversion(ControlConversion {
+                application,
+                paused: None,
+                rate: Some(0),
+            }),
+            Operation::TrimStream => Body::TrimStreams(TrimStreams {
+                starts: [(String::new(), Offset(u64::MAX))].into(),
+            }),
+        })
+    }
+}
+
+fn longer_than(bytes_max: usize) -> String {
+    "-".repeat(bytes_max + 1)
+}
+
+/// Returns the requested plan. If its certificates are too large, returns a plan that changes nothing, which apply rejects.
+fn security_plan(catalog: &Catalog, request: TlsRequest) -> Option<Body> {
+    let (before, finalize) = (&catalog.cluster.security, request.finalize);
+    let after = tls::updated_security(before.clone(), request).ok()?;
+    let is_small = after.to_bytes().len() <= before.to_bytes().len() + AUTHORITIES_KEPT_BYTES_MAX;
+    let security = if is_small { after } else { before.clone() };
+    Some(Body::PlanSecurity(PlanSecurity { security, finalize }))
+}
+
+fn no_timers(application: String, action: TimerAction) -> Body {
+    Body::ResolveTimers(ResolveTimers {
+        application,
+        action,
+        keys: Vec::new(),
+    })
+}
+
+/// Returns a plan for the next version of `documents`, with a meter that does not exist.
+fn invalid_documents_plan(catalog: &Catalog) -> Body {
+    let plan = PlanApplication {
+        manifest: Manifest {
+            application: DOCUMENTS.to_owned(),
+            version: Version(collections::next_version(catalog)),
+            about: String::new(),
+            commands: Vec::new(),
+            queries: Vec::new(),
+            tables: Vec::new(),
+            streams: Vec::new(),
+        },
+        code: Code::Wasm {
+            module: Digest([0; 32]),
+            meter: MeterNumber(0),
+        },
+        finalize: true,
+    };
+    // The handler's entry is of the second kind if any collection has rules after the change. The current rules approximate that.
+    let active = catalog.active_version(DOCUMENTS);
+    match active.and_then(|version| catalog.contract(DOCUMENTS, version.manifest.version)) {
+        None => Body::PlanApplication(plan),
+        Some(_) => Body::PlanGuarded(PlanGuarded {
+            plan,
+            safeguards: Safeguards::default(),
+        }),
+    }
+}
+
+/// Returns a plan that starts from no voters. Its flags disable the leader's fault tolerance check, which precedes the log.
+fn invalid_members_plan(catalog: &Catalog) -> Body {
+    Body::PlanMembers(PlanMembers {
+        before: BTreeSet::new(),
+        voters: catalog.voters.clone(),
+        degrade: true,
+        reason: String::new(),
+        beside: MembershipOptions {
+            way: Way::BeforeData,
+            ..MembershipOptions::default()
+        },
+    })
+}
+
+/// Returns a registration of `node` with a version that is too long. Holding and releasing the level register each member again.
+fn invalid_registration(catalog: &Catalog, node: Option<RegisterNode>) -> Body {
+    let (nonce, name) = node.map(|node| (node.nonce, node.name)).unwrap_or_default();
+    Body::RegisterNode(RegisterNode {
+        nonce,
+        name,
+        peer_address: String::new(),
+        http_address: String::new(),
+        level_max: catalog.cluster.level,
+        binary: longer_than(ADDRESS_BYTES_MAX),
+    })
+}

@@ -1,0 +1,139 @@
+//! Middleware that authenticates and authorizes every request. A request that becomes a log entry is authorized again
+//! when it is applied.
+
+use std::sync::Arc;
+
+use axum::extract::{Request, State};
+use axum::http::{HeaderMap, HeaderName, HeaderValue, header};
+use axum::middleware::Next;
+use axum::response::{IntoResponse, Response};
+use client::wire::Code;
+use machine::{Requester, Right};
+
+use super::authenticator;
+use super::authenticator::{AuthenticatedClient, TransportInfo};
+use super::authorize;
+use super::revocation::while_allowed;
+use super::route_permission::{RequestTarget, RoutePermission};
+use crate::codes::ApiError;
+use crate::http::Api;
+use crate::migration::successor::HOPS_HEADER;
+use crate::routing::forward::FORWARDED_HEADER;
+use crate::server::connection::with_connection_close;
+
+/// The header that names the principal. This middleware sets it for the handlers on this node. An incoming value is
+/// trusted only from cluster members.
+pub(crate) const PRINCIPAL_HEADER: HeaderName = HeaderName::from_static("seachange-asker");
+
+/// Authenticates the caller, and rejects the request if the caller lacks permission.
+pub(crate) async fn sign_in(State(api): State<Arc<Api>>, mut request: Request, next: Next) -> Response {
+    let target = RequestTarget::of(&request);
+    let caller = match authenticate(&api, &target, &mut request).await {
+        Ok(Some(caller)) => caller,
+        Ok(None) => return next.run(request).await,
+        // Close a connection that exceeds the limit, instead of keeping it alive for another request.
+        Err(refusal) if refusal.code() == Code::Overloaded => return with_connection_close(refusal.into_response()),
+        Err(refusal) => return refusal.into_response(),
+    };
+    let bytes = request.headers().get(header::CONTENT_LENGTH);
+    let bytes = bytes.and_then(|bytes| bytes.to_str().ok()?.parse().ok()).unwrap_or(0);
+    // The quota permit is held until the response is ready.
+    let catalog = api.cluster.catalog();
+    match api.authenticator.quotas.acquire(&caller, (1, bytes), &catalog).await {
+        Ok(_share) => {
+            let is_safe = request.method().is_safe();
+            let response = next.run(request).await;
+            let (authenticator, is_gateway) = (api.authenticator.clone(), api.is_gateway);
+            if let Some(read) = target
+                .permission()
+                .filter(|permission| is_safe || permission.right == Right::Query)
+                && let Err(refusal) = authenticator.recheck(&caller, &read)
+            {
+                return refusal.into_response();
+            }
+            while_allowed(response, api.environment.clock.clone(), move || {
+                is_gateway
+                    || target
+                        .permission()
+                        .is_none_or(|permission| authenticator.is_still_allowed(&caller, &permission))
+            })
+        }
+        Err(refusal) => refusal.into_response(),
+    }
+}
+
+/// Authenticates and authorizes the request, and returns the caller whose quota it counts against. Returns `None` if
+/// another node has already charged the quota, or if no quota applies.
+async fn authenticate(
+    api: &Api,
+    target: &RequestTarget,
+    request: &mut Request,
+) -> Result<Option<AuthenticatedClient>, ApiError> {
+    let connection = request.extensions().get::<TransportInfo>().cloned();
+    let claimed = request.headers_mut().remove(PRINCIPAL_HEADER);
+    let Some(connection) = connection else {
+        return Ok(None);
+    };
+    let claimed = claimed.as_ref().map(|claimed| claimed.to_str().unwrap_or_default());
+    let authenticator = &api.authenticator;
+    // A gateway relays its client's headers, and may run on a member's host.
+    let is_from_follower =
+        request.headers().contains_key(FORWARDED_HEADER) && !request.headers().contains_key(HOPS_HEADER);
+    let member =
+        claimed.and_then(|claimed| authenticator.principal_from_member(&connection, claimed, is_from_follower));
+    let is_from_member = member.is_some();
+    let caller = match member {
+        Some(asker) => AuthenticatedClient {
+            host: connection.peer.ip().to_canonical(),
+            is_secure: connection.is_secure,
+            principal: asker,
+            expires: None,
+            proof: connection.proof.clone(),
+        },
+        // Once plaintext is rejected, health checks are rejected too.
+        None if target.requires == RoutePermission::Public => {
+            return authenticator
+                .require_secured(connection.is_secure, connection.peer.ip())
+                .map(|()| None);
+        }
+        // A gateway leaves token validation and authorization to the upstream cluster.
+        None if api.is_gateway => {
+            authenticator.authenticate_at_gateway(&connection, claimed, authorization(request.headers()))?
+        }
+        None => {
+            let credential = authorization(request.headers());
+            authenticator
+                .catch_up_for_token(credential.and_then(authenticator::bearer))
+                .await?;
+            match claimed {
+                Some(claimed) if is_from_follower => {
+                    authenticator.authenticate_forwarded(&connection, claimed, credential)?
+                }
+                Some(claimed) => authenticator.authenticate_relayed(&connection, claimed, credential)?,
+                None => authenticator.authenticate(&connection, credential)?,
+            }
+        }
+    };
+    if !api.is_gateway {
+        authorize::authorize(api, target, &caller).await?;
+    }
+    match is_from_member {
+        true => connection.mark_authenticated(),
+        false => authenticator.count_connection(&connection, &caller)?,
+    }
+    if let Ok(asker) = HeaderValue::from_str(&authenticator::encode_principal(&caller.principal)) {
+        request.headers_mut().insert(PRINCIPAL_HEADER, asker);
+    }
+    Ok((!is_from_member).then_some(caller))
+}
+
+fn authorization(headers: &HeaderMap) -> Option<&str> {
+    headers.get(header::AUTHORIZATION)?.to_str().ok()
+}
+
+/// Returns the principal of a request that has passed this middleware.
+pub(crate) fn principal_of(headers: &HeaderMap) -> Requester {
+    let claimed = headers.get(PRINCIPAL_HEADER).and_then(|claimed| claimed.to_str().ok());
+    let principal = claimed.and_then(authenticator::decode_principal);
+    principal.unwrap_or_else(|| authenticator::anonymous(String::new()))
+}

@@ -1,0 +1,618 @@
+//! Authentication and authorization of client connections and requests.
+//!
+//! A client whose credentials are rejected receives only a generic error. The cause is recorded in the node's log and
+//! in the list of rejected clients.
+
+mod catch_up;
+mod forwarded;
+mod quotas;
+mod rejections;
+mod sasl;
+
+use std::net::{IpAddr, SocketAddr};
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use client::wire::Code;
+use credentials::{Certificate, Jwts, Keeper, Proof, TokenText};
+use environment::measure::Rarely;
+use environment::{Environment, HostLimit, HostPermit};
+use machine::log::codec::Codec;
+use machine::{
+    ANONYMOUS, Action, Caller, Catalog, Cluster, Digest, Feature, OWNER, Requester, Right, TimeMs, Token, TokenId,
+    Verdict,
+};
+use parking_lot::Mutex;
+
+use crate::codes::ApiError;
+use crate::limits::UNAUTHENTICATED_SLOTS_DIVISOR;
+pub(crate) use quotas::{QuotaPermit, Quotas};
+pub(crate) use rejections::Rejections;
+pub(crate) use sasl::{MECHANISMS, Sasl, SaslStep};
+
+/// The `Authorization` scheme for tokens.
+const BEARER: &str = "bearer";
+/// The `Authorization` scheme for the owner secret in a member's data directory.
+const OWNER_SCHEME: &str = "seachange-owner";
+/// The prefix of an encoded principal that a relay sends in place of a token when it forwards a connection.
+const RELAYED_PREFIX: &str = "for:";
+/// The minimum interval between log messages about rejected credentials.
+const REJECTION_LOG_INTERVAL: Duration = Duration::from_secs(1);
+
+/// A node's TLS and authentication options.
+#[derive(Debug, Clone, Default)]
+pub struct AuthOptions {
+    /// The TLS configuration, or `None` if this port does not support TLS.
+    pub tls: Option<Arc<Keeper>>,
+    /// Whether TLS and credentials are always required, regardless of the cluster's settings.
+    pub is_strict: bool,
+    /// The SHA-256 hash of the owner secret in the node's data directory.
+    pub owner: Option<[u8; 32]>,
+    /// The validator for an identity provider's JWTs, or `None` if JWTs are not accepted.
+    pub jwts: Option<Arc<Jwts>>,
+}
+
+/// Transport-level information about a connection's peer.
+#[derive(Debug, Clone)]
+pub(crate) struct TransportInfo {
+    pub peer: SocketAddr,
+    /// Whether the connection uses TLS.
+    pub is_secure: bool,
+    /// The client certificate, if the peer presented one.
+    pub certificate: Option<Arc<Certificate>>,
+    /// The data needed to check later that the certificate is still trusted.
+    pub proof: Option<Arc<Proof>>,
+    /// The connection's permit in its principal's connection quota. It is set once the principal is known.
+    pub quota_permit: Arc<OnceLock<Option<QuotaPermit>>>,
+    /// The connection's permit in its host's limit of unauthenticated connections.
+    unauthenticated_permit: Arc<Mutex<Option<HostPermit>>>,
+}
+
+impl TransportInfo {
+    /// Returns the information for a plaintext connection from `peer`.
+    fn of(peer: SocketAddr) -> TransportInfo {
+        TransportInfo {
+            peer,
+            is_secure: false,
+            certificate: None,
+            proof: None,
+            quota_permit: Arc::default(),
+            unauthenticated_permit: Arc::default(),
+        }
+    }
+
+    /// Releases the connection's permit in the limit of unauthenticated connections.
+    pub fn mark_authenticated(&self) {
+        self.unauthenticated_permit.lock().take();
+    }
+
+    /// Returns a client on this connection whose identity does not depend on the connection's certificate.
+    fn client(&self, caller: Option<Caller>, expires: Option<TimeMs>) -> AuthenticatedClient {
+        let from = self.peer.to_string();
+        AuthenticatedClient {
+            host: self.peer.ip().to_canonical(),
+            is_secure: self.is_secure,
+            principal: Requester { caller, from },
+            expires,
+            proof: None,
+        }
+    }
+}
+
+/// A client whose identity has been established. The identity may be anonymous.
+#[derive(Debug, Clone)]
+pub(crate) struct AuthenticatedClient {
+    pub host: IpAddr,
+    pub is_secure: bool,
+    pub principal: Requester,
+    /// The expiry time of the client's credentials, which is compared with this node's clock.
+    pub expires: Option<TimeMs>,
+    /// The certificate that authenticated the client, if it did not use a token.
+    pub proof: Option<Arc<Proof>>,
+}
+
+/// Authenticates and authorizes each connection and request.
+pub(crate) struct Authenticator {
+    environment: Environment,
+    cluster: Arc<dyn Cluster>,
+    options: AuthOptions,
+    /// The node's listening address.
+    address: SocketAddr,
+    rejection_log: Rarely,
+    unauthenticated: HostLimit,
+    pub rejections: Rejections,
+    pub quotas: Arc<Quotas>,
+}
+
+/// The reason that credentials were rejected. It is logged, but never sent to the client.
+type Cause = String;
+
+impl Authenticator {
+    pub fn new(
+        environment: Environment,
+        cluster: Arc<dyn Cluster>,
+        entrance: AuthOptions,
+        address: SocketAddr,
+        connections_max: u32,
+    ) -> Authenticator {
+        Authenticator {
+            quotas: Quotas::new(environment.clone()),
+            environment,
+            cluster,
+            options: entrance,
+            address,
+            rejection_log: Rarely::every(REJECTION_LOG_INTERVAL),
+            unauthenticated: HostLimit::new(connections_max.div_ceil(UNAUTHENTICATED_SLOTS_DIVISOR) as usize),
+            rejections: Rejections::default(),
+        }
+    }
+
+    /// Registers a new connection. Returns `None` if its host has too many unauthenticated connections, in which case
+    /// the caller must close it.
+    pub fn register_connection(&self, peer: SocketAddr) -> Option<TransportInfo> {
+        let transport = TransportInfo::of(peer);
+        if self.requires_credentials() {
+            let Some(permit) = self.unauthenticated.take(peer.ip()) else {
+                self.record_rejected_connection(peer, "its host has too many unauthenticated connections");
+                return None;
+            };
+            *transport.unauthenticated_permit.lock() = Some(permit);
+        }
+        Some(transport)
+    }
+
+    pub fn tls(&self) -> Option<&Arc<Keeper>> {
+        self.options.tls.as_ref()
+    }
+
+    /// Returns whether this node requires TLS.
+    pub fn requires_tls(&self) -> bool {
+        self.options.is_strict || self.tls().is_some_and(|tls| tls.takes_tls_only())
+    }
+
+    /// Rejects a plaintext client if TLS is required. Otherwise records it as a recent plaintext client.
+    pub fn require_secured(&self, is_secure: bool, from: IpAddr) -> Result<(), ApiError> {
+        if is_secure {
+            return Ok(());
+        }
+        if self.requires_tls() {
+            let detail = "this node now requires TLS, so the request had no effect: reconnect with TLS (--ca, or an https \
+                 address)";
+            return Err(ApiError::new(Code::Unauthenticated, detail));
+        }
+        if let Some(tls) = self.tls() {
+            tls.saw_plaintext(from);
+        }
+        Ok(())
+    }
+
+    /// Authenticates a client from its `Authorization` header or certificate. Invalid credentials are rejected instead
+    /// of being treated as anonymous, unless authentication is optional and they are not a cluster token or owner
+    /// secret.
+    pub fn authenticate(
+        &self,
+        transport: &TransportInfo,
+        authorization: Option<&str>,
+    ) -> Result<AuthenticatedClient, ApiError> {
+        self.require_secured(transport.is_secure, transport.peer.ip())?;
+        let now = TimeMs(self.environment.clock.wall_ms());
+        let authorization = authorization.map(str::trim).filter(|text| !text.is_empty());
+        let known = match authorization {
+            Some(text) => self.by_authorization(transport, text, now),
+            None => Ok(by_certificate(transport)),
+        };
+        let known = known.and_then(
+            |(caller, expires)| match caller.as_ref().and_then(Caller::validation_error) {
+                Some(problem) if !is_owner(caller.as_ref()) => Err(problem),
+                _ => Ok((caller, expires)),
+            },
+        );
+        match known {
+            Ok((caller, expires)) => Ok(AuthenticatedClient {
+                proof: transport.proof.clone().filter(|_| authorization.is_none()),
+                ..transport.client(caller, expires)
+            }),
+            // Authentication is optional, and a proxy may have forwarded credentials that were meant for the proxy.
+            // Ignore them.
+            Err(cause) if !self.requires_credentials() && !authorization.is_some_and(is_seachange_credential) => {
+                self.rejections
+                    .record_invalid_credentials(transport.peer, &cause, false, now);
+                match authorization {
+                    Some(_) => self.authenticate(transport, None),
+                    None => self.authenticate(&without_certificate(transport), None),
+                }
+            }
+            Err(cause) => Err(self.reject_credentials(transport, &cause)),
+        }
+    }
+
+    /// Records why credentials were rejected, and returns an error that does not reveal the cause.
+    fn reject_credentials(&self, transport: &TransportInfo, cause: &str) -> ApiError {
+        let peer = transport.peer;
+        self.rejections
+            .record_invalid_credentials(peer, cause, true, TimeMs(self.environment.clock.wall_ms()));
+        if let Some(also) = self.rejection_log.happened(self.environment.clock.now()) {
+            tracing::warn!(%peer, cause, also_since_the_last_line = also, "credentials were rejected");
+        }
+        invalid_credentials()
+    }
+
+    fn by_authorization(
+        &self,
+        transport: &TransportInfo,
+        text: &str,
+        now: TimeMs,
+    ) -> Result<(Option<Caller>, Option<TimeMs>), Cause> {
+        let (scheme, secret) = text.split_once(' ').unwrap_or((text, ""));
+        let secret = secret.trim();
+        if scheme.eq_ignore_ascii_case(BEARER) {
+            let catalog = self.cluster.catalog();
+            let known = match (TokenText::read(secret), &self.options.jwts) {
+                (Some(token), _) => by_token(&catalog, &token, now),
+                (None, Some(jwts)) => by_jwt(jwts, secret),
+                (None, None) => Err("the bearer token is not a cluster token".to_owned()),
+            };
+            return known.map(|(caller, expires)| (Some(caller), expires));
+        }
+        if scheme.eq_ignore_ascii_case(OWNER_SCHEME) {
+            return self.by_ownership(transport, secret).map(|caller| (Some(caller), None));
+        }
+        // Do not log the header's value: it may be a token without a scheme.
+        Err("the Authorization header is not of the form `Bearer TOKEN`".to_owned())
+    }
+
+    /// Authenticates an owner: a local user who can read the member's data directory.
+    fn by_ownership(&self, transport: &TransportInfo, secret: &str) -> Result<Caller, Cause> {
+        let from = transport.peer.ip().to_canonical();
+        if !from.is_loopback() && from != self.address.ip().to_canonical() {
+            return Err("the owner secret of a data directory was presented from another machine".to_owned());
+        }
+        // The comparison need not be constant-time, because comparing hashes reveals nothing about the secret.
+        match self.options.owner == Some(credentials::hash(secret.as_bytes())) {
+            true => Ok(Caller {
+                owner: Some(self.cluster.status().node),
+                ..Caller::named(OWNER)
+            }),
+            false => Err("the presented secret is not the owner secret of this node's data directory".to_owned()),
+        }
+    }
+
+    /// Checks that a client has a permission.
+    ///
+    /// # Errors
+    /// Returns an error, and records the denial, if the credentials are no longer valid or the permission is missing
+    /// while authentication is required.
+    pub fn require(&self, client: &AuthenticatedClient, permission: &Action<'_>) -> Result<(), ApiError> {
+        let caller = client.principal.caller.as_ref();
+        self.require_valid_credentials(client)?;
+        if caller.is_none() && self.options.is_strict {
+            return Err(self.deny(client, permission, true));
+        }
+        let catalog = self.cluster.catalog();
+        if !catalog.has(Feature::Access) {
+            return Ok(());
+        }
+        let access = &catalog.cluster.access;
+        match access.evaluate(caller, permission) {
+            Verdict::Granted { .. } | Verdict::Owner => Ok(()),
+            Verdict::Denied | Verdict::Revoked if access.required => Err(self.deny(client, permission, true)),
+            // Authentication is optional, so allow the request and record the would-be denial. Anonymous clients are
+            // sampled to limit the overhead.
+            Verdict::Denied | Verdict::Revoked => {
+                if caller.is_some()
+                    || self
+                        .rejections
+                        .is_due(client.host, permission.right, self.environment.clock.now())
+                {
+                    self.deny(client, permission, false);
+                }
+                Ok(())
+            }
+        }
+    }
+
+    /// Records a denial that apply will make, or would make if credentials were required. A route's own check cannot do
+    /// this, because the permission depends on the request body. Returns whether apply will deny the request.
+    pub fn record_denial(&self, principal: &Requester, permission: &Action<'_>) -> bool {
+        let (catalog, caller) = (self.cluster.catalog(), principal.caller.as_ref());
+        let access = &catalog.cluster.access;
+        // A client without any right was already recorded by the route's check.
+        let lacks = access.evaluate(caller, &Action::to(Right::See)).is_allowed()
+            && !access.evaluate(caller, permission).is_allowed();
+        if lacks {
+            let now = TimeMs(self.environment.clock.wall_ms());
+            self.rejections
+                .record_missing_permission(principal, permission, access.required, now);
+        }
+        lacks && access.required
+    }
+
+    /// Records a denial like `record_denial`, for a request that becomes its own log entry.
+    ///
+    /// # Errors
+    /// Returns an error if apply will deny the request and the principal has used up its quota of logged denials. The
+    /// quota keeps denied requests from filling the disk.
+    pub fn precheck_entry(&self, principal: &Requester, permission: &Action<'_>) -> Result<(), ApiError> {
+        match self.record_denial(principal, permission)
+            && !self
+                .rejections
+                .may_be_logged(principal.name(), self.environment.clock.now())
+        {
+            true => Err(permission_error(principal, permission)),
+            false => Ok(()),
+        }
+    }
+
+    /// Counts the connection against its principal's connection quota.
+    ///
+    /// # Errors
+    /// Returns an error if the principal has reached its connection limit.
+    pub fn count_connection(&self, transport: &TransportInfo, client: &AuthenticatedClient) -> Result<(), ApiError> {
+        if transport.quota_permit.get().is_none() {
+            let permit = self.quotas.connect(client, &self.cluster.catalog())?;
+            // The cell is still empty, because a connection's requests are processed one at a time.
+            let _ = transport.quota_permit.set(permit);
+            transport.mark_authenticated();
+        }
+        Ok(())
+    }
+
+    /// Checks that the client authenticated with the owner secret of this node's data directory.
+    ///
+    /// # Errors
+    /// Returns `permission_denied` otherwise.
+    pub fn require_owner(&self, client: &AuthenticatedClient) -> Result<(), ApiError> {
+        match is_owner(client.principal.caller.as_ref()) {
+            true => Ok(()),
+            false => Err(ApiError::new(
+                Code::PermissionDenied,
+                "only a local user who can read a member's data directory may do this, so the request had no \
+                     effect: on that member's machine, run seachange access recover --data DIRECTORY",
+            )),
+        }
+    }
+
+    /// Records a denied permission and returns the error. `is_enforced` is whether the denial is enforced.
+    fn deny(&self, client: &AuthenticatedClient, permission: &Action<'_>, is_enforced: bool) -> ApiError {
+        let now = TimeMs(self.environment.clock.wall_ms());
+        self.rejections
+            .record_missing_permission(&client.principal, permission, is_enforced, now);
+        match self
+            .cluster
+            .catalog()
+            .cluster
+            .access
+            .evaluate(client.principal.caller.as_ref(), permission)
+        {
+            Verdict::Revoked => invalid_credentials(),
+            Verdict::Denied | Verdict::Granted { .. } | Verdict::Owner => {
+                permission_error(&client.principal, permission)
+            }
+        }
+    }
+
+    /// Records a connection that was rejected before its first request.
+    pub fn record_rejected_connection(&self, peer: SocketAddr, reason: &str) {
+        self.rejections
+            .record_invalid_credentials(peer, reason, true, TimeMs(self.environment.clock.wall_ms()));
+        if let Some(also) = self.rejection_log.happened(self.environment.clock.now()) {
+            tracing::warn!(%peer, reason, also_since_the_last_line = also, "a connection was rejected");
+        }
+    }
+
+    /// Checks that the client's credentials are still valid.
+    ///
+    /// # Errors
+    /// Returns an error if they have expired, the certificate is no longer trusted, or the connection lacks TLS that is
+    /// now required.
+    pub fn require_valid_credentials(&self, client: &AuthenticatedClient) -> Result<(), ApiError> {
+        self.require_secured(client.is_secure, client.host)?;
+        let has_expired = client
+            .expires
+            .is_some_and(|expires| expires.0 <= self.environment.clock.wall_ms());
+        let is_trusted = match (&client.proof, self.tls()) {
+            (Some(proof), Some(tls)) => tls.still_takes(proof),
+            (None, _) | (_, None) => true,
+        };
+        match has_expired || !is_trusted {
+            true => Err(invalid_credentials()),
+            false => Ok(()),
+        }
+    }
+
+    /// Returns whether the client's credentials are still valid and still grant the permission.
+    pub fn is_still_allowed(&self, client: &AuthenticatedClient, permission: &Action<'_>) -> bool {
+        let access = &self.cluster.catalog().cluster.access;
+        self.require_valid_credentials(client).is_ok() && access.allows(client.principal.caller.as_ref(), permission)
+    }
+
+    /// Rechecks a permission before the result of a read is sent. The node may have caught up for the read, and applied
+    /// an entry that revokes the permission.
+    ///
+    /// # Errors
+    /// Returns an error if the permission was revoked.
+    pub fn recheck(&self, client: &AuthenticatedClient, permission: &Action<'_>) -> Result<(), ApiError> {
+        match self
+            .cluster
+            .catalog()
+            .allows(client.principal.caller.as_ref(), permission)
+        {
+            true => Ok(()),
+            false => Err(self.deny(client, permission, true)),
+        }
+    }
+
+    /// Returns whether the client has authenticated, or can proceed anonymously.
+    pub fn is_admitted(&self, client: &AuthenticatedClient) -> bool {
+        client.principal.caller.is_some()
+            || (!self.options.is_strict && self.cluster.catalog().allows(None, &Action::to(Right::See)))
+    }
+
+    /// Returns whether every request requires credentials.
+    fn requires_credentials(&self) -> bool {
+        self.options.is_strict || self.cluster.catalog().cluster.access.required
+    }
+
+    /// Authenticates the handshake of a binary protocol connection.
+    pub fn authenticate_hello(
+        &self,
+        transport: &TransportInfo,
+        token: Option<&str>,
+    ) -> Result<AuthenticatedClient, ApiError> {
+        match token {
+            Some(token) => match relayed_caller(token) {
+                Some(encoded) => self.authenticate_relayed(transport, encoded, None),
+                None => self.authenticate(transport, Some(&format!("Bearer {token}"))),
+            },
+            None => self.authenticate(transport, None),
+        }
+    }
+}
+
+/// Returns a copy of `transport` without the client certificate, which may belong to a proxy or relay.
+fn without_certificate(transport: &TransportInfo) -> TransportInfo {
+    TransportInfo {
+        certificate: None,
+        proof: None,
+        ..transport.clone()
+    }
+}
+
+/// Returns the identity in the client certificate, if any, and its expiry time.
+fn by_certificate(transport: &TransportInfo) -> (Option<Caller>, Option<TimeMs>) {
+    let Some(certificate) = &transport.certificate else {
+        return (None, None);
+    };
+    let caller = Caller {
+        groups: certificate.groups.clone(),
+        ..Caller::named(certificate.name.clone())
+    };
+    (Some(caller), Some(TimeMs(certificate.expires_ms)))
+}
+
+/// Returns whether the credentials are specific to Seachange: a cluster token or an owner secret.
+fn is_seachange_credential(authorization: &str) -> bool {
+    let (scheme, secret) = authorization.trim().split_once(' ').unwrap_or_default();
+    scheme.eq_ignore_ascii_case(OWNER_SCHEME) || TokenText::read(secret.trim()).is_some()
+}
+
+/// Extracts the bearer token from an `Authorization` header.
+pub(crate) fn bearer(authorization: &str) -> Option<&str> {
+    let (scheme, token) = authorization.trim().split_once(' ')?;
+    scheme.eq_ignore_ascii_case(BEARER).then_some(token)
+}
+
+/// Returns whether `token` is an encoded principal that a relay sent in place of a token.
+pub(crate) fn is_relayed(token: &str) -> bool {
+    token.starts_with(RELAYED_PREFIX)
+}
+
+/// Returns the encoded caller, if a relay has sent one in place of a token.
+pub(crate) fn relayed_caller(token: &str) -> Option<&str> {
+    token.strip_prefix(RELAYED_PREFIX)
+}
+
+fn is_owner(caller: Option<&Caller>) -> bool {
+    caller.is_some_and(|caller| caller.owner.is_some())
+}
+
+fn by_jwt(jwts: &Jwts, text: &str) -> Result<(Caller, Option<TimeMs>), Cause> {
+    let holder = jwts.read(text)?;
+    let caller = Caller {
+        groups: holder.groups,
+        ..Caller::named(holder.name)
+    };
+    Ok((caller, Some(TimeMs(holder.expires_ms))))
+}
+
+fn known_token<'a>(catalog: &'a Catalog, token: &TokenText) -> Option<&'a Token> {
+    let hash = Digest(token.hash());
+    let known = catalog.cluster.access.tokens.get(&TokenId::of(&hash));
+    known.filter(|known| known.hash == hash)
+}
+
+fn by_token(catalog: &Catalog, token: &TokenText, now: TimeMs) -> Result<(Caller, Option<TimeMs>), Cause> {
+    let id = TokenId::of(&Digest(token.hash()));
+    let Some(known) = known_token(catalog, token) else {
+        let own = catalog.cluster.id;
+        return Err(match token.cluster == own.0 {
+            true => format!("token {id} was revoked or never existed"),
+            false => format!(
+                "token {id} belongs to cluster {:016x}, but this is cluster {}",
+                token.cluster,
+                own.name()
+            ),
+        });
+    };
+    holder_of(id, known, now)
+}
+
+fn holder_of(id: TokenId, known: &Token, now: TimeMs) -> Result<(Caller, Option<TimeMs>), Cause> {
+    if let Some(expires) = known.expires.filter(|expires| *expires <= now) {
+        return Err(format!(
+            "token {id} of {} expired {} s ago, according to this node's clock",
+            known.principal,
+            (now.0 - expires.0) / 1000
+        ));
+    }
+    let caller = Caller {
+        token: Some(id),
+        ..Caller::named(known.principal.clone())
+    };
+    Ok((caller, known.expires))
+}
+
+pub(crate) fn permission_error(principal: &Requester, permission: &Action<'_>) -> ApiError {
+    let Some(Caller { name, .. }) = &principal.caller else {
+        let detail = "this request requires credentials, but none were provided, so it had no effect: send a token \
+             (Authorization: Bearer TOKEN, or --token-file on the command line), or connect with a client certificate";
+        return ApiError::new(Code::Unauthenticated, detail);
+    };
+    let detail = format!(
+        "{name} does not have the right `{permission}`, so the request had no effect: ask a cluster administrator to \
+             grant it"
+    );
+    ApiError::new(Code::PermissionDenied, detail)
+}
+
+/// Returns the error for rejected credentials. The message is the same for every cause, so that it does not help an
+/// attacker.
+fn invalid_credentials() -> ApiError {
+    ApiError::new(
+        Code::Unauthenticated,
+        "the credentials were rejected, so the request had no effect; the node's log has the reason: create a \
+             new token (seachange token create), or check that the credentials belong to this cluster and a trusted \
+             CA",
+    )
+}
+
+/// Encodes a principal in hexadecimal, for a header that only nodes read.
+pub(crate) fn encode_principal(principal: &Requester) -> String {
+    let bytes = principal.to_bytes();
+    let digits = bytes.iter().flat_map(|byte| [byte >> 4, byte & 0xf]);
+    digits.filter_map(|digit| char::from_digit(digit.into(), 16)).collect()
+}
+
+/// Encodes a principal for a relay to send in place of a token.
+pub(crate) fn relay_token(principal: &Requester) -> String {
+    format!("{RELAYED_PREFIX}{}", encode_principal(principal))
+}
+
+pub(crate) fn decode_principal(text: &str) -> Option<Requester> {
+    let digits = text.as_bytes().chunks(2).map(|pair| {
+        let pair = std::str::from_utf8(pair).ok()?;
+        u8::from_str_radix(pair, 16).ok()
+    });
+    let bytes: Option<Vec<u8>> = digits.collect();
+    Requester::from_bytes(&bytes?).ok()
+}
+
+/// Returns the anonymous principal.
+pub(crate) fn anonymous(from: String) -> Requester {
+    Requester { caller: None, from }
+}
+
+/// Returns the principal's name, or `ANONYMOUS` if it has no credentials.
+pub(crate) fn name_of(principal: &Requester) -> &str {
+    principal.caller.as_ref().map_or(ANONYMOUS, |caller| &caller.name)
+}

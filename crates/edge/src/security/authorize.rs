@@ -1,0 +1,177 @@
+//! Checks the permissions of an HTTP request, as the route table states them, before its handler runs.
+//!
+//! [`authorize`] checks every request that a client sends to this node. [`authorize_locally`] adds the permissions that only the
+//! cluster that handles the request can check: after a takeover, that is usually the successor.
+//!
+//! Apply checks every write again. It checks only the entry, however, so it cannot protect a handler that reads data or proposes
+//! several entries.
+
+use std::sync::Arc;
+
+use axum::extract::{Request, State};
+use axum::http::Method;
+use axum::middleware::Next;
+use axum::response::{IntoResponse, Response};
+use bytes::Bytes;
+use machine::apps::manifest::is_name;
+use machine::{Action, Caller, Catalog, ChangeId, DOCUMENTS, Permission, Requester, Right};
+
+use super::audit::{self, Operation, Rejection};
+use super::authenticate;
+use super::authenticator;
+use super::authenticator::AuthenticatedClient;
+use super::route_permission::{RequestTarget, RoutePermission};
+use crate::codes::ApiError;
+use crate::documents::collections;
+use crate::http::Api;
+
+/// Rejects a request unless the client has the permission that follows from its path.
+pub(crate) async fn authorize(api: &Api, route: &RequestTarget, client: &AuthenticatedClient) -> Result<(), ApiError> {
+    match route.permission() {
+        Some(wish) => {
+            api.authenticator.catch_up_for_right(client, &wish).await?;
+            api.authenticator.require(client, &wish)
+        }
+        None if route.requires == RoutePermission::Ownership => api.authenticator.require_owner(client),
+        None => Ok(()),
+    }
+}
+
+/// Runs the handler of a request that this cluster handles, if the client has the permissions beyond [`RequestTarget::permission`].
+pub(crate) async fn authorize_locally(State(api): State<Arc<Api>>, request: Request, next: Next) -> Response {
+    if api.is_gateway || !RoutePermission::of(&request).is_checked_locally() {
+        return next.run(request).await;
+    }
+    let (route, principal) = (
+        RequestTarget::of(&request),
+        authenticate::principal_of(request.headers()),
+    );
+    let caller = principal.caller.as_ref();
+    let mut catalog = api.cluster.catalog();
+    if !missing(&route, &catalog, caller).is_empty() {
+        // This node may not have applied a grant, a change or a collection yet.
+        catalog = match api.fresh_catalog().await {
+            Ok((_, catalog)) => catalog,
+            Err(refusal) => return refusal.into_response(),
+        };
+    }
+    let missing = missing(&route, &catalog, caller);
+    let Some(first) = missing.first() else {
+        // While credentials are optional, `access require --dry-run` lists what would be rejected. The handler of an audited
+        // route reports that when it proposes its entry.
+        if !matches!(route.requires, RoutePermission::Audited(..)) {
+            for permission in required(&route, &catalog, caller) {
+                api.authenticator.record_denial(&principal, &permission.action());
+            }
+        }
+        return next.run(request).await;
+    };
+    let operation = audited_operation(route.requires, &missing);
+    let mut body = Bytes::new();
+    if route.requires == RoutePermission::SetCollection {
+        // Programs send this request at startup to make sure that their collection exists.
+        let name = route.collection().unwrap_or_default();
+        if let Some(response) = collections::confirm_unchanged(&api, &catalog, name, request).await {
+            return response;
+        }
+    } else if let Some(operation) = operation {
+        body = audit::read_body(&api, operation, request).await;
+    }
+    api.authenticator.record_denial(&principal, &first.action());
+    if let Some(operation) = operation {
+        let rejection = Rejection {
+            operation,
+            route: &route,
+            principal: &principal,
+            body,
+            catalog: &catalog,
+        };
+        if let Err(error) = rejection.record(&api).await {
+            return error.into_response();
+        }
+    }
+    authenticator::permission_error(&principal, &first.action()).into_response()
+}
+
+/// Returns the operation under which a request is recorded in the audit stream if the caller lacks the `missing` permissions.
+fn audited_operation(takes: RoutePermission, missing: &[Permission<'_>]) -> Option<Operation> {
+    if let RoutePermission::Audited(_, operation) = takes {
+        return Some(operation);
+    }
+    // The other routes are those of collections and documents.
+    let lacks_change = missing
+        .iter()
+        .any(|permission| permission.action().right == Right::Change);
+    lacks_change.then_some(Operation::ChangeCollections)
+}
+
+fn missing<'a>(route: &'a RequestTarget, catalog: &'a Catalog, caller: Option<&Caller>) -> Vec<Permission<'a>> {
+    let mut permissions = required(route, catalog, caller);
+    permissions.retain(|permission| !catalog.allows(caller, &permission.action()));
+    permissions
+}
+
+/// Returns the permissions beyond [`RequestTarget::permission`]. It may omit those that the caller is known to have.
+fn required<'a>(route: &'a RequestTarget, catalog: &'a Catalog, caller: Option<&Caller>) -> Vec<Permission<'a>> {
+    let collection = route.collection().unwrap_or_default();
+    let command = |command| catalog.missing_for_collection(caller, command, collection);
+    let mut required = Vec::new();
+    if matches!(
+        route.requires,
+        RoutePermission::SetCollection | RoutePermission::DropCollection
+    ) {
+        required.push(Action::with(Right::Change, DOCUMENTS).into());
+    }
+    match route.requires {
+        RoutePermission::Audited(RoutePermission::Step, _) => {
+            let change = ChangeId(route.value("{change}").parse().unwrap_or_default());
+            required.push(Action::to_control_change(catalog, change).into());
+        }
+        RoutePermission::Audited(takes, _) => required.extend(route.permission_for(*takes).map(Permission::from)),
+        RoutePermission::WriteDocuments => {
+            required.extend(command("write"));
+            if route.is_file {
+                required.extend(command("piece"));
+            }
+            let active = catalog.active_version(DOCUMENTS);
+            let exists = active.is_some_and(|version| version.manifest.table(collection).is_some());
+            if !exists && is_name(collection) && route.method != Method::DELETE {
+                required.push(Action::with(Right::Change, DOCUMENTS).into());
+            }
+        }
+        RoutePermission::DropCollection if route.is_permanent => required.extend(command("clear")),
+        _ => {}
+    }
+    required
+}
+
+impl Api {
+    /// Requires a permission that depends on the request's body, and lists a missing one under `/v1/access/refused`.
+    pub(crate) fn require(&self, catalog: &Catalog, principal: &Requester, wish: &Action<'_>) -> Result<(), ApiError> {
+        self.authenticator.record_denial(principal, wish);
+        if catalog.allows(principal.caller.as_ref(), wish) {
+            return Ok(());
+        }
+        Err(authenticator::permission_error(principal, wish))
+    }
+
+    /// Requires the permissions that the payload of a `documents` command needs.
+    pub(crate) async fn require_to_send(
+        &self,
+        principal: &Requester,
+        command: &str,
+        payload: &[u8],
+    ) -> Result<(), ApiError> {
+        let caller = principal.caller.as_ref();
+        let decide = |catalog: Arc<Catalog>| {
+            let permission = catalog.permission_to_send(caller, (DOCUMENTS, command), payload);
+            (catalog, permission)
+        };
+        let (mut catalog, mut permission) = decide(self.cluster.catalog());
+        if !catalog.allows(caller, &permission.action()) {
+            // This node may not have applied the grant yet.
+            (catalog, permission) = decide(self.fresh_catalog().await?.1);
+        }
+        self.require(&catalog, principal, &permission.action())
+    }
+}

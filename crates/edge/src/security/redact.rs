@@ -1,0 +1,102 @@
+//! Redaction of application data in change records. A record can quote rows and replies, in the findings of a rehearsal
+//! or data verification and in the cause of a revert. Any principal with any right can see changes, but not all of them
+//! may see that data.
+
+use client::wire::ChangeRecord;
+use machine::{Action, Blocker, BlockerKind, Caller, Catalog, Change, ChangeEvent, ChangeEventKind, Right, Subject};
+
+/// Returns whether the caller may see quoted data. That requires the right to change the application or to read all of
+/// its tables.
+pub(crate) fn may_see_data(catalog: &Catalog, change: &Change, to: Option<&Caller>) -> bool {
+    let Subject::Application(upgrade) = &change.subject else {
+        return true;
+    };
+    // Only a grant for all tables matches the name `*`.
+    catalog.allows(to, &Action::within(Right::Read, &upgrade.application, "*"))
+        || catalog.allows(to, &Action::with(Right::Change, &upgrade.application))
+}
+
+/// Returns a history event with its quoted data removed.
+pub(crate) fn redacted_event(event: &ChangeEvent) -> ChangeEvent {
+    let mut event = event.clone();
+    if let ChangeEventKind::CameOutOtherwise { sample } = &mut event.what {
+        *sample = None;
+    } else if let ChangeEventKind::TakenBack { cause, .. } = &mut event.what {
+        *cause = None;
+    } else if let ChangeEventKind::RowsVerified { tally, .. } = &mut event.what {
+        tally.first = None;
+    }
+    event
+}
+
+/// Returns the blockers, and removes their quoted data unless `shows_data` is true.
+pub(crate) fn blockers(mut blockers: Vec<Blocker>, shows_data: bool) -> Vec<Blocker> {
+    for blocker in blockers.iter_mut().filter(|_| !shows_data) {
+        if let BlockerKind::ApprovalOfRows { tally, .. } = &mut blocker.what {
+            tally.first = None;
+        }
+    }
+    blockers
+}
+
+/// Removes the quoted data from the record's other fields.
+pub(crate) fn redact_record(record: &mut ChangeRecord) {
+    record
+        .rehearsal
+        .iter_mut()
+        .for_each(|rehearsal| rehearsal.samples.clear());
+    record.verified.iter_mut().for_each(|verified| verified.samples.clear());
+    record.reverted.iter_mut().for_each(|reverted| reverted.cause = None);
+}
+
+#[cfg(test)]
+mod tests {
+    use machine::{ChangeId, Index, NamedNode, NodeId, RowTally, TimeMs, Unconverted};
+
+    use super::*;
+
+    #[test]
+    fn unconverted_row_is_redacted() {
+        let first = Some(Unconverted {
+            key: "ada".into(),
+            why: "a secret".into(),
+        });
+        let (node, tally) = (
+            NamedNode {
+                node: NodeId(1),
+                name: "a".into(),
+            },
+            RowTally {
+                rows: 2,
+                failed: 1,
+                first,
+            },
+        );
+        let what = BlockerKind::ApprovalOfRows {
+            change: ChangeId(1),
+            node: node.clone(),
+            tally: tally.clone(),
+        };
+        let blocker = Blocker {
+            node: None,
+            since: TimeMs(0),
+            what,
+        };
+        for shows_data in [true, false] {
+            assert_eq!(
+                blockers(vec![blocker.clone()], shows_data)[0]
+                    .what
+                    .to_string()
+                    .contains("a secret"),
+                shows_data
+            );
+        }
+        let event = ChangeEvent {
+            index: Index(1),
+            time: TimeMs(0),
+            what: ChangeEventKind::RowsVerified { node, tally },
+            reason: String::new(),
+        };
+        assert!(event.to_string().contains("a secret") && !redacted_event(&event).to_string().contains("a secret"));
+    }
+}

@@ -1,0 +1,231 @@
+//! The permission that each route requires. It is checked before the request is processed.
+
+use axum::extract::{MatchedPath, Request};
+use axum::http::Method;
+use machine::{AUDIT_STREAM, Action, DOCUMENTS, Right};
+
+use super::audit::Operation;
+use crate::http::body;
+use crate::http::body::Media;
+use crate::http::extract::{parameter_bytes, unescape};
+use crate::http::routes::TABLE;
+
+/// A route's required permission, as declared in the route table. A name in braces refers to that path parameter.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum RoutePermission {
+    /// No permission, for health checks and documentation.
+    Public,
+    /// Requires the secret that is stored in the node's data directory.
+    Ownership,
+    /// The inner permission. If a principal has only other rights, its request is recorded in the audit stream as that operation.
+    Audited(&'static RoutePermission, Operation),
+    /// The permission for the kind of change that `{change}` is. It is valid only inside [`RoutePermission::Audited`].
+    Step,
+    /// The permission to send `{command}` to `{app}`. For `documents`, it depends on the payload.
+    Command,
+    /// The permissions to write `{collection}`, to upload a file to it if the body is one, and to create it if it is missing.
+    WriteDocuments,
+    /// The permission to change `documents`, unless the request leaves `{collection}` unchanged.
+    SetCollection,
+    /// The permissions to change `documents`, and to clear `{collection}` if it is dropped permanently.
+    DropCollection,
+    /// The permission to read the events of `{stream}`.
+    Events,
+    /// See [`Action::to`].
+    To(Right),
+    /// See [`Action::with`].
+    With(Right, &'static str),
+    /// See [`Action::within`].
+    Within(Right, &'static str, &'static str),
+}
+
+impl RoutePermission {
+    pub fn of(request: &Request) -> RoutePermission {
+        route_of(request).1
+    }
+
+    /// Returns whether the route requires permissions beyond [`RequestTarget::permission`], which the cluster that handles it checks.
+    pub fn is_checked_locally(self) -> bool {
+        matches!(
+            self,
+            RoutePermission::Audited(..)
+                | RoutePermission::WriteDocuments
+                | RoutePermission::SetCollection
+                | RoutePermission::DropCollection
+        )
+    }
+}
+
+/// Returns the path template of the request's route, and what the route requires.
+fn route_of(request: &Request) -> (&'static str, RoutePermission) {
+    let matched = request.extensions().get::<MatchedPath>().map(MatchedPath::as_str);
+    let request_method = match *request.method() {
+        Method::HEAD => "get",
+        _ => request.method().as_str(),
+    };
+    let mut routes = TABLE.iter();
+    let route = routes.find(|(method, path, _)| Some(*path) == matched && method.eq_ignore_ascii_case(request_method));
+    route.map_or(("", RoutePermission::To(Right::See)), |(_, path, takes)| {
+        (*path, *takes)
+    })
+}
+
+/// The properties of a request that determine which permissions it requires.
+pub(crate) struct RequestTarget {
+    pub requires: RoutePermission,
+    pub method: Method,
+    /// Whether the body is a file to be stored as a document.
+    pub is_file: bool,
+    /// Whether a collection is to be dropped with its documents.
+    pub is_permanent: bool,
+    /// The path parameters, unescaped as a handler receives them.
+    parameters: Vec<(&'static str, String)>,
+}
+
+impl RequestTarget {
+    pub fn of(request: &Request) -> RequestTarget {
+        let (path, takes) = route_of(request);
+        let parts = path.split('/').zip(request.uri().path().split('/'));
+        let parameters = parts
+            .filter(|(name, _)| name.starts_with('{'))
+            .map(|(name, part)| (name, String::from_utf8_lossy(&unescape(part.as_bytes())).into_owned()));
+        RequestTarget {
+            requires: takes,
+            method: request.method().clone(),
+            is_file: takes == RoutePermission::WriteDocuments
+                && matches!(*request.method(), Method::PUT | Method::POST)
+                && body::check_media(request.headers(), Media::Json).is_err(),
+            is_permanent: takes == RoutePermission::DropCollection
+                && parameter_bytes(request.uri(), "for_good").is_some_and(|value| value != "false"),
+            parameters: parameters.collect(),
+        }
+    }
+
+    fn parameter(&self, name: &str) -> Option<&str> {
+        let parameter = self.parameters.iter().find(|(known, _)| *known == name);
+        parameter.map(|(_, value)| value.as_str())
+    }
+
+    /// Returns the path parameter of that name, or else the name itself.
+    pub fn value(&self, name: &'static str) -> &str {
+        self.parameter(name).unwrap_or(name)
+    }
+
+    pub fn collection(&self) -> Option<&str> {
+        self.parameter("{collection}")
+    }
+
+    /// Returns the permission that follows from the path alone. [`super::authorize`] adds those that depend on the cluster's state.
+    pub fn permission(&self) -> Option<Action<'_>> {
+        // This covers the stream's consumers and its retention too.
+        if self.parameter("{stream}") == Some(AUDIT_STREAM) {
+            return Some(Action::to_follow(AUDIT_STREAM));
+        }
+        self.permission_for(self.requires)
+    }
+
+    pub fn permission_for(&self, takes: RoutePermission) -> Option<Action<'_>> {
+        let value = |name: &'static str| self.value(name);
+        Some(match takes {
+            RoutePermission::Public | RoutePermission::Ownership => return None,
+            RoutePermission::Audited(..)
+            | RoutePermission::Step
+            | RoutePermission::SetCollection
+            | RoutePermission::DropCollection => Action::to(Right::See),
+            RoutePermission::Command if value("{app}") != DOCUMENTS => {
+                Action::within(Right::Send, value("{app}"), value("{command}"))
+            }
+            RoutePermission::Command | RoutePermission::WriteDocuments => Action::with(Right::Send, DOCUMENTS),
+            RoutePermission::Events => Action::to_follow(value("{stream}")),
+            RoutePermission::To(right) => Action::to(right),
+            RoutePermission::With(right, of) => Action::with(right, value(of)),
+            RoutePermission::Within(right, of, what) => Action::within(right, value(of), value(what)),
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use axum::body::{Body, to_bytes};
+    use futures::FutureExt;
+    use hyper::service::Service;
+    use hyper_util::service::TowerToHyperService;
+
+    use super::*;
+
+    async fn tell(request: Request) -> String {
+        let request_method = RequestTarget::of(&request);
+        match request_method.permission() {
+            Some(wish) => wish.to_string(),
+            None if request_method.requires == RoutePermission::Ownership => "the data directory".to_owned(),
+            None => "nothing".to_owned(),
+        }
+    }
+
+    fn of(method: Method, path: &str) -> String {
+        let paths: BTreeSet<&str> = TABLE.iter().map(|(_, path, _)| *path).collect();
+        let route = |router: axum::Router, path| router.route(path, axum::routing::any(tell));
+        let router = TowerToHyperService::new(paths.into_iter().fold(axum::Router::new(), route));
+        let request = Request::builder().method(method).uri(path).body(Body::empty()).unwrap();
+        let told = async {
+            to_bytes(router.call(request).await.unwrap().into_body(), 100)
+                .await
+                .unwrap()
+        };
+        String::from_utf8(told.now_or_never().unwrap().to_vec()).unwrap()
+    }
+
+    #[test]
+    fn permissions_name_only_own_path_parameters() {
+        for (_, path, takes) in TABLE {
+            assert_ne!(*takes, RoutePermission::Step, "{path}");
+            let shown = format!("{takes:?}");
+            for name in shown.split('"').filter(|name| name.starts_with('{')) {
+                assert!(path.contains(name), "{path}: {name}");
+            }
+        }
+    }
+
+    #[test]
+    fn paths_require_expected_permissions() {
+        for (path, right) in [
+            ("/", "nothing"),
+            ("/healthz", "nothing"),
+            ("/v1/docs/reference.css", "nothing"),
+            ("/metrics", "see"),
+            ("/v1/status", "see"),
+            ("/v1/apps/ledger", "see"),
+            ("/v1/apps/ledger/tables/accounts/rows/ada", "read ledger accounts"),
+            ("/v1/apps/ledger/tables/accounts/changes", "read ledger accounts"),
+            ("/v1/collections/books/documents/dune", "read documents books"),
+            ("/v1/collections/books", "see"),
+            ("/v1/streams/ledger.transfers", "follow ledger.transfers"),
+            ("/v1/streams/ledger.accounts.changes", "read ledger accounts"),
+            ("/v1/apps/ledger/timers", "read ledger timers"),
+            ("/v1/streams/audit", "administer"),
+            ("/v1/streams/audi%74", "administer"),
+            ("/v1/tokens", "administer"),
+            ("/v1/copies/7/log", "operate"),
+        ] {
+            assert_eq!(of(Method::GET, path), right, "{path}");
+        }
+        for (path, right) in [
+            ("/v1/apps/ledger/commands/open", "send ledger open"),
+            ("/v1/apps/ledger/commands", "send ledger"),
+            ("/v1/apps/ledger/queries/total", "query ledger total"),
+            ("/v1/collections/books/bulk", "send documents"),
+            ("/v1/members/b", "see"),
+            ("/v1/entries/7/skip", "operate"),
+            ("/v1/migrations", "operate"),
+            ("/v1/takeovers", "administer"),
+            ("/v1/changes/dry-run", "change"),
+            ("/v1/changes/5/abort", "see"),
+            ("/v1/streams/audi%74/trim", "administer"),
+            ("/v1/access/recover", "the data directory"),
+        ] {
+            assert_eq!(of(Method::POST, path), right, "{path}");
+        }
+    }
+}

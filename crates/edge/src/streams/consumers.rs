@@ -1,0 +1,239 @@
+//! `GET /v1/consumers`, `GET|PUT|DELETE /v1/streams/{stream}/consumers/{name}`
+
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::{Request, State};
+use axum::response::Response;
+use client::wire::{
+    Code, CommitRequest, ConsistencyParameter, ConsumerCommitted, ConsumerList, ConsumerPinned, ConsumerRecord,
+    ConsumerRemoved, PinRequest,
+};
+use machine::{Body, CommitConsumer, Consumer, Offset, PinConsumer, ReadError, RemoveConsumer, StreamStatus};
+
+use crate::codes::{self, ApiError};
+use crate::http::extract::{UrlPath, UrlQuery};
+use crate::http::json::parse;
+use crate::http::openapi::problems::{ANY, WRITE, problems};
+use crate::http::{Api, consistency};
+use crate::limits::DOCUMENT_BODY_BYTES_MAX;
+
+problems!(ListProblems: ANY, &[Code::ReadUnconfirmed, Code::Unavailable]);
+problems!(ShowProblems: ANY, &[Code::UnknownStream, Code::UnknownConsumer, Code::ReadUnconfirmed, Code::Unavailable]);
+problems!(
+    CommitProblems: WRITE,
+    &[
+        Code::UnknownStream,
+        Code::OffsetPastEnd,
+        Code::EventsTrimmed,
+        Code::ConsumerMoved,
+        Code::ConsumerGoesBack,
+        Code::TooManyConsumers,
+        Code::ConsumerInvalid,
+    ],
+);
+problems!(PinProblems: WRITE, &[Code::UnknownStream, Code::UnknownConsumer, Code::EventVersionUnserved]);
+problems!(RemoveProblems: WRITE, &[Code::UnknownStream, Code::UnknownConsumer]);
+
+/// List consumers
+///
+/// Returns each named consumer with its committed offset and its lag.
+#[utoipa::path(
+    get, path = "/v1/consumers", tag = "streams", operation_id = "list_consumers",
+    params(ConsistencyParameter),
+    responses((status = 200, description = "The consumers, ordered by stream and name.", body = ConsumerList), ListProblems),
+)]
+pub(crate) async fn list(
+    State(api): State<Arc<Api>>,
+    UrlQuery(parameters): UrlQuery<ConsistencyParameter>,
+) -> Result<Json<ConsumerList>, ApiError> {
+    let index = api.read_barrier(consistency(parameters.consistency)).await?;
+    // Read the consumers before the streams, so that no reported offset is beyond the reported end of its stream.
+    let consumers = api.cluster.consumers();
+    let streams = api.cluster.streams();
+    let catalog = api.cluster.catalog();
+    let records = consumers.iter().map(|(stream, name, consumer)| {
+        let status = streams.get(stream).copied().unwrap_or_default();
+        record((stream, name), consumer, status, catalog.pin(stream, name))
+    });
+    Ok(Json(ConsumerList {
+        index: index.0,
+        consumers: records.collect(),
+    }))
+}
+
+/// Show a consumer
+#[utoipa::path(
+    get, path = "/v1/streams/{stream}/consumers/{name}", tag = "streams", operation_id = "show_consumer",
+    params(
+        ("stream" = String, Path, description = "The stream's name.", example = "ledger.transfers"),
+        ("name" = String, Path, description = "The consumer's name.", example = "audit"),
+        ConsistencyParameter,
+    ),
+    responses((status = 200, description = "The consumer's offset and lag.", body = ConsumerRecord), ShowProblems),
+)]
+pub(crate) async fn show(
+    State(api): State<Arc<Api>>,
+    UrlPath((stream, name)): UrlPath<(String, String)>,
+    UrlQuery(parameters): UrlQuery<ConsistencyParameter>,
+) -> Result<Json<ConsumerRecord>, ApiError> {
+    api.read_barrier(consistency(parameters.consistency)).await?;
+    let consumer = find(&api, &stream, &name)?;
+    let status = api.cluster.streams().get(&stream).copied().unwrap_or_default();
+    let pin = api.cluster.catalog().pin(&stream, &name);
+    Ok(Json(record((&stream, &name), consumer, status, pin)))
+}
+
+/// Commit a consumer's offset
+///
+/// Marks all events before the offset as processed. The offset can only move forward unless `reset` is set. With
+/// `expected`, the commit succeeds only if the consumer is at that offset. The first commit creates the consumer.
+#[utoipa::path(
+    put, path = "/v1/streams/{stream}/consumers/{name}", tag = "streams", operation_id = "commit_consumer",
+    params(
+        ("stream" = String, Path, description = "The stream's name.", example = "ledger.transfers"),
+        ("name" = String, Path, description = "The consumer's name.", example = "audit"),
+    ),
+    request_body(content = CommitRequest, example = json!({"offset": 0})),
+    responses((status = 200, description = "The offset was committed.", body = ConsumerCommitted), CommitProblems),
+)]
+pub(crate) async fn commit(
+    State(api): State<Arc<Api>>,
+    UrlPath((stream, name)): UrlPath<(String, String)>,
+    request: Request,
+) -> Result<Response, ApiError> {
+    let request = api.buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a commit").await?;
+    let requested: CommitRequest = parse(&request.body, "a commit, {\"offset\", \"expected\", \"reset\"}")?;
+    let body = Body::CommitConsumer(CommitConsumer {
+        stream: stream.clone(),
+        consumer: name.clone(),
+        offset: Offset(requested.offset),
+        expected: requested.expected.map(Offset),
+        reset: requested.reset,
+    });
+    // A commit is idempotent, except for an unconditional reset, whose retry could undo a commit made in between.
+    let repeatable = !requested.reset || requested.expected.is_some();
+    api.propose_and_respond(request, body, repeatable, |index| ConsumerCommitted {
+        stream,
+        name,
+        offset: requested.offset,
+        index: index.0,
+    })
+    .await
+}
+
+/// Pin a consumer to an event version
+///
+/// The consumer then receives newer events downcast to this version, using the programs in the application's manifest.
+/// An application version that could no longer provide this event version is rejected, unless its plan allows the
+/// breaking change and gives a reason.
+#[utoipa::path(
+    put, path = "/v1/streams/{stream}/consumers/{name}/event-version", tag = "streams", operation_id = "pin_consumer",
+    params(
+        ("stream" = String, Path, description = "The stream's name.", example = "ledger.transfers"),
+        ("name" = String, Path, description = "The consumer's name.", example = "audit"),
+    ),
+    request_body(content = PinRequest, example = json!({"event_version": 1})),
+    responses((status = 200, description = "The consumer is pinned.", body = ConsumerPinned), PinProblems),
+)]
+pub(crate) async fn pin(
+    State(api): State<Arc<Api>>,
+    UrlPath((stream, name)): UrlPath<(String, String)>,
+    request: Request,
+) -> Result<Response, ApiError> {
+    let request = api.buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a pin").await?;
+    let requested: PinRequest = parse(&request.body, "a pin, {\"event_version\"}")?;
+    let body = Body::PinConsumer(PinConsumer {
+        stream: stream.clone(),
+        consumer: name.clone(),
+        version: requested.event_version,
+    });
+    api.propose_and_respond(request, body, true, |index| ConsumerPinned {
+        stream,
+        name,
+        event_version: requested.event_version,
+        index: index.0,
+    })
+    .await
+}
+
+/// Remove a consumer
+#[utoipa::path(
+    delete, path = "/v1/streams/{stream}/consumers/{name}", tag = "streams", operation_id = "remove_consumer",
+    params(
+        ("stream" = String, Path, description = "The stream's name.", example = "ledger.transfers"),
+        ("name" = String, Path, description = "The consumer's name.", example = "audit"),
+    ),
+    responses((status = 200, description = "The consumer was removed.", body = ConsumerRemoved), RemoveProblems),
+)]
+pub(crate) async fn remove(
+    State(api): State<Arc<Api>>,
+    UrlPath((stream, name)): UrlPath<(String, String)>,
+    request: Request,
+) -> Result<Response, ApiError> {
+    let request = api
+        .buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "this body")
+        .await?;
+    let body = Body::RemoveConsumer(RemoveConsumer {
+        stream: stream.clone(),
+        consumer: name.clone(),
+    });
+    // Do not retry: a second removal would fail because the first one succeeded.
+    api.propose_and_respond(request, body, false, |index| ConsumerRemoved {
+        stream,
+        name,
+        index: index.0,
+    })
+    .await
+}
+
+/// Looks up a consumer in this node's state.
+pub(crate) fn find(api: &Api, stream: &str, name: &str) -> Result<Consumer, ApiError> {
+    if let Some(consumer) = api.cluster.consumers().get(stream, name) {
+        return Ok(consumer);
+    }
+    if !api.cluster.streams().contains_key(stream) {
+        return Err(codes::from_read_error(&ReadError::UnknownStream(stream.to_owned())));
+    }
+    Err(ApiError::new(
+        Code::UnknownConsumer,
+        format!(
+            "stream {stream} has no consumer {name:?}: `GET /v1/consumers` lists the consumers, and a commit creates \
+             one"
+        ),
+    ))
+}
+
+/// Converts the failure to read a stream from a consumer's offset.
+pub(crate) fn from_read_error(error: &ReadError, name: &str, position: Offset) -> ApiError {
+    let ReadError::EventsTrimmed { stream, start } = error else {
+        return codes::from_read_error(error);
+    };
+    let missed = start.0.saturating_sub(position.0);
+    let detail = format!(
+        "consumer {name} is at offset {position}, but stream {stream} starts at {start}: {missed} events were \
+             removed before the consumer read them. To continue, commit offset {start} or later (seachange consumer \
+             reset {stream} {name} --to start)"
+    );
+    ApiError::new(Code::EventsTrimmed, detail).with_first_offset(*start)
+}
+
+fn record(
+    (stream, name): (&str, &str),
+    consumer: Consumer,
+    status: StreamStatus,
+    event_version: Option<u16>,
+) -> ConsumerRecord {
+    let (offset, start, end) = (consumer.offset.0, status.start.0, status.end.0);
+    ConsumerRecord {
+        stream: stream.to_owned(),
+        name: name.to_owned(),
+        offset,
+        start,
+        end,
+        lag: end.saturating_sub(offset.max(start)),
+        missed: start.saturating_sub(offset),
+        committed_ms: consumer.committed.0,
+        event_version,
+    }
+}

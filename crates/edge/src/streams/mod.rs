@@ -1,0 +1,255 @@
+//! `GET /v1/streams`, `GET /v1/streams/{stream}`, `POST /v1/streams/{stream}/trim`
+
+pub(crate) mod consumers;
+pub(crate) mod events;
+
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::{Request, State};
+use axum::http::{HeaderMap, HeaderValue, StatusCode};
+use axum::response::{IntoResponse, Response};
+use client::wire::{
+    Code, ConsistencyParameter, EventRecord, EventsParameters, RECORD_BATCH_MEDIA_TYPE, STREAM_END_HEADER,
+    STREAM_FROM_HEADER, STREAM_START_HEADER, StreamList, StreamRecord, StreamTrimmed, TrimRequest,
+};
+use machine::{Body, Consistency, EventPage, Offset, ReadError, TrimStreams};
+
+use crate::codes::{self, ApiError};
+use crate::http::Api;
+use crate::http::extract::{Parameters, UrlPath, UrlQuery};
+use crate::http::feed;
+use crate::http::feed::{FeedFormat, last_event_id};
+use crate::http::json::parse;
+use crate::http::openapi::problems::{ANY, WRITE, problems};
+use crate::limits::{DOCUMENT_BODY_BYTES_MAX, EVENT_PAGE_BYTES};
+use events::Span;
+
+impl Parameters for EventsParameters {
+    const NAMES: &'static [&'static str] = &["from", "consumer", "limit", "follow", "event_version"];
+    const NUMBERS: &'static [&'static str] = &["from", "limit"];
+}
+
+problems!(ListProblems: ANY, &[Code::ReadUnconfirmed, Code::Unavailable]);
+
+/// List streams
+///
+/// Returns the streams that any retained application version emits, with their start and end offsets.
+#[utoipa::path(
+    get, path = "/v1/streams", tag = "streams", operation_id = "list_streams",
+    params(ConsistencyParameter),
+    responses((status = 200, description = "The streams, sorted by name.", body = StreamList), ListProblems),
+)]
+pub(super) async fn list(
+    State(api): State<Arc<Api>>,
+    UrlQuery(parameters): UrlQuery<ConsistencyParameter>,
+) -> Result<Json<StreamList>, ApiError> {
+    let index = api
+        .read_barrier(crate::http::consistency(parameters.consistency))
+        .await?
+        .0;
+    let streams = api.cluster.streams().into_iter().map(|(name, status)| StreamRecord {
+        name,
+        start: status.start.0,
+        end: status.end.0,
+        bytes: status.bytes,
+        segments: status.segments,
+    });
+    Ok(Json(StreamList {
+        index,
+        streams: streams.collect(),
+    }))
+}
+
+problems!(ReadProblems: ANY, &[Code::UnknownStream, Code::UnknownConsumer, Code::EventsTrimmed, Code::OffsetPastEnd, Code::EventVersionUnserved, Code::ReadUnconfirmed, Code::Unavailable]);
+problems!(TrimProblems: WRITE, &[Code::UnknownStream, Code::OffsetPastEnd]);
+
+/// Read or follow a stream
+///
+/// Returns events from an offset on, in order and without gaps, as newline-delimited JSON. With `Accept:
+/// text/event-stream`, returns server-sent events whose ids are their offsets. With `Last-Event-ID`, which browsers
+/// send automatically, the response resumes after that event, and `from` only gives the offset from which `limit` is
+/// counted. A browser that reconnects after the end receives a 204, which stops it from reconnecting. With `Accept:
+/// application/vnd.seachange.record-batches`, returns events as they are stored on the node's disk, for high-volume
+/// readers: a sequence of Kafka record batches (format v2, uncompressed). A batch without records is a heartbeat.
+///
+/// Events that were emitted in a version later than `event_version`, or than the version that the consumer is pinned
+/// to, are downcast by the programs in the application's manifest. Downcasting requires JSON, because record batches
+/// are sent as stored.
+#[utoipa::path(
+    get, path = "/v1/streams/{stream}", tag = "streams", operation_id = "read_stream",
+    params(
+        ("stream" = String, Path, description = "The stream's name.", example = "ledger.transfers"),
+        EventsParameters,
+        ("Last-Event-ID" = Option<u64>, Header, description = "The offset of the last event that the client received."),
+    ),
+    responses(
+        (status = 200, description = "Events.", content(
+            (EventRecord = "application/x-ndjson"), (EventRecord = "text/event-stream"),
+            (Vec<u8> = "application/vnd.seachange.record-batches"),
+        )),
+        (status = 204, description = "A resumed request for server-sent events has no events left."),
+        ReadProblems,
+    ),
+)]
+pub(super) async fn read(
+    State(api): State<Arc<Api>>,
+    UrlPath(stream): UrlPath<String>,
+    UrlQuery(parameters): UrlQuery<EventsParameters>,
+    headers: HeaderMap,
+) -> Result<Response, ApiError> {
+    // Read the first page before starting the response, so that an unknown stream produces an error instead of an empty
+    // body.
+    let version = version(&api, &stream, &parameters).await?;
+    let mut media_type = feed::preferred(&headers, &[feed::LINES, feed::EVENTS, RECORD_BATCH_MEDIA_TYPE]);
+    if media_type == RECORD_BATCH_MEDIA_TYPE && version.is_some() {
+        media_type = feed::preferred(&headers, &[feed::LINES, feed::EVENTS]);
+        if !feed::accepts(&headers, media_type) {
+            let message =
+                "record batches contain events as they were emitted: request JSON to receive them in another version";
+            return Err(ApiError::malformed(message));
+        }
+    }
+    let batches = media_type == RECORD_BATCH_MEDIA_TYPE;
+    // Record batches are sent as stored, so this page is needed only for the stream's start and end offsets.
+    let bytes_max = if batches { 1 } else { EVENT_PAGE_BYTES };
+    let (from, page) = first_page(&api, &stream, &parameters, (&headers, version), bytes_max).await?;
+    let extent = [
+        (STREAM_FROM_HEADER, HeaderValue::from(from.0)),
+        (STREAM_START_HEADER, HeaderValue::from(page.start.0)),
+        (STREAM_END_HEADER, HeaderValue::from(page.end.0)),
+    ];
+    let form = FeedFormat::named(media_type);
+    let is_resumed = form.is_reconnect(&headers);
+    let mut left = parameters.limit.unwrap_or(u64::MAX);
+    if is_resumed && parameters.limit.is_some() {
+        // A browser sends the same limit on every reconnect.
+        let first = original_offset(&api, &stream, &parameters).unwrap_or(page.start);
+        left = left.saturating_sub(from.0.saturating_sub(first.0));
+    }
+    let span = Span {
+        stream,
+        next: from,
+        left,
+        // Without `follow`, the response stops at the stream's end at the time of the request, even if the stream keeps
+        // growing.
+        end: (!parameters.follow).then_some(page.end),
+        version,
+        api,
+    };
+    let response = match batches {
+        true => feed::response(RECORD_BATCH_MEDIA_TYPE, events::Batches { span }),
+        false if is_resumed && span.is_sent() => StatusCode::NO_CONTENT.into_response(),
+        false => {
+            let page = Some(page);
+            form.response(events::Records { span, form, page })
+        }
+    };
+    Ok((extent, response).into_response())
+}
+
+/// Trim a stream
+///
+/// Permanently removes the events before an offset, on every node.
+#[utoipa::path(
+    post, path = "/v1/streams/{stream}/trim", tag = "streams", operation_id = "trim_stream",
+    params(("stream" = String, Path, description = "The stream's name.", example = "ledger.transfers")),
+    request_body(content = TrimRequest, example = json!({"before": 0})),
+    responses((status = 200, description = "The stream now starts at or after that offset.", body = StreamTrimmed), TrimProblems),
+)]
+pub(super) async fn trim(
+    State(api): State<Arc<Api>>,
+    UrlPath(stream): UrlPath<String>,
+    request: Request,
+) -> Result<Response, ApiError> {
+    let request = api
+        .buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a trim request")
+        .await?;
+    let input: TrimRequest = parse(&request.body, "a trim request, {\"before\"}")?;
+    let body = Body::TrimStreams(TrimStreams {
+        starts: [(stream.clone(), Offset(input.before))].into(),
+    });
+    api.propose_and_respond(request, body, true, |index| StreamTrimmed {
+        stream,
+        before: input.before,
+        index: index.0,
+    })
+    .await
+}
+
+/// Returns the event version that the reader requested, or that its consumer is pinned to.
+async fn version(api: &Api, stream: &str, parameters: &EventsParameters) -> Result<Option<u16>, ApiError> {
+    match (parameters.event_version, &parameters.consumer) {
+        (Some(0), _) => Err(ApiError::malformed("`event_version` must be at least 1")),
+        (Some(version), _) => Ok(Some(version)),
+        (None, Some(name)) => {
+            // Catch up first, because the consumer may have just been pinned.
+            api.read_barrier(Consistency::Linearizable).await?;
+            Ok(api.cluster.catalog().pin(stream, name))
+        }
+        (None, None) => Ok(None),
+    }
+}
+
+/// Returns the offset at which the reader originally started. `None` means that it started at the first available
+/// event.
+fn original_offset(api: &Api, stream: &str, parameters: &EventsParameters) -> Option<Offset> {
+    let consumer = || consumers::find(api, stream, parameters.consumer.as_ref()?).ok();
+    let from = parameters.from.map(Offset);
+    from.or_else(|| Some(consumer()?.offset))
+}
+
+/// Returns the first page of a response and its offset. In order of precedence, the page starts after `Last-Event-ID`,
+/// at `from`, at the consumer's offset, or at the first available event.
+async fn first_page(
+    api: &Api,
+    stream: &str,
+    parameters: &EventsParameters,
+    (headers, version): (&HeaderMap, Option<u16>),
+    bytes_max: usize,
+) -> Result<(Offset, EventPage), ApiError> {
+    let page = |from| api.cluster.events(stream.to_owned(), from, bytes_max, version);
+    if let Some(from) = resumed(headers)?.or(parameters.from).map(Offset) {
+        let page = page(from).await.map_err(|error| codes::from_read_error(&error))?;
+        return match events::ends_before(api, stream, from).await {
+            Some(end) => Err(past_end(stream, from, end)),
+            None => Ok((from, page)),
+        };
+    }
+    if let Some(name) = &parameters.consumer {
+        // A stale offset would redeliver events that the consumer has already committed.
+        api.read_barrier(Consistency::Linearizable).await?;
+        let from = consumers::find(api, stream, name)?.offset;
+        let page = page(from)
+            .await
+            .map_err(|error| consumers::from_read_error(&error, name, from))?;
+        return Ok((from, page));
+    }
+    let mut from = Offset(0);
+    loop {
+        match page(from).await {
+            Ok(page) => return Ok((from, page)),
+            // The stream may be trimmed repeatedly in the meantime, but its start only moves forward.
+            Err(ReadError::EventsTrimmed { start, .. }) if start > from => from = start,
+            Err(error) => return Err(codes::from_read_error(&error)),
+        }
+    }
+}
+
+fn past_end(stream: &str, from: Offset, end: Offset) -> ApiError {
+    let detail = format!(
+        "offset {from} is past the end of stream {stream}, which is {end}: read from {end}; if the offset \
+             existed before, the cluster was restored from an older backup, and new events will reuse it"
+    );
+    ApiError::new(Code::OffsetPastEnd, detail)
+}
+
+/// Returns the offset after the last event that the client received, if it sent `Last-Event-ID`.
+fn resumed(headers: &HeaderMap) -> Result<Option<u64>, ApiError> {
+    match last_event_id(headers)? {
+        None => Ok(None),
+        Some(last) => last.checked_add(1).map(Some).ok_or_else(|| {
+            ApiError::malformed("last-event-id is out of range: send the id of the last event that you received")
+        }),
+    }
+}

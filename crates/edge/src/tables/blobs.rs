@@ -1,0 +1,315 @@
+//! `POST /v1/apps/{app}/blobs` and `GET …/tables/{table}/rows/{key}/blobs/{field}`: large binary values, which are sent
+//! to the application and read back in chunks.
+
+use std::sync::Arc;
+
+use axum::Json;
+use axum::body::Body;
+use axum::extract::{Request, State};
+use axum::http::{HeaderMap, HeaderValue, Method, Uri, header};
+use axum::response::{IntoResponse, Response};
+use bytes::Bytes;
+use client::wire::{Blob, Code, CommandOutcome, CommandReply, ConsistencyParameter, SEQUENCE_HEADER, SESSION_HEADER};
+use environment::channel::oneshot;
+use environment::timeout;
+use machine::{
+    Digest, FailureCode, IdempotencyKey, Index, Outcome, Read, ReadValue, Reply, Sequence, SubmitError, upload_name,
+};
+use serde::Deserialize;
+
+use crate::apps::commands;
+use crate::codes::{self, ApiError};
+use crate::http::body::BodyOptions;
+use crate::http::extract::{UrlPath, UrlQuery, path_bytes};
+use crate::http::openapi::problems::{CALL, READ, WRITE, problems};
+use crate::http::{Api, inner};
+use crate::limits::CHUNK_BYTES;
+use crate::routing::forward::Forward;
+use crate::routing::router::PendingWrite;
+use crate::security::route_permission::RequestTarget;
+use crate::{documents, tables};
+use client::wire::limits::BLOB_BYTES_MAX;
+
+/// The application table that stores the chunks.
+pub(crate) const CHUNKS_TABLE: &str = "pieces";
+/// The field of a collection's row that references the document's file.
+const DOCUMENT_FILE: &str = "/value";
+
+problems!(StoreProblems: WRITE, CALL, &[Code::UnknownApplication, Code::UnknownCommand, Code::ServedElsewhere]);
+problems!(ReadProblems: READ, &[Code::UnknownTable, Code::RowNotFound, Code::MigrationFailed]);
+
+/// Upload a blob
+///
+/// Stores up to 16 MiB of arbitrary bytes, and returns a reference that a command can use. The blob expires after an
+/// hour unless the application retains it. The application's manifest must declare the command `piece` and the table
+/// `pieces`.
+#[utoipa::path(
+    post, path = "/v1/apps/{app}/blobs", tag = "commands", operation_id = "store_blob",
+    params(("app" = String, Path, description = "The application's name.", example = "resources")),
+    request_body(content = Vec<u8>, description = "The blob's content.", content_type = "application/octet-stream"),
+    responses((status = 200, description = "The reference to the blob.", body = Blob), StoreProblems),
+)]
+pub(crate) async fn store(
+    State(api): State<Arc<Api>>,
+    UrlPath(application): UrlPath<String>,
+    request: Request,
+) -> Result<Json<Blob>, ApiError> {
+    let mut headers = request.headers().clone();
+    // Ignore the session headers. Each upload is a separate blob, independent of the command that later references it.
+    for name in [SESSION_HEADER, SEQUENCE_HEADER] {
+        headers.remove(name);
+    }
+    let _permit = admit(&api, &headers).await?;
+    let upload = Upload::receive(&api, &application, &headers, request).await?;
+    upload.store(&api, &application, &headers).await?;
+    Ok(Json(upload.blob))
+}
+
+/// Download a blob
+///
+/// Returns the content of the blob that a field of a row references.
+#[utoipa::path(
+    get, path = "/v1/apps/{app}/tables/{table}/rows/{key}/blobs/{field}", tag = "reads", operation_id = "get_blob",
+    params(
+        ("app" = String, Path, description = "The application's name.", example = "resources"),
+        ("table" = String, Path, description = "The table's name.", example = "files"),
+        ("key" = String, Path, description = "The row's key.", example = "db"),
+        ("field" = String, Path, description = "The field's name, or a JSON pointer to it.", example = "file"),
+        ConsistencyParameter,
+    ),
+    responses(
+        (status = 200, description = "The blob's content.", body = Vec<u8>, content_type = "application/octet-stream"),
+        ReadProblems,
+    ),
+)]
+pub(crate) async fn read_field(
+    State(api): State<Arc<Api>>,
+    uri: Uri,
+    UrlQuery(parameters): UrlQuery<ConsistencyParameter>,
+) -> Result<Response, ApiError> {
+    let [application, field] = [2, 8].map(|position| String::from_utf8_lossy(&path_bytes(&uri, position)).into_owned());
+    let Json(answer) = tables::row(State(api.clone()), uri, UrlQuery(parameters)).await?;
+    let pointer = match field.starts_with('/') {
+        true => field.clone(),
+        false => format!("/{}", field.replace('~', "~0")),
+    };
+    let document = json::parse(&answer.row.document).ok();
+    let found = document.as_ref().and_then(|document| document.pointer(&pointer));
+    // The rest of a collection's row is JSON that a user wrote, and can name any file.
+    let found = found.filter(|_| pointer == DOCUMENT_FILE || !api.cluster.catalog().is_builtin_documents(&application));
+    let Some(blob) = found.and_then(|found| Blob::deserialize(found).ok()) else {
+        let detail = format!("the field {field:?} of the row's document does not reference a blob");
+        return Err(ApiError::new(Code::RowNotFound, detail).at(Index(answer.index)));
+    };
+    // Read the first chunk now, so that a missing blob is reported before the response starts.
+    read(&api, application.clone(), &blob, 0)
+        .await
+        .map_err(|error| ApiError::new(Code::RowNotFound, error.to_string()).at(Index(answer.index)))?;
+    Ok(self::answer(api, &application, blob).into_response())
+}
+
+/// Rejects a multipart form, which would otherwise be stored together with its boundaries and part headers.
+fn check_media(headers: &HeaderMap) -> Result<(), ApiError> {
+    let media = headers
+        .get(header::CONTENT_TYPE)
+        .map_or(&b""[..], HeaderValue::as_bytes);
+    match media.to_ascii_lowercase().starts_with(b"multipart/") {
+        true => Err(ApiError::new(
+            Code::UnsupportedMediaType,
+            "multipart forms are not supported, so the request had no effect: send the file as the request body, \
+                 with its own content type (curl --data-binary @FILE -H 'content-type: image/png')",
+        )),
+        false => Ok(()),
+    }
+}
+
+/// Checks an upload's content type and waits for a permit. Hold the permit for as long as the [`Upload`] is in memory.
+pub(crate) async fn admit<'a>(api: &'a Api, headers: &HeaderMap) -> Result<impl Sized + use<'a>, ApiError> {
+    check_media(headers)?;
+    let Ok(Ok(permit)) = timeout(&api.environment, api.limits.hold_max, api.blobs.acquire()).await else {
+        let detail = "too many uploads are in progress".to_owned();
+        return Err(codes::from_submit_error(&SubmitError::Overloaded(detail)));
+    };
+    Ok(permit)
+}
+
+/// A request body in memory, with the reference that it has once it is stored.
+pub(crate) struct Upload {
+    pub blob: Blob,
+    bytes: Bytes,
+}
+
+impl Upload {
+    /// Reads the request body and assigns it an upload name. It stores nothing.
+    pub async fn receive(
+        api: &Api,
+        application: &str,
+        headers: &HeaderMap,
+        request: Request,
+    ) -> Result<Upload, ApiError> {
+        let expected = BodyOptions {
+            bytes_max: BLOB_BYTES_MAX,
+            what: "a blob",
+            as_is: true,
+        };
+        let route = RequestTarget::of(&request);
+        let request = api.buffer_request_with(request, expected).await?;
+        let unique = match commands::idempotency_key(headers)? {
+            Some(claim) => {
+                require_own_session(api, application, claim, &request).await?;
+                repeatable_id(api, claim, &request).await?
+            }
+            None => Digest::of(
+                [(); 2]
+                    .map(|()| api.environment.chance.next_u64().to_le_bytes())
+                    .as_flattened(),
+            ),
+        };
+        let bytes = request.body;
+        let media = headers.get(header::CONTENT_TYPE).and_then(|media| media.to_str().ok());
+        // Ignore the content type that curl sends by default.
+        let media = media.filter(|media| *media != "application/x-www-form-urlencoded");
+        let blob = Blob {
+            media: media.unwrap_or("application/octet-stream").to_owned(),
+            bytes: bytes.len() as u64,
+            upload: upload_name(route.collection(), unique),
+            pieces: u32::try_from(bytes.len().div_ceil(CHUNK_BYTES)).unwrap_or(u32::MAX),
+        };
+        Ok(Upload { blob, bytes })
+    }
+
+    /// Stores the chunks. They expire after an hour unless a write references them.
+    pub async fn store(&self, api: &Arc<Api>, application: &str, headers: &HeaderMap) -> Result<(), ApiError> {
+        // The session and sequence number belong to the write that references the chunks.
+        let mut inner_headers = headers.clone();
+        for name in [SESSION_HEADER, SEQUENCE_HEADER] {
+            inner_headers.remove(name);
+        }
+        let upload = &self.blob.upload;
+        for (number, chunk) in (0_u32..).zip(self.bytes.chunks(CHUNK_BYTES)) {
+            let length = u8::try_from(upload.len()).unwrap_or_default();
+            let payload = [&[length], upload.as_bytes(), &number.to_le_bytes(), chunk].concat();
+            let path = format!("/v1/apps/{}/commands/piece", client::escape(application));
+            let body = ("application/octet-stream", payload);
+            let request = inner::request(&inner_headers, (Method::POST, &path), body)?;
+            let names = (application.to_owned(), "piece".to_owned());
+            let response = commands::submit_v1(State(api.clone()), names, request).await;
+            let reply: CommandReply = inner::parse_response(response.map_err(add_blob_support_hint)?)
+                .await
+                .map_err(add_blob_support_hint)?;
+            if reply.outcome == CommandOutcome::Refused {
+                return Err(documents::error_from_refusal(&reply.reply));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Identifies an upload in a session. A retry must get the same name, so that its write is the same command. Any other request
+/// must get a different name, because its chunks are stored before its write can be rejected.
+async fn repeatable_id(api: &Api, claim: IdempotencyKey, request: &Forward) -> Result<Digest, ApiError> {
+    let (sender, receiver) = oneshot::channel();
+    let bytes = request.body.clone();
+    api.environment.spawn_worker("edge-upload-digest", async move {
+        let _ = sender.send(Digest::of(&bytes));
+    });
+    let stopped = |_| {
+        ApiError::new(
+            Code::Unavailable,
+            "this node is stopping, so the request had no effect. Use another node",
+        )
+    };
+    let content = receiver.await.map_err(stopped)?;
+    let (session, sequence, principal) = (claim.session.0, claim.sequence.0, request.principal());
+    Ok(Digest::of(
+        format!("{content} {session} {sequence} {}", principal.name()).as_bytes(),
+    ))
+}
+
+/// Rejects an upload in another principal's session before any chunk is stored.
+///
+/// Only apply knows who owns a session. It checks the owner first, and never runs a command with sequence 0. If this probe
+/// gets no reply, the write that follows the upload is still rejected.
+async fn require_own_session(
+    api: &Api,
+    application: &str,
+    claim: IdempotencyKey,
+    request: &Forward,
+) -> Result<(), ApiError> {
+    let probe = machine::Request {
+        caller: request.caller(&api.cluster.catalog()),
+        claim: Some(IdempotencyKey {
+            sequence: Sequence(0),
+            ..claim
+        }),
+        application: application.to_owned(),
+        command: "piece".to_owned(),
+        version: 1,
+        payload: Bytes::new(),
+    };
+    let work = PendingWrite {
+        bytes: 0,
+        repeatable: true,
+        time_max: api.limits.request_time_max,
+        request: request.clone(),
+    };
+    match timeout(&api.environment, work.time_max, api.router.submit(&work, &probe)).await {
+        Ok(Ok(Reply {
+            index,
+            outcome: Outcome::Failed(failure),
+        })) if failure.code() == FailureCode::PermissionDenied => Err(codes::from_failure(&failure, index)),
+        Ok(_) | Err(_) => Ok(()),
+    }
+}
+
+/// Adds a hint to the error if the application does not support blobs.
+fn add_blob_support_hint(mut refusal: ApiError) -> ApiError {
+    if refusal.0.code == Code::UnknownCommand {
+        refusal.0.detail += ". Its manifest must declare the command \"piece\" and the table \"pieces\" to accept blobs \
+                 (sdk::Blob)";
+    }
+    refusal
+}
+
+/// Builds a response that streams a blob. Its headers make a browser download the content instead of executing it.
+pub(crate) fn answer(api: Arc<Api>, application: &str, value: Blob) -> impl IntoResponse {
+    let media = HeaderValue::try_from(&value.media);
+    let media = media.unwrap_or(HeaderValue::from_static("application/octet-stream"));
+    let headers = [
+        (header::CONTENT_TYPE, media),
+        (header::CONTENT_LENGTH, HeaderValue::from(value.bytes)),
+        (header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff")),
+        (header::CONTENT_DISPOSITION, HeaderValue::from_static("attachment")),
+        (header::CONTENT_SECURITY_POLICY, HeaderValue::from_static("sandbox")),
+    ];
+    let application = application.to_owned();
+    let pieces = futures::stream::unfold((api, value, 0), move |(api, value, position)| {
+        let application = application.clone();
+        async move {
+            if position >= value.pieces {
+                return None;
+            }
+            let chunk = read(&api, application, &value, position).await;
+            Some((chunk, (api, value, position + 1)))
+        }
+    });
+    (headers, Body::from_stream(pieces))
+}
+
+async fn read(api: &Api, application: String, value: &Blob, position: u32) -> Result<Bytes, std::io::Error> {
+    let read = Read::Get {
+        application,
+        table: CHUNKS_TABLE.to_owned(),
+        key: format!("{}/{position:08x}", value.upload).into(),
+    };
+    // A stale read is sufficient, because the row that references the chunks was read on this node.
+    match api.read(read, machine::Consistency::Stale).await {
+        Ok(answer) => match answer.value {
+            ReadValue::Document(Some(chunk)) => Ok(chunk),
+            _ => Err(std::io::Error::other(
+                "part of the blob is missing: it has expired, or was deleted or replaced during the read",
+            )),
+        },
+        Err(refusal) => Err(std::io::Error::other(refusal.0.detail)),
+    }
+}

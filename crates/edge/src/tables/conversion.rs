@@ -1,0 +1,97 @@
+//! `POST /v1/apps/{app}/conversion`, and progress records for row conversions.
+
+use std::sync::Arc;
+
+use axum::extract::{Request, State};
+use axum::response::Response;
+use client::wire::{Code, ConversionRecord, ConversionRequest, ConversionSteered, UnconvertedRow, VerifiedRecord};
+use machine::{Body, Catalog, ChangeId, ControlConversion, Conversion, Unconverted};
+
+use crate::codes::ApiError;
+use crate::http::Api;
+use crate::http::body;
+use crate::http::body::Media;
+use crate::http::extract::UrlPath;
+use crate::http::json::parse;
+use crate::http::openapi::problems::{WRITE, problems};
+use crate::limits::DOCUMENT_BODY_BYTES_MAX;
+
+problems!(Problems: WRITE, &[Code::ChangeRefused]);
+
+/// Pause, resume or throttle row conversion
+///
+/// After a version is finalized, rows in an older shape are converted in the background. This request pauses or resumes
+/// the conversion, or sets its rate limit. `GET /v1/apps/{app}` shows the progress.
+#[utoipa::path(
+    post, path = "/v1/apps/{app}/conversion", tag = "applications", operation_id = "steer_conversion",
+    params(("app" = String, Path, description = "The application's name.", example = "ledger")),
+    request_body(content = ConversionRequest, description = "The settings to change.", example = json!({"paused": true})),
+    responses((status = 200, description = "The index of the log entry that applied the request.", body = ConversionSteered), Problems),
+)]
+pub(crate) async fn steer(
+    State(api): State<Arc<Api>>,
+    UrlPath(application): UrlPath<String>,
+    request: Request,
+) -> Result<Response, ApiError> {
+    body::check_media(request.headers(), Media::Json)?;
+    let request = api
+        .buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a conversion")
+        .await?;
+    let requested: ConversionRequest = parse(&request.body, "{\"paused\", \"rows_per_second\"}")?;
+    let body = Body::SteerConversion(ControlConversion {
+        application,
+        paused: requested.paused,
+        rate: requested.rows_per_second,
+    });
+    api.propose_and_respond(request, body, true, |index| ConversionSteered { index: index.0 })
+        .await
+}
+
+/// Returns the progress of an application's conversions, ordered by table.
+pub(crate) fn records(catalog: &Catalog, application: &str) -> Vec<ConversionRecord> {
+    let conversions = catalog.conversions.get(application);
+    conversions
+        .into_iter()
+        .flatten()
+        .map(|(table, conversion)| record(table, conversion))
+        .collect()
+}
+
+/// Returns each node's result of verifying the stored rows for a change.
+pub(crate) fn verified(catalog: &Catalog, change: ChangeId) -> Vec<VerifiedRecord> {
+    let Some(data) = catalog.rehearsals.get(&change).map(|rehearsal| &rehearsal.data) else {
+        return Vec::new();
+    };
+    let records = data.found.iter().map(|(node, rows)| VerifiedRecord {
+        node: catalog.node_name(*node),
+        as_of: rows.as_of.0,
+        rows: rows.rows,
+        failed: rows.failed,
+        approved: data.approved,
+        samples: rows.samples.iter().map(sample).collect(),
+    });
+    records.collect()
+}
+
+fn sample(sample: &Unconverted) -> UnconvertedRow {
+    UnconvertedRow {
+        key: String::from_utf8_lossy(&sample.key).into_owned(),
+        why: sample.why.clone(),
+    }
+}
+
+fn record(table: &str, conversion: &Conversion) -> ConversionRecord {
+    ConversionRecord {
+        table: table.to_owned(),
+        to: conversion.to.0,
+        looked: conversion.examined,
+        converted: conversion.converted,
+        failed: conversion.failed,
+        reached: String::from_utf8_lossy(&conversion.reached).into_owned(),
+        since_ms: conversion.since.0,
+        done_ms: conversion.done.map(|done| done.0),
+        paused: conversion.paused,
+        rows_per_second: conversion.rate,
+        samples: conversion.samples.iter().map(sample).collect(),
+    }
+}

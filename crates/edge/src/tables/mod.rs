@@ -1,0 +1,289 @@
+//! `GET /v1/apps/{app}/tables`, `GET …/tables/{table}/rows` and `…/rows/{key}`
+
+pub(crate) mod blobs;
+pub(crate) mod conversion;
+pub(crate) mod feed_cursor;
+pub(crate) mod indexes;
+pub(crate) mod moves;
+pub(crate) mod table_feed;
+pub(crate) mod timers;
+
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::State;
+use axum::http::Uri;
+use bytes::Bytes;
+use client::wire::{
+    Code, ConsistencyParameter, RangeDigest, RangeParameters, Row, RowAnswer, Rows, RowsParameters, TableList,
+};
+use machine::limits::SCAN_ROWS_MAX;
+use machine::{Consistency, Read, ReadValue, RowHash, Shape, TableId};
+
+use super::apps;
+use crate::codes::{self, ApiError};
+use crate::http::cursor;
+use crate::http::cursor::Range;
+use crate::http::extract::{Parameters, UrlPath, UrlQuery, parameter_bytes, path_bytes};
+use crate::http::openapi::problems::{ANY, READ, problems};
+use crate::http::{Api, consistency};
+use crate::limits::SCAN_ROWS_DEFAULT;
+
+problems!(ListProblems: ANY, &[Code::UnknownApplication, Code::Unavailable]);
+problems!(RowProblems: READ, &[Code::UnknownTable, Code::RowNotFound, Code::MigrationFailed]);
+problems!(RowsProblems: READ, &[Code::UnknownTable, Code::MigrationFailed]);
+
+impl Parameters for RowsParameters {
+    const NAMES: &'static [&'static str] = &["prefix", "start", "end", "limit", "reverse", "cursor", "consistency"];
+}
+
+impl Parameters for RangeParameters {
+    const NAMES: &'static [&'static str] = &["cursor", "until"];
+}
+
+impl Parameters for ConsistencyParameter {
+    const NAMES: &'static [&'static str] = &["consistency"];
+}
+
+/// List an application's tables
+///
+/// Returns the tables of the active version.
+#[utoipa::path(
+    get, path = "/v1/apps/{app}/tables", tag = "reads", operation_id = "list_tables",
+    params(("app" = String, Path, description = "The application's name.", example = "ledger")),
+    responses((status = 200, description = "The tables that the manifest declares.", body = TableList), ListProblems),
+)]
+pub(super) async fn list(
+    State(api): State<Arc<Api>>,
+    UrlPath(application): UrlPath<String>,
+) -> Result<Json<TableList>, ApiError> {
+    let (index, catalog) = api.fresh_catalog().await?;
+    match catalog.active_version(&application) {
+        Some(version) => {
+            let contract = catalog.contract(&application, version.manifest.version);
+            let tables = version.manifest.tables.iter();
+            Ok(Json(TableList {
+                index: index.0,
+                version: version.manifest.version.0,
+                tables: tables.map(apps::show_table).collect(),
+                indexes: apps::show_indexes(contract),
+                application,
+            }))
+        }
+        None => Err(codes::from_read_error(&catalog.inactive_read_error(&application))),
+    }
+}
+
+/// Get a row
+///
+/// The document has the shape of the active version. Bytes of the key that are not text must be percent-encoded.
+#[utoipa::path(
+    get, path = "/v1/apps/{app}/tables/{table}/rows/{key}", tag = "reads", operation_id = "get_row",
+    params(
+        ("app" = String, Path, description = "The application's name.", example = "ledger"),
+        ("table" = String, Path, description = "The table's name.", example = "accounts"),
+        ("key" = String, Path, description = "The key.", example = "ada"),
+        ConsistencyParameter,
+    ),
+    responses((status = 200, description = "The row.", body = RowAnswer), RowProblems),
+)]
+pub(super) async fn row(
+    State(api): State<Arc<Api>>,
+    uri: Uri,
+    UrlQuery(parameters): UrlQuery<ConsistencyParameter>,
+) -> Result<Json<RowAnswer>, ApiError> {
+    // A key can contain any bytes, but axum's path extractor only produces strings.
+    let [application, table] = [2, 4].map(|segment| path_bytes(&uri, segment));
+    let [application, table] = [application, table].map(|name| String::from_utf8_lossy(&name).into_owned());
+    let key = path_bytes(&uri, 6);
+    let read = Read::Get {
+        application,
+        table: table.clone(),
+        key: key.clone(),
+    };
+    let result = api.read(read, consistency(parameters.consistency)).await?;
+    match result.value {
+        ReadValue::Document(Some(document)) => Ok(Json(RowAnswer {
+            index: result.index.0,
+            row: Row { key, document },
+        })),
+        ReadValue::Document(None) => {
+            let key = String::from_utf8_lossy(&key);
+            let missing = ApiError::new(
+                Code::RowNotFound,
+                format!("table {table:?} had no row {key:?} as of index {}", result.index),
+            );
+            Err(missing.at(result.index))
+        }
+        ReadValue::Pairs { .. } | ReadValue::Usage(_) | ReadValue::Answer(_) | ReadValue::Refused(_) => {
+            Err(codes::wrong_value())
+        }
+    }
+}
+
+/// Scan rows in key order
+///
+/// Returns one page, read at a single index. While `more` is true, repeat the request with `cursor` set to `next` to
+/// get the next page. A row that remains in the table is never skipped or returned twice, regardless of concurrent
+/// writes.
+#[utoipa::path(
+    get, path = "/v1/apps/{app}/tables/{table}/rows", tag = "reads", operation_id = "scan_rows",
+    params(
+        ("app" = String, Path, description = "The application's name.", example = "ledger"),
+        ("table" = String, Path, description = "The table's name.", example = "accounts"),
+        RowsParameters,
+    ),
+    responses((status = 200, description = "The page.", body = Rows), RowsProblems),
+)]
+pub(super) async fn rows(
+    State(api): State<Arc<Api>>,
+    UrlPath((application, table)): UrlPath<(String, String)>,
+    uri: Uri,
+    UrlQuery(parameters): UrlQuery<RowsParameters>,
+) -> Result<Json<Rows>, ApiError> {
+    let mut range = range(&uri);
+    if let Some(cursor) = parameters.cursor.as_ref().filter(|cursor| !cursor.is_empty()) {
+        range = cursor::remaining_range(cursor, range, parameters.reverse)?;
+    }
+    let limit = parameters.limit.unwrap_or(SCAN_ROWS_DEFAULT);
+    if limit == 0 {
+        return Err(ApiError::malformed("limit=0 selects no rows: use 1 or more"));
+    }
+    let read = Read::Scan {
+        application,
+        table: plain(table)?,
+        start: range.start,
+        end: range.end,
+        limit: limit.min(SCAN_ROWS_MAX),
+        reverse: parameters.reverse,
+    };
+    let result = api.read(read, consistency(parameters.consistency)).await?;
+    match result.value {
+        ReadValue::Pairs { pairs, more } => Ok(Json(Rows {
+            index: result.index.0,
+            next: match pairs.last() {
+                Some((last, _)) if more => Some(cursor::at(last, parameters.reverse)),
+                Some(_) | None => None,
+            },
+            rows: pairs.into_iter().map(|(key, document)| Row { key, document }).collect(),
+            more,
+        })),
+        ReadValue::Document(_) | ReadValue::Usage(_) | ReadValue::Answer(_) | ReadValue::Refused(_) => {
+            Err(codes::wrong_value())
+        }
+    }
+}
+
+/// Get the digest of a range of rows
+///
+/// Compares the tables of two clusters without transferring the rows. Query the first cluster, then query the second
+/// with the same `cursor` and with `until` set to the first response's `next`. Identical rows produce the same digest.
+#[utoipa::path(
+    get, path = "/v1/apps/{app}/tables/{table}/digest", tag = "reads", operation_id = "range_digest",
+    params(
+        ("app" = String, Path, description = "The application's name.", example = "ledger"),
+        ("table" = String, Path, description = "The table's name.", example = "accounts"),
+        RangeParameters,
+    ),
+    responses((status = 200, description = "The digest of the range.", body = RangeDigest), RowsProblems),
+)]
+pub(super) async fn digest(
+    State(api): State<Arc<Api>>,
+    UrlPath((application, table)): UrlPath<(String, String)>,
+    UrlQuery(parameters): UrlQuery<RangeParameters>,
+) -> Result<Json<RangeDigest>, ApiError> {
+    let all = || Range {
+        start: Bytes::new(),
+        end: None,
+    };
+    let key_after = |cursor: &Option<String>| match cursor.as_ref().filter(|cursor| !cursor.is_empty()) {
+        Some(cursor) => cursor::remaining_range(cursor, all(), false).map(|range| Some(range.start)),
+        None => Ok(None),
+    };
+    let read = Read::Scan {
+        application,
+        table: plain(table)?,
+        start: key_after(&parameters.cursor)?.unwrap_or_default(),
+        end: key_after(&parameters.until)?,
+        limit: SCAN_ROWS_MAX,
+        reverse: false,
+    };
+    let result = api.read(read, Consistency::Linearizable).await?;
+    let ReadValue::Pairs { pairs, more } = result.value else {
+        return Err(codes::wrong_value());
+    };
+    let next = pairs.last().filter(|_| more).map(|(last, _)| cursor::at(last, false));
+    let rows = pairs.len() as u64;
+    let sum = pairs.into_iter().fold(0_u128, |sum, (key, document)| {
+        let shape = Shape(0);
+        sum.wrapping_add(RowHash::of(TableId(0), &key, &machine::Row { shape, document }).number())
+    });
+    Ok(Json(RangeDigest {
+        index: result.index.0,
+        rows,
+        digest: format!("{sum:032x}"),
+        next,
+    }))
+}
+
+/// Rejects a table name that contains `/`. Such names denote indexes internally, and indexes have their own route.
+pub(super) fn plain(table: String) -> Result<String, ApiError> {
+    match table.contains('/') {
+        true => Err(ApiError::new(
+            Code::UnknownTable,
+            format!("there is no table {table:?}"),
+        )),
+        false => Ok(table),
+    }
+}
+
+/// Returns the key range of a scan: the intersection of `prefix`, `start` and `end`.
+fn range(uri: &Uri) -> Range {
+    let [prefix, start, end] = ["prefix", "start", "end"].map(|name| parameter_bytes(uri, name));
+    let prefix = prefix.unwrap_or_default();
+    let ends = [end, after_prefix(&prefix)];
+    Range {
+        start: start.unwrap_or_default().max(prefix),
+        end: ends.into_iter().flatten().min(),
+    }
+}
+
+/// Returns the first key after all keys that start with `prefix`, or `None` if there is no such key.
+pub(super) fn after_prefix(prefix: &[u8]) -> Option<Bytes> {
+    let last = prefix.iter().rposition(|byte| *byte < u8::MAX)?;
+    let mut after = prefix[..=last].to_vec();
+    after[last] += 1;
+    Some(after.into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn scan_range_intersects_prefix_and_bounds() {
+        let check = |query: &str, start: &str, end: Option<&str>| {
+            let range = range(&format!("/rows?{query}").parse().unwrap());
+            let end = end.map(|end| Bytes::copy_from_slice(end.as_bytes()));
+            assert_eq!(
+                (range.start, range.end),
+                (Bytes::copy_from_slice(start.as_bytes()), end),
+                "{query}"
+            );
+        };
+        check("", "", None);
+        check("start=b&end=d", "b", Some("d"));
+        check("prefix=b", "b", Some("c"));
+        check("prefix=b&start=a&end=bx", "b", Some("bx"));
+        check("prefix=b&start=bb&end=d", "bb", Some("c"));
+        check("prefix=&start=b", "b", None);
+    }
+
+    #[test]
+    fn after_prefix_increments_last_byte() {
+        assert_eq!(after_prefix(b"ab"), Some(Bytes::from_static(b"ac")));
+        assert_eq!(after_prefix(b"a\xff\xff"), Some(Bytes::from_static(b"b")));
+        assert_eq!(after_prefix(b"\xff"), None);
+        assert_eq!(after_prefix(b""), None);
+    }
+}

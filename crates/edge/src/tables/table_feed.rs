@@ -1,0 +1,437 @@
+//! `GET`, `PUT` and `DELETE /v1/apps/{app}/tables/{table}/changes`: a table's feed, which is its rows followed by every
+//! later change.
+
+use std::sync::Arc;
+
+use axum::extract::{Request, State};
+use axum::http::{HeaderMap, StatusCode};
+use axum::response::{IntoResponse, Response};
+use bytes::Bytes;
+use client::wire::{ChangedBy, Code, FeedSwitched, FollowedRow, RowChange, RowChangesParameters};
+use machine::limits::SCAN_ROWS_MAX;
+use machine::{
+    Body, ChangePage, ChangesFrom, ChangesRequest, Consistency, EXPIRY, Index, Offset, Read, ReadError, ReadValue,
+    SwitchFeed, feed_of,
+};
+
+use super::feed_cursor::{FeedCursor, FeedPhase, FeedPosition};
+use crate::codes::{self, ApiError};
+use crate::http::Api;
+use crate::http::extract::{Parameters, UrlPath, UrlQuery};
+use crate::http::feed::{Feed, FeedFormat};
+use crate::http::openapi::problems::{READ, WRITE, problems};
+use crate::limits::{DOCUMENT_BODY_BYTES_MAX, EVENT_PAGE_BYTES};
+use crate::streams::events;
+use crate::streams::events::{Span, Woken};
+use crate::tables;
+
+problems!(FollowProblems: READ, &[
+    Code::UnknownTable,
+    Code::FeedOff,
+    Code::ChangesGone,
+    Code::MigrationFailed,
+]);
+problems!(SwitchProblems: WRITE, &[Code::UnknownTable, Code::ChangeRefused]);
+
+impl Parameters for RowChangesParameters {
+    const NAMES: &'static [&'static str] = &["from", "cursor", "prefix", "follow"];
+    const NUMBERS: &'static [&'static str] = &["from"];
+}
+
+/// Follow a table
+///
+/// Returns the table's rows, followed by every change in log order, as newline-delimited JSON or server-sent events. A
+/// record with `complete` indicates that all rows have been sent as of that entry. A row has the shape that the active
+/// version reads, and a change has the shape in which it was written; `shape` gives the number. Each record has a
+/// `cursor`, from which any node can resume; browsers send it back automatically. The table's feed must first be
+/// enabled with `PUT`.
+#[utoipa::path(
+    get, path = "/v1/apps/{app}/tables/{table}/changes", tag = "reads", operation_id = "follow_table",
+    params(
+        ("app" = String, Path, description = "The application's name.", example = "ledger"),
+        ("table" = String, Path, description = "The table's name.", example = "accounts"),
+        RowChangesParameters,
+        ("Last-Event-ID" = Option<String>, Header, description = "The cursor of the last record that the client received."),
+    ),
+    responses(
+        (status = 200, description = "Rows and changes.", content(
+            (RowChange = "application/x-ndjson"), (RowChange = "text/event-stream"),
+        )),
+        (status = 204, description = "A resumed request for server-sent events has no records left."),
+        FollowProblems,
+    ),
+)]
+pub(crate) async fn follow(
+    State(api): State<Arc<Api>>,
+    UrlPath((application, table)): UrlPath<(String, String)>,
+    UrlQuery(parameters): UrlQuery<RowChangesParameters>,
+    headers: HeaderMap,
+) -> Result<Response, ApiError> {
+    let form = FeedFormat::of(&headers);
+    let last = headers.get("last-event-id").and_then(|value| value.to_str().ok());
+    let cursor = last.or(parameters.cursor.as_deref());
+    let cursor = cursor.filter(|cursor| !cursor.is_empty());
+    // After catching up, this node has everything that the node which issued the cursor had.
+    let applied = api.read_barrier(Consistency::Linearizable).await?;
+    let place = match (cursor, parameters.from) {
+        (Some(cursor), _) => {
+            let cursor: FeedCursor = cursor.parse().map_err(ApiError::malformed)?;
+            if cursor.is_foreign(api.cluster.catalog().history()) {
+                return Err(codes::from_read_error(&ReadError::ChangesGone { table }));
+            }
+            cursor.position
+        }
+        (None, Some(from)) if from > applied.0 + 1 => {
+            let message = format!(
+                "entry {from} does not exist yet: the last entry is {applied}; omit `from` to start with the \
+                     current rows"
+            );
+            return Err(ApiError::malformed(message));
+        }
+        (None, Some(from)) => FeedPosition::Entry(Index(from)),
+        (None, None) => FeedPosition::Begin,
+    };
+    let span = Span {
+        stream: feed_of(&application, &table),
+        next: Offset(0),
+        left: u64::MAX,
+        end: None,
+        version: None,
+        api,
+    };
+    let mut followed = TableFeed {
+        span,
+        application,
+        table: tables::plain(table)?,
+        prefix: parameters.prefix.unwrap_or_default().into(),
+        follow: parameters.follow,
+        form,
+        place,
+        seen: applied,
+        is_cursor_sent: true,
+        ready: Vec::new(),
+    };
+    // Read the first page before starting the response, so that a failure produces an error instead of an empty body.
+    followed.read_next().await?;
+    followed.check_position().await?;
+    if form.is_reconnect(&headers) && followed.ready.is_empty() && followed.is_finished() {
+        return Ok(StatusCode::NO_CONTENT.into_response());
+    }
+    Ok(form.response(followed))
+}
+
+/// Enable a table's feed
+///
+/// From the returned log index on, all changes to the table's rows are retained for as long as stream events are. Each
+/// row write then also writes an event.
+#[utoipa::path(
+    put, path = "/v1/apps/{app}/tables/{table}/changes", tag = "applications", operation_id = "switch_feed_on",
+    params(
+        ("app" = String, Path, description = "The application's name.", example = "ledger"),
+        ("table" = String, Path, description = "The table's name.", example = "accounts"),
+    ),
+    responses((status = 200, description = "The log entry that enabled the feed.", body = FeedSwitched), SwitchProblems),
+)]
+pub(crate) async fn switch_on(
+    state: State<Arc<Api>>,
+    path: UrlPath<(String, String)>,
+    request: Request,
+) -> Result<Response, ApiError> {
+    switch(state, path, request, true).await
+}
+
+/// Disable a table's feed
+///
+/// If the feed is enabled again, its readers must start over with the rows.
+#[utoipa::path(
+    delete, path = "/v1/apps/{app}/tables/{table}/changes", tag = "applications", operation_id = "switch_feed_off",
+    params(
+        ("app" = String, Path, description = "The application's name.", example = "ledger"),
+        ("table" = String, Path, description = "The table's name.", example = "accounts"),
+    ),
+    responses((status = 200, description = "The log entry that disabled the feed.", body = FeedSwitched), SwitchProblems),
+)]
+pub(crate) async fn switch_off(
+    state: State<Arc<Api>>,
+    path: UrlPath<(String, String)>,
+    request: Request,
+) -> Result<Response, ApiError> {
+    switch(state, path, request, false).await
+}
+
+async fn switch(
+    State(api): State<Arc<Api>>,
+    UrlPath((application, table)): UrlPath<(String, String)>,
+    request: Request,
+    on: bool,
+) -> Result<Response, ApiError> {
+    let request = api
+        .buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "this body")
+        .await?;
+    let body = Body::SwitchFeed(SwitchFeed { application, table, on });
+    api.propose_and_respond(request, body, true, |index| FeedSwitched { on, index: index.0 })
+        .await
+}
+
+/// The state of one reader of a table's feed.
+struct TableFeed {
+    span: Span,
+    application: String,
+    table: String,
+    prefix: Bytes,
+    follow: bool,
+    form: FeedFormat,
+    place: FeedPosition,
+    /// The index up to which all changes have been examined, once the rows have been sent.
+    seen: Index,
+    /// Whether the last record that was sent carries the cursor of the current position.
+    is_cursor_sent: bool,
+    /// Encoded records that have not been sent yet.
+    ready: Vec<u8>,
+}
+
+impl Feed for TableFeed {
+    async fn next(&mut self) -> Result<Option<Bytes>, String> {
+        let api = self.span.api.clone();
+        let (started, heartbeat) = (api.environment.clock.now(), api.limits.heartbeat);
+        let into_detail = |refusal: ApiError| refusal.0.detail.clone();
+        loop {
+            if !self.ready.is_empty() {
+                return Ok(Some(std::mem::take(&mut self.ready).into()));
+            }
+            if self.is_finished() {
+                return Ok(None);
+            }
+            let before = self.place.clone();
+            self.read_next().await.map_err(into_detail)?;
+            let is_quiet = self.ready.is_empty() && self.place == before;
+            let woken = if is_quiet { self.span.wait().await } else { Woken::Grown };
+            // Changes to rows outside the prefix can wake the reader continuously, and must not suppress the heartbeat.
+            let waited = api.environment.clock.now() - started;
+            match woken {
+                Woken::Stopped => return Ok(None),
+                Woken::Grown if !self.ready.is_empty() || waited < heartbeat => {}
+                Woken::Grown | Woken::Heartbeat if is_quiet => {
+                    self.check_position().await.map_err(into_detail)?;
+                    return self.heartbeat().map(Some).map_err(into_detail);
+                }
+                Woken::Grown | Woken::Heartbeat => return Ok(Some(self.form.heartbeat())),
+            }
+        }
+    }
+}
+
+impl TableFeed {
+    /// Reads the next records, if there are any, into `ready`.
+    async fn read_next(&mut self) -> Result<(), ApiError> {
+        match self.place.clone() {
+            FeedPosition::Begin => {
+                // Rows that change during the scan are sent again later, with the changes since this point.
+                let now = self.changes(ChangesFrom::End, None).await?;
+                self.rows(now.since, now.end, Bytes::new()).await
+            }
+            FeedPosition::Entry(index) => {
+                let page = self.changes(ChangesFrom::Entry(index), None).await?;
+                self.put_changes(page, None).await
+            }
+            FeedPosition::Feed { since, at } => match at {
+                FeedPhase::Rows { next, after, .. } => self.rows(since, next, after).await,
+                FeedPhase::Changes { next, complete } => {
+                    self.span.next = next;
+                    let page = self.changes(ChangesFrom::Offset(next), Some(since)).await?;
+                    self.put_changes(page, complete).await
+                }
+            },
+        }
+    }
+
+    /// Returns whether a reader without `follow` has received everything up to the end of the feed.
+    fn is_finished(&self) -> bool {
+        let (FeedPosition::Feed { at, .. }, Some(end)) = (&self.place, self.span.end) else {
+            return false;
+        };
+        matches!(at, FeedPhase::Changes { next, complete: None } if *next >= end)
+    }
+
+    /// Rejects a position past the end of the feed. Such a position comes from a different history, and the reader
+    /// would miss changes.
+    async fn check_position(&self) -> Result<(), ApiError> {
+        let next = match &self.place {
+            FeedPosition::Feed {
+                at: FeedPhase::Rows { next, .. } | FeedPhase::Changes { next, .. },
+                ..
+            } => *next,
+            FeedPosition::Begin | FeedPosition::Entry(_) => return Ok(()),
+        };
+        match events::ends_before(&self.span.api, &self.span.stream, next).await {
+            Some(_) => Err(codes::from_read_error(&ReadError::ChangesGone {
+                table: self.table.clone(),
+            })),
+            None => Ok(()),
+        }
+    }
+
+    /// Returns a heartbeat. If changes were filtered out since the last record, it carries a new cursor, because the
+    /// old position may be trimmed before the reader resumes from it.
+    fn heartbeat(&mut self) -> Result<Bytes, ApiError> {
+        if self.is_cursor_sent {
+            return Ok(self.form.heartbeat());
+        }
+        self.put(self.seen, None, None)?;
+        Ok(std::mem::take(&mut self.ready).into())
+    }
+
+    async fn changes(&self, from: ChangesFrom, since: Option<Index>) -> Result<ChangePage, ApiError> {
+        let wanted = ChangesRequest {
+            application: self.application.clone(),
+            table: self.table.clone(),
+            from,
+            since,
+            bytes_max: EVENT_PAGE_BYTES,
+        };
+        let page = self.span.api.cluster.changes(wanted).await;
+        page.map_err(|error| codes::from_read_error(&error))
+    }
+
+    /// Reads a page of rows into `ready`.
+    async fn rows(&mut self, since: Index, next: Offset, after: Bytes) -> Result<(), ApiError> {
+        let start = match after.is_empty() {
+            true => self.prefix.clone(),
+            false => [&after, &[0][..]].concat().into(),
+        };
+        let read = Read::Scan {
+            application: self.application.clone(),
+            table: self.table.clone(),
+            start,
+            end: tables::after_prefix(&self.prefix),
+            limit: SCAN_ROWS_MAX,
+            reverse: false,
+        };
+        // The active version, and therefore the shape, can change during the read.
+        let (shape, result) = loop {
+            let before = self.shape();
+            let result = self.span.api.read(read.clone(), Consistency::Linearizable).await?;
+            self.span.api.wait_for_applied(result.index).await;
+            if self.shape() == before {
+                break (before, result);
+            }
+        };
+        let ReadValue::Pairs { pairs, more } = result.value else {
+            return Err(codes::wrong_value());
+        };
+        let last = result.index;
+        for (key, document) in pairs {
+            let after = key.clone();
+            let at = FeedPhase::Rows { next, last, after };
+            self.place = FeedPosition::Feed { since, at };
+            let row = FollowedRow {
+                expires_at_ms: self.expires_at(&key).await?,
+                key,
+                document: Some((shape, document)),
+            };
+            self.put(last, None, Some(row))?;
+        }
+        if !more {
+            let complete = Some(last);
+            let at = FeedPhase::Changes { next, complete };
+            self.place = FeedPosition::Feed { since, at };
+        }
+        Ok(())
+    }
+
+    /// Returns the time at which a row expires, if it has one.
+    async fn expires_at(&self, key: &Bytes) -> Result<Option<u64>, ApiError> {
+        let catalog = self.span.api.cluster.catalog();
+        let tables = catalog.applications.get(&self.application).map(|known| &known.tables);
+        let table = tables.and_then(|tables| tables.get(&self.table));
+        if !table.is_some_and(|table| catalog.expiring.contains(table)) {
+            return Ok(None);
+        }
+        let read = Read::Get {
+            application: self.application.clone(),
+            table: format!("{EXPIRY}{}", self.table),
+            key: key.clone(),
+        };
+        match self.span.api.read(read, Consistency::Stale).await?.value {
+            ReadValue::Document(at) => Ok(at.and_then(|at| std::str::from_utf8(&at).ok()?.parse().ok())),
+            _ => Err(codes::wrong_value()),
+        }
+    }
+
+    /// Returns the shape in which the active version reads documents.
+    fn shape(&self) -> u16 {
+        let catalog = self.span.api.cluster.catalog();
+        let version = catalog.active_version(&self.application);
+        let spec = version.and_then(|version| version.manifest.table(&self.table));
+        spec.map_or(1, |spec| spec.shape.0)
+    }
+
+    /// Encodes a page of changes. If `complete` is set, inserts the completion record after the changes up to that
+    /// index.
+    async fn put_changes(&mut self, page: ChangePage, mut complete: Option<Index>) -> Result<(), ApiError> {
+        let ChangePage { changes, since, end } = page;
+        if !self.follow && self.span.end.is_none() {
+            // Fix the end of the response now, even if the table keeps changing.
+            self.span.end = Some(end);
+        }
+        let seek = |followed: &mut TableFeed, next: Offset, complete: Option<Index>| {
+            let at = FeedPhase::Changes { next, complete };
+            followed.place = FeedPosition::Feed { since, at };
+            followed.span.next = next;
+        };
+        let is_last = changes.is_empty();
+        if is_last && !matches!(self.place, FeedPosition::Feed { .. }) {
+            seek(self, end, complete);
+        }
+        for change in changes {
+            if let Some(index) = complete.take_if(|index| change.index > *index) {
+                seek(self, change.offset, None);
+                self.put(index, None, None)?;
+            }
+            seek(self, Offset(change.offset.0 + 1), complete);
+            self.seen = change.index;
+            self.is_cursor_sent = false;
+            if change.key.starts_with(&self.prefix) {
+                let by = ChangedBy {
+                    place: change.place,
+                    command: change.command,
+                    time_ms: change.time.0,
+                };
+                let expires_at_ms = match &change.document {
+                    Some(_) => self.expires_at(&change.key).await?,
+                    None => None,
+                };
+                let row = FollowedRow {
+                    expires_at_ms,
+                    key: change.key,
+                    document: change.document.map(|document| (change.shape.0, document)),
+                };
+                self.put(change.index, Some(by), Some(row))?;
+            }
+        }
+        if let Some(index) = complete.filter(|_| is_last) {
+            let next = self.span.next;
+            seek(self, next, None);
+            self.put(index, None, None)?;
+        }
+        Ok(())
+    }
+
+    fn put(&mut self, index: Index, by: Option<ChangedBy>, row: Option<FollowedRow>) -> Result<(), ApiError> {
+        let cursor = FeedCursor {
+            position: self.place.clone(),
+            // Read for each record, because the level can rise during a response.
+            history: self.span.api.cluster.catalog().history(),
+        }
+        .to_string();
+        let record = RowChange {
+            cursor: cursor.clone(),
+            index: index.0,
+            by,
+            row,
+        };
+        self.is_cursor_sent = true;
+        let put = self.form.put(cursor, &record, &mut self.ready);
+        put.map_err(|message| ApiError::new(Code::Internal, message))
+    }
+}

@@ -1,0 +1,253 @@
+//! `GET /v1/apps/{app}/timers`, `GET …/timers/failed`, `POST …/timers/failed/retry|cancel`
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::{Request, State};
+use axum::response::Response;
+use bytes::Bytes;
+use client::wire::{Check, Code, Row, Rows, TimerKeys, TimerUsage, TimersParameters, TimersResolved, Verdict};
+use machine::limits::SCAN_ROWS_MAX;
+use machine::{
+    Body, Consistency, Contract, FAILED_TIMERS, Feature, PlanApplication, Read, ReadValue, ResolveTimers, Safeguards,
+    TIMERS, TimerAction, change, timer_command,
+};
+
+use crate::codes::{self, ApiError};
+use crate::http::body;
+use crate::http::body::Media;
+use crate::http::extract::{Parameters, UrlPath, UrlQuery};
+use crate::http::json::parse;
+use crate::http::openapi::problems::{READ, WRITE, problems};
+use crate::http::{Api, consistency, cursor};
+use crate::limits::{DOCUMENT_BODY_BYTES_MAX, SCAN_ROWS_DEFAULT};
+
+problems!(Problems: READ, &[Code::UnknownTable]);
+problems!(ResolveProblems: WRITE, &[Code::UnknownApplication, Code::NotFound, Code::ChangeRefused]);
+
+/// The number of timers per read while counting. Each read delays apply, so it is kept short.
+const COUNT_PAGE_ROWS: usize = 2_000;
+/// The number of reads after which counting stops and the counts are reported as lower bounds.
+const COUNT_PAGES_MAX: usize = 500;
+
+impl Parameters for TimersParameters {
+    const NAMES: &'static [&'static str] = &["limit", "cursor", "consistency"];
+}
+
+/// List an application's timers
+///
+/// Returns pending timers in key order, including failed timers that are waiting for a retry. Each document has
+/// `at_ms`, `command` and `payload`, and `version` unless the payload version is 1.
+#[utoipa::path(
+    get, path = "/v1/apps/{app}/timers", tag = "applications", operation_id = "list_timers",
+    params(("app" = String, Path, description = "The application's name.", example = "ledger"), TimersParameters),
+    responses((status = 200, description = "One page of timers.", body = Rows), Problems),
+)]
+pub(crate) async fn list(
+    State(api): State<Arc<Api>>,
+    UrlPath(application): UrlPath<String>,
+    UrlQuery(parameters): UrlQuery<TimersParameters>,
+) -> Result<Json<Rows>, ApiError> {
+    page(&api, application, TIMERS, &parameters).await
+}
+
+/// List an application's failed timers
+///
+/// Returns the timers whose command failed, in key order. Each document has `attempts`, the error `code`, the
+/// application's `panic` message if there is one, `failed_at_ms`, `retry_at_ms`, and the original `timer`. Below level
+/// 3 the list is empty.
+#[utoipa::path(
+    get, path = "/v1/apps/{app}/timers/failed", tag = "applications", operation_id = "list_failed_timers",
+    params(("app" = String, Path, description = "The application's name.", example = "ledger"), TimersParameters),
+    responses((status = 200, description = "One page of failed timers.", body = Rows), Problems),
+)]
+pub(crate) async fn list_failed(
+    State(api): State<Arc<Api>>,
+    UrlPath(application): UrlPath<String>,
+    UrlQuery(parameters): UrlQuery<TimersParameters>,
+) -> Result<Json<Rows>, ApiError> {
+    page(&api, application, FAILED_TIMERS, &parameters).await
+}
+
+/// Retry failed timers
+///
+/// Makes the timers due now. Keys without a failed timer are ignored; if that applies to all of them, the response is
+/// `not_found`. Requires level 3.
+#[utoipa::path(
+    post, path = "/v1/apps/{app}/timers/failed/retry", tag = "applications", operation_id = "retry_failed_timers",
+    params(("app" = String, Path, description = "The application's name.", example = "ledger")),
+    request_body(content = TimerKeys, description = "Up to 64 timer keys.", example = json!({"keys": ["dunning/ada"]})),
+    responses((status = 200, description = "The entry that rescheduled them.", body = TimersResolved), ResolveProblems),
+)]
+pub(crate) async fn retry(
+    State(api): State<Arc<Api>>,
+    UrlPath(application): UrlPath<String>,
+    request: Request,
+) -> Result<Response, ApiError> {
+    resolve(&api, application, TimerAction::Retry, request).await
+}
+
+/// Cancel failed timers
+///
+/// Deletes the timers and their payloads. Keys without a failed timer are ignored; if that applies to all of them, the
+/// response is `not_found`. Requires level 3.
+#[utoipa::path(
+    post, path = "/v1/apps/{app}/timers/failed/cancel", tag = "applications", operation_id = "cancel_failed_timers",
+    params(("app" = String, Path, description = "The application's name.", example = "ledger")),
+    request_body(content = TimerKeys, description = "Up to 64 timer keys.", example = json!({"keys": ["dunning/ada"]})),
+    responses((status = 200, description = "The entry that deleted them.", body = TimersResolved), ResolveProblems),
+)]
+pub(crate) async fn cancel(
+    State(api): State<Arc<Api>>,
+    UrlPath(application): UrlPath<String>,
+    request: Request,
+) -> Result<Response, ApiError> {
+    resolve(&api, application, TimerAction::Cancel, request).await
+}
+
+async fn resolve(api: &Api, application: String, action: TimerAction, request: Request) -> Result<Response, ApiError> {
+    body::check_media(request.headers(), Media::Json)?;
+    let request = api
+        .buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a list of timer keys")
+        .await?;
+    let keys: TimerKeys = parse(&request.body, "a list of timer keys, {\"keys\", \"keys_base64\"}")?;
+    let body = Body::ResolveTimers(ResolveTimers {
+        application: application.clone(),
+        action,
+        keys: keys.decode().map_err(ApiError::malformed)?,
+    });
+    api.propose_and_respond(request, body, false, |index| TimersResolved::new(application, index.0))
+        .await
+}
+
+async fn page(
+    api: &Api,
+    application: String,
+    table: &str,
+    parameters: &TimersParameters,
+) -> Result<Json<Rows>, ApiError> {
+    let cursor = parameters.cursor.as_ref().filter(|cursor| !cursor.is_empty());
+    let start = match cursor {
+        Some(cursor) => {
+            let last = cursor::last_key(cursor, false).ok_or_else(|| cursor::invalid_cursor(cursor))?;
+            [&last, &[0][..]].concat().into()
+        }
+        None => Bytes::new(),
+    };
+    let level = Feature::Timers.level();
+    if api.cluster.catalog().cluster.level < level {
+        let message = format!("timers require cluster level {level} or higher: see seachange level show");
+        return Err(ApiError::new(Code::UnknownTable, message));
+    }
+    let read = Read::Scan {
+        application,
+        table: table.to_owned(),
+        start,
+        end: None,
+        limit: parameters.limit.unwrap_or(SCAN_ROWS_DEFAULT).clamp(1, SCAN_ROWS_MAX),
+        reverse: false,
+    };
+    let result = api.read(read, consistency(parameters.consistency)).await?;
+    let ReadValue::Pairs { pairs, more } = result.value else {
+        return Err(codes::wrong_value());
+    };
+    let last = pairs.last().filter(|_| more);
+    Ok(Json(Rows {
+        index: result.index.0,
+        next: last.map(|(key, _)| cursor::at(key, false)),
+        rows: pairs.into_iter().map(|(key, document)| Row { key, document }).collect(),
+        more,
+    }))
+}
+
+/// An application's pending timers, counted by command and payload version.
+#[derive(Default)]
+pub(crate) struct PendingTimers {
+    pub counts: Vec<TimerUsage>,
+    /// Whether counting stopped before the last timer.
+    pub is_truncated: bool,
+}
+
+/// Counts pending timers in this node's state. The caller must have made a read of the required consistency first.
+pub(crate) async fn count(api: &Api, application: &str) -> Result<PendingTimers, ApiError> {
+    if !api.cluster.catalog().has(Feature::Timers) {
+        return Ok(PendingTimers::default());
+    }
+    let mut counts = BTreeMap::<(String, u16), u64>::new();
+    let mut next = Some(Bytes::new());
+    for _ in 0..COUNT_PAGES_MAX {
+        let Some(start) = next.take() else { break };
+        let read = Read::Scan {
+            application: application.to_owned(),
+            table: TIMERS.to_owned(),
+            start,
+            end: None,
+            limit: COUNT_PAGE_ROWS,
+            reverse: false,
+        };
+        let ReadValue::Pairs { pairs, more } = api.read(read, Consistency::Stale).await?.value else {
+            return Err(codes::wrong_value());
+        };
+        for (command, version) in pairs.iter().filter_map(|(_, document)| timer_command(document)) {
+            *counts.entry((command.to_owned(), version)).or_default() += 1;
+        }
+        next = pairs
+            .last()
+            .filter(|_| more)
+            .map(|(key, _)| [key, &[0][..]].concat().into());
+    }
+    let counts = counts.into_iter();
+    Ok(PendingTimers {
+        counts: counts
+            .map(|((command, version), count)| TimerUsage::new(command, version, count))
+            .collect(),
+        is_truncated: next.is_some(),
+    })
+}
+
+/// Returns a warning for each command and payload version that a plan drops although timers are waiting to run it.
+pub(crate) async fn check_dropped_commands(
+    api: &Api,
+    plan: &PlanApplication,
+    safeguards: &Safeguards,
+) -> Result<Vec<Check>, ApiError> {
+    let catalog = api.cluster.catalog();
+    let nothing = Contract::default();
+    let contract = safeguards.contract.as_deref().unwrap_or(&nothing);
+    let mut dropped = change::dropped(&catalog, plan, safeguards);
+    // A command that becomes internal is dropped only for clients.
+    dropped.retain(|(command, version)| contract.upcasts_of(&plan.manifest, command, *version).is_none());
+    if dropped.is_empty() {
+        return Ok(Vec::new());
+    }
+    let pending = count(api, &plan.manifest.application).await?;
+    let consequence = if catalog.has(Feature::FailedTimers) {
+        "They will fail when they are due, and be kept until a version accepts them or they are cancelled"
+    } else {
+        "They will be lost when they are due, unless the cluster's level is raised to 3 first"
+    };
+    let mut warnings = Vec::new();
+    for TimerUsage {
+        command,
+        version,
+        pending,
+        ..
+    } in &pending.counts
+    {
+        if dropped.contains(&(command.as_str(), *version)) {
+            warnings.push(format!(
+                "version {version} of command {command} is dropped, but has pending timers: {pending}. {consequence}"
+            ));
+        }
+    }
+    if pending.is_truncated {
+        warnings.push("there are too many timers to count them all, so more may need a dropped command".to_owned());
+    }
+    let check = |what| Check {
+        name: "timers".to_owned(),
+        verdict: Verdict::Warning,
+        what,
+    };
+    Ok(warnings.into_iter().map(check).collect())
+}

@@ -1,0 +1,196 @@
+use std::fmt;
+use std::str::FromStr;
+use std::sync::{Arc, Weak};
+
+use client::wire::Trace;
+use client::{Http, HttpRequest, Options};
+use environment::channel::mpsc;
+use environment::measure::Rarely;
+use environment::{Environment, timeout};
+
+use super::Observer;
+use super::metrics::EdgeMetrics;
+use super::otlp::{self, Resource};
+use crate::limits::{EXPORT_BATCH_MAX, EXPORT_PAUSE, EXPORT_TIME_MAX, EXPORT_WARNING_INTERVAL};
+
+/// The OTLP/HTTP endpoint of an OpenTelemetry collector: `http://HOST:PORT`, optionally with a path that precedes
+/// `/v1/traces`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Endpoint {
+    /// `HOST:PORT`.
+    address: String,
+    /// The request path, which begins with a slash.
+    path: String,
+}
+
+/// The error returned when an [`Endpoint`] cannot be parsed.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{given:?} is not a supported OTLP endpoint: {reason}")]
+pub struct InvalidEndpoint {
+    given: String,
+    reason: &'static str,
+}
+
+impl FromStr for Endpoint {
+    type Err = InvalidEndpoint;
+
+    fn from_str(text: &str) -> Result<Endpoint, InvalidEndpoint> {
+        let invalid = |reason| InvalidEndpoint {
+            given: text.to_owned(),
+            reason,
+        };
+        if text.starts_with("https://") {
+            return Err(invalid(
+                "traces are exported without TLS; run a collector next to each node and specify it as \
+                     http://127.0.0.1:4318",
+            ));
+        }
+        let rest = text
+            .strip_prefix("http://")
+            .ok_or_else(|| invalid("use the form http://HOST:PORT; the usual port is 4318"))?;
+        let (address, path) = rest.find('/').map_or((rest, ""), |at| rest.split_at(at));
+        let is_valid_path = path
+            .bytes()
+            .all(|byte| byte.is_ascii_graphic() && byte != b'?' && byte != b'#');
+        if Options::new([address]).check().is_err() || !is_valid_path {
+            return Err(invalid(
+                "use the form http://HOST:PORT, followed by a plain path if the collector needs one",
+            ));
+        }
+        let path = format!("{}/v1/traces", path.trim_end_matches('/'));
+        Ok(Endpoint {
+            address: address.to_owned(),
+            path,
+        })
+    }
+}
+
+impl fmt::Display for Endpoint {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "http://{}{}", self.address, self.path)
+    }
+}
+
+/// Sends traces to a collector. Traces that the collector does not accept are dropped and counted, so a command never
+/// waits for the export.
+pub(super) struct Exporter {
+    environment: Environment,
+    endpoint: Endpoint,
+    /// A weak reference, so that the channel closes when the edge is dropped.
+    observer: Weak<Observer>,
+    binary: String,
+    failures: Rarely,
+}
+
+impl Exporter {
+    pub fn new(environment: Environment, endpoint: Endpoint, observer: &Arc<Observer>, binary: &str) -> Exporter {
+        Exporter {
+            environment,
+            endpoint,
+            observer: Arc::downgrade(observer),
+            binary: binary.to_owned(),
+            failures: Rarely::every(EXPORT_WARNING_INTERVAL),
+        }
+    }
+
+    /// Exports traces in batches until the edge is dropped.
+    pub async fn run(self, mut traces: mpsc::Receiver<Arc<Trace>>) {
+        let options = Options::new([self.endpoint.address.clone()])
+            .named("trace export")
+            .deadline(EXPORT_TIME_MAX);
+        let http = match Http::new(self.environment.clone(), options) {
+            Ok(http) => http,
+            Err(error) => return tracing::error!(%error, "traces cannot be exported"),
+        };
+        while let Some(first) = traces.recv().await {
+            let mut batch = vec![first];
+            let pause_ends = self.environment.clock.now() + EXPORT_PAUSE;
+            while batch.len() < EXPORT_BATCH_MAX {
+                let left = pause_ends - self.environment.clock.now();
+                match timeout(&self.environment, left, traces.recv()).await {
+                    Ok(Some(trace)) => batch.push(trace),
+                    Ok(None) | Err(_) => break,
+                }
+            }
+            let Some(resource) = self.resource() else {
+                return;
+            };
+            let sent = self.send(&http, otlp::request(&resource, &batch)).await;
+            // The observer is not held during the request, because a slow collector must not keep the node alive.
+            if let Some(observer) = self.observer.upgrade() {
+                self.record_result(&observer.metrics, &batch, sent);
+            }
+        }
+    }
+
+    /// Returns the current resource attributes of this node, or `None` if the edge has been dropped.
+    fn resource(&self) -> Option<Resource> {
+        let observer = self.observer.upgrade()?;
+        let status = observer.cluster.status();
+        Some(Resource {
+            node: observer.cluster.catalog().node_name(status.node),
+            cluster: format!("{:016x}", status.cluster.0),
+            binary: self.binary.clone(),
+        })
+    }
+
+    /// Sends one export request. On partial success, returns the number of rejected spans and the reason.
+    async fn send(&self, http: &Http, body: serde_json::Value) -> Result<Option<(u64, String)>, String> {
+        let request =
+            HttpRequest::post(&self.endpoint.path, body.to_string()).header("content-type", "application/json");
+        let response = http.send_to(&self.endpoint.address, &request).await;
+        let response = response.map_err(|error| error.to_string())?;
+        match response.status {
+            200..=299 => Ok(otlp::parse_partial_success(&response.body)),
+            status => Err(format!("the collector responded with status {status}")),
+        }
+    }
+
+    fn record_result(&self, metrics: &EdgeMetrics, batch: &[Arc<Trace>], sent: Result<Option<(u64, String)>, String>) {
+        let spans = batch.iter().map(|trace| otlp::span_count(trace)).sum::<u64>();
+        let (dropped, reason) = match sent {
+            Ok(None) => (0, String::new()),
+            Ok(Some((refused, reason))) => (refused.min(spans), reason),
+            Err(reason) => (spans, reason),
+        };
+        metrics.spans_exported.add(spans - dropped);
+        metrics.spans_dropped.add(dropped);
+        // A collector may also return a warning for spans that it accepted.
+        if (dropped > 0 || !reason.is_empty())
+            && let Some(also) = self.failures.happened(self.environment.clock.now())
+        {
+            let endpoint = &self.endpoint;
+            tracing::warn!(%endpoint, dropped, reason, also_since_the_last_line = also, "the collector did not accept all traces");
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn endpoints_are_checked() {
+        let shown = |text: &str| text.parse::<Endpoint>().map(|endpoint| endpoint.to_string());
+        assert_eq!(
+            shown("http://127.0.0.1:4318").unwrap(),
+            "http://127.0.0.1:4318/v1/traces"
+        );
+        assert_eq!(
+            shown("http://collector:4318/").unwrap(),
+            "http://collector:4318/v1/traces"
+        );
+        assert_eq!(shown("http://[::1]:80/otlp").unwrap(), "http://[::1]:80/otlp/v1/traces");
+        for bad in [
+            "",
+            "127.0.0.1:4318",
+            "http://",
+            "http://host",
+            "http://host:4318/a b",
+            "http://host:4318/?a",
+        ] {
+            assert!(shown(bad).is_err(), "{bad}");
+        }
+        assert!(shown("https://host:4318").unwrap_err().to_string().contains("TLS"));
+    }
+}

@@ -1,0 +1,269 @@
+//! The edge's metrics, and traces of individual commands.
+
+mod clients;
+mod counted;
+mod exporter;
+mod metrics;
+mod otlp;
+mod parent;
+pub(crate) mod routes;
+mod timings;
+mod trace_store;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use client::wire::{Trace, TraceList};
+use environment::channel::mpsc;
+use environment::measure::{Page, Rarely};
+use environment::{Environment, Moment, Network};
+use machine::{Cluster, Index};
+
+use crate::limits::{EXPORT_WAITING_MAX, SLOW_LOG_INTERVAL};
+use metrics::EdgeMetrics;
+use timings::{Timeline, microseconds};
+use trace_store::TraceStore;
+
+pub(crate) use counted::Counted;
+pub use exporter::{Endpoint, InvalidEndpoint};
+pub(crate) use metrics::RouteMetrics;
+pub(crate) use parent::Parent;
+pub use timings::EntryTimes;
+pub(crate) use timings::RequestTimings;
+
+/// A callback that adds the metrics of other components to the metrics page.
+pub type ExtraMetrics = Arc<dyn Fn(&mut Page) + Send + Sync>;
+/// A callback that returns the times at which an entry proposed by this node reached each stage.
+pub type EntryTimesOf = Arc<dyn Fn(Index) -> EntryTimes + Send + Sync>;
+
+/// Options for metrics and tracing.
+#[derive(Clone)]
+pub struct ObserveOptions {
+    /// The source of other components' metrics.
+    pub page: Option<ExtraMetrics>,
+    /// The source of each entry's stage times.
+    pub entry_times: Option<EntryTimesOf>,
+    /// The duration from which a command is logged as slow, with its stages.
+    pub slow_command: Duration,
+    /// The sampling rate: one in this many commands is traced. 0 disables sampling.
+    pub trace_one_in: u64,
+    /// The OpenTelemetry collector that traces are sent to.
+    pub collector: Option<Endpoint>,
+    /// The network that reaches the collector without the node's certificate. Defaults to the edge's own network.
+    pub collector_network: Option<Arc<dyn Network>>,
+}
+
+impl Default for ObserveOptions {
+    fn default() -> Self {
+        ObserveOptions {
+            page: None,
+            entry_times: None,
+            slow_command: Duration::from_secs(1),
+            trace_one_in: 1000,
+            collector: None,
+            collector_network: None,
+        }
+    }
+}
+
+/// Records metrics and traces for the requests that pass through the edge.
+pub(crate) struct Observer {
+    environment: Environment,
+    cluster: Arc<dyn Cluster>,
+    options: ObserveOptions,
+    pub metrics: EdgeMetrics,
+    trace_store: TraceStore,
+    commands: AtomicU64,
+    slow_log: Rarely,
+    export: Option<mpsc::Sender<Arc<Trace>>>,
+}
+
+/// A command whose response is ready.
+pub(crate) struct CompletedCommand<'a> {
+    /// The route's pattern, or the frame type.
+    pub route: &'a str,
+    pub application: &'a str,
+    pub command: &'a str,
+    pub status: u16,
+    /// The index of the entry that contains the command.
+    pub index: Option<Index>,
+    /// Whether the node that forwarded the command requested its trace.
+    pub requested_by_peer: bool,
+    /// The leader's part of the trace, if the command was forwarded.
+    pub leader: Option<Trace>,
+}
+
+impl Observer {
+    /// Creates the observer, and starts the exporter if a collector is configured.
+    pub fn start(
+        environment: Environment,
+        cluster: Arc<dyn Cluster>,
+        options: ObserveOptions,
+        binary: &str,
+    ) -> Arc<Observer> {
+        let (export, traces) = match &options.collector {
+            Some(_) => {
+                let (export, traces) = mpsc::channel(EXPORT_WAITING_MAX);
+                (Some(export), Some(traces))
+            }
+            None => (None, None),
+        };
+        let observer = Arc::new(Observer {
+            environment: environment.clone(),
+            cluster,
+            metrics: EdgeMetrics::default(),
+            trace_store: TraceStore::default(),
+            commands: AtomicU64::new(0),
+            slow_log: Rarely::every(SLOW_LOG_INTERVAL),
+            export,
+            options,
+        });
+        if let (Some(endpoint), Some(traces)) = (observer.options.collector.clone(), traces) {
+            let mut external = environment.clone();
+            if let Some(network) = &observer.options.collector_network {
+                external.network = network.clone();
+            }
+            let exporter = exporter::Exporter::new(external, endpoint, &observer, binary);
+            environment.spawn("trace-export", exporter.run(traces));
+        }
+        observer
+    }
+
+    pub fn now(&self) -> Moment {
+        self.environment.clock.now()
+    }
+
+    /// Renders all metrics as text. `follows` is whether this node reaches a leader that has a quorum.
+    pub fn page(&self, follows: bool, ready: bool) -> String {
+        let mut page = Page::default();
+        page.gauge(
+            "seachange_leader_confirmed",
+            "1 if a leader confirmed during this scrape that this node reaches it and a majority of the voters.",
+        )
+        .is(follows);
+        page.gauge("seachange_ready", "1 if the node passes its readiness check.")
+            .is(ready);
+        self.metrics.page(&mut page);
+        if let Some(more) = &self.options.page {
+            more(&mut page);
+        }
+        page.text()
+    }
+
+    /// Returns the retained traces.
+    pub fn traces(&self) -> TraceList {
+        self.trace_store.list(self.now())
+    }
+
+    /// Records the completion of a command that arrived at `received`. Returns its trace if the command is sampled,
+    /// slow or requested by a peer; for most commands the only cost is reading the clock. Without `notes`, the command
+    /// is assumed to have been submitted when it was received.
+    pub fn command_completed(
+        &self,
+        received: Moment,
+        notes: Option<&RequestTimings>,
+        completed: CompletedCommand<'_>,
+    ) -> Option<Arc<Trace>> {
+        let now = self.now();
+        let took = now - received;
+        let total_us = microseconds(took);
+        let slow = took >= self.options.slow_command;
+        let recent = slow || notes.is_some_and(RequestTimings::is_recorded) || self.is_sampled();
+        if !recent && !completed.requested_by_peer && !self.trace_store.is_slow(total_us) {
+            return None;
+        }
+        let trace = Arc::new(match notes {
+            Some(notes) => self.trace(notes, &completed, now),
+            None => {
+                let notes = RequestTimings::new(received, None, false);
+                notes.submitted(received);
+                self.trace(&notes, &completed, now)
+            }
+        });
+        if slow {
+            self.metrics.slow_commands.increment();
+            self.log(&trace, now);
+        }
+        self.metrics.traces.increment();
+        self.trace_store.insert(trace.clone(), recent, now);
+        if recent {
+            self.export(&trace);
+        }
+        Some(trace)
+    }
+
+    fn is_sampled(&self) -> bool {
+        let count = self.commands.fetch_add(1, Ordering::Relaxed);
+        count
+            .checked_rem(self.options.trace_one_in)
+            .is_some_and(|rest| rest == 0)
+    }
+
+    fn trace(&self, notes: &RequestTimings, completed: &CompletedCommand<'_>, now: Moment) -> Trace {
+        let noted = notes.recorded();
+        let here = completed.index.filter(|_| completed.leader.is_none());
+        let times = here.zip(self.options.entry_times.as_ref());
+        let way = Timeline {
+            received: notes.received,
+            noted: &noted,
+            entry: times.map(|(index, of)| of(index)).unwrap_or_default(),
+            leader: completed.leader.as_ref(),
+            completed: now,
+        };
+        let place = notes.span_context(&*self.environment.chance);
+        let total = now - notes.received;
+        Trace {
+            trace_id: format!("{:032x}", place.trace),
+            span_id: format!("{:016x}", place.span),
+            parent_span_id: place.parent.map(|span| format!("{span:016x}")),
+            node: self.cluster.status().node.0,
+            route: completed.route.to_owned(),
+            application: completed.application.to_owned(),
+            command: completed.command.to_owned(),
+            status: completed.status,
+            index: completed.index.map(|index| index.0),
+            repeated: way.is_repeat() || completed.leader.as_ref().is_some_and(|leader| leader.repeated),
+            received_ms: self
+                .environment
+                .clock
+                .wall_ms()
+                .saturating_sub(microseconds(total) / 1000),
+            total_us: microseconds(total),
+            stages: way.stages(),
+        }
+    }
+
+    /// Logs a slow command. A slow node affects many commands, so the message is rate-limited; the metric counts them
+    /// all.
+    fn log(&self, trace: &Trace, now: Moment) {
+        let Some(also) = self.slow_log.happened(now) else {
+            return;
+        };
+        let show = |stage: &client::wire::TraceStage| {
+            let node = stage.node.map_or(String::new(), |node| format!(" (node {node})"));
+            let (whole, rest) = (stage.us / 1000, stage.us % 1000 / 100);
+            format!("{}{node} {whole}.{rest} ms", stage.stage.name())
+        };
+        let stages: Vec<String> = trace.stages.iter().map(show).collect();
+        tracing::warn!(
+            trace = trace.trace_id,
+            application = trace.application,
+            command = trace.command,
+            status = trace.status,
+            index = trace.index,
+            took_ms = trace.total_us / 1000,
+            stages = stages.join(", "),
+            also_since_the_last_line = also,
+            "slow command"
+        );
+    }
+
+    fn export(&self, trace: &Arc<Trace>) {
+        if let Some(export) = &self.export
+            && export.try_send(trace.clone()).is_err()
+        {
+            self.metrics.spans_dropped.add(otlp::span_count(trace));
+        }
+    }
+}

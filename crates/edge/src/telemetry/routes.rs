@@ -1,0 +1,160 @@
+//! `GET /metrics`, `GET /v1/traces`, and the middleware that records metrics and traces for every request.
+
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::{MatchedPath, Request, State};
+use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, header};
+use axum::middleware::Next;
+use axum::response::{IntoResponse, Response};
+use client::wire::{TRACE_HEADER, Trace, TraceList};
+
+use super::{CompletedCommand, Parent, RequestTimings};
+use crate::cluster::status;
+use crate::http::date::http_date;
+use crate::http::openapi::problems::{ANY, problems};
+use crate::http::{Api, index_of};
+use crate::routing::forward::TRACE_REQUESTED_BY_NODE;
+
+/// The media type of the Prometheus text format.
+const PAGE_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
+/// The response header with the cluster's epoch: the number of recoveries from a lost quorum, plus one. It is sent only
+/// after a recovery.
+const EPOCH: HeaderName = HeaderName::from_static("seachange-epoch");
+const TRACE: HeaderName = HeaderName::from_static(TRACE_HEADER);
+/// The path segment that identifies a command route.
+const COMMANDS: &str = "/commands";
+
+problems!(NoProblems: ANY);
+
+/// Get this node's metrics
+///
+/// Returns the metrics in the Prometheus text format. docs/reference/metrics.md describes each metric.
+#[utoipa::path(
+    get, path = "/metrics", tag = "cluster", operation_id = "metrics",
+    responses((status = 200, description = "The metrics.", body = String, content_type = "text/plain"), NoProblems),
+)]
+pub(crate) async fn metrics(State(api): State<Arc<Api>>) -> Response {
+    let confirmed = status::confirmed(&api).await;
+    let follows = confirmed.is_ok();
+    let ready = status::not_ready(&api, confirmed).await.is_none();
+    let page = api.router.observer.page(follows, ready);
+    ([(header::CONTENT_TYPE, PAGE_TYPE)], page).into_response()
+}
+
+/// List traces of recent commands
+///
+/// Returns the most recent and the slowest traces, each with its stage timings.
+#[utoipa::path(
+    get, path = "/v1/traces", tag = "cluster", operation_id = "list_traces",
+    responses((status = 200, description = "The traces.", body = TraceList), NoProblems),
+)]
+pub(crate) async fn traces(State(api): State<Arc<Api>>) -> Json<TraceList> {
+    Json(api.router.observer.traces())
+}
+
+/// Middleware that records metrics and traces for every request, and adds the `Date` and epoch headers.
+pub(crate) async fn observe(State(api): State<Arc<Api>>, mut request: Request, next: Next) -> Response {
+    let observer = &api.router.observer;
+    let matched = request.extensions().get::<MatchedPath>().cloned();
+    let route = matched.as_ref().map_or("none", MatchedPath::as_str);
+    let is_command = request.method() == Method::POST && route.contains(COMMANDS);
+    let names = is_command.then(|| names_of(request.uri().path()));
+    let requester = TraceRequester::of(request.headers());
+    let parent = Parent::of(request.headers());
+    let notes = Arc::new(RequestTimings::new(
+        observer.now(),
+        parent,
+        requester == TraceRequester::Client,
+    ));
+    request.extensions_mut().insert(notes.clone());
+
+    let mut response = next.run(request).await;
+
+    if let Ok(date) = HeaderValue::from_str(&http_date(api.environment.clock.wall_ms())) {
+        response.headers_mut().insert(header::DATE, date);
+    }
+    let epoch = api.cluster.catalog().epoch();
+    if epoch > 1 {
+        response.headers_mut().insert(EPOCH, HeaderValue::from(epoch));
+    }
+    let status = response.status().as_u16();
+    let took = observer.now() - notes.received;
+    observer.metrics.route(route).record(status, took);
+    if let Some((application, command)) = names {
+        let from_header = response.headers_mut().remove(TRACE).and_then(|value| trace_of(&value));
+        let leader = from_header.or_else(|| notes.leader_trace());
+        let trace = observer.command_completed(
+            notes.received,
+            Some(&notes),
+            CompletedCommand {
+                route,
+                application: &application,
+                command: &command,
+                status,
+                index: index_of(response.headers()),
+                requested_by_peer: requester == TraceRequester::Node,
+                leader,
+            },
+        );
+        if let Some(trace) = trace.filter(|_| requester == TraceRequester::Node || notes.is_recorded()) {
+            add_trace_header(&trace, &mut response);
+        }
+    }
+    response
+}
+
+/// The party that requested a command's stage timings.
+#[derive(PartialEq, Eq)]
+enum TraceRequester {
+    None,
+    Client,
+    Node,
+}
+
+impl TraceRequester {
+    fn of(headers: &HeaderMap) -> TraceRequester {
+        match headers.get(TRACE).map(HeaderValue::as_bytes) {
+            None | Some(b"0" | b"") => TraceRequester::None,
+            Some(value) if value == TRACE_REQUESTED_BY_NODE.as_bytes() => TraceRequester::Node,
+            Some(_) => TraceRequester::Client,
+        }
+    }
+}
+
+/// Extracts the application and command from `/v1/apps/{app}/commands/{command}`. A missing or invalid name becomes an
+/// empty string.
+fn names_of(path: &str) -> (String, String) {
+    let mut parts = path.split('/').skip(3).step_by(2);
+    let mut name = || {
+        let part = parts.next().filter(|part| machine::apps::manifest::is_name(part));
+        part.unwrap_or_default().to_owned()
+    };
+    (name(), name())
+}
+
+fn trace_of(value: &HeaderValue) -> Option<Trace> {
+    serde_json::from_slice(value.as_bytes()).ok()
+}
+
+fn add_trace_header(trace: &Trace, response: &mut Response) {
+    // A trace contains only names and numbers, so its JSON is a valid header value.
+    let text = serde_json::to_string(trace).unwrap_or_default();
+    if let Ok(value) = HeaderValue::from_str(&text) {
+        response.headers_mut().insert(TRACE, value);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn invalid_names_in_path_are_dropped() {
+        let names = |path| names_of(path);
+        let owned = |a: &str, b: &str| (a.to_owned(), b.to_owned());
+        assert_eq!(names("/v1/apps/ledger/commands/transfer"), owned("ledger", "transfer"));
+        assert_eq!(names("/v1/apps/ledger/commands"), owned("ledger", ""));
+        assert_eq!(names("/v1/apps/%00/commands/Not a name"), owned("", ""));
+    }
+}

@@ -1,0 +1,141 @@
+//! The stable error codes of refused control entries. Some of them are also error codes of the API.
+
+use crate::Decision;
+
+/// The fallback for a code that this binary does not know. The accompanying message has the details.
+const OTHER: &str = "change_refused";
+
+/// All codes. The list must be sorted, because it is searched with a binary search.
+const NAMES: [&str; 78] = [
+    "access_invalid",
+    "change_blocked",
+    "change_running",
+    "cluster_exists",
+    "commands_dropped",
+    "consumer_goes_back",
+    "consumer_invalid",
+    "consumer_moved",
+    "entry_ahead",
+    "entry_skipped",
+    "event_version_unserved",
+    "events_trimmed",
+    "events_unserved",
+    "fence_lifted",
+    "handed_over",
+    "handover_invalid",
+    "last_administrator",
+    "level_out_of_order",
+    "level_too_low",
+    "level_unknown_to_member",
+    "malformed",
+    "manifest_invalid",
+    "mark_superseded",
+    "members_degrade",
+    "members_invalid",
+    "meter_unknown",
+    "migration_invalid",
+    "module_chunk_invalid",
+    "module_chunk_out_of_order",
+    "module_digest_mismatch",
+    "module_incomplete",
+    "module_needed",
+    "module_too_large",
+    "no_cluster",
+    "no_conversion",
+    "no_filling",
+    "no_rehearsal",
+    "node_invalid",
+    "not_found",
+    "not_removed",
+    "not_serving",
+    "nothing_to_let_go",
+    "offset_past_end",
+    "permission_denied",
+    "plan_contradicts_itself",
+    "reason_too_long",
+    "rows_unmoved",
+    "schema_changed",
+    "security_invalid",
+    "setting_out_of_range",
+    "shape_not_converted",
+    "skip_refused",
+    "step_refused",
+    "still_needed",
+    "table_not_kept",
+    "takeover_invalid",
+    "takeover_passed",
+    "too_many_applications",
+    "too_many_consumers",
+    "too_many_nodes",
+    "topic_config_invalid",
+    "topic_exists",
+    "topic_invalid",
+    "topic_partitions_invalid",
+    "transform_missing",
+    "unknown_application",
+    "unknown_change",
+    "unknown_consumer",
+    "unknown_module",
+    "unknown_node",
+    "unknown_role",
+    "unknown_stream",
+    "unknown_table",
+    "unknown_token",
+    "unknown_topic",
+    "version_needed",
+    "version_not_newer",
+    "version_reused",
+];
+
+/// Returns the result of a refused entry, which has no effect. `code` must be one of [`NAMES`].
+#[must_use]
+pub fn refused(code: &'static str, reason: impl Into<String>) -> Decision {
+    debug_assert!(NAMES.binary_search(&code).is_ok(), "{code} is missing in refusal.rs");
+    Decision::Refused {
+        code,
+        reason: reason.into(),
+    }
+}
+
+/// Returns the static code for a name that another node sent, or [`OTHER`] if the name is unknown.
+pub(crate) fn known(name: &str) -> &'static str {
+    NAMES.binary_search(&name).map_or(OTHER, |position| NAMES[position])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::log::codec::Codec;
+    use crate::{ChangeId, Index, NodeId, SessionId};
+
+    #[test]
+    fn decisions_round_trip_and_unknown_codes_fall_back() {
+        assert!(NAMES.is_sorted());
+        let decisions = [
+            Decision::Done { index: Index(7) },
+            Decision::SessionOpened {
+                session: SessionId(8),
+                index: Index(8),
+            },
+            Decision::SessionOpened {
+                session: SessionId((1 << 52) + 5),
+                index: Index(8),
+            },
+            Decision::Planned(ChangeId(9)),
+            Decision::Registered(NodeId(2)),
+            Decision::Answered(vec![Ok(7), Err(crate::kafka::Code::INVALID_RECORD.because("no"))]),
+            refused("unknown_change", "there is no change 5"),
+        ];
+        for decision in decisions {
+            assert_eq!(Decision::from_bytes(&decision.to_bytes()), Ok(decision));
+        }
+        assert_eq!(known("made_up_later"), OTHER);
+    }
+
+    #[test]
+    fn level_2_session_keeps_its_encoding() {
+        let (session, index) = (SessionId((7 << 40) + 8), Index(8));
+        let released = [vec![2], session.to_bytes()].concat();
+        assert_eq!(Decision::SessionOpened { session, index }.to_bytes(), released);
+    }
+}

@@ -1,0 +1,93 @@
+//! Lets a change proceed without voters that are down, provided that the ready voters form a quorum. A returning voter
+//! prepares the version before it applies further entries, like any node that encounters an unprepared version.
+
+use std::collections::BTreeSet;
+
+use crate::apply::refusal::refused;
+use crate::change::settle_readiness;
+use crate::{
+    Catalog, ChangeEventKind, ChangeId, Code, Decision, Feature, GoOnWithout, Index, NodeId, Readiness, Stage, TimeMs,
+};
+
+/// Returns the entry that lets a change proceed, if the change is waiting only for voters that are `down`.
+#[must_use]
+pub fn next_without(catalog: &Catalog, id: ChangeId, down: &BTreeSet<NodeId>) -> Option<GoOnWithout> {
+    let change = catalog
+        .changes
+        .get(&id)
+        .filter(|change| change.stage == Stage::Preparing)?;
+    let upgrade = change.upgrade()?;
+    // There is no way to know whether an offline node's binary contains a native version.
+    let version = catalog
+        .applications
+        .get(&upgrade.application)?
+        .versions
+        .get(&upgrade.to)?;
+    if version.code == Code::Native || !catalog.has(Feature::AbsentVoters) {
+        return None;
+    }
+    let is_ready = |voter: &NodeId| matches!(change.readiness.get(voter), Some(Readiness::Ready { .. }));
+    let nodes: BTreeSet<NodeId> = catalog
+        .required_voters(id)
+        .into_iter()
+        .filter(|voter| !is_ready(voter))
+        .collect();
+    let is_absent = |voter: &NodeId| down.contains(voter) && !change.readiness.contains_key(voter);
+    let is_worth_it = !nodes.is_empty() && nodes.iter().all(is_absent) && leaves_majority(catalog, id, &nodes);
+    is_worth_it.then_some(GoOnWithout { change: id, nodes })
+}
+
+/// Stops a change from waiting for the given voters, or rejects the request.
+pub(crate) fn go_on_without(catalog: &mut Catalog, index: Index, time: TimeMs, request: GoOnWithout) -> Decision {
+    let GoOnWithout { change: id, nodes } = request;
+    let Some(change) = catalog.changes.get(&id) else {
+        return refused("unknown_change", format!("there is no change {id}"));
+    };
+    if change.stage != Stage::Preparing {
+        let reason = format!("change {id} waits for no voter: it is {}", change.stage.name());
+        return refused("step_refused", reason);
+    }
+    if nodes.is_empty() {
+        return refused("step_refused", "name the voters that it is to go on without");
+    }
+    let awaited = catalog.required_voters(id);
+    let heard = nodes
+        .iter()
+        .find(|node| !awaited.contains(node) || change.readiness.contains_key(node));
+    if let Some(node) = heard {
+        let name = catalog.node_name(*node);
+        let reason = format!("change {id} does not wait for {name} to report: it has reported, or has no vote");
+        return refused("step_refused", reason);
+    }
+    if !leaves_majority(catalog, id, &nodes) {
+        let reason = format!("without them change {id} would have no majority of the voters: start one of them");
+        return refused("step_refused", reason);
+    }
+    let what = ChangeEventKind::GoesOnWithout {
+        nodes: nodes.iter().map(|node| catalog.named(*node)).collect(),
+    };
+    catalog.absent.entry(id).or_default().extend(nodes);
+    catalog.record_event(id, (index, time), what);
+    settle_readiness(catalog, index, time);
+    Decision::Done { index }
+}
+
+fn leaves_majority(catalog: &Catalog, id: ChangeId, nodes: &BTreeSet<NodeId>) -> bool {
+    catalog.is_majority(catalog.required_voters(id).difference(nodes).count())
+}
+
+impl Catalog {
+    /// Returns the voters that must be ready before a change can switch.
+    #[must_use]
+    pub fn required_voters(&self, id: ChangeId) -> BTreeSet<NodeId> {
+        let Some(absent) = self.absent.get(&id) else {
+            return self.voters.clone();
+        };
+        let awaited: BTreeSet<NodeId> = self.voters.difference(absent).copied().collect();
+        // The membership may have changed since the voters were excluded.
+        match self.is_majority(awaited.len()) {
+            true => awaited,
+            false => self.voters.clone(),
+        }
+    }
+}

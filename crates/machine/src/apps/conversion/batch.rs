@@ -1,0 +1,150 @@
+//! Applies one batch of a row conversion per entry.
+
+use bytes::Bytes;
+
+use super::next_batch;
+use crate::apply::refusal::refused;
+use crate::apply::{CommandContext, Effects, Indexing, Tables, replace_row};
+use crate::log::codec::Codec;
+use crate::state::machine::{Machine, Stop, World};
+use crate::{ConvertRows, Decision, Failure, Feature, Index, Misuse, Row, StateError, StateRead, TableId, limits};
+
+/// The rows that one entry examines.
+#[derive(Default)]
+pub(crate) struct RowBatch {
+    pub(crate) rows: Vec<(Bytes, Row)>,
+    /// Whether more rows follow.
+    pub(crate) more: bool,
+}
+
+/// The result of converting a batch.
+#[derive(Default)]
+struct Converted {
+    rows: Vec<(Bytes, Row)>,
+    failed: Vec<(Bytes, Failure)>,
+    /// The number of rows examined before the output reached the entry's size limit.
+    examined: u64,
+    /// The key of the last examined row.
+    last: Option<Bytes>,
+    /// The resulting index updates. Another version's converter may have produced the existing entries.
+    indexes: (Option<Box<Indexing>>, Effects),
+}
+
+impl Machine {
+    /// Converts the next batch of a table's rows, or rejects the entry.
+    pub(crate) fn convert_rows(
+        &mut self,
+        index: Index,
+        convert: &ConvertRows,
+        world: &mut World<'_>,
+    ) -> Result<Decision, Stop> {
+        let name = &convert.application;
+        // Apply determines the next batch, identically on every node. The entry only chooses its size.
+        let due = next_batch(&self.catalog, name, convert.rows);
+        let catalog = self.catalog.clone();
+        let known = Tables::of(&catalog, name).and_then(|tables| Some((tables.id(&convert.table)?, tables)));
+        let Some((id, tables)) = known.filter(|_| due.as_ref() == Some(convert)) else {
+            let reason =
+                format!("these rows of {name} are not what is to be converted next: something came in between");
+            return Ok(refused("no_conversion", reason));
+        };
+        let found = next_rows(&*world.txn, id, &convert.after, convert.rows)?;
+        let all = found.rows.len();
+        let converted = self.convert_batch((&tables, id), index, convert, found.rows, world)?;
+        let (examined, count) = (converted.examined, converted.rows.len() as u64);
+        let more = found.more || examined < all as u64;
+        for (key, row) in converted.rows {
+            replace_row(&mut self.position.digest, world.txn, id, &key, Some(row))?;
+        }
+        self.commit_indexing(name, converted.indexes, world)?;
+        let time = self.position.time;
+        let known = self.catalog_mut().conversions.get_mut(name);
+        if let Some(conversion) = known.and_then(|conversions| conversions.get_mut(&convert.table)) {
+            conversion.reached = converted.last.unwrap_or_else(|| convert.after.clone());
+            conversion.examined += examined;
+            conversion.converted += count;
+            conversion.done = (!more).then_some(time);
+            for (key, failure) in converted.failed {
+                conversion.note_failure(key, failure.to_string());
+            }
+            // The progress is part of the digest that the nodes compare. Human-readable reasons are not, from
+            // `WordlessDigests` on.
+            let mut compared = conversion.clone();
+            if catalog.has(Feature::WordlessDigests) {
+                compared.samples.clear();
+            }
+            self.position.digest.chain(&compared.to_bytes());
+        }
+        Ok(Decision::Done { index })
+    }
+
+    /// Converts those rows that are not in the target shape yet.
+    fn convert_batch(
+        &self,
+        (tables, id): (&Tables<'_>, TableId),
+        index: Index,
+        convert: &ConvertRows,
+        rows: Vec<(Bytes, Row)>,
+        world: &mut World<'_>,
+    ) -> Result<Converted, Stop> {
+        let time = self.position.time;
+        let mut context = CommandContext::writing(tables, &*world.txn, world.converter, time, index, (index.0, 0));
+        let mut converted = Converted::default();
+        let mut bytes = 0;
+        for (key, row) in rows {
+            if bytes >= limits::CONVERT_BYTES_MAX {
+                break;
+            }
+            converted.examined += 1;
+            converted.last = Some(key.clone());
+            if row.shape == convert.to {
+                continue;
+            }
+            let shapes = (row.shape, convert.to);
+            match context.convert(tables.version, &convert.table, &key, &row.document, shapes) {
+                Ok(document) => {
+                    bytes += document.len();
+                    let row = Row {
+                        shape: convert.to,
+                        document,
+                    };
+                    context.reindex_row(id, &key, &row)?;
+                    converted.rows.push((key, row));
+                }
+                Err(Misuse::Failed(failure)) => converted.failed.push((key, failure)),
+                Err(Misuse::Stop(stop)) => return Err(stop),
+            }
+        }
+        converted.indexes = (context.take_indexing(), context.into_effects());
+        world.converter.end_entry();
+        Ok(converted)
+    }
+}
+
+/// Returns up to `rows` rows after the key `after`, within the limits of one entry.
+pub(crate) fn next_rows(
+    state: &dyn StateRead,
+    table: TableId,
+    after: &[u8],
+    rows: u64,
+) -> Result<RowBatch, StateError> {
+    let most = usize::try_from(rows).unwrap_or(usize::MAX);
+    let most = most.min(limits::CONVERT_ROWS_MAX);
+    let mut start = after.to_vec();
+    if !start.is_empty() {
+        // Appending a zero byte gives the smallest key after it.
+        start.push(0);
+    }
+    let mut found = RowBatch::default();
+    let mut bytes = 0;
+    state.scan(table, &start, None, false, &mut |key, row| {
+        found.more = found.rows.len() == most || bytes >= limits::CONVERT_BYTES_MAX;
+        if found.more {
+            return false;
+        }
+        bytes += key.len() + row.document.len();
+        found.rows.push((Bytes::copy_from_slice(key), row.clone()));
+        true
+    })?;
+    Ok(found)
+}

@@ -1,0 +1,258 @@
+//! Background conversion of rows to the current shape, which runs in batches once an upgrade can no longer be reverted.
+//!
+//! A switch never waits for it, because rows are also converted when they are read. It ensures that old shapes
+//! eventually disappear, so that reverted versions can be retired.
+
+mod batch;
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+
+use super::manifest::TableSpec;
+use crate::apply::refusal::refused;
+use crate::{ApplicationVersion, Catalog, Decision, Feature, Index, Shape, TimeMs, Version, limits, record};
+
+pub(crate) use batch::next_rows;
+
+/// The conversions of an application, by table.
+pub type Conversions = BTreeMap<String, Conversion>;
+
+/// The progress of one table's conversion.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Conversion {
+    /// The target shape.
+    pub to: Shape,
+    /// The last key that was examined.
+    pub reached: Bytes,
+    /// The number of rows examined.
+    pub examined: u64,
+    /// The number of rows converted.
+    pub converted: u64,
+    /// The number of rows that could not be converted. They remain unchanged.
+    pub failed: u64,
+    /// A sample of the failed rows.
+    pub samples: Vec<Unconverted>,
+    /// The log time at which the conversion started.
+    pub since: TimeMs,
+    /// The log time at which the conversion finished, if it has.
+    pub done: Option<TimeMs>,
+    /// Whether an operator has paused the conversion.
+    pub paused: bool,
+    /// The maximum number of rows that the leader examines per second.
+    pub rate: u64,
+}
+record!(Conversion {
+    to,
+    reached,
+    examined,
+    converted,
+    failed,
+    samples,
+    since,
+    done,
+    paused,
+    rate
+});
+
+/// A row that could not be converted to the current shape.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Unconverted {
+    /// The row's key.
+    pub key: Bytes,
+    /// A human-readable reason.
+    pub why: String,
+}
+record!(Unconverted { key, why });
+
+impl Unconverted {
+    /// Creates a record, truncating the reason, which may come from the application and have any length.
+    pub(crate) fn new(key: Bytes, mut why: String) -> Unconverted {
+        let most = limits::SAMPLE_BYTES_MAX.min(why.len());
+        let end = (0..=most).rev().find(|end| why.is_char_boundary(*end));
+        why.truncate(end.unwrap_or(0));
+        Unconverted { key, why }
+    }
+}
+
+/// An entry that converts the next batch of a table's rows.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ConvertRows {
+    pub application: String,
+    pub table: String,
+    /// The target shape.
+    pub to: Shape,
+    /// The key that the conversion must have reached. This makes an outdated batch from a former leader a no-op.
+    pub after: Bytes,
+    /// The maximum number of rows to examine.
+    pub rows: u64,
+}
+record!(ConvertRows {
+    application,
+    table,
+    to,
+    after,
+    rows
+});
+
+/// An entry that pauses, resumes or throttles an application's conversions, moves and index backfills.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ControlConversion {
+    pub application: String,
+    /// The new paused state, or `None` to leave it unchanged.
+    pub paused: Option<bool>,
+    /// The new limit in rows per second, or `None` to leave it unchanged.
+    pub rate: Option<u64>,
+}
+record!(ControlConversion {
+    application,
+    paused,
+    rate
+});
+
+impl Conversion {
+    fn begin(to: Shape, since: TimeMs, before: Option<&Conversion>) -> Conversion {
+        Conversion {
+            to,
+            reached: Bytes::new(),
+            examined: 0,
+            converted: 0,
+            failed: 0,
+            samples: Vec::new(),
+            since,
+            done: None,
+            paused: before.is_some_and(|before| before.paused),
+            rate: before.map_or(limits::CONVERSION_RATE_DEFAULT, |before| before.rate),
+        }
+    }
+
+    /// Records a row that could not be converted.
+    pub(crate) fn note_failure(&mut self, key: Bytes, why: String) {
+        self.failed += 1;
+        if self.samples.len() < limits::CONVERSION_SAMPLES_MAX {
+            self.samples.push(Unconverted::new(key, why));
+        }
+    }
+}
+
+/// Starts converting every table whose rows may differ in shape from the newly finalized version. `from` is the
+/// previous version, or `None` after an installation or reinstallation.
+pub(crate) fn begin(catalog: &mut Catalog, time: TimeMs, name: &str, from: Option<Version>) {
+    let Some(application) = catalog.applications.get(name) else {
+        return;
+    };
+    let in_force = application.active.and_then(|number| application.versions.get(&number));
+    let Some(now) = in_force.map(|version| &version.manifest) else {
+        return;
+    };
+    let earlier = catalog.conversions.get(name);
+    let mut begun = Conversions::new();
+    for table in &now.tables {
+        let is_other = |version: &ApplicationVersion| {
+            let before = catalog.spec_in(&version.manifest, &table.name);
+            before.is_some_and(|before| before.shape != table.shape)
+        };
+        // If the previous version did not declare the table, its rows have the shapes of still earlier versions.
+        let names_it = |from: &Version| {
+            let from = application.versions.get(from);
+            from.is_some_and(|from| from.manifest.table(&table.name).is_some())
+        };
+        let was_other = match from.filter(|from| names_it(from) || !catalog.has(Feature::KeptTables)) {
+            Some(from) => application.versions.get(&from).is_some_and(is_other),
+            None => {
+                let mut archived = catalog.archived_shapes(name, &table.name);
+                application.activated_versions().any(is_other) || archived.any(|(shape, _)| shape != table.shape)
+            }
+        };
+        let known = earlier.and_then(|conversions| conversions.get(&table.name));
+        let is_whole = known.is_none_or(|known| known.done.is_some() && known.failed == 0 && known.to == table.shape);
+        match known {
+            Some(known) if !was_other && is_whole => drop(begun.insert(table.name.clone(), known.clone())),
+            None if !was_other => {}
+            known => drop(begun.insert(table.name.clone(), Conversion::begin(table.shape, time, known))),
+        }
+    }
+    match begun.is_empty() {
+        true => drop(catalog.conversions.remove(name)),
+        false => drop(catalog.conversions.insert(name.to_owned(), begun)),
+    }
+}
+
+/// Restarts the conversion of the tables that a reverted version reshaped, because the rows that it wrote still have
+/// its shapes.
+pub(crate) fn restart_after_revert(catalog: &mut Catalog, time: TimeMs, name: &str, reverted: Version) {
+    let Some(application) = catalog.applications.get(name) else {
+        return;
+    };
+    let version = |number: Version| application.versions.get(&number).map(|version| &version.manifest);
+    let Some((gone, now)) = version(reverted).zip(application.active.and_then(version)) else {
+        return;
+    };
+    let was_other = |table: &&TableSpec| gone.table(&table.name).is_some_and(|gone| gone.shape != table.shape);
+    let tables: Vec<TableSpec> = now.tables.iter().filter(was_other).cloned().collect();
+    for table in tables {
+        let conversions = catalog.conversions.entry(name.to_owned()).or_default();
+        let anew = Conversion::begin(table.shape, time, conversions.get(&table.name));
+        conversions.insert(table.name, anew);
+    }
+}
+
+/// Pauses, resumes or throttles an application's background row processing, or rejects the request.
+pub(crate) fn control(catalog: &mut Catalog, index: Index, request: &ControlConversion) -> Decision {
+    let moves = catalog.moves.get_mut(&request.application);
+    let moving = moves.and_then(|moves| moves.running.as_mut());
+    let (conversions, indexes) = (
+        catalog.conversions.get_mut(&request.application),
+        catalog.indexes.get_mut(&request.application),
+    );
+    if conversions.is_none() && indexes.is_none() && moving.is_none() {
+        let reason = format!(
+            "no rows of {} have another shape than they should, nor do any move or belong into a new index: there is nothing to steer",
+            request.application
+        );
+        return refused("no_conversion", reason);
+    }
+    if request
+        .rate
+        .is_some_and(|rate| rate == 0 || rate > limits::CONVERSION_RATE_MAX)
+    {
+        let reason = format!("1 to {} rows a second, or pause it", limits::CONVERSION_RATE_MAX);
+        return refused("no_conversion", reason);
+    }
+    for conversion in conversions.into_iter().flat_map(BTreeMap::values_mut) {
+        conversion.paused = request.paused.unwrap_or(conversion.paused);
+        conversion.rate = request.rate.unwrap_or(conversion.rate);
+    }
+    if let Some(moving) = moving {
+        moving.paused = request.paused.unwrap_or(moving.paused);
+        moving.rate = request.rate.unwrap_or(moving.rate);
+    }
+    if let Some(indexes) = indexes {
+        indexes.paused = request.paused.unwrap_or(indexes.paused);
+        indexes.rate = request.rate.unwrap_or(indexes.rate);
+    }
+    Decision::Done { index }
+}
+
+/// Returns the entry that converts the application's next batch of at most `rows` rows, if one is due.
+#[must_use]
+pub fn next_batch(catalog: &Catalog, name: &str, rows: u64) -> Option<ConvertRows> {
+    let application = catalog.applications.get(name)?;
+    if application.reversible.is_some() {
+        return None;
+    }
+    let manifest = &application.versions.get(&application.active?)?.manifest;
+    let conversions = catalog.conversions.get(name)?;
+    let due = |(table, conversion): &(&String, &Conversion)| {
+        let shape = manifest.table(table).map(|table| table.shape);
+        conversion.done.is_none() && !conversion.paused && shape == Some(conversion.to)
+    };
+    let (table, conversion) = conversions.iter().find(due)?;
+    Some(ConvertRows {
+        application: name.to_owned(),
+        table: table.clone(),
+        to: conversion.to,
+        after: conversion.reached.clone(),
+        rows,
+    })
+}

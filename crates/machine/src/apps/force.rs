@@ -1,0 +1,92 @@
+//! Replaces the active version without a change, for replay.
+
+use std::collections::BTreeSet;
+
+use super::plan::{forget_contract, store_contract};
+use super::steps::{abort, activate, finalize};
+use super::{gc, preconditions};
+use crate::apply::refusal::refused;
+use crate::tables::indexes;
+use crate::{
+    Application, ApplicationVersion, Catalog, Code, Contract, Decision, Index, Manifest, Module, PlanApplication,
+    Safeguards, Shape, Stage, TimeMs,
+};
+
+/// Activates a version without a change, to simulate what would have happened. Ends any running change of the
+/// application. Returns the rejections that a normal upgrade would have received, but that do not prevent a simulation.
+pub(crate) fn force(
+    catalog: &mut Catalog,
+    index: Index,
+    (manifest, contract): (Manifest, Contract),
+    code: Code,
+) -> Result<Vec<Decision>, Decision> {
+    let (name, to) = (manifest.application.clone(), manifest.version);
+    match catalog.running_change(&name).map(|(id, change, _)| (id, change.stage)) {
+        Some((id, Stage::Preparing | Stage::Ready)) => drop(abort(catalog, TimeMs(0), id)?),
+        Some((id, Stage::Switched)) => drop(finalize(catalog, TimeMs(0), id)?),
+        Some((_, Stage::Finalized | Stage::Aborted | Stage::Reverted)) | None => {}
+    }
+    if let Code::Wasm { module, .. } = &code {
+        // The module was never uploaded through this log. The caller supplies its bytes.
+        let here = Module {
+            bytes_total: 0,
+            bytes_here: 0,
+            since: TimeMs(0),
+        };
+        catalog.modules.entry(*module).or_insert(here);
+    }
+    let plan = PlanApplication {
+        manifest,
+        code,
+        finalize: true,
+    };
+    let safeguards = Safeguards {
+        contract: (!contract.is_empty()).then(|| Box::new(contract)),
+        ..Safeguards::default()
+    };
+    let refusals = preconditions::check_trial(catalog, &plan, &safeguards)?;
+    let PlanApplication { manifest, code, .. } = plan;
+    // Collect the stored shapes first, because the forced version may replace one with the same number.
+    let tables = manifest.tables.iter().map(|table| table.name.clone());
+    let stored: Vec<(String, BTreeSet<Shape>)> = tables
+        .map(|table| (table.clone(), catalog.shapes_stored(&name, &table, None)))
+        .collect();
+    match safeguards.contract {
+        Some(contract) => store_contract(catalog, &name, to, *contract),
+        // A different version may have used the same number.
+        None => forget_contract(catalog, &name, to),
+    }
+    gc::unretire(catalog, &name, to);
+    let application = catalog.applications.entry(name.clone());
+    let application = application.or_insert_with(Application::planned);
+    application.versions.insert(to, ApplicationVersion { manifest, code });
+    application.reversible = None;
+    let table_next = catalog.table_next;
+    activate(catalog, &name, index, to);
+    indexes::settle(catalog, &name, TimeMs(0), table_next);
+    check_readable(catalog, &name, &stored)?;
+    Ok(refusals)
+}
+
+/// Checks that some version can convert every stored shape to the shape that the active version reads.
+fn check_readable(catalog: &Catalog, name: &str, stored: &[(String, BTreeSet<Shape>)]) -> Result<(), Decision> {
+    let Some(version) = catalog.active_version(name) else {
+        return Ok(());
+    };
+    for (table, shapes) in stored {
+        let Some(reads) = version.manifest.table(table).map(|table| table.shape) else {
+            continue;
+        };
+        let is_unread =
+            |shape: &&Shape| **shape != reads && catalog.converter(version, None, table, (**shape, reads)).is_none();
+        if let Some(shape) = shapes.iter().find(is_unread) {
+            let reason = format!(
+                "table {table} may hold rows of shape {shape}, version {} reads shape {reads}, and no version at hand converts \
+                 between the two",
+                version.manifest.version
+            );
+            return Err(refused("shape_not_converted", reason));
+        }
+    }
+    Ok(())
+}

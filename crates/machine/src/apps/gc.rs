@@ -1,0 +1,260 @@
+//! Garbage collection of versions that can no longer be called, and of unused modules.
+//!
+//! A version is callable if it is active, if a running change may switch or revert to it, or if it is needed to convert
+//! a shape in which rows are still stored. Any other formerly active version is retired by a log entry. From then on,
+//! no node needs its code or uses it to read rows, unless it becomes active again. Its manifest remains in the catalog
+//! or the archive.
+//!
+//! Replay still works across retirements. It starts from a snapshot, which contains the modules that existed at its
+//! index, and later modules are in the log after it.
+
+use std::collections::BTreeSet;
+
+use crate::apply::refusal::refused;
+use crate::{
+    Application, ApplicationVersion, Catalog, Code, Decision, Digest, Index, Manifest, Module, Shape, TRANSFORM,
+    TimeMs, Version, limits, record,
+};
+
+/// The leader's request to retire a version that can no longer be called.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RetireVersion {
+    pub application: String,
+    pub version: Version,
+}
+record!(RetireVersion { application, version });
+
+/// The leader's request to delete an unused module.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct DropModule {
+    /// The module's digest.
+    pub module: Digest,
+}
+record!(DropModule { module });
+
+impl Catalog {
+    /// Returns whether a version is retired.
+    #[must_use]
+    pub fn is_retired(&self, name: &str, version: Version) -> bool {
+        self.retired
+            .get(name)
+            .is_some_and(|versions| versions.contains(&version))
+    }
+
+    /// Returns the application's versions that have been active and are not retired, in ascending order. Apply may call
+    /// any of them.
+    pub(crate) fn retained_versions(&self, name: &str) -> impl DoubleEndedIterator<Item = &ApplicationVersion> {
+        let gone = self.retired.get(name);
+        let is_gone = move |number: Version| gone.is_some_and(|versions| versions.contains(&number));
+        let application = self.applications.get(name).into_iter();
+        application
+            .flat_map(|application| application.versions.values().map(move |version| (application, version)))
+            .filter(move |(application, version)| {
+                let number = version.manifest.version;
+                !is_gone(number) && application.was_ever_active(number)
+            })
+            .map(|(_, version)| version)
+    }
+
+    /// Returns the version whose `migrate` converts between the two shapes on behalf of `reader`.
+    ///
+    /// `reader` itself is preferred, because another version may have been reverted for converting rows incorrectly.
+    /// Next comes `candidate`, and then the newest retained version. Only retained versions are known to be prepared on
+    /// every node, and only the newer of two versions can know the older one's shape.
+    pub(crate) fn converter<'a>(
+        &'a self,
+        reader: &'a ApplicationVersion,
+        candidate: Option<&'a ApplicationVersion>,
+        table: &str,
+        (from, to): (Shape, Shape),
+    ) -> Option<&'a ApplicationVersion> {
+        let kept = self.retained_versions(&reader.manifest.application).rev();
+        std::iter::once(reader).chain(candidate).chain(kept).find(|version| {
+            version.manifest.table(table).is_some_and(|spec| {
+                (spec.shape == from && spec.converts.contains(&to))
+                    || (spec.shape == to && spec.converts.contains(&from))
+            })
+        })
+    }
+
+    /// Returns the application's callable versions: the active one, both ends of a running change, and the versions
+    /// that convert rows for these.
+    pub(super) fn callable(&self, name: &str) -> BTreeSet<Version> {
+        let Some(application) = self.applications.get(name) else {
+            return BTreeSet::new();
+        };
+        let running = self.running_change(name).map(|(_, _, upgrade)| upgrade);
+        let of_change = running
+            .into_iter()
+            .flat_map(|upgrade| upgrade.from.into_iter().chain([upgrade.to]));
+        let mut callable: BTreeSet<Version> = application.active.into_iter().chain(of_change).collect();
+        let version = |number: &Version| application.versions.get(number);
+        let candidate = running.and_then(|upgrade| version(&upgrade.to));
+        let readers: Vec<&ApplicationVersion> = callable.iter().filter_map(version).collect();
+        for reader in &readers {
+            for table in &reader.manifest.tables {
+                let shapes = self.shapes_stored(name, &table.name, candidate);
+                for shape in shapes.into_iter().filter(|shape| *shape != table.shape) {
+                    // Rows are read both by the active version and by a candidate that is tested before its switch.
+                    let converters = [None, candidate]
+                        .map(|candidate| self.converter(reader, candidate, &table.name, (shape, table.shape)));
+                    let found = converters.into_iter().flatten();
+                    callable.extend(found.map(|version| version.manifest.version));
+                }
+            }
+        }
+        callable
+    }
+
+    /// Returns the next version to retire, if any.
+    #[must_use]
+    pub fn next_to_retire(&self) -> Option<RetireVersion> {
+        self.applications.keys().find_map(|name| {
+            let request = |version: &ApplicationVersion| RetireVersion {
+                application: name.clone(),
+                version: version.manifest.version,
+            };
+            let callable = self.callable(name);
+            let found = self
+                .retained_versions(name)
+                .find(|version| self.can_retire(version, &callable));
+            found.map(request)
+        })
+    }
+
+    /// Returns whether a retained version can be retired, given its application's callable versions.
+    pub(super) fn can_retire(&self, version: &ApplicationVersion, callable: &BTreeSet<Version>) -> bool {
+        !callable.contains(&version.manifest.version) && !self.runs_programs(version)
+    }
+
+    /// Returns whether `version` is a version of the transform application that some contract uses. Downcasts need it
+    /// for as long as their events can be read.
+    fn runs_programs(&self, version: &ApplicationVersion) -> bool {
+        let mut contracts = self.contracts.values().flat_map(|versions| versions.values());
+        version.manifest.application == TRANSFORM
+            && contracts.any(|contract| contract.transform == Some(version.manifest.version))
+    }
+
+    /// Returns every version whose code a node must prepare, which includes planned versions. The transform application
+    /// comes first, because it runs the programs of others.
+    pub fn needed(&self) -> impl Iterator<Item = &ApplicationVersion> {
+        let is_transform = |name: &str| name == TRANSFORM;
+        let (first, others): (Vec<_>, Vec<_>) = self.applications.iter().partition(|(name, _)| is_transform(name));
+        first.into_iter().chain(others).flat_map(move |(name, application)| {
+            let to_come = self.running_change(name).map(|(_, _, upgrade)| upgrade.to);
+            let is_needed = move |number: Version| to_come == Some(number) || !self.is_retired(name, number);
+            let versions = application.versions.iter();
+            let needed = versions.filter(move |(number, _)| is_needed(**number));
+            needed.map(|(_, version)| version)
+        })
+    }
+
+    /// Returns the next module to delete: one that no version needs, and that was not uploaded recently.
+    #[must_use]
+    pub fn module_to_drop(&self, time: TimeMs) -> Option<Digest> {
+        let mut idle = self
+            .modules
+            .iter()
+            .filter(|(_, module)| module.is_idle(time))
+            .peekable();
+        idle.peek()?;
+        let needed = self.modules_needed();
+        idle.map(|(digest, _)| *digest).find(|digest| !needed.contains(digest))
+    }
+
+    fn modules_needed(&self) -> BTreeSet<Digest> {
+        let modules = self.needed().filter_map(|version| match &version.code {
+            Code::Wasm { module, .. } => Some(*module),
+            Code::Native => None,
+        });
+        modules.collect()
+    }
+
+    /// Returns the shapes in which a table's rows may be stored, now or after the switch to `candidate`.
+    pub(crate) fn shapes_stored(
+        &self,
+        name: &str,
+        table: &str,
+        candidate: Option<&ApplicationVersion>,
+    ) -> BTreeSet<Shape> {
+        let shape_of = |manifest: &Manifest| self.spec_in(manifest, table).map(|spec| spec.shape);
+        let to_come = candidate.and_then(|version| shape_of(&version.manifest));
+        let conversion = self.conversions.get(name).and_then(|tables| tables.get(table));
+        // A finished conversion left every row in its target shape, and only the active version has written since.
+        let whole = conversion.filter(|conversion| conversion.done.is_some() && conversion.failed == 0);
+        let mut shapes: BTreeSet<Shape> = to_come.into_iter().collect();
+        match whole {
+            Some(conversion) => {
+                shapes.insert(conversion.to);
+                let now = self
+                    .active_version(name)
+                    .and_then(|version| shape_of(&version.manifest));
+                shapes.extend(now);
+            }
+            None => {
+                let application = self.applications.get(name).into_iter();
+                let so_far = application.flat_map(Application::activated_versions);
+                shapes.extend(so_far.filter_map(|version| shape_of(&version.manifest)));
+                shapes.extend(self.archived_shapes(name, table).map(|(shape, _)| shape));
+            }
+        }
+        shapes
+    }
+}
+
+impl Module {
+    /// Returns whether the last upload is so old that no plan is expected to follow.
+    fn is_idle(&self, time: TimeMs) -> bool {
+        time.0.saturating_sub(self.since.0) >= limits::MODULE_IDLE_MS
+    }
+}
+
+/// Retires a version, or rejects the request.
+pub(crate) fn retire(catalog: &mut Catalog, index: Index, request: RetireVersion) -> Decision {
+    let RetireVersion { application, version } = request;
+    let kept = catalog
+        .retained_versions(&application)
+        .find(|kept| kept.manifest.version == version);
+    let Some(kept) = kept else {
+        let reason = format!("version {version} of {application} never answered, or was let go before");
+        return refused("nothing_to_let_go", reason);
+    };
+    if !catalog.can_retire(kept, &catalog.callable(&application)) {
+        let reason = format!("version {version} of {application} may still be called");
+        return refused("version_needed", reason);
+    }
+    catalog.retired.entry(application).or_default().insert(version);
+    Decision::Done { index }
+}
+
+/// Clears a version's retired mark, for example because it has become active again.
+pub(crate) fn unretire(catalog: &mut Catalog, application: &str, version: Version) {
+    if let Some(versions) = catalog.retired.get_mut(application) {
+        versions.remove(&version);
+        if versions.is_empty() {
+            catalog.retired.remove(application);
+        }
+    }
+}
+
+/// Checks that a module can be deleted at log time `time`, and returns the rejection otherwise.
+pub(crate) fn may_drop(catalog: &Catalog, time: TimeMs, request: &DropModule) -> Result<(), Decision> {
+    let Some(module) = catalog.modules.get(&request.module) else {
+        return Err(refused(
+            "unknown_module",
+            format!("module {} is not here", request.module),
+        ));
+    };
+    if catalog.modules_needed().contains(&request.module) {
+        let reason = format!("module {} is needed by a version that may be called", request.module);
+        return Err(refused("module_needed", reason));
+    }
+    if !module.is_idle(time) {
+        let reason = format!(
+            "module {} came a short time ago: somebody may be about to plan with it",
+            request.module
+        );
+        return Err(refused("module_needed", reason));
+    }
+    Ok(())
+}

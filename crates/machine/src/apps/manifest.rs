@@ -1,0 +1,194 @@
+//! The manifest, which declares the commands, tables and streams of an application version.
+
+use crate::log::codec::Codec;
+use crate::{Shape, Version, limits, record};
+
+/// A command that a version accepts.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct CommandSpec {
+    /// Name, such as `transfer`.
+    pub name: String,
+    /// The accepted versions of the command's payload. Versions start at 1.
+    pub versions: Vec<u16>,
+}
+record!(CommandSpec { name, versions });
+
+/// A table that a version declares.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct TableSpec {
+    /// Name, such as `accounts`.
+    pub name: String,
+    /// The shape in which this version writes and reads its documents.
+    pub shape: Shape,
+    /// The other shapes that this version's `migrate` can convert from and to.
+    pub converts: Vec<Shape>,
+}
+record!(TableSpec { name, shape, converts });
+
+/// The declaration of an application version: its commands, queries, tables and streams.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Manifest {
+    /// The application's name.
+    pub application: String,
+    /// The version's number.
+    pub version: Version,
+    /// A one-line description.
+    pub about: String,
+    /// Commands by name.
+    pub commands: Vec<CommandSpec>,
+    /// Queries by name.
+    pub queries: Vec<String>,
+    /// Tables by name.
+    pub tables: Vec<TableSpec>,
+    /// Streams by name, each beginning with the application's name and a dot.
+    pub streams: Vec<String>,
+}
+record!(Manifest {
+    application,
+    version,
+    about,
+    commands,
+    queries,
+    tables,
+    streams
+});
+
+/// The reason why a manifest is invalid.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("the manifest is refused: {0}")]
+pub struct Error(pub String);
+
+/// Returns whether `name` is valid for an application, command, query, table or node: 1 to 64 characters from `a-z
+/// 0-9 - _`, starting with a letter.
+#[must_use]
+pub fn is_name(name: &str) -> bool {
+    let mut bytes = name.bytes();
+    name.len() <= limits::NAME_BYTES_MAX
+        && bytes.next().is_some_and(|byte| byte.is_ascii_lowercase())
+        && bytes.all(|byte| byte.is_ascii_lowercase() || byte.is_ascii_digit() || b"-_".contains(&byte))
+}
+
+impl Manifest {
+    /// Validates the manifest in isolation. Every node does this before the manifest takes effect.
+    ///
+    /// # Errors
+    /// Returns the first problem found, with advice on how to fix it.
+    pub fn check(&self) -> Result<(), Error> {
+        let refuse = |text: String| Err(Error(text));
+        if !is_name(&self.application) {
+            return refuse(format!(
+                "application {:?} is no name: use 1 to {} of a-z 0-9 - _, a letter first",
+                self.application,
+                limits::NAME_BYTES_MAX
+            ));
+        }
+        if self.version.0 == 0 {
+            return refuse("version 0: versions count from 1".into());
+        }
+        let bytes = self.to_bytes().len();
+        if bytes > limits::MANIFEST_BYTES_MAX {
+            return refuse(format!(
+                "it has {bytes} bytes: {} are the most",
+                limits::MANIFEST_BYTES_MAX
+            ));
+        }
+        self.check_counts()?;
+        for name in self
+            .commands
+            .iter()
+            .map(|command| &command.name)
+            .chain(&self.queries)
+            .chain(self.tables.iter().map(|table| &table.name))
+        {
+            if !is_name(name) {
+                return refuse(format!("{name:?} is no name: use a-z 0-9 - _, a letter first"));
+            }
+        }
+        for command in &self.commands {
+            if command.versions.is_empty() || command.versions.contains(&0) {
+                return refuse(format!(
+                    "command {} names no version, or version 0: name those it takes, from 1",
+                    command.name
+                ));
+            }
+        }
+        for table in &self.tables {
+            if table.shape.0 == 0 || table.converts.contains(&table.shape) || table.converts.contains(&Shape(0)) {
+                return refuse(format!(
+                    "table {}: shapes count from 1, and `converts` names shapes other than its own",
+                    table.name
+                ));
+            }
+        }
+        let prefix = format!("{}.", self.application);
+        for stream in &self.streams {
+            if !stream.strip_prefix(&prefix).is_some_and(is_name) {
+                return refuse(format!(
+                    "stream {stream:?} must be named {prefix}NAME, so that applications cannot take each other's"
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    fn check_counts(&self) -> Result<(), Error> {
+        let lists = [
+            ("commands", names_of(&self.commands, |command| &command.name)),
+            ("queries", self.queries.iter().map(String::as_str).collect()),
+            ("tables", names_of(&self.tables, |table| &table.name)),
+            ("streams", self.streams.iter().map(String::as_str).collect()),
+        ];
+        for (what, mut names) in lists {
+            let count = names.len();
+            if count > limits::MANIFEST_ITEMS_MAX {
+                return Err(Error(format!(
+                    "{count} {what}: {} are the most",
+                    limits::MANIFEST_ITEMS_MAX
+                )));
+            }
+            names.sort_unstable();
+            if let Some(twice) = names.windows(2).find(|pair| pair[0] == pair[1]) {
+                return Err(Error(format!("{what} name {:?} twice", twice[0])));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the command called `name`.
+    #[must_use]
+    pub fn command(&self, name: &str) -> Option<&CommandSpec> {
+        self.commands.iter().find(|command| command.name == name)
+    }
+
+    /// Returns the table called `name`.
+    #[must_use]
+    pub fn table(&self, name: &str) -> Option<&TableSpec> {
+        self.tables.iter().find(|table| table.name == name)
+    }
+}
+
+fn names_of<T>(items: &[T], name: impl Fn(&T) -> &String) -> Vec<&str> {
+    items.iter().map(|item| name(item).as_str()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn oversized_manifest_is_rejected() {
+        let mut manifest = Manifest {
+            application: "ledger".into(),
+            version: Version(1),
+            about: "an example".into(),
+            commands: vec![],
+            queries: vec![],
+            tables: vec![],
+            streams: vec![],
+        };
+        assert_eq!(manifest.check(), Ok(()));
+        manifest.about = "x".repeat(limits::MANIFEST_BYTES_MAX);
+        let refusal = manifest.check().map_err(|error| error.to_string());
+        assert!(refusal.is_err_and(|text| text.contains("are the most")));
+    }
+}

@@ -1,0 +1,487 @@
+//! Preconditions for planning an application upgrade.
+
+use std::collections::BTreeSet;
+
+use super::breaks::{Break, broken_events, dropped_commands};
+use crate::apply::refusal::refused;
+use crate::tables::moves;
+use crate::{
+    ApplicationVersion, Catalog, Change, ChangeId, Code, CommandSchema, Contract, Decision, Digest, Expected, Feature,
+    Manifest, MeterNumber, PlanApplication, RehearsalPlan, Safeguards, Shape, Stage, TRANSFORM, Upgrade, limits,
+};
+
+/// The newest meter that every level 1 binary supports.
+const METER_MAX: MeterNumber = MeterNumber(1);
+
+/// One precondition of an upgrade.
+pub(super) struct Precondition {
+    /// The machine-readable name.
+    pub(super) name: &'static str,
+    /// The message shown when the precondition is met.
+    pub(super) holds: &'static str,
+    /// Whether replay may force a version that fails this check. Its results are still meaningful, although a real
+    /// upgrade would be rejected.
+    pub(super) may_be_forced: bool,
+    /// The check, which returns the rejection if the precondition is not met.
+    pub(super) check: fn(&Catalog, &PlanApplication, &Safeguards) -> Result<(), Decision>,
+}
+
+/// The preconditions in evaluation order. A plan is rejected for the first one that fails, so the order must be the
+/// same in every release.
+pub(super) const PRECONDITIONS: [Precondition; 12] = [
+    Precondition {
+        name: "manifest",
+        holds: "the manifest is in order",
+        may_be_forced: false,
+        check: check_manifest,
+    },
+    Precondition {
+        name: "module",
+        holds: "the code is here, and its meter is known",
+        may_be_forced: false,
+        check: check_code,
+    },
+    Precondition {
+        name: "no_other_change",
+        holds: "no other change of the application is under way",
+        may_be_forced: false,
+        check: check_running,
+    },
+    Precondition {
+        name: "room",
+        holds: "the cluster has room for the application",
+        may_be_forced: false,
+        check: check_application_limit,
+    },
+    Precondition {
+        name: "newer",
+        holds: "its number is higher than that of the version in force",
+        may_be_forced: true,
+        check: check_newer,
+    },
+    Precondition {
+        name: "number",
+        holds: "no other version in force had its number",
+        may_be_forced: true,
+        check: check_number,
+    },
+    Precondition {
+        name: "contract",
+        holds: "its programs are in order, and there is what runs them",
+        may_be_forced: false,
+        check: check_contract,
+    },
+    Precondition {
+        name: "commands",
+        holds: "it takes all that clients may send now",
+        may_be_forced: true,
+        check: check_commands,
+    },
+    Precondition {
+        name: "schemas",
+        holds: "what a payload may be stays so under its number",
+        may_be_forced: true,
+        check: check_schemas,
+    },
+    Precondition {
+        name: "events",
+        holds: "consumers get its events in the version that they know",
+        may_be_forced: true,
+        check: check_events,
+    },
+    Precondition {
+        name: "shapes",
+        holds: "it reads rows of every shape that was ever written",
+        may_be_forced: true,
+        check: check_shapes,
+    },
+    Precondition {
+        name: "moves",
+        holds: "no row is left behind where tables change",
+        may_be_forced: false,
+        check: check_moves,
+    },
+];
+
+/// Checks all preconditions, and returns the first rejection.
+pub(super) fn check(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safeguards) -> Result<(), Decision> {
+    PRECONDITIONS
+        .iter()
+        .try_for_each(|precondition| (precondition.check)(catalog, plan, safeguards))
+}
+
+/// Checks a version that replay forces. Fails if the version's results would be meaningless. Otherwise, returns the
+/// rejections that a real upgrade would receive.
+pub(super) fn check_trial(
+    catalog: &Catalog,
+    plan: &PlanApplication,
+    safeguards: &Safeguards,
+) -> Result<Vec<Decision>, Decision> {
+    let mut refusals = Vec::new();
+    for precondition in &PRECONDITIONS {
+        match (precondition.check)(catalog, plan, safeguards) {
+            Ok(()) => {}
+            Err(refusal) if precondition.may_be_forced => refusals.push(refusal),
+            Err(refusal) => return Err(refusal),
+        }
+    }
+    Ok(refusals)
+}
+
+/// Checks that the safeguards are valid and consistent with the plan.
+pub(super) fn check_safeguards(
+    catalog: &Catalog,
+    plan: &PlanApplication,
+    safeguards: &Safeguards,
+) -> Result<(), Decision> {
+    if plan.finalize && safeguards.may_revert() {
+        let reason =
+            "a change that is finalized as it switches cannot be taken back by itself: leave out one of the two";
+        return Err(refused("plan_contradicts_itself", reason));
+    }
+    if safeguards.refusals_max.is_some_and(|max| max > limits::REFUSALS_MAX) {
+        let reason = format!(
+            "it would be taken back only after more than {} refusals: that many are the most, give fewer",
+            limits::REFUSALS_MAX
+        );
+        return Err(refused("plan_contradicts_itself", reason));
+    }
+    let unfit = |why: &String| why.is_empty() || why.len() > limits::REASON_BYTES_MAX;
+    if safeguards.allow_breaking.as_ref().is_some_and(unfit) {
+        let reason = format!(
+            "a change that breaks clients says why, in 1 to {} bytes",
+            limits::REASON_BYTES_MAX
+        );
+        return Err(refused("plan_contradicts_itself", reason));
+    }
+    if active_manifest(catalog, plan).is_none() && (safeguards.rehearse.is_some() || safeguards.verify_data) {
+        let reason = "an installation has no commands to be rehearsed on and no rows to be looked at: leave that out";
+        return Err(refused("plan_contradicts_itself", reason));
+    }
+    if let Some(rehearse) = &safeguards.rehearse {
+        check_rehearsal(rehearse)?;
+    }
+    if let Some(feature) = safeguards.differences_need().filter(|feature| !catalog.has(*feature)) {
+        let reason = format!(
+            "expected differences in timers or expiry times require cluster level {}: raise it first (seachange level raise)",
+            feature.level()
+        );
+        return Err(refused("level_too_low", reason));
+    }
+    if safeguards.confirm_within_ms == Some(0) {
+        let reason = "no time to confirm it in: give more, or leave the deadline out";
+        return Err(refused("plan_contradicts_itself", reason));
+    }
+    Ok(())
+}
+
+fn check_rehearsal(plan: &RehearsalPlan) -> Result<(), Decision> {
+    if plan.commands == 0 && plan.for_ms == 0 {
+        let reason = "a rehearsal of no command for no time: say how many commands, or how long";
+        return Err(refused("plan_contradicts_itself", reason));
+    }
+    if plan.one_in == 0 {
+        let reason = "one command in none is rehearsed: 1 stands for every one";
+        return Err(refused("plan_contradicts_itself", reason));
+    }
+    if plan.expected.len() > limits::EXPECTED_MAX || !plan.expected.iter().all(Expected::is_valid) {
+        let reason = format!(
+            "a rehearsal may expect {} differences, each with a name and a JSON pointer of up to {} bytes",
+            limits::EXPECTED_MAX,
+            limits::POINTER_BYTES_MAX
+        );
+        return Err(refused("plan_contradicts_itself", reason));
+    }
+    Ok(())
+}
+
+/// Returns the manifest of the active version that the plan would replace.
+pub(super) fn active_manifest<'c>(catalog: &'c Catalog, plan: &PlanApplication) -> Option<&'c Manifest> {
+    catalog
+        .active_version(&plan.manifest.application)
+        .map(|version| &version.manifest)
+}
+
+fn check_manifest(_: &Catalog, plan: &PlanApplication, _: &Safeguards) -> Result<(), Decision> {
+    let checked = plan.manifest.check();
+    checked.map_err(|error| refused("manifest_invalid", error.to_string()))
+}
+
+fn check_running(catalog: &Catalog, plan: &PlanApplication, _: &Safeguards) -> Result<(), Decision> {
+    let name = &plan.manifest.application;
+    match catalog.running_change(name) {
+        Some(running) => Err(change_running(running)),
+        None => Ok(()),
+    }
+}
+
+/// Returns the rejection for an operation on an application that has a running change. The message names the steps that
+/// can end the change in its current stage.
+pub(crate) fn change_running((id, change, upgrade): (ChangeId, &Change, &Upgrade)) -> Decision {
+    let ends_by_itself = upgrade.finalize || upgrade.from.is_none();
+    let first = match change.stage {
+        Stage::Preparing | Stage::Ready if ends_by_itself => "wait until it has switched, or abort it first",
+        Stage::Preparing | Stage::Ready => "abort it first",
+        Stage::Switched => "finalize or revert it first",
+        Stage::Finalized | Stage::Aborted | Stage::Reverted => "nothing is in the way any more",
+    };
+    let reason = format!(
+        "change {id} of {} to version {} is {}: {first}",
+        upgrade.application,
+        upgrade.to,
+        change.stage.name()
+    );
+    refused("change_running", reason)
+}
+
+fn check_application_limit(catalog: &Catalog, plan: &PlanApplication, _: &Safeguards) -> Result<(), Decision> {
+    let known = catalog.applications.contains_key(&plan.manifest.application);
+    if known || catalog.applications.len() < limits::APPLICATIONS_MAX {
+        return Ok(());
+    }
+    let reason = format!("a cluster holds {} applications at most", limits::APPLICATIONS_MAX);
+    Err(refused("too_many_applications", reason))
+}
+
+fn check_newer(catalog: &Catalog, plan: &PlanApplication, _: &Safeguards) -> Result<(), Decision> {
+    let manifest = &plan.manifest;
+    let name = &manifest.application;
+    let application = catalog.applications.get(name);
+    let Some(in_force) = application.and_then(|application| application.active) else {
+        return Ok(());
+    };
+    if manifest.version > in_force {
+        return Ok(());
+    }
+    let reason = format!(
+        "{name} is at version {in_force}: a new version has a higher number (to go back, revert the change that brought it)"
+    );
+    Err(refused("version_not_newer", reason))
+}
+
+fn check_number(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safeguards) -> Result<(), Decision> {
+    let manifest = &plan.manifest;
+    let name = &manifest.application;
+    let Some(application) = catalog.applications.get(name) else {
+        return Ok(());
+    };
+    let kept = application.versions.get(&manifest.version);
+    let archived = catalog.archived.get(name).map(|summary| summary.newest);
+    if let Some(newest) = archived.filter(|newest| kept.is_none() && manifest.version <= *newest) {
+        let reason = format!(
+            "version {} of {name} cannot be installed, because the versions up to {newest} are archived. Use a higher number",
+            manifest.version
+        );
+        return Err(refused("version_reused", reason));
+    }
+    let mut history = application.history.iter();
+    let was_in_force = history.any(|(_, version)| *version == manifest.version);
+    let nothing = Contract::default();
+    let normalized = |contract: Option<&Contract>| {
+        let mut normalized = contract.unwrap_or(&nothing).clone();
+        // These fields are determined at planning time, so they do not identify the version.
+        normalized.transform = None;
+        normalized
+            .schemas
+            .iter_mut()
+            .for_each(|schema| schema.constraints = Digest([0; 32]));
+        normalized
+    };
+    let before = normalized(catalog.contract(name, manifest.version));
+    let same = |kept: &ApplicationVersion| {
+        kept.code == plan.code && kept.manifest == *manifest && before == normalized(safeguards.contract.as_deref())
+    };
+    if !was_in_force || kept.is_none_or(same) {
+        return Ok(());
+    }
+    let reason = format!(
+        "version {} of {name} was in force before with other code or another manifest: give the new one a new number",
+        manifest.version
+    );
+    Err(refused("version_reused", reason))
+}
+
+/// Checks that the contract is consistent with the manifest and the level, and that the transform application is
+/// installed if it is needed.
+fn check_contract(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safeguards) -> Result<(), Decision> {
+    let Some(contract) = &safeguards.contract else {
+        return Ok(());
+    };
+    if let Err(error) = contract.check(&plan.manifest) {
+        return Err(refused("manifest_invalid", error.to_string()));
+    }
+    if let Some(feature) = contract.needs().filter(|feature| !catalog.has(*feature)) {
+        let what = match feature {
+            Feature::Indexes => "its tables have indexes",
+            Feature::Moves => "its tables have rows that move",
+            Feature::InternalCommands => "it has internal commands",
+            _ => "it has a configuration",
+        };
+        let reason = format!(
+            "{what}, which takes level {} of the cluster: raise it first (seachange level raise)",
+            feature.level()
+        );
+        return Err(refused("level_too_low", reason));
+    }
+    let runs = |version: &ApplicationVersion| version.manifest.queries.iter().any(|query| query == TRANSFORM);
+    if contract.programs().next().is_some() && !catalog.active_version(TRANSFORM).is_some_and(runs) {
+        let reason = format!(
+            "its manifest has programs, and no application {TRANSFORM} that runs them is installed: `seachange app upgrade` \
+             installs it by itself"
+        );
+        return Err(refused("transform_missing", reason));
+    }
+    Ok(())
+}
+
+/// Checks that the new version accepts everything that clients can send now, because clients learn about it only after
+/// the switch.
+fn check_commands(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safeguards) -> Result<(), Decision> {
+    let dropped = dropped_commands(catalog, plan, safeguards);
+    if dropped.is_empty() || safeguards.allow_breaking.is_some() {
+        return Ok(());
+    }
+    let manifest = &plan.manifest;
+    let is_internal = |one: &Break| match (one, &safeguards.contract) {
+        (Break::Command { name, version }, Some(contract)) => contract.upcasts_of(manifest, name, *version).is_some(),
+        _ => false,
+    };
+    // A dropped command that the version still accepts has become internal.
+    if dropped.iter().all(is_internal) {
+        let reason = format!(
+            "version {} of {} makes {} internal, so clients that still send it would be rejected. If no client does, allow \
+             the breaking change and give a reason",
+            manifest.version,
+            manifest.application,
+            Break::commands(&dropped)
+        );
+        return Err(refused("commands_dropped", reason));
+    }
+    let reason = format!(
+        "version {} of {} does not take {}, which version {} takes: clients that still send it would be refused from the \
+         switch on; name it under `commands` in the manifest and go on taking it, give a program under `upcasts` that brings it into \
+         a version that is taken, or allow it to break them and say why",
+        manifest.version,
+        manifest.application,
+        Break::commands(&dropped),
+        active_manifest(catalog, plan).map_or_else(Default::default, |manifest| manifest.version)
+    );
+    Err(refused("commands_dropped", reason))
+}
+
+/// Returns a payload schema whose constraints differ from the active version's schema for the same payload version.
+pub(super) fn changed_schema<'s>(
+    catalog: &Catalog,
+    plan: &PlanApplication,
+    safeguards: &'s Safeguards,
+) -> Option<&'s CommandSchema> {
+    let before = active_manifest(catalog, plan)?;
+    let before = catalog.contract(&before.application, before.version)?;
+    safeguards.contract.as_ref()?.schemas.iter().find(|schema| {
+        let known = before.schema(&schema.command, schema.version);
+        known.is_some_and(|known| known.constraints != schema.constraints && known.schema != schema.schema)
+    })
+}
+
+/// Checks that no payload version changes its schema, because existing clients rely on it.
+fn check_schemas(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safeguards) -> Result<(), Decision> {
+    let manifest = &plan.manifest;
+    let changed = changed_schema(catalog, plan, safeguards).filter(|_| safeguards.allow_breaking.is_none());
+    let Some(CommandSchema { command, version, .. }) = changed else {
+        return Ok(());
+    };
+    let reason = format!(
+        "version {} of {} gives another schema for version {version} of command {command} than the version in force: clients \
+         that send it rely on that one; give the new payload a version of its own, with an upcast from the old one, or \
+         allow it to break them and say why",
+        manifest.version, manifest.application
+    );
+    Err(refused("schema_changed", reason))
+}
+
+/// Checks that every pinned consumer can still be served, and that no stream's event version decreases.
+fn check_events(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safeguards) -> Result<(), Decision> {
+    let broken = broken_events(catalog, plan, safeguards);
+    if broken.is_empty() || safeguards.allow_breaking.is_some() {
+        return Ok(());
+    }
+    let manifest = &plan.manifest;
+    let reason = format!(
+        "version {} of {} breaks who reads its events: {}; give a program under `downcasts` of the stream in the manifest, say \
+         with `event_version` in which version its events are, or allow it to break them and say why",
+        manifest.version,
+        manifest.application,
+        Break::all(&broken)
+    );
+    Err(refused("events_unserved", reason))
+}
+
+fn check_code(catalog: &Catalog, plan: &PlanApplication, _: &Safeguards) -> Result<(), Decision> {
+    let Code::Wasm { module, meter } = &plan.code else {
+        return Ok(());
+    };
+    if *meter > METER_MAX || meter.0 == 0 {
+        let reason = format!("meter {meter} is not one of this level's: use {METER_MAX}");
+        return Err(refused("meter_unknown", reason));
+    }
+    match catalog.modules.get(module) {
+        Some(here) if here.bytes_here == here.bytes_total => Ok(()),
+        Some(here) => Err(refused(
+            "module_incomplete",
+            format!(
+                "module {module} has {} of {} bytes here: send the rest first",
+                here.bytes_here, here.bytes_total
+            ),
+        )),
+        None => Err(refused(
+            "module_incomplete",
+            format!("module {module} is not here: send it first"),
+        )),
+    }
+}
+
+/// Checks the version's table moves. Replay cannot override this check, because a forced version has no phase in which
+/// to move rows.
+fn check_moves(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safeguards) -> Result<(), Decision> {
+    moves::check_due(catalog, plan, safeguards)
+}
+
+/// Checks that the new version can read every shape in which rows of its existing tables may be stored.
+fn check_shapes(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safeguards) -> Result<(), Decision> {
+    let manifest = &plan.manifest;
+    let Some(application) = catalog.applications.get(&manifest.application) else {
+        return Ok(());
+    };
+    let moved = moves::planned(catalog, plan, safeguards);
+    for table in &manifest.tables {
+        let is_kept = catalog.kept_table(&manifest.application, &table.name).is_some();
+        if !is_kept && !application.tables.contains_key(&table.name) {
+            continue;
+        }
+        // The target of a move is a new table, whose rows are written in this version's shape.
+        if moved.iter().any(|one| one.to == table.name) {
+            continue;
+        }
+        let archived = catalog.archived_shapes(&manifest.application, &table.name);
+        let written: BTreeSet<Shape> = application
+            .history
+            .iter()
+            .filter_map(|(_, version)| application.versions.get(version))
+            .filter_map(|version| catalog.spec_in(&version.manifest, &table.name))
+            .map(|spec| spec.shape)
+            .chain(archived.map(|(shape, _)| shape))
+            .collect();
+        if let Some(shape) = written
+            .into_iter()
+            .find(|shape| *shape != table.shape && !table.converts.contains(shape))
+        {
+            let reason = format!(
+                "rows of table {} have been written in shape {shape}, and version {} writes shape {} and does not say that it \
+                 converts {shape}: add it to `converts` in the manifest and to `migrate`",
+                table.name, manifest.version, table.shape
+            );
+            return Err(refused("shape_not_converted", reason));
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,525 @@
+//! Dry runs of upgrade plans.
+
+use std::collections::BTreeSet;
+
+use super::breaks::{Break, broken_events, dropped_commands, tables_dropped};
+use super::preconditions::{PRECONDITIONS, active_manifest, changed_schema, check_safeguards};
+use crate::tables::moves;
+use crate::{
+    Aspect, Catalog, CommandSchema, Decision, Expected, Feature, Manifest, PlanApplication, RehearsalPlan, Safeguards,
+    TableIndex, Upcast, Version,
+};
+
+/// The predicted result of a plan, given the current catalog.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Preview {
+    /// The active version, or `None` if the plan is an installation.
+    pub from: Option<Version>,
+    /// Preconditions and warnings, in evaluation order.
+    pub checks: Vec<Check>,
+    /// The steps that the change would take, in order.
+    pub steps: Vec<PreviewStep>,
+    /// The source and target table of each move.
+    pub moves: Vec<(String, String)>,
+}
+
+/// The result of a precondition, or a warning for the operator.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Check {
+    /// The machine-readable name.
+    pub name: &'static str,
+    pub verdict: Verdict,
+    /// A human-readable result, with the remedy if the check failed.
+    pub what: String,
+    /// The error code with which this check would reject the plan, if any.
+    pub code: Option<&'static str>,
+}
+
+/// The outcome of a check.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Verdict {
+    /// The precondition is met.
+    Met,
+    /// The precondition is not met yet, but the client satisfies it before it submits the plan.
+    Pending,
+    /// The plan would be accepted, but may have an unintended effect.
+    Warning,
+    /// The plan would be rejected.
+    Refused,
+}
+
+/// A step that the change would take.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PreviewStep {
+    /// The machine-readable name: `plan`, `prepare`, `move`, `index`, `verify`, `rehearse`, `switch`, `keep` or
+    /// `finalize`.
+    pub name: &'static str,
+    /// A description of the step.
+    pub what: String,
+    /// The way to undo the step, and its cost.
+    pub undo: String,
+}
+
+/// Evaluates a plan against the current catalog. If the plan were submitted now, it would be rejected if and only if a
+/// check reports so.
+#[must_use]
+pub fn preview(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safeguards) -> Preview {
+    let mut checks: Vec<Check> = PRECONDITIONS
+        .iter()
+        .map(|precondition| {
+            let checked = (precondition.check)(catalog, plan, safeguards);
+            verdict(precondition.name, precondition.holds, checked)
+        })
+        .collect();
+    let contradictions = check_safeguards(catalog, plan, safeguards);
+    checks.push(verdict(
+        "safeguards",
+        "nothing that was asked for contradicts another",
+        contradictions,
+    ));
+    let before = active_manifest(catalog, plan);
+    if let Some(why) = &safeguards.allow_breaking {
+        report_breaking(catalog, plan, safeguards, why, &mut checks);
+    }
+    if let Some(before) = before {
+        warn(before, plan, safeguards, &mut checks);
+        report_dropped_tables(catalog, (plan, safeguards), &mut checks);
+        report_upcasts(before, safeguards, &mut checks);
+        report_event_versions(catalog, plan, safeguards, &mut checks);
+        report_unknown_differences(before, plan, safeguards, &mut checks);
+    }
+    report_redeclared_tables(catalog, &plan.manifest, &mut checks);
+    if catalog.voters.is_empty() {
+        let what = "the cluster has no voters yet: nothing would switch before it has".to_owned();
+        checks.push(warning("voters", what));
+    }
+    let moved = moves::planned(catalog, plan, safeguards).into_iter();
+    let moves = moved.map(|one| (one.from.clone(), one.to.clone())).collect();
+    Preview {
+        moves,
+        from: before.map(|before| before.version),
+        checks,
+        steps: steps(catalog, before, plan, safeguards),
+    }
+}
+
+fn verdict(name: &'static str, holds: &str, checked: Result<(), Decision>) -> Check {
+    let (verdict, what, code) = match checked {
+        Err(Decision::Refused {
+            code: "module_incomplete" | "transform_missing",
+            reason,
+        }) => (Verdict::Pending, reason, None),
+        Err(Decision::Refused { reason, code }) => (Verdict::Refused, reason, Some(code)),
+        Ok(()) | Err(_) => (Verdict::Met, holds.to_owned(), None),
+    };
+    Check {
+        name,
+        verdict,
+        what,
+        code,
+    }
+}
+
+fn warning(name: &'static str, what: String) -> Check {
+    Check {
+        name,
+        verdict: Verdict::Warning,
+        what,
+        code: None,
+    }
+}
+
+/// Adds a warning for each breaking change that the plan allows. `why` is the operator's reason.
+fn report_breaking(
+    catalog: &Catalog,
+    plan: &PlanApplication,
+    safeguards: &Safeguards,
+    why: &str,
+    checks: &mut Vec<Check>,
+) {
+    let dropped = dropped_commands(catalog, plan, safeguards);
+    let events = broken_events(catalog, plan, safeguards);
+    let schema = changed_schema(catalog, plan, safeguards);
+    // With `allow_breaking`, these preconditions pass although they are violated, so do not list them as met.
+    let is_broken = |check: &Check| match check.name {
+        "commands" => !dropped.is_empty(),
+        "events" => !events.is_empty(),
+        "schemas" => schema.is_some(),
+        _ => false,
+    };
+    checks.retain(|check| !is_broken(check));
+    let mut broken = Vec::new();
+    if !dropped.is_empty() {
+        let dropped = Break::commands(&dropped);
+        broken.push(format!(
+            "clients that still send {dropped} are refused from the switch on"
+        ));
+    }
+    if !events.is_empty() {
+        broken.push(Break::all(&events));
+    }
+    if let Some(CommandSchema { command, version, .. }) = schema {
+        broken.push(format!(
+            "version {version} of command {command} gets another schema than clients rely on that send it"
+        ));
+    }
+    if broken.is_empty() {
+        checks.push(Check {
+            name: "breaking",
+            verdict: Verdict::Met,
+            what: "it breaks nobody that the manifests and pins tell of: the reason why it may is not needed, nor kept"
+                .to_owned(),
+            code: None,
+        });
+    }
+    let warnings = broken.into_iter();
+    checks.extend(warnings.map(|what| warning("breaking", format!("{what}, which is allowed: {why}"))));
+}
+
+/// Adds warnings for effects that are allowed but easy to overlook.
+fn warn(before: &Manifest, plan: &PlanApplication, safeguards: &Safeguards, checks: &mut Vec<Check>) {
+    let after = &plan.manifest;
+    let (old, new) = (before.version, after.version);
+    let queries = removed_names(
+        names(&before.queries, |query| query),
+        names(&after.queries, |query| query),
+    );
+    if !queries.is_empty() {
+        let what =
+            format!("version {new} does not answer {queries}, which version {old} answers: whoever asks is refused");
+        checks.push(warning("queries", what));
+    }
+    let streams = removed_names(
+        names(&before.streams, |stream| stream),
+        names(&after.streams, |stream| stream),
+    );
+    if !streams.is_empty() {
+        let what =
+            format!("version {new} emits nothing to {streams}: whoever follows it hears nothing more, and is not told");
+        checks.push(warning("streams", what));
+    }
+    if plan.finalize {
+        let what = "it is finalized as it switches: there is no way back from what it writes".to_owned();
+        checks.push(warning("way_back", what));
+    } else if !safeguards.revert_on_trap {
+        let what = format!("a command on which only version {new} traps fails, and the change stays");
+        checks.push(warning("way_back", what));
+    }
+}
+
+/// Adds a warning for tables that the active version declares and the new one does not.
+fn report_dropped_tables(
+    catalog: &Catalog,
+    (plan, safeguards): (&PlanApplication, &Safeguards),
+    checks: &mut Vec<Check>,
+) {
+    let after = &plan.manifest;
+    let dropped = tables_dropped(catalog, plan, safeguards);
+    if dropped.is_empty() {
+        return;
+    }
+    let tables: Vec<&str> = dropped.into_iter().map(|(table, _)| table).collect();
+    let tables = tables.join(", ");
+    let (name, new) = (&after.application, after.version);
+    let rows = match catalog.has(Feature::KeptTables) {
+        true => format!(
+            "its rows stay, and a later version that names it has them again, until it is purged by name: seachange app purge \
+             {name} --table TABLE --for-good"
+        ),
+        false => "once the change is finalized its rows are out of reach for good, and a later version that names it \
+                  begins with an empty table: keep naming it as long as its rows matter"
+            .to_owned(),
+    };
+    checks.push(warning(
+        "tables",
+        format!("version {new} does not name table {tables}: {rows}"),
+    ));
+}
+
+/// Adds a warning for each table that the new version declares again after an earlier version dropped it.
+fn report_redeclared_tables(catalog: &Catalog, after: &Manifest, checks: &mut Vec<Check>) {
+    let name = &after.application;
+    let now = catalog.applications.get(name).map(|application| &application.tables);
+    let to_come = after.tables.iter().map(|table| &table.name);
+    let unnamed = to_come.filter(|table| now.is_some_and(|now| !now.contains_key(*table)));
+    checks.extend(unnamed.filter_map(|table| {
+        let last = catalog.last_with_table(name, table)?;
+        let what = match catalog.kept_table(name, table) {
+            Some(_) => format!(
+                "table {table} has the rows that version {last} left in it; to begin with an empty one, purge it first: seachange \
+                 app purge {name} --table {table} --for-good"
+            ),
+            None => format!("table {table} begins empty: what version {last} wrote to its table of that name is gone"),
+        };
+        Some(warning("tables", what))
+    }));
+}
+
+/// Reports the streams whose event version increases, and the pinned consumers that downcasts continue to serve.
+fn report_event_versions(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safeguards, checks: &mut Vec<Check>) {
+    let Some(contract) = &safeguards.contract else {
+        return;
+    };
+    for stream in &plan.manifest.streams {
+        let (before, after) = (catalog.event_version(stream), contract.events.version_of(stream));
+        if after <= before {
+            continue;
+        }
+        let pinned = catalog.pins.get(stream).into_iter().flatten();
+        let pinned: Vec<_> = pinned.filter(|(_, pin)| **pin < after).collect();
+        let served: Vec<String> = pinned
+            .iter()
+            .filter(|(_, pin)| contract.events.downcasts_of(stream, after, **pin).is_some())
+            .map(|(consumer, pin)| format!("{consumer} (version {pin})"))
+            .collect();
+        let who = match (served.as_slice(), pinned.as_slice()) {
+            ([], []) => "no consumer is pinned to an earlier one".to_owned(),
+            // The `events` or `breaking` check already reports this case.
+            ([], _) => continue,
+            (served, _) => format!("programs go on giving {} the one that it knows", served.join(", ")),
+        };
+        checks.push(Check {
+            name: "event_version",
+            verdict: Verdict::Met,
+            what: format!("events of {stream} come in version {after}, so far in {before}: {who}"),
+            code: None,
+        });
+    }
+}
+
+/// Adds a warning for each expected difference that names something that neither version has, which is usually a typo.
+fn report_unknown_differences(
+    before: &Manifest,
+    plan: &PlanApplication,
+    safeguards: &Safeguards,
+    checks: &mut Vec<Check>,
+) {
+    let has = |manifest: &Manifest, expected: &Expected| match expected.aspect {
+        Aspect::Reply | Aspect::Timers => manifest.command(&expected.name).is_some(),
+        Aspect::Events => manifest.streams.contains(&expected.name),
+        Aspect::Rows | Aspect::WayBack | Aspect::Expiry => manifest.table(&expected.name).is_some(),
+    };
+    let expected = safeguards.rehearse.iter().flat_map(|plan| &plan.expected);
+    let unknown = expected.filter(|expected| !has(before, expected) && !has(&plan.manifest, expected));
+    checks.extend(unknown.map(|expected| {
+        let what = format!("a difference is expected in {expected}, and neither version has anything of that name");
+        warning("expected", what)
+    }));
+}
+
+/// Reports the currently accepted payload versions that will be upcast.
+fn report_upcasts(before: &Manifest, safeguards: &Safeguards, checks: &mut Vec<Check>) {
+    let upcasts = safeguards.contract.iter().flat_map(|contract| &contract.upcasts);
+    let sent_now = |cast: &&Upcast| {
+        let command = before.command(&cast.command);
+        command.is_some_and(|command| command.versions.contains(&cast.from))
+    };
+    checks.extend(upcasts.filter(sent_now).map(|cast| Check {
+        name: "upcast",
+        verdict: Verdict::Met,
+        what: format!(
+            "clients that still send version {} of command {} are served: a program makes version {} of it",
+            cast.from, cast.command, cast.to
+        ),
+        code: None,
+    }));
+}
+
+fn names<'m, T>(all: &'m [T], name: impl Fn(&'m T) -> &'m String) -> BTreeSet<&'m str> {
+    all.iter().map(|one| name(one).as_str()).collect()
+}
+
+/// Returns the names that are in `before` but not in `after`, separated by commas.
+fn removed_names(before: BTreeSet<&str>, after: BTreeSet<&str>) -> String {
+    let gone: Vec<&str> = before.difference(&after).copied().collect();
+    gone.join(", ")
+}
+
+fn steps(
+    catalog: &Catalog,
+    before: Option<&Manifest>,
+    plan: &PlanApplication,
+    safeguards: &Safeguards,
+) -> Vec<PreviewStep> {
+    let manifest = &plan.manifest;
+    let (name, to) = (&manifest.application, manifest.version);
+    let step = |name, what: String, undo: &str| PreviewStep {
+        name,
+        what,
+        undo: undo.to_owned(),
+    };
+    let what = match before {
+        Some(before) => format!(
+            "one entry plans the change of {name} from version {} to version {to}",
+            before.version
+        ),
+        None => format!("one entry plans the installation of {name} version {to}"),
+    };
+    let abort = "abort it: nothing was changed";
+    let mut steps = vec![
+        step("plan", what, abort),
+        step("prepare", describe_preparation(catalog, to), abort),
+    ];
+    steps.extend(describe_moves(catalog, plan, safeguards).map(|what| step("move", what, abort)));
+    steps.extend(describe_backfill(catalog, plan, safeguards).map(|what| step("index", what, abort)));
+    let Some(before) = before else {
+        let what = format!("one entry brings version {to} in on every node, as soon as all voters are ready");
+        steps.push(step("switch", what, "nothing: an installed application stays"));
+        return steps;
+    };
+    if safeguards.verify_data {
+        let on = describe_test_nodes(catalog);
+        let what = format!("every stored row is brought into the new shape and back, on {on}");
+        steps.push(step("verify", what, abort));
+    }
+    let when = match &safeguards.rehearse {
+        Some(rehearse) => {
+            let what = describe_rehearsal(catalog, (before.version, to), rehearse);
+            steps.push(step("rehearse", what, abort));
+            "as soon as that came out well"
+        }
+        None if safeguards.verify_data => "as soon as that came out well",
+        None => "as soon as all voters are ready",
+    };
+    let what = format!(
+        "one entry brings version {to} in on every node, {when}: the command behind it is its first{}",
+        describe_shape_changes(before, manifest)
+    );
+    if plan.finalize {
+        steps.push(step("switch", what, "nothing: it is finalized in the same entry"));
+        return steps;
+    }
+    let undo = format!(
+        "revert it: version {} answers from the next entry on, and has every write that was acknowledged",
+        before.version
+    );
+    steps.push(step("switch", what, &undo));
+    if let Some(kept) = describe_safeguards(before, plan, safeguards) {
+        let undo = match safeguards.confirm_within_ms {
+            Some(_) => "confirm it, and there is no deadline any more; finalize it, and it stays",
+            None => "finalize it, and it stays",
+        };
+        steps.push(step("keep", kept, undo));
+    }
+    steps.push(step(
+        "finalize",
+        "when you say so, the way back is given up".into(),
+        "nothing",
+    ));
+    steps
+}
+
+/// Describes the nodes on which a version is tested, as [`super::next_window`] chooses them.
+fn describe_test_nodes(catalog: &Catalog) -> &'static str {
+    match catalog.voters.union(&catalog.learners).count() {
+        0 | 1 => "the leader, as there is no other node",
+        2 => "the node beside the leader",
+        _ => "two nodes beside the leader",
+    }
+}
+
+fn describe_rehearsal(catalog: &Catalog, (from, to): (Version, Version), plan: &RehearsalPlan) -> String {
+    let commands = (plan.commands > 0).then(|| format!("{} commands", plan.commands));
+    let time = (plan.for_ms > 0).then(|| format!("{} s", plan.for_ms.div_ceil(1000)));
+    let enough: Vec<String> = commands.into_iter().chain(time).collect();
+    let each = match plan.one_in {
+        1 => "each command".to_owned(),
+        many => format!("one command in {many}"),
+    };
+    format!(
+        "version {to} is tried on {each} that version {from} answers, on {}, and what it does is thrown away: {}, with at most \
+         {} that come out otherwise, and none on which only version {to} fails",
+        describe_test_nodes(catalog),
+        enough.join(" and "),
+        plan.differences_max
+    )
+}
+
+fn describe_preparation(catalog: &Catalog, to: Version) -> String {
+    let nodes: Vec<String> = catalog.voters.iter().map(|voter| catalog.node_name(*voter)).collect();
+    format!(
+        "each voter ({}) compiles and tries version {to}, and says in the log what it found",
+        nodes.join(", ")
+    )
+}
+
+/// Describes the table moves before and after the switch.
+fn describe_moves(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safeguards) -> Option<String> {
+    let moved = moves::planned(catalog, plan, safeguards);
+    let pairs: Vec<String> = moved.iter().map(|one| format!("{} to {}", one.from, one.to)).collect();
+    let then = match plan.finalize {
+        true => "what they leave is deleted behind the switch",
+        false => {
+            "until the change is finalized both places are kept in line, which takes room for both and a write more for each one; then what \
+             they left is deleted"
+        }
+    };
+    let pairs = (!pairs.is_empty()).then(|| pairs.join(", "))?;
+    Some(format!(
+        "rows move from table {pairs}, in small steps while clients are served; {then}"
+    ))
+}
+
+/// Describes the backfill of new indexes.
+fn describe_backfill(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safeguards) -> Option<String> {
+    let name = &plan.manifest.application;
+    let application = catalog.applications.get(name)?;
+    let is_new = |index: &&TableIndex| {
+        let rows_of = application.tables.get(&index.table).copied();
+        let rows_of = rows_of.or_else(|| catalog.kept_table(name, &index.table));
+        let shape = plan.manifest.table(&index.table).map(|table| table.shape);
+        let known = |place| catalog.indexes.get(name)?.find(index, place);
+        rows_of.zip(shape).is_some_and(|place| known(place).is_none())
+    };
+    let declared = safeguards.contract.iter().flat_map(|contract| &contract.indexes);
+    let new: Vec<String> = declared
+        .filter(is_new)
+        .map(|index| format!("index {} of {}", index.name, index.table))
+        .collect();
+    let new = (!new.is_empty()).then(|| new.join(", "))?;
+    Some(format!(
+        "the rows that are there are put into {new}, in small steps while clients are served"
+    ))
+}
+
+/// Describes the shape changes, as a suffix for the switch step.
+fn describe_shape_changes(before: &Manifest, after: &Manifest) -> String {
+    let reshaped: Vec<String> = after
+        .tables
+        .iter()
+        .filter_map(|table| {
+            let old = before.table(&table.name)?;
+            (old.shape != table.shape).then(|| format!("{} from shape {} to {}", table.name, old.shape, table.shape))
+        })
+        .collect();
+    match reshaped.is_empty() {
+        true => String::new(),
+        false => format!(
+            "; rows are converted as they are read and written: {}",
+            reshaped.join(", ")
+        ),
+    }
+}
+
+/// Describes the conditions for an automatic revert.
+fn describe_safeguards(before: &Manifest, plan: &PlanApplication, safeguards: &Safeguards) -> Option<String> {
+    let to = plan.manifest.version;
+    let trap = safeguards.revert_on_trap.then(|| {
+        format!(
+            "at the very command on which version {to} traps and version {} does not",
+            before.version
+        )
+    });
+    let refusals = safeguards.refusals_max.map(|max| {
+        format!(
+            "at the command on which version {to} has refused more than {max} that version {} would have applied",
+            before.version
+        )
+    });
+    let deadline = safeguards.confirm_within_ms.map(|within| {
+        let seconds = within.div_ceil(1000);
+        format!("unless it is confirmed within {seconds} s of log time")
+    });
+    let when: Vec<String> = trap.into_iter().chain(refusals).chain(deadline).collect();
+    (!when.is_empty()).then(|| format!("it goes back by itself {}", when.join("; ")))
+}

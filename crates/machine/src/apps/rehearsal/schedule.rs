@@ -1,0 +1,101 @@
+//! The timers and row expiry times that result from a rehearsed command under each version.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+
+use crate::apply::{Effects, Tables, expiry_time};
+use crate::tables::json;
+use crate::tables::timers::{TIMER_TABLE, key_of, owner_of_rows, parts};
+use crate::{Applications, Row, Schedule, StateRead, Stop, TimeMs, TransformError};
+
+/// One version's tables, and the effects of the command under it.
+pub(super) type Side<'s> = (&'s Tables<'s>, &'s Effects);
+
+/// Returns the schedules of the active and the new version. Both cover every timer and expiry that either version has written, so
+/// leaving a timer alone equals setting it to the value that it has.
+pub(super) fn schedules(
+    state: &dyn StateRead,
+    (tables, real): Side<'_>,
+    (new_tables, new): Side<'_>,
+    converter: &mut dyn Applications,
+) -> Result<(Schedule, Schedule), Stop> {
+    let manifest = &tables.version.manifest;
+    let timers = key_of(&manifest.application, b"");
+    // The expiry times of moved rows are propagated back to the active version's tables, and are compared there.
+    let expiries = manifest.tables.iter().filter_map(|table| {
+        let owner = owner_of_rows(&manifest.application, tables.id(&table.name)?);
+        Some((&table.name, key_of(&owner, b"")))
+    });
+    let written = real.writes.all().chain(new.writes.all());
+    let written: BTreeSet<&[u8]> = written.filter(|it| it.0 == TIMER_TABLE).map(|it| it.1).collect();
+    let mut both = (Schedule::default(), Schedule::default());
+    for whole in written {
+        let after = |effects: &Effects| match effects.writes.get(TIMER_TABLE, whole) {
+            Some(row) => Ok(row.clone()),
+            None => state.get(TIMER_TABLE, whole),
+        };
+        let row_key = |(table, prefix): (&String, Vec<u8>)| {
+            Some((table.clone(), Bytes::copy_from_slice(whole.strip_prefix(&prefix[..])?)))
+        };
+        if let Some(key) = whole.strip_prefix(&timers[..]) {
+            for (effects, schedule) in [(real, &mut both.0), (new, &mut both.1)] {
+                let timer = after(effects)?.as_ref().and_then(StoredTimer::read);
+                let timer = timer.map(|timer| timer.upcast(new_tables, converter)).transpose()?;
+                schedule
+                    .timers
+                    .insert(Bytes::copy_from_slice(key), timer.map(StoredTimer::into_json));
+            }
+        } else if let Some(place) = expiries.clone().find_map(row_key) {
+            for (effects, schedule) in [(real, &mut both.0), (new, &mut both.1)] {
+                let at = after(effects)?.and_then(|row| expiry_time(&row.document));
+                schedule.expiries.insert(place.clone(), at);
+            }
+        }
+    }
+    Ok(both)
+}
+
+/// The parts of a timer that determine what it does.
+struct StoredTimer {
+    at: TimeMs,
+    command: String,
+    version: u16,
+    payload: Bytes,
+}
+
+impl StoredTimer {
+    fn read(row: &Row) -> Option<StoredTimer> {
+        let (at, document) = parts(&row.document)?;
+        let member = |pointer| json::find(&document, pointer).map(json::value);
+        let version = member("/version").map_or(Some(1), |text| std::str::from_utf8(text).ok()?.parse().ok());
+        Some(StoredTimer {
+            at,
+            command: String::from_utf8_lossy(&json::text(member("/command")?)?).into_owned(),
+            version: version?,
+            payload: Bytes::copy_from_slice(member("/payload").unwrap_or(b"null")),
+        })
+    }
+
+    /// Converts the payload as the new version would when it runs the timer. If an upcast fails, the payload is compared as it is.
+    fn upcast(mut self, tables: &Tables<'_>, converter: &mut dyn Applications) -> Result<StoredTimer, Stop> {
+        let Some((contract, transform)) = tables.contract().zip(tables.transform()) else {
+            return Ok(self);
+        };
+        let upcasts = contract.upcasts_of(&tables.version.manifest, &self.command, self.version);
+        for upcast in upcasts.unwrap_or_default() {
+            match crate::transform(transform, converter, &upcast.program, &self.payload) {
+                Ok(payload) => (self.version, self.payload) = (upcast.to, payload),
+                Err(TransformError::Failed(_)) => break,
+                Err(TransformError::Stop(stop)) => return Err(stop),
+            }
+        }
+        Ok(self)
+    }
+
+    fn into_json(self) -> Bytes {
+        let (at, command, version) = (self.at.0, json::quoted(&self.command), self.version);
+        let head = format!(r#"{{"at_ms":{at},"command":{command},"version":{version},"payload":"#);
+        [head.as_bytes(), &self.payload, b"}"].concat().into()
+    }
+}

@@ -1,0 +1,291 @@
+//! Runs a command under the upcoming version, against the same state as the real execution.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+
+use super::schedule::schedules;
+use crate::apply::{CommandContext, CommandResult, Effects, Tables, command_outcome, required_upcasts, upcast_payload};
+use crate::apps::contract::events::{EVENT_VERSION_FIRST, apply_downcasts};
+use crate::log::entry::RequestView;
+use crate::state::machine::{Machine, Stop, World};
+use crate::{
+    ApplicationVersion, Call, Catalog, ChangeId, Failure, FailureCode, Feature, Index, LossyDocument, Manifest, Misuse,
+    Outcome, Rehearser, Schedule, StateRead, TableId, TransformError, Trial, TrialResult, Upgrade,
+};
+
+/// The highest placeholder id for tables that only the new version declares, which get their real ids at the switch.
+/// Placeholders count down from this id. No real table uses them, so they read as empty.
+const PLACEHOLDER_TABLE: TableId = TableId(u32::MAX);
+
+impl Machine {
+    /// Runs a command under the upcoming version, if this node is rehearsing it. `real` is the result under the active
+    /// version, which has not reached the state yet.
+    pub(crate) fn rehearse(
+        &self,
+        request: &RequestView<'_>,
+        place: (Index, usize),
+        (tables, real): (&Tables<'_>, &CommandResult<'_>),
+        world: &mut World<'_>,
+    ) {
+        let Some(rehearser) = world.rehearser.as_deref_mut() else {
+            return;
+        };
+        let Some((id, upgrade, window)) = open_window(&self.catalog, request.application) else {
+            return;
+        };
+        if !rehearser.wants(id, window, place.0, place.1) {
+            return;
+        }
+        // An error that would stop the node during apply only ends the trial, because a trial's effects are discarded.
+        let read = &*world.txn;
+        let tried = Stop::catch_panic(|| {
+            self.run_trial(request, place, (id, upgrade), (tables, real), (read, &mut *rehearser))
+        });
+        if let Err(stop) = tried {
+            rehearser.failed(id, &stop);
+        }
+    }
+
+    fn run_trial(
+        &self,
+        request: &RequestView<'_>,
+        (index, place): (Index, usize),
+        (id, upgrade): (ChangeId, &Upgrade),
+        (tables, real): (&Tables<'_>, &CommandResult<'_>),
+        (read, rehearser): (&dyn StateRead, &mut dyn Rehearser),
+    ) -> Result<(), Stop> {
+        let catalog = &*self.catalog;
+        let ids = candidate_table_ids(catalog, upgrade, tables);
+        let Some(candidate) = Tables::after_upgrade(catalog, upgrade, &ids) else {
+            return Ok(());
+        };
+        let (applications, converter) = rehearser.hosts();
+        let seed = (index.0, place as u64);
+        let raised = match required_upcasts(&candidate, request) {
+            Ok(upcasts) => upcast_payload(&candidate, &upcasts, request, &mut *converter)?,
+            Err(failure) => Err(failure),
+        };
+        let mut context = CommandContext::writing(&candidate, read, converter, self.position.time, index, seed)
+            .expiring_at(self.expired_until())
+            .sent_by(&request.caller);
+        let manifest = &candidate.version.manifest;
+        let outcome = match raised {
+            Err(failure) => Outcome::Failed(failure),
+            Ok(raised) => {
+                let as_it_is = (request.version, Bytes::copy_from_slice(request.payload));
+                let (version, payload) = raised.unwrap_or(as_it_is);
+                let call = Call::Apply {
+                    command: request.command,
+                    version,
+                    payload: &payload,
+                };
+                let mut outcome = applications.call(manifest, &candidate.version.code, call, &mut context)?;
+                context.index(&mut outcome);
+                command_outcome(outcome, self.catalog.has(Feature::PanicTexts))?
+            }
+        };
+        let effects = context.take_effects();
+        let (mut new, lossy) = convert_to_previous(&mut context, tables.version, &effects, outcome)?;
+        new.outcome = new.outcome.into_stored(catalog);
+        let mut old = real.end(tables);
+        let both_applied = matches!((&old.outcome, &new.outcome), (Outcome::Applied(_), Outcome::Applied(_)));
+        if both_applied && catalog.has(Feature::RehearsedTimers) {
+            (old.schedule, new.schedule) = schedules(
+                read,
+                (tables, real.effects),
+                (&candidate, &effects),
+                context.converter(),
+            )?;
+        }
+        rehearser.tried(Trial {
+            wordless: catalog.has(Feature::WordlessDigests),
+            change: id,
+            index,
+            place,
+            command: request.command,
+            real: old,
+            new,
+            lossy,
+            declared: candidate.contract().map_or(&[], |contract| &contract.differences),
+            transform: candidate.transform(),
+        });
+        Ok(())
+    }
+
+    /// Notifies the rehearser of a window that the entry at `index` has opened, and updates the cached `rehearsing`
+    /// flag.
+    pub(crate) fn settle_rehearsals(&mut self, index: Index, world: &mut World<'_>) {
+        if let Some(rehearser) = world.rehearser.as_deref_mut() {
+            for (id, rehearsal) in &self.catalog.rehearsals {
+                let plan = self.catalog.rehearsal_plan(*id);
+                if let Some((window, plan)) = rehearsal.windows.get(&index).zip(plan) {
+                    rehearser.open(*id, index, &window.nodes, plan);
+                }
+            }
+        }
+        self.rehearsing = self.catalog.is_rehearsing();
+    }
+}
+
+/// An event's stream, key and value.
+type EventSeen = (String, Option<Bytes>, Bytes);
+
+/// Returns the open rehearsal window of the application's running change, if any.
+fn open_window<'c>(catalog: &'c Catalog, application: &str) -> Option<(ChangeId, &'c Upgrade, Index)> {
+    let (id, _, upgrade) = catalog.running_change(application)?;
+    Some((id, upgrade, catalog.rehearsals.get(&id)?.open?))
+}
+
+/// Returns the new version's table ids, with placeholders for the tables that do not exist yet.
+fn candidate_table_ids(catalog: &Catalog, upgrade: &Upgrade, tables: &Tables<'_>) -> BTreeMap<String, TableId> {
+    let application = catalog.applications.get(&upgrade.application);
+    let version = application.and_then(|application| application.versions.get(&upgrade.to));
+    let names = version.into_iter().flat_map(|version| &version.manifest.tables);
+    let ids = names.zip(0..).map(|(table, place)| {
+        let kept = || catalog.kept_table(&upgrade.application, &table.name);
+        let moved = catalog.moved_to(&upgrade.application, &table.name);
+        let known = moved.or_else(|| tables.id(&table.name)).or_else(kept);
+        (
+            table.name.clone(),
+            known.unwrap_or(TableId(PLACEHOLDER_TABLE.0 - place)),
+        )
+    });
+    ids.collect()
+}
+
+/// Converts the new version's effects to the previous version's shapes and event versions. Also returns the documents
+/// that do not survive the round trip.
+fn convert_to_previous<'a>(
+    context: &mut CommandContext<'a>,
+    before: &'a ApplicationVersion,
+    effects: &Effects,
+    outcome: Outcome,
+) -> Result<(TrialResult, Vec<LossyDocument>), Stop> {
+    let tables = context.tables();
+    let mut lossy = Vec::new();
+    let mut end = TrialResult {
+        events: Vec::new(),
+        rows: BTreeMap::new(),
+        schedule: Schedule::default(),
+        outcome,
+    };
+    if !matches!(end.outcome, Outcome::Applied(_)) {
+        return Ok((end, lossy));
+    }
+    end.events = match downcast_events(context, before, effects) {
+        Ok(events) => events,
+        Err(TransformError::Stop(stop)) => return Err(stop),
+        Err(TransformError::Failed(detail)) => {
+            let failure = Failure::new(FailureCode::CastFailed, detail.to_string());
+            return Ok((failed(failure), Vec::new()));
+        }
+    };
+    let moving = tables.moving();
+    for (id, key, row) in effects.writes.all() {
+        // Writes to the target of a move were propagated back, and are compared in the source table.
+        let has_moved = moving.is_some_and(|moving| moving.is_target(id));
+        let before_moving = || moving.and_then(|moving| moving.name_before(id));
+        let Some((name, old)) = tables
+            .name(id)
+            .filter(|_| !has_moved)
+            .or_else(before_moving)
+            .and_then(|name| Some((name, before.manifest.table(name)?)))
+        else {
+            continue;
+        };
+        let place = (name.to_owned(), Bytes::copy_from_slice(key));
+        let Some(row) = row else {
+            end.rows.insert(place, None);
+            continue;
+        };
+        if row.shape == old.shape {
+            end.rows.insert(place, Some(row.document.clone()));
+            continue;
+        }
+        let down = match context.convert(before, name, key, &row.document, (row.shape, old.shape)) {
+            Ok(down) => down,
+            Err(Misuse::Stop(stop)) => return Err(stop),
+            Err(Misuse::Failed(failure)) => return Ok((failed(failure), Vec::new())),
+        };
+        let again = match context.convert(tables.version, name, key, &down, (old.shape, row.shape)) {
+            Ok(again) => Ok(again),
+            Err(Misuse::Stop(stop)) => return Err(stop),
+            Err(Misuse::Failed(failure)) => Err(failure),
+        };
+        if again.as_ref() != Ok(&row.document) {
+            lossy.push(LossyDocument {
+                table: place.0.clone(),
+                key: place.1.clone(),
+                wrote: row.document.clone(),
+                reads: again,
+            });
+        }
+        end.rows.insert(place, Some(down));
+    }
+    Ok((end, lossy))
+}
+
+fn failed(failure: Failure) -> TrialResult {
+    TrialResult {
+        outcome: Outcome::Failed(failure),
+        events: Vec::new(),
+        rows: BTreeMap::new(),
+        schedule: Schedule::default(),
+    }
+}
+
+/// Returns the new version's events, downcast to the previous version's event versions where a downcast exists.
+fn downcast_events(
+    context: &mut CommandContext<'_>,
+    before: &ApplicationVersion,
+    effects: &Effects,
+) -> Result<Vec<EventSeen>, TransformError> {
+    let tables = context.tables();
+    let manifest = &tables.version.manifest;
+    let mut events = events_of(effects, manifest);
+    let (Some(contract), Some(transform)) = (tables.contract(), tables.transform()) else {
+        return Ok(events);
+    };
+    let known = tables.contract_of(before.manifest.version);
+    for (stream, _, value) in &mut events {
+        let (from, to) = (
+            contract.events.version_of(stream),
+            known.map_or(EVENT_VERSION_FIRST, |known| known.events.version_of(stream)),
+        );
+        let Some(casts) = contract.events.downcasts_of(stream, from, to) else {
+            continue;
+        };
+        *value = apply_downcasts(transform, &casts, value, context.converter())?;
+    }
+    Ok(events)
+}
+
+fn events_of(effects: &Effects, manifest: &Manifest) -> Vec<EventSeen> {
+    let events = effects.events.iter().map(|(place, (key, value))| {
+        let stream = manifest.streams.get(place).cloned().unwrap_or_default();
+        (stream, key.map(Bytes::copy_from_slice), Bytes::copy_from_slice(value))
+    });
+    events.collect()
+}
+
+impl CommandResult<'_> {
+    /// Returns an owned copy of the result.
+    fn end(&self, tables: &Tables<'_>) -> TrialResult {
+        let mut end = TrialResult {
+            outcome: self.outcome.clone(),
+            events: Vec::new(),
+            rows: BTreeMap::new(),
+            schedule: Schedule::default(),
+        };
+        if matches!(self.outcome, Outcome::Applied(_)) {
+            end.events = events_of(self.effects, &tables.version.manifest);
+            let rows = self.effects.writes.all().filter_map(|(id, key, row)| {
+                let place = (tables.name(id)?.to_owned(), Bytes::copy_from_slice(key));
+                Some((place, row.as_ref().map(|row| row.document.clone())))
+            });
+            end.rows = rows.collect();
+        }
+        end
+    }
+}

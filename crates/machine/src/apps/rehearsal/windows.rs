@@ -1,0 +1,232 @@
+//! Scheduling of rehearsal windows, and the blockers that a rehearsal places on the switch.
+
+use std::collections::BTreeSet;
+
+use crate::apply::refusal::refused;
+use crate::tables::{indexes, moves};
+use crate::{
+    Aspect, BlockerKind, Catalog, Change, ChangeEventKind, ChangeId, Decision, Findings, Index, NodeId, OpenWindow,
+    Readiness, Rehearsal, RehearsalPlan, Stage, Tally, TimeMs, Window, WindowReport, limits,
+};
+
+/// The number of nodes that rehearse, if that many are available besides the leader. A finding of a single node could
+/// be specific to that node.
+const NODES: usize = 2;
+
+/// Returns the next window for the leader to open, if the rehearsal needs another one. The leader rehearses only if no
+/// other node can, because its extra work would delay clients.
+#[must_use]
+pub fn next_window(catalog: &Catalog, id: ChangeId, leader: NodeId) -> Option<OpenWindow> {
+    let change = catalog.changes.get(&id).filter(|change| change.stage == Stage::Ready)?;
+    let plan = catalog.rehearsal_plan(id)?;
+    let nothing = Rehearsal::default();
+    let rehearsal = catalog.rehearsals.get(&id).unwrap_or(&nothing);
+    // Index backfills and moves must finish first, or the new version's lookups would miss rows.
+    let is_filled = indexes::blockers(catalog, id).is_empty() && moves::blockers(catalog, id).is_empty();
+    if rehearsal.has_seen_enough(plan) || rehearsal.divergent_window.is_some() || !is_filled {
+        return None;
+    }
+    Some(OpenWindow {
+        change: id,
+        after: rehearsal.open.unwrap_or_default(),
+        nodes: choose(catalog, change, leader, |node| is_silent(rehearsal, node)),
+    })
+}
+
+/// Chooses the nodes to test a version. Excludes those for which `is_excluded` is true, and uses the leader only if no
+/// other node is eligible.
+pub(in crate::apps) fn choose(
+    catalog: &Catalog,
+    change: &Change,
+    leader: NodeId,
+    is_excluded: impl Fn(NodeId) -> bool,
+) -> BTreeSet<NodeId> {
+    let members = catalog.voters.iter().chain(&catalog.learners).copied();
+    let others = members.filter(|node| *node != leader && is_ready(change, *node));
+    let chosen: BTreeSet<NodeId> = others.filter(|node| !is_excluded(*node)).take(NODES).collect();
+    match chosen.is_empty() {
+        true => BTreeSet::from([leader]),
+        false => chosen,
+    }
+}
+
+pub(in crate::apps) fn is_ready(change: &Change, node: NodeId) -> bool {
+    matches!(change.readiness.get(&node), Some(Readiness::Ready { .. }))
+}
+
+/// Returns whether a node has failed to report on an earlier window for the duration of a whole later window.
+fn is_silent(rehearsal: &Rehearsal, node: NodeId) -> bool {
+    let closed = rehearsal.windows.values().filter(|window| window.closed.is_some());
+    let waiting = closed.filter(|window| window.nodes.contains(&node) && !window.found.contains_key(&node));
+    waiting.count() > 1
+}
+
+/// Opens a window, or rejects the entry.
+pub(crate) fn open_window(catalog: &mut Catalog, index: Index, time: TimeMs, open: OpenWindow) -> Decision {
+    let OpenWindow {
+        change: id,
+        after,
+        nodes,
+    } = open;
+    let Some(change) = catalog.changes.get(&id) else {
+        return refused("unknown_change", format!("there is no change {id}"));
+    };
+    let stage = change.stage;
+    if stage != Stage::Ready || catalog.rehearsal_plan(id).is_none() {
+        let reason = format!("change {id} has nothing to rehearse now: it is {}", stage.name());
+        return refused("no_rehearsal", reason);
+    }
+    if nodes.is_empty() || !nodes.iter().all(|node| is_ready(change, *node)) {
+        return refused(
+            "no_rehearsal",
+            "only nodes that are ready to run the version can rehearse it",
+        );
+    }
+    let rehearsal = catalog.rehearsals.entry(id).or_default();
+    if rehearsal.open.unwrap_or_default() != after {
+        let reason = format!("another window of change {id} is open by now");
+        return refused("no_rehearsal", reason);
+    }
+    close(rehearsal, time);
+    // Drop windows whose reports are overdue. This also makes their nodes eligible again.
+    let is_recent = |closed: TimeMs| time.0.saturating_sub(closed.0) < limits::REHEARSAL_SILENCE_MS;
+    rehearsal
+        .windows
+        .retain(|_, window| window.closed.is_none_or(is_recent));
+    rehearsal.since.get_or_insert(time);
+    rehearsal.open = Some(index);
+    let window = Window {
+        nodes,
+        ..Window::default()
+    };
+    rehearsal.windows.insert(index, window);
+    while rehearsal.windows.len() > limits::REHEARSAL_WINDOWS_MAX {
+        rehearsal.windows.pop_first();
+    }
+    Decision::Done { index }
+}
+
+fn close(rehearsal: &mut Rehearsal, time: TimeMs) {
+    let open = rehearsal.open.take().and_then(|open| rehearsal.windows.get_mut(&open));
+    if let Some(window) = open {
+        window.closed = Some(time);
+    }
+}
+
+/// Closes all windows of a change's rehearsal, and retains its findings.
+pub(crate) fn end_rehearsal(catalog: &mut Catalog, id: ChangeId) {
+    if let Some(rehearsal) = catalog.rehearsals.get_mut(&id) {
+        rehearsal.open = None;
+        rehearsal.windows.clear();
+    }
+}
+
+/// Records a node's findings for a window. The window counts once all of its nodes have reported the same digest.
+pub(crate) fn record_findings(catalog: &mut Catalog, index: Index, time: TimeMs, report: WindowReport) -> Decision {
+    if !report.findings.is_valid() {
+        return refused(
+            "no_rehearsal",
+            "findings of that size are nothing that a node would send",
+        );
+    }
+    let (name, id) = (catalog.node_name(report.node), report.change);
+    let thorough = catalog.safeguards(id).is_some_and(|safeguards| safeguards.thorough);
+    let aspects = Aspect::known_in(catalog);
+    let plan = catalog.rehearsal_plan(id).cloned();
+    let Some((rehearsal, plan)) = catalog.rehearsals.get_mut(&id).zip(plan) else {
+        return refused("no_rehearsal", format!("change {id} is not rehearsed"));
+    };
+    let before = rehearsal.has_seen_enough(&plan);
+    let Some(window) = rehearsal.windows.get_mut(&report.window) else {
+        // The window was already counted, or has expired.
+        return Decision::Done { index };
+    };
+    let Some(closed) = window.closed.filter(|_| window.nodes.contains(&report.node)) else {
+        let reason = format!(
+            "{name} does not rehearse in window {}, or it is still open",
+            report.window
+        );
+        return refused("no_rehearsal", reason);
+    };
+    window.found.entry(report.node).or_insert(report.findings);
+    if window.found.len() < window.nodes.len() {
+        return Decision::Done { index };
+    }
+    let mut all = rehearsal
+        .windows
+        .remove(&report.window)
+        .unwrap_or_default()
+        .found
+        .into_values();
+    let first = all.next().unwrap_or_default();
+    let mut news = Vec::new();
+    if all.any(|other| other.digest != first.digest) {
+        rehearsal.divergent_window = Some(report.window);
+        news.push(ChangeEventKind::RehearsedUnlike { window: report.window });
+    } else {
+        let Findings { differed, trapped, .. } = rehearsal.found;
+        rehearsal.until = rehearsal.until.max(Some(closed));
+        rehearsal.found.fold(first, thorough, &aspects);
+        let found = &rehearsal.found;
+        // The first failure is also recorded in the history. It ranks first among the samples.
+        if (differed == 0 && found.differed > 0) || (thorough && trapped == 0 && found.trapped > 0) {
+            news.push(ChangeEventKind::CameOutOtherwise {
+                sample: found.samples.first().cloned(),
+            });
+        }
+        if !before && rehearsal.has_seen_enough(&plan) {
+            news.push(ChangeEventKind::Rehearsed {
+                tally: Tally::of(&rehearsal.found, thorough),
+            });
+        }
+    }
+    for what in news {
+        catalog.record_event(id, (index, time), what);
+    }
+    Decision::Done { index }
+}
+
+/// Returns the reasons why the rehearsal blocks the switch.
+pub(in crate::apps) fn blockers(catalog: &Catalog, id: ChangeId) -> Vec<BlockerKind> {
+    let Some((safeguards, plan)) = catalog.safeguards(id).zip(catalog.rehearsal_plan(id)) else {
+        return Vec::new();
+    };
+    let nothing = Rehearsal::default();
+    let rehearsal = catalog.rehearsals.get(&id).unwrap_or(&nothing);
+    if rehearsal.has_passed(safeguards) {
+        return Vec::new();
+    }
+    let mut blockers = Vec::new();
+    if let Some(window) = rehearsal.divergent_window {
+        blockers.push(BlockerKind::Determinism { window });
+    }
+    if rehearsal.waits_for_approval(safeguards) {
+        blockers.push(BlockerKind::ApprovalOfDifferences {
+            change: id,
+            tally: Tally::of(&rehearsal.found, safeguards.thorough),
+        });
+    }
+    if blockers.is_empty() {
+        blockers.push(progress_blocker(catalog, rehearsal, plan));
+    }
+    blockers
+}
+
+fn progress_blocker(catalog: &Catalog, rehearsal: &Rehearsal, plan: &RehearsalPlan) -> BlockerKind {
+    let open = rehearsal.open.and_then(|open| rehearsal.windows.get(&open));
+    let nodes = open.into_iter().flat_map(|window| &window.nodes);
+    let seconds = (rehearsal.lasted_ms() / 1000, plan.for_ms.div_ceil(1000));
+    BlockerKind::Rehearsal {
+        commands: plan
+            .commands_requested()
+            .map(|requested| (rehearsal.found.commands, requested)),
+        seconds: (plan.for_ms > 0).then_some(seconds),
+        nodes: nodes.map(|node| catalog.named(*node)).collect(),
+    }
+}
+
+pub(crate) fn divergence_message(window: Index) -> String {
+    format!(
+        "two nodes came to different ends on the same commands, from entry {window} on: the version is not deterministic"
+    )
+}

@@ -1,0 +1,204 @@
+//! Removal of applications in two stages: `remove` takes an application out of service, and `purge` deletes its data.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+
+use crate::apply::refusal::refused;
+use crate::apply::requests::replace_row;
+use crate::log::codec::Codec;
+use crate::state::machine::{Machine, Stop, World};
+use crate::{
+    Catalog, Decision, Index, Migration, Offset, PurgeApplication, RemoveApplication, Removed, TRANSFORM, TableId,
+    Version, change, limits,
+};
+
+impl Machine {
+    /// Takes an application out of service, and retains its data.
+    pub(crate) fn remove_application(&mut self, index: Index, remove: RemoveApplication) -> Decision {
+        let RemoveApplication {
+            application: name,
+            reason,
+        } = remove;
+        let Some(version) = self
+            .catalog
+            .active_version(&name)
+            .map(|version| version.manifest.version)
+        else {
+            return refused("unknown_application", self.catalog.no_application(&name).to_string());
+        };
+        if let Some(running) = self.catalog.running_change(&name) {
+            return change::change_running(running);
+        }
+        let brings = |migration: &Migration| migration.plan.application == name;
+        if let Some((id, ..)) = self.catalog.migrations().find(|(.., migration)| brings(migration)) {
+            let reason = format!("migration {id} brings rows to {name}: stop it first (seachange migrate stop {id})");
+            return refused("change_running", reason);
+        }
+        if name == TRANSFORM
+            && let Some(reason) = transform_needed(&self.catalog)
+        {
+            return refused("still_needed", reason);
+        }
+        if reason.len() > limits::REASON_BYTES_MAX {
+            let reason = format!("a reason has {} bytes at most", limits::REASON_BYTES_MAX);
+            return refused("reason_too_long", reason);
+        }
+        let time = self.position.time;
+        let catalog = self.catalog_mut();
+        if let Some(application) = catalog.applications.get_mut(&name) {
+            application.active = None;
+        }
+        let removed = Removed {
+            index,
+            time,
+            version,
+            reason,
+        };
+        catalog.removed.insert(name, removed);
+        Decision::Done { index }
+    }
+
+    /// Deletes a batch of a removed application's rows. The last batch also deletes the application and empties its
+    /// streams.
+    pub(crate) fn purge_application(
+        &mut self,
+        index: Index,
+        purge: &PurgeApplication,
+        world: &mut World<'_>,
+    ) -> Result<Decision, Stop> {
+        let name = &purge.application;
+        if !self.catalog.removed.contains_key(name) {
+            let reason = match self.catalog.active_version(name) {
+                Some(_) => format!("{name} is in service: remove it first, and look whether anybody misses it"),
+                None => self.catalog.no_application(name).to_string(),
+            };
+            return Ok(refused("not_removed", reason));
+        }
+        if self.catalog.running_change(name).is_some() {
+            let reason = format!("{name} is being installed again: abort that change first");
+            return Ok(refused("change_running", reason));
+        }
+        self.drop_indexes_and_feeds(name);
+        let mut left = limits::PURGE_ROWS_MAX;
+        for table in self.catalog.tables_of(name) {
+            left -= self.delete_rows(table, left, world)?;
+            if left == 0 {
+                return Ok(Decision::Done { index });
+            }
+        }
+        left -= self.delete_archive(name, left, world)?;
+        if left == 0 || self.delete_timers(name, left, world)? == left {
+            return Ok(Decision::Done { index });
+        }
+        self.forget_application(name);
+        Ok(Decision::Done { index })
+    }
+
+    /// Drops the application's indexes and closes its feeds before any row is deleted. They would be inconsistent if
+    /// the application were reinstalled before the purge completes.
+    fn drop_indexes_and_feeds(&mut self, name: &str) {
+        let is_indexed = |indexes: &crate::Indexes| !indexes.stored.is_empty();
+        if self.catalog.indexes.get(name).is_some_and(is_indexed)
+            && let Some(indexes) = self.catalog_mut().indexes.get_mut(name)
+        {
+            let stored = std::mem::take(&mut indexes.stored);
+            indexes.dropped.extend(stored.into_keys());
+        }
+        let feeds = self.catalog.feeds.get(name).into_iter().flat_map(BTreeMap::values);
+        let followed: Vec<String> = feeds.map(|feed| feed.table.clone()).collect();
+        for table in followed {
+            self.close_feed(name, &table);
+        }
+    }
+
+    /// Deletes up to `count` rows of a table, and returns how many were deleted.
+    pub(crate) fn delete_rows(&mut self, table: TableId, count: usize, world: &mut World<'_>) -> Result<usize, Stop> {
+        let mut keys: Vec<Bytes> = Vec::new();
+        world.txn.scan(table, b"", None, false, &mut |key, _| {
+            keys.push(Bytes::copy_from_slice(key));
+            keys.len() < count
+        })?;
+        for key in &keys {
+            replace_row(&mut self.position.digest, world.txn, table, key, None)?;
+        }
+        Ok(keys.len())
+    }
+
+    fn forget_application(&mut self, name: &str) {
+        let prefix = format!("{name}.");
+        let ours = |stream: &str| stream.starts_with(&prefix);
+        let streams = self.position.streams.iter();
+        let ends: Vec<(String, Offset)> = streams
+            .filter(|(stream, _)| ours(stream))
+            .map(|(stream, end)| (stream.clone(), *end))
+            .collect();
+        let consumers: Vec<(String, String)> = self
+            .consumers
+            .shared()
+            .iter()
+            .filter(|(stream, ..)| ours(stream))
+            .map(|(stream, consumer, _)| (stream.to_owned(), consumer.to_owned()))
+            .collect();
+        for (stream, consumer) in consumers {
+            // This cannot fail, because the consumer was just listed.
+            let _ = self.consumers.remove(&stream, &consumer);
+            self.unpin(&stream, &consumer);
+        }
+        if !ends.is_empty() {
+            self.stream_starts_mut().extend(ends);
+        }
+        self.usage.forget(name);
+        let catalog = self.catalog_mut();
+        catalog.applications.remove(name);
+        catalog.removed.remove(name);
+        catalog.conversions.remove(name);
+        catalog.contracts.remove(name);
+        catalog.retired.remove(name);
+        catalog.archived.remove(name);
+        catalog.kept_tables.remove(name);
+        catalog.indexes.remove(name);
+        catalog.moves.remove(name);
+        catalog.feeds.remove(name);
+        // Include the purge in the digest that the nodes compare.
+        self.position.digest.chain(&name.to_owned().to_bytes());
+    }
+}
+
+/// If an application still depends on [`TRANSFORM`], returns a message that names the application, its programs and the
+/// remedy.
+fn transform_needed(catalog: &Catalog) -> Option<String> {
+    let (name, programs) = catalog.needs_transform()?;
+    let listed = programs.iter().take(PROGRAMS_LISTED_MAX);
+    let listed: Vec<String> = listed
+        .map(|(version, what)| format!("{what} (version {version})"))
+        .collect();
+    let more = match programs.len() - listed.len() {
+        0 => String::new(),
+        more => format!(", and {more} more"),
+    };
+    let application = catalog.applications.get(name);
+    let has_answered = |(version, _): &(Version, String)| application.is_some_and(|it| it.was_ever_active(*version));
+    let to_come = catalog
+        .running_change(name)
+        .filter(|_| !programs.iter().any(has_answered));
+    let purge = format!("seachange app purge {name} --for-good");
+    let remedy = match (to_come, catalog.removed.get(name)) {
+        (Some((change, ..)), _) => format!("change {change} is to bring them: abort it first"),
+        (None, Some(removed)) => format!(
+            "{name} was removed by entry {}, and they are kept with its events until it is purged: {purge}",
+            removed.index
+        ),
+        (None, None) => format!(
+            "they are kept with its events until it is purged, whatever version answers: seachange app remove {name}, then \
+             {purge}"
+        ),
+    };
+    let listed = listed.join(", ");
+    Some(format!(
+        "application {TRANSFORM} runs programs of {name}: {listed}{more}; {remedy}"
+    ))
+}
+
+/// The maximum number of programs named in that message.
+const PROGRAMS_LISTED_MAX: usize = 4;

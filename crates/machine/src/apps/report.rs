@@ -1,0 +1,114 @@
+//! The blockers and the next step of an application upgrade.
+
+use std::collections::BTreeSet;
+
+use crate::tables::{indexes, moves};
+use crate::{
+    Blocker, BlockerKind, Catalog, Change, ChangeId, Digest, Feature, NodeId, Readiness, Stage, Step, TimeMs, Upgrade,
+};
+
+/// The blockers of a change, and the step that is due once nothing blocks it.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Report {
+    /// The conditions that prevent the next step.
+    pub blockers: Vec<Blocker>,
+    /// The step that the leader should now take automatically.
+    pub due: Option<Step>,
+}
+
+/// Reports on a change as of log time `now`. A finished or unknown change has no blockers.
+#[must_use]
+pub fn report(catalog: &Catalog, id: ChangeId, now: TimeMs) -> Report {
+    let Some((change, upgrade)) = catalog
+        .changes
+        .get(&id)
+        .and_then(|change| Some((change, change.upgrade()?)))
+    else {
+        return Report::default();
+    };
+    match change.stage {
+        Stage::Preparing | Stage::Ready => {}
+        Stage::Switched | Stage::Finalized | Stage::Aborted | Stage::Reverted => return Report::default(),
+    }
+    let mut blockers = blockers(catalog, (id, change, upgrade), now);
+    if blockers.is_empty() {
+        let since = change.history.last().map_or(now, |event| event.time);
+        let moves = moves::blockers(catalog, id).into_iter();
+        blockers.extend(moves.chain(indexes::blockers(catalog, id)).map(|what| Blocker {
+            node: None,
+            since,
+            what,
+        }));
+    }
+    // A rehearsal cannot start before every voter is ready, so its blockers are reported only when there are no others.
+    if blockers.is_empty() {
+        let since = catalog.rehearsals.get(&id).and_then(|rehearsal| rehearsal.since);
+        let rehearsal = super::rehearsal::blockers(catalog, id).into_iter();
+        let rehearsal = rehearsal.map(|what| (None, what));
+        let data = super::verification::blockers(catalog, id);
+        blockers.extend(rehearsal.chain(data).map(|(node, what)| Blocker {
+            node,
+            since: since.unwrap_or(now),
+            what,
+        }));
+    }
+    let due = blockers.is_empty().then_some(Step::Switch);
+    Report { blockers, due }
+}
+
+fn blockers(catalog: &Catalog, (id, change, upgrade): (ChangeId, &Change, &Upgrade), now: TimeMs) -> Vec<Blocker> {
+    let planned = change.history.first().map_or(now, |event| event.time);
+    let waited_s = now.0.saturating_sub(planned.0) / 1000;
+    let mut blockers: Vec<Blocker> = Vec::new();
+    let mut block = |node, what: BlockerKind| {
+        blockers.push(Blocker {
+            node,
+            since: planned,
+            what,
+        })
+    };
+    if catalog.voters.is_empty() {
+        block(None, BlockerKind::Voters);
+    }
+    let awaited = catalog.required_voters(id);
+    for voter in &awaited {
+        let (node, version) = (catalog.named(*voter), upgrade.to);
+        let what = match change.readiness.get(voter) {
+            Some(Readiness::Ready { .. }) => continue,
+            Some(Readiness::Failed { reason }) => BlockerKind::Mending {
+                node,
+                version,
+                reason: reason.clone(),
+            },
+            None => BlockerKind::Report {
+                node,
+                version,
+                waited_s,
+                without: catalog.has(Feature::AbsentVoters).then_some(id),
+            },
+        };
+        block(Some(*voter), what);
+    }
+    if blockers.is_empty() && ready_digest(change, &awaited).is_none() {
+        blockers.push(Blocker {
+            node: None,
+            since: planned,
+            what: BlockerKind::SameModule,
+        });
+    }
+    blockers
+}
+
+/// Returns the digest of the instrumented module, if all voters are ready and report the same one.
+pub(crate) fn ready_digest(change: &Change, voters: &BTreeSet<NodeId>) -> Option<Digest> {
+    let mut agreed = None;
+    for voter in voters {
+        match change.readiness.get(voter)? {
+            Readiness::Ready { instrumented } if agreed.is_none_or(|agreed| agreed == *instrumented) => {
+                agreed = Some(*instrumented);
+            }
+            Readiness::Ready { .. } | Readiness::Failed { .. } => return None,
+        }
+    }
+    agreed
+}

@@ -1,0 +1,210 @@
+//! Retained tables, which the active version does not declare. Their rows remain under the table's name until an
+//! operator purges them.
+//!
+//! From level 2, a name always identifies the same table of an application, even if some versions do not declare it. At
+//! level 1, a dropped table's rows became unreachable when the change was finalized, and a later table with the same
+//! name started empty.
+
+use std::collections::BTreeMap;
+
+use super::manifest::TableSpec;
+use crate::apply::refusal::refused;
+use crate::state::machine::{Machine, Stop, World};
+use crate::{
+    Catalog, Change, Decision, Feature, Index, Manifest, Read, TableId, Upgrade, Version, change, limits, record,
+};
+
+/// Table ids by name.
+pub(crate) type TableIds = BTreeMap<String, TableId>;
+
+/// An entry that deletes a batch of rows from a retained table.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PurgeTable {
+    pub application: String,
+    pub table: String,
+}
+record!(PurgeTable { application, table });
+
+impl Catalog {
+    /// Returns the application's retained tables, which hold rows of earlier versions and are not declared by the
+    /// active one.
+    pub fn kept_tables(&self, application: &str) -> impl Iterator<Item = (&str, TableId)> {
+        let kept = self.kept_tables.get(application).into_iter().flatten();
+        kept.map(|(name, id)| (name.as_str(), *id))
+    }
+
+    /// Returns the id of a retained table.
+    #[must_use]
+    pub fn kept_table(&self, application: &str, table: &str) -> Option<TableId> {
+        self.kept_tables.get(application)?.get(table).copied()
+    }
+
+    /// If `read` needs a retained table, returns a copy of the catalog in which the active version declares that table.
+    pub(crate) fn with_kept_table(&self, read: &Read) -> Option<Catalog> {
+        let Read::QueryWithKeptTable {
+            application,
+            table,
+            shape,
+            ..
+        } = read
+        else {
+            return None;
+        };
+        let id = self.kept_table(application, table)?;
+        let mut catalog = self.clone();
+        let application = catalog.applications.get_mut(application)?;
+        application.tables.insert(table.clone(), id);
+        let active = application.versions.get_mut(&application.active?)?;
+        active.manifest.tables.push(TableSpec {
+            name: table.clone(),
+            shape: *shape,
+            converts: Vec::new(),
+        });
+        Some(catalog)
+    }
+
+    /// Returns the most recently active version that declares a table.
+    pub(crate) fn last_with_table(&self, application: &str, table: &str) -> Option<Version> {
+        let archived = self.archived_shapes(application, table).map(|(_, version)| version);
+        let application = self.applications.get(application)?;
+        let mut versions = application.history.iter().rev().map(|(_, version)| *version);
+        let last = versions.find(|number| {
+            let version = application.versions.get(number);
+            version.is_some_and(|version| self.spec_in(&version.manifest, table).is_some())
+        });
+        last.or_else(|| archived.max())
+    }
+
+    /// Updates the retained tables after a switch or revert. Tables in `before` are retained unless the active version
+    /// declares them.
+    pub(crate) fn keep_tables(&mut self, application: &str, before: &TableIds) {
+        if !self.has(Feature::KeptTables) {
+            return;
+        }
+        let now = self
+            .applications
+            .get(application)
+            .map(|application| &application.tables);
+        let is_named = |name: &String| now.is_some_and(|now| now.contains_key(name));
+        let mut kept = self.kept_tables.remove(application).unwrap_or_default();
+        kept.extend(before.iter().map(|(name, id)| (name.clone(), *id)));
+        kept.retain(|name, _| !is_named(name));
+        if !kept.is_empty() {
+            self.kept_tables.insert(application.to_owned(), kept);
+        }
+    }
+
+    /// Recovers the tables that level 1 changes dropped, after the level is raised.
+    ///
+    /// At level 1, several tables could use the same name in succession. The latest table gets the name. Each earlier
+    /// one is retained as `NAME-ID`, and a version that declares that name gets its rows.
+    pub(crate) fn find_kept_tables(&mut self) {
+        let names: Vec<String> = self.applications.keys().cloned().collect();
+        for name in names {
+            let mut kept = TableIds::new();
+            for (id, table) in self.tables_left(&name).into_iter().rev() {
+                let now = &self.applications[&name].tables;
+                let is_taken = now.contains_key(&table) || kept.contains_key(&table);
+                let found_as = match is_taken {
+                    true => format!("{table}{}", id_suffix(id)),
+                    false => table,
+                };
+                kept.insert(found_as, id);
+            }
+            if !kept.is_empty() {
+                self.kept_tables.insert(name, kept);
+            }
+        }
+    }
+
+    /// Returns the ids and names of the application's former tables that the active version does not use, as far as the
+    /// retained changes record them.
+    fn tables_left(&self, name: &str) -> BTreeMap<TableId, String> {
+        let Some(application) = self.applications.get(name) else {
+            return BTreeMap::new();
+        };
+        // Changes before the first version belong to a purged application with the same name.
+        let first = application.history.first().map_or(Index(u64::MAX), |(index, _)| *index);
+        let is_ours = |(_, change, upgrade): &(_, &Change, &Upgrade)| {
+            upgrade.application == name && change.switch_index >= Some(first)
+        };
+        let ours = self.upgrades().filter(is_ours);
+        let before = ours.flat_map(|(_, _, upgrade)| &upgrade.tables_before);
+        let is_used = |id: &TableId| application.tables.values().any(|used| used == id);
+        let left = before.filter(|(_, id)| !is_used(id));
+        left.map(|(table, id)| (*id, table.clone())).collect()
+    }
+
+    /// Returns a version's declaration of a table. A table that was recovered as `NAME-ID` is declared as `NAME` by
+    /// level 1 versions.
+    pub(crate) fn spec_in<'m>(&self, manifest: &'m Manifest, table: &str) -> Option<&'m TableSpec> {
+        if self.had_other(&manifest.application, manifest.version, table) {
+            return None;
+        }
+        let by_old_name = || manifest.table(self.old_name(&manifest.application, table)?);
+        manifest.table(table).or_else(by_old_name)
+    }
+
+    pub(super) fn old_name<'n>(&self, application: &str, table: &'n str) -> Option<&'n str> {
+        if !self.has(Feature::KeptTables) {
+            return None;
+        }
+        let in_use = || self.applications.get(application)?.tables.get(table).copied();
+        let id = self.kept_table(application, table).or_else(in_use)?;
+        table.strip_suffix(&id_suffix(id))
+    }
+}
+
+/// Returns the suffix for a table whose name was taken by a later table.
+fn id_suffix(id: TableId) -> String {
+    format!("-{id}")
+}
+
+impl Machine {
+    /// Deletes a batch of a retained table's rows. The last batch also releases the table's name.
+    pub(crate) fn purge_table(
+        &mut self,
+        index: Index,
+        purge: &PurgeTable,
+        world: &mut World<'_>,
+    ) -> Result<Decision, Stop> {
+        let PurgeTable { application, table } = purge;
+        let Some(id) = self.catalog.kept_table(application, table) else {
+            return Ok(refused("table_not_kept", not_kept(&self.catalog, purge)));
+        };
+        if let Some(running) = self.catalog.running_change(application) {
+            return Ok(change::change_running(running));
+        }
+        if self.delete_rows(id, limits::PURGE_ROWS_MAX, world)? < limits::PURGE_ROWS_MAX {
+            let catalog = self.catalog_mut();
+            if let Some(kept) = catalog.kept_tables.get_mut(application) {
+                kept.remove(table);
+            }
+            catalog.kept_tables.retain(|_, kept| !kept.is_empty());
+            // A later table with the same name is a different table, so the feed must not continue.
+            self.close_feed(application, table);
+        }
+        Ok(Decision::Done { index })
+    }
+}
+
+/// Returns the message that explains why a table cannot be purged.
+fn not_kept(catalog: &Catalog, purge: &PurgeTable) -> String {
+    let PurgeTable { application, table } = purge;
+    let in_force = catalog.active_version(application).map(|version| &version.manifest);
+    let others: Vec<&str> = catalog.kept_tables(application).map(|(name, _)| name).collect();
+    match in_force {
+        Some(manifest) if manifest.table(table).is_some() => format!(
+            "version {} of {application} uses table {table}: only a table that the version in force does not name can be purged",
+            manifest.version
+        ),
+        None if !catalog.applications.contains_key(application) => catalog.no_application(application).to_string(),
+        Some(_) | None if others.is_empty() => {
+            format!("{application} keeps no rows of a table {table}: there is nothing to purge")
+        }
+        Some(_) | None => format!(
+            "{application} keeps no rows of a table {table}; it keeps those of {}",
+            others.join(", ")
+        ),
+    }
+}

@@ -1,0 +1,426 @@
+//! Safeguards of an upgrade: a rehearsal and data verification before the switch, and an automatic revert after it if
+//! the new version traps, refuses too many commands, or is not confirmed.
+
+use std::fmt;
+
+use crate::log::codec::{Codec, Error, Reader, put_varint};
+use crate::{Contract, Failure, Index, RehearsalPlan, TimeMs, limits, record, truncate_middle};
+
+/// The safeguards requested in a plan. Each field is encoded with its own tag, so a binary that does not know a tag
+/// parks instead of ignoring the field.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Safeguards {
+    /// Tag 1: the milliseconds of log time after the switch within which the change must be confirmed or finalized.
+    /// Otherwise, it is reverted.
+    pub confirm_within_ms: Option<u64>,
+    /// Tag 2: whether to revert at the first command on which the new version traps and the old one does not.
+    pub revert_on_trap: bool,
+    /// Tag 3: how many commands the new version may refuse that the old one would have applied. The next such refusal
+    /// reverts the change.
+    pub refusals_max: Option<u64>,
+    /// Tag 4: the operator's reason for allowing breaking changes, such as dropping commands that clients may still
+    /// send.
+    pub allow_breaking: Option<String>,
+    /// Tag 5: the rehearsal that the new version must pass before the switch.
+    pub rehearse: Option<RehearsalPlan>,
+    /// Tag 6: whether every stored row must survive a round trip through the new shape before the switch.
+    pub verify_data: bool,
+    /// The version's contract, which is stored with the version once it is planned.
+    ///
+    /// Its parts have separate tags: 7 (upcasts), 8 (events), 9 (schemas), 10 (declared differences), 12 (indexes), 13
+    /// (moves), 14 (configuration) and 15 (internal commands).
+    pub contract: Option<Box<Contract>>,
+    /// Tag 11: whether to record the cause of an automatic revert, retain the most informative rehearsal samples, and
+    /// block the switch on any failure of only the new version, regardless of `differences_max`. Plans without this tag
+    /// retain their original behavior.
+    pub thorough: bool,
+}
+
+impl Safeguards {
+    /// Returns whether no safeguard is set.
+    #[must_use]
+    pub fn is_none(&self) -> bool {
+        *self == Safeguards::default()
+    }
+
+    /// Returns whether any safeguard can revert the change automatically.
+    #[must_use]
+    pub fn may_revert(&self) -> bool {
+        self.confirm_within_ms.is_some() || self.revert_on_trap || self.refusals_max.is_some()
+    }
+}
+
+impl Codec for Safeguards {
+    fn encode(&self, out: &mut Vec<u8>) {
+        let Safeguards {
+            confirm_within_ms,
+            revert_on_trap,
+            refusals_max,
+            allow_breaking,
+            rehearse,
+            verify_data,
+            contract,
+            thorough,
+        } = self;
+        let promises = |has: fn(&Contract) -> bool| contract.as_deref().is_some_and(has);
+        let some = [
+            confirm_within_ms.is_some(),
+            *revert_on_trap,
+            refusals_max.is_some(),
+            allow_breaking.is_some(),
+            rehearse.is_some(),
+            *verify_data,
+            contract.is_some(),
+            promises(|contract| !contract.events.is_empty()),
+            promises(|contract| !contract.schemas.is_empty()),
+            promises(|contract| !contract.differences.is_empty()),
+            *thorough,
+            promises(|contract| !contract.indexes.is_empty()),
+            promises(|contract| !contract.moves.is_empty()),
+            promises(|contract| !contract.config.is_empty()),
+            promises(|contract| !contract.internal.is_empty()),
+        ];
+        put_varint(some.into_iter().map(u64::from).sum(), out);
+        if let Some(within) = confirm_within_ms {
+            put_varint(1, out);
+            put_varint(*within, out);
+        }
+        if *revert_on_trap {
+            put_varint(2, out);
+        }
+        if let Some(max) = refusals_max {
+            put_varint(3, out);
+            put_varint(*max, out);
+        }
+        if let Some(why) = allow_breaking {
+            put_varint(4, out);
+            why.encode(out);
+        }
+        if let Some(plan) = rehearse {
+            put_varint(5, out);
+            plan.encode(out);
+        }
+        if *verify_data {
+            put_varint(6, out);
+        }
+        if let Some(contract) = contract {
+            encode_contract(contract, out);
+        }
+        if *thorough {
+            put_varint(11, out);
+        }
+        if let Some(contract) = contract {
+            encode_later_parts(contract, out);
+        }
+    }
+
+    fn decode(reader: &mut Reader<'_>) -> Result<Self, Error> {
+        let mut safeguards = Safeguards::default();
+        for _ in 0..reader.count()? {
+            match reader.varint()? {
+                1 => safeguards.confirm_within_ms = Some(reader.varint()?),
+                2 => safeguards.revert_on_trap = true,
+                3 => safeguards.refusals_max = Some(reader.varint()?),
+                4 => safeguards.allow_breaking = Some(Codec::decode(reader)?),
+                5 => safeguards.rehearse = Some(Codec::decode(reader)?),
+                6 => safeguards.verify_data = true,
+                7 => safeguards
+                    .contract
+                    .get_or_insert_default()
+                    .set_commands(Codec::decode(reader)?),
+                8 => safeguards.contract.get_or_insert_default().events = Codec::decode(reader)?,
+                9 => safeguards.contract.get_or_insert_default().schemas = Codec::decode(reader)?,
+                10 => safeguards.contract.get_or_insert_default().differences = Codec::decode(reader)?,
+                11 => safeguards.thorough = true,
+                12 => safeguards.contract.get_or_insert_default().indexes = Codec::decode(reader)?,
+                13 => safeguards.contract.get_or_insert_default().moves = Codec::decode(reader)?,
+                14 => safeguards.contract.get_or_insert_default().config = Codec::decode(reader)?,
+                15 => safeguards.contract.get_or_insert_default().internal = Codec::decode(reader)?,
+                number => return Err(reader.unknown("Safeguards", number)),
+            }
+        }
+        Ok(safeguards)
+    }
+}
+
+/// Encodes the parts of a contract with tags 7 to 10.
+fn encode_contract(contract: &Contract, out: &mut Vec<u8>) {
+    put_varint(7, out);
+    contract.of_commands().encode(out);
+    if !contract.events.is_empty() {
+        put_varint(8, out);
+        contract.events.encode(out);
+    }
+    if !contract.schemas.is_empty() {
+        put_varint(9, out);
+        contract.schemas.encode(out);
+    }
+    if !contract.differences.is_empty() {
+        put_varint(10, out);
+        contract.differences.encode(out);
+    }
+}
+
+/// Encodes the parts of a contract with tags from 12.
+fn encode_later_parts(contract: &Contract, out: &mut Vec<u8>) {
+    if !contract.indexes.is_empty() {
+        put_varint(12, out);
+        contract.indexes.encode(out);
+    }
+    if !contract.moves.is_empty() {
+        put_varint(13, out);
+        contract.moves.encode(out);
+    }
+    if !contract.config.is_empty() {
+        put_varint(14, out);
+        contract.config.encode(out);
+    }
+    if !contract.internal.is_empty() {
+        put_varint(15, out);
+        contract.internal.encode(out);
+    }
+}
+
+/// The safeguards of a change, and their current state.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct SafeguardState {
+    /// The safeguards that the plan requested.
+    pub safeguards: Safeguards,
+    /// The log time at which the change is reverted, unless it is confirmed or ends first.
+    pub deadline: Option<TimeMs>,
+    /// The position at which the change was reverted automatically, if it was.
+    pub reverted: Option<AutomaticRevert>,
+    /// The number of commands that the new version refused and the old one would have applied. Counted only if
+    /// `refusals_max` is set.
+    pub refusals: u64,
+    /// The cause of the automatic revert. Recorded only if the plan is `thorough`.
+    pub cause: Option<RevertCause>,
+}
+
+impl Codec for SafeguardState {
+    fn encode(&self, out: &mut Vec<u8>) {
+        let SafeguardState {
+            safeguards,
+            deadline,
+            reverted,
+            refusals,
+            cause,
+        } = self;
+        safeguards.encode(out);
+        deadline.encode(out);
+        reverted.encode(out);
+        refusals.encode(out);
+        // Omit the cause for other plans, so that their encoding is unchanged from before this field existed.
+        if safeguards.thorough {
+            cause.encode(out);
+        }
+    }
+
+    fn decode(reader: &mut Reader<'_>) -> Result<Self, Error> {
+        let safeguards = Safeguards::decode(reader)?;
+        Ok(SafeguardState {
+            deadline: Codec::decode(reader)?,
+            reverted: Codec::decode(reader)?,
+            refusals: Codec::decode(reader)?,
+            cause: match safeguards.thorough {
+                true => Codec::decode(reader)?,
+                false => None,
+            },
+            safeguards,
+        })
+    }
+}
+
+/// The position in the log at which a change was reverted automatically.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct AutomaticRevert {
+    /// The entry during which the revert happened.
+    pub index: Index,
+    /// The zero-based position of the first command in that entry that the old version ran again. It is 0 if the
+    /// confirmation deadline passed.
+    pub place: u64,
+}
+record!(AutomaticRevert { index, place });
+
+/// The cause of an automatic revert. Like replies, the application's messages in it are identical on every node.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum RevertCause {
+    /// Tag 1: the change was not confirmed within this many milliseconds of log time.
+    Unconfirmed(u64),
+    /// Tag 2: the new version failed on the named command, and the old one did not.
+    Failed(String, Failure),
+    /// Tag 3: the new version exceeded the refusal limit. Contains the command's name and the refusal.
+    Refused(String, String),
+}
+
+impl RevertCause {
+    pub(crate) fn failed(command: &str, failure: Failure) -> RevertCause {
+        RevertCause::Failed(command.to_owned(), failure.shortened(limits::CAUSE_BYTES_MAX))
+    }
+
+    pub(crate) fn refused(command: &str, reply: &[u8]) -> RevertCause {
+        let reply = truncate_middle(&String::from_utf8_lossy(reply), limits::CAUSE_BYTES_MAX);
+        RevertCause::Refused(command.to_owned(), reply)
+    }
+}
+
+impl fmt::Display for RevertCause {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            RevertCause::Unconfirmed(within_ms) => write!(formatter, "within {} s", within_ms.div_ceil(1000)),
+            RevertCause::Failed(_, failure) => write!(formatter, "{}: {failure}", failure.code().name()),
+            RevertCause::Refused(_, reply) => write!(formatter, "its reply: {reply}"),
+        }
+    }
+}
+
+impl Codec for RevertCause {
+    fn encode(&self, out: &mut Vec<u8>) {
+        match self {
+            RevertCause::Unconfirmed(within_ms) => {
+                put_varint(1, out);
+                within_ms.encode(out);
+            }
+            RevertCause::Failed(command, failure) => {
+                put_varint(2, out);
+                command.encode(out);
+                failure.encode(out);
+            }
+            RevertCause::Refused(command, reply) => {
+                put_varint(3, out);
+                command.encode(out);
+                reply.encode(out);
+            }
+        }
+    }
+
+    fn decode(reader: &mut Reader<'_>) -> Result<Self, Error> {
+        match reader.varint()? {
+            1 => Ok(RevertCause::Unconfirmed(Codec::decode(reader)?)),
+            2 => Ok(RevertCause::Failed(Codec::decode(reader)?, Codec::decode(reader)?)),
+            3 => Ok(RevertCause::Refused(Codec::decode(reader)?, Codec::decode(reader)?)),
+            number => Err(reader.unknown("RevertCause", number)),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        CommandSchema, DeclaredDifference, Digest, Direction, EventContract, FailureCode, TableIndex, TableMove,
+        Upcast, Version,
+    };
+
+    #[test]
+    fn safeguards_round_trip_and_reject_unknown_tags() {
+        for confirm_within_ms in [None, Some(0), Some(u64::MAX)] {
+            for (revert_on_trap, refusals_max) in [(false, None), (true, None), (false, Some(0)), (true, Some(300))] {
+                let safeguards = Safeguards {
+                    confirm_within_ms,
+                    revert_on_trap,
+                    refusals_max,
+                    allow_breaking: refusals_max.map(|max| format!("{max} reasons")),
+                    rehearse: refusals_max.map(|commands| RehearsalPlan {
+                        commands,
+                        for_ms: 1,
+                        one_in: 10,
+                        differences_max: 2,
+                        expected: vec!["rows:accounts/balance".parse().unwrap()],
+                    }),
+                    verify_data: revert_on_trap,
+                    contract: revert_on_trap.then(|| {
+                        Box::new(Contract {
+                            transform: Some(Version(3)),
+                            upcasts: vec![Upcast {
+                                command: "transfer".into(),
+                                from: 1,
+                                to: 2,
+                                program: ".".into(),
+                            }],
+                            events: EventContract {
+                                versions: refusals_max
+                                    .map(|_| ("ledger.transfers".into(), 2))
+                                    .into_iter()
+                                    .collect(),
+                                downcasts: vec![],
+                            },
+                            schemas: confirm_within_ms
+                                .map(|_| CommandSchema {
+                                    command: "transfer".into(),
+                                    version: 1,
+                                    schema: "{}".into(),
+                                    constraints: Digest([4; 32]),
+                                })
+                                .into_iter()
+                                .collect(),
+                            differences: refusals_max
+                                .map(|most| DeclaredDifference {
+                                    at: "rows:accounts/fee".parse().unwrap(),
+                                    when: format!(".new < {most}"),
+                                })
+                                .into_iter()
+                                .collect(),
+                            internal: refusals_max.map(|_| "release".into()).into_iter().collect(),
+                            config: refusals_max.map_or_else(String::new, |most| format!("{{\"most\":{most}}}")),
+                            moves: refusals_max
+                                .map(|_| TableMove {
+                                    from: "accounts".into(),
+                                    to: "owners".into(),
+                                    since: Version(2),
+                                    forward: Direction::default(),
+                                    back: Direction::default(),
+                                })
+                                .into_iter()
+                                .collect(),
+                            indexes: refusals_max
+                                .map(|_| TableIndex {
+                                    name: "owner".into(),
+                                    table: "accounts".into(),
+                                    fields: vec!["/owner".into()],
+                                    unique: true,
+                                })
+                                .into_iter()
+                                .collect(),
+                        })
+                    }),
+                    thorough: refusals_max.is_some(),
+                };
+                assert_eq!(Safeguards::from_bytes(&safeguards.to_bytes()), Ok(safeguards));
+            }
+        }
+        assert_eq!(Safeguards::default().to_bytes(), [0]);
+        assert!(matches!(
+            Safeguards::from_bytes(&[1, 99]),
+            Err(Error::Unknown { number: 99, .. })
+        ));
+    }
+
+    #[test]
+    fn revert_cause_is_encoded_only_when_thorough() {
+        let causes = [
+            RevertCause::Unconfirmed(600_000),
+            RevertCause::failed(
+                "put",
+                Failure::new(FailureCode::Trapped, "x".repeat(limits::CAUSE_BYTES_MAX + 1)),
+            ),
+            RevertCause::refused("put", b"no \xff"),
+        ];
+        let before = SafeguardState::default();
+        for cause in causes {
+            let mut guarded = SafeguardState {
+                cause: Some(cause),
+                ..SafeguardState::default()
+            };
+            assert_eq!(guarded.to_bytes(), before.to_bytes());
+            assert_eq!(guarded.to_bytes(), [0; 4]);
+            guarded.safeguards.thorough = true;
+            assert!(guarded.to_bytes().len() < limits::CAUSE_BYTES_MAX + 100);
+            assert_eq!(SafeguardState::from_bytes(&guarded.to_bytes()), Ok(guarded));
+        }
+        assert!(matches!(
+            RevertCause::from_bytes(&[4]),
+            Err(Error::Unknown { number: 4, .. })
+        ));
+    }
+}

@@ -1,0 +1,263 @@
+//! The effect of each change step on an application.
+
+use std::collections::BTreeMap;
+
+use super::plan::forget_contract;
+use super::{conversion, gc, rehearsal, report};
+use crate::apply::refusal::refused;
+use crate::change::lifecycle;
+use crate::tables::indexes;
+use crate::tables::moves::partial;
+use crate::{
+    AutomaticRevert, Catalog, Change, ChangeEventKind, ChangeId, Decision, Index, RevertCause, Stage, Step, TableId,
+    TimeMs, Trigger, Upgrade, Version,
+};
+
+/// Performs a step that the change's stage allows. Returns the history event, or the rejection.
+pub(crate) fn perform_step(
+    catalog: &mut Catalog,
+    (index, time): (Index, TimeMs),
+    (id, step): (ChangeId, Step),
+) -> Result<ChangeEventKind, Decision> {
+    match step {
+        Step::Switch => switch(catalog, index, time, id),
+        Step::Finalize => finalize(catalog, time, id),
+        Step::Revert => partial::require_approval(catalog, id).and_then(|()| revert(catalog, index, time, id)),
+        Step::Abort => abort(catalog, time, id),
+        Step::Confirm => lifecycle::confirm(catalog, id),
+        Step::Approve => approve(catalog, id),
+    }
+}
+
+fn upgrade_of(catalog: &Catalog, id: ChangeId) -> Result<Upgrade, Decision> {
+    let upgrade = catalog.upgrade(id).cloned();
+    upgrade.ok_or_else(|| refused("unknown_change", format!("there is no change {id}")))
+}
+
+/// Switches to the new version. Every node checks the blockers again at this entry.
+fn switch(catalog: &mut Catalog, index: Index, time: TimeMs, id: ChangeId) -> Result<ChangeEventKind, Decision> {
+    let blockers = report(catalog, id, time).blockers;
+    if let Some(blocker) = blockers.first() {
+        return Err(refused(
+            "change_blocked",
+            format!("change {id} cannot switch: {}", blocker.what),
+        ));
+    }
+    let missing = || refused("unknown_change", format!("change {id} names a version that is gone"));
+    let upgrade = catalog.upgrade(id).ok_or_else(missing)?.clone();
+    let Upgrade {
+        application: name,
+        from,
+        to,
+        ..
+    } = &upgrade;
+    let table_next = catalog.table_next;
+    let tables_before = activate(catalog, name, index, *to).ok_or_else(missing)?;
+    // An installation has no previous version to revert to.
+    let ends_here = upgrade.finalize || from.is_none();
+    if let Some(change) = catalog.changes.get_mut(&id) {
+        change.switch_index = Some(index);
+        change.stage = if ends_here { Stage::Finalized } else { Stage::Switched };
+        if let Some(upgrade) = change.upgrade_mut() {
+            upgrade.tables_before = tables_before;
+        }
+    }
+    let application = catalog.applications.get_mut(name).ok_or_else(missing)?;
+    application.reversible = (!ends_here).then_some(id);
+    catalog.removed.remove(name);
+    gc::unretire(catalog, name, *to);
+    if let Some(guarded) = catalog.guarded.get_mut(&id).filter(|_| !ends_here) {
+        let within = guarded.safeguards.confirm_within_ms;
+        guarded.deadline = within.map(|within| TimeMs(time.0.saturating_add(within)));
+    }
+    rehearsal::end_rehearsal(catalog, id);
+    catalog.absent.remove(&id);
+    indexes::settle(catalog, name, time, table_next);
+    if ends_here {
+        conversion::begin(catalog, time, name, *from);
+    }
+    Ok(ChangeEventKind::Switched {
+        to: *to,
+        from_index: index.next(),
+        finalized: ends_here,
+    })
+}
+
+/// Makes a stored version active from the entry after `index`. Returns the previous version's tables.
+pub(super) fn activate(
+    catalog: &mut Catalog,
+    name: &str,
+    index: Index,
+    to: Version,
+) -> Option<BTreeMap<String, TableId>> {
+    let application = catalog.applications.get(name)?;
+    let tables = application.versions.get(&to)?.manifest.tables.iter();
+    let moved = tables.filter_map(|table| Some((table.name.clone(), catalog.moved_to(name, &table.name)?)));
+    let moved: Vec<(String, TableId)> = moved.collect();
+    let application = catalog.applications.get_mut(name)?;
+    let manifest = &application.versions.get(&to)?.manifest;
+    let before = std::mem::take(&mut application.tables);
+    let kept = catalog.kept_tables.get(name);
+    for table in &manifest.tables {
+        let moved = moved.iter().find(|(name, _)| *name == table.name).map(|(_, id)| *id);
+        let known = before.get(&table.name).or_else(|| kept?.get(&table.name)).copied();
+        let known = moved.or(known);
+        let table_id = known.unwrap_or(catalog.table_next);
+        if known.is_none() {
+            catalog.table_next.0 += 1;
+        }
+        application.tables.insert(table.name.clone(), table_id);
+    }
+    application.active = Some(to);
+    application.history.push((index, to));
+    catalog.rebind_feeds(name, index);
+    catalog.keep_tables(name, &before);
+    Some(before)
+}
+
+fn approve(catalog: &mut Catalog, id: ChangeId) -> Result<ChangeEventKind, Decision> {
+    let safeguards = catalog.safeguards(id).cloned();
+    let moved = unmoved(catalog, id);
+    let is_moved = moved.is_some();
+    let rehearsal = catalog.rehearsals.entry(id).or_default();
+    if let Some(window) = rehearsal.divergent_window {
+        let reason = format!(
+            "{}: abort the change, and mend the version",
+            rehearsal::divergence_message(window)
+        );
+        return Err(refused("step_refused", reason));
+    }
+    let differences = safeguards.is_some_and(|safeguards| rehearsal.waits_for_approval(&safeguards));
+    let rows = rehearsal.data.has_failed() && !rehearsal.data.approved;
+    if !differences && !rows && !is_moved {
+        let reason =
+            format!("nothing of change {id} waits to be approved of: `change show {id}` says what it waits for");
+        return Err(refused("step_refused", reason));
+    }
+    rehearsal.approved |= differences;
+    rehearsal.data.approved |= rows;
+    if let Some(moving) = moved.and_then(|name| catalog.moves.get_mut(&name)?.running.as_mut()) {
+        moving.approved = true;
+    }
+    Ok(ChangeEventKind::Approved {
+        rehearsal: differences,
+        rows: rows || is_moved,
+    })
+}
+
+/// Returns the name of the change's application, if the change needs approval for rows that cannot be moved.
+fn unmoved(catalog: &Catalog, id: ChangeId) -> Option<String> {
+    let name = &catalog.upgrade(id)?.application;
+    let moving = catalog.moving(name).filter(|moving| !moving.approved)?;
+    let has_failed = moving.moves.iter().any(|one| one.failed > 0);
+    has_failed.then(|| name.clone())
+}
+
+pub(super) fn finalize(catalog: &mut Catalog, time: TimeMs, id: ChangeId) -> Result<ChangeEventKind, Decision> {
+    lifecycle::end(catalog, id, Stage::Finalized);
+    let Upgrade {
+        application: name,
+        from,
+        to,
+        ..
+    } = upgrade_of(catalog, id)?;
+    if let Some(application) = catalog.applications.get_mut(&name) {
+        application.reversible = None;
+    }
+    indexes::settle(catalog, &name, time, indexes::NONE_EMPTY);
+    conversion::begin(catalog, time, &name, from);
+    Ok(ChangeEventKind::Finalized { to })
+}
+
+fn revert(catalog: &mut Catalog, index: Index, time: TimeMs, id: ChangeId) -> Result<ChangeEventKind, Decision> {
+    if let Some(problem) = partial::describe(catalog, id) {
+        let text = format!("warning: the revert restores partial documents: {problem}");
+        catalog.record_event(id, (index, time), ChangeEventKind::Told { text });
+    }
+    lifecycle::end(catalog, id, Stage::Reverted);
+    let Upgrade {
+        application: name,
+        from,
+        to: reverted,
+        tables_before: tables,
+        ..
+    } = upgrade_of(catalog, id)?;
+    let Some((application, from)) = catalog.applications.get_mut(&name).zip(from) else {
+        return Err(refused(
+            "step_refused",
+            format!("change {id} has nothing to go back to"),
+        ));
+    };
+    application.active = Some(from);
+    let mut gone = std::mem::replace(&mut application.tables, tables);
+    application.reversible = None;
+    application.history.push((index, from));
+    catalog.rebind_feeds(&name, index);
+    // The target tables of moves need not be retained, because all of their rows were propagated back.
+    let moving = catalog.moving(&name);
+    gone.retain(|_, id| !moving.is_some_and(|moving| moving.is_target(*id)));
+    catalog.keep_tables(&name, &gone);
+    if let Some(upgrade) = catalog.changes.get_mut(&id).and_then(Change::upgrade_mut) {
+        // At level 1, this is the only record of the tables that only the reverted version declared.
+        upgrade.tables_before.extend(gone);
+    }
+    conversion::restart_after_revert(catalog, time, &name, reverted);
+    indexes::settle(catalog, &name, time, indexes::NONE_EMPTY);
+    Ok(ChangeEventKind::Reverted {
+        to: from,
+        from_index: index.next(),
+    })
+}
+
+pub(super) fn abort(catalog: &mut Catalog, time: TimeMs, id: ChangeId) -> Result<ChangeEventKind, Decision> {
+    lifecycle::end(catalog, id, Stage::Aborted);
+    let Upgrade {
+        application: name, to, ..
+    } = upgrade_of(catalog, id)?;
+    let mut forgotten = false;
+    if let Some(application) = catalog.applications.get_mut(&name) {
+        if !application.history.iter().any(|(_, version)| *version == to) {
+            application.versions.remove(&to);
+            forgotten = true;
+        }
+        if application.versions.is_empty() {
+            catalog.applications.remove(&name);
+        }
+    }
+    if forgotten {
+        forget_contract(catalog, &name, to);
+    }
+    indexes::settle(catalog, &name, time, indexes::NONE_EMPTY);
+    Ok(ChangeEventKind::Aborted)
+}
+
+/// Reverts a change because a safeguard was triggered, and records `cause` if it is given.
+pub(crate) fn revert_on_trigger(
+    catalog: &mut Catalog,
+    id: ChangeId,
+    (at, time): (AutomaticRevert, TimeMs),
+    trigger: Trigger,
+    cause: Option<RevertCause>,
+) {
+    // A version that is activated at an entry runs from the next one. If the old version runs this whole entry, it was
+    // therefore activated at the previous entry.
+    let took_over = match at.place {
+        0 => Index(at.index.0.saturating_sub(1)),
+        _ => at.index,
+    };
+    let Ok(ChangeEventKind::Reverted { to, from_index }) = revert(catalog, took_over, time, id) else {
+        return;
+    };
+    let what = ChangeEventKind::TakenBack {
+        trigger,
+        cause: cause.clone(),
+        to,
+        from_index,
+        place: at.place,
+    };
+    catalog.record_event(id, (at.index, time), what);
+    if let Some(guarded) = catalog.guarded.get_mut(&id) {
+        guarded.reverted = Some(at);
+        guarded.cause = cause;
+    }
+}

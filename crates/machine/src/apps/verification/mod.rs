@@ -1,0 +1,276 @@
+//! Data verification, which converts every stored row to the upcoming version's shape and back before the switch.
+
+mod nodes;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+use bytes::Bytes;
+
+use crate::apply::{CommandContext, Tables};
+use crate::{
+    Applications, Catalog, ChangeId, Index, Misuse, NodeId, Row, Shape, StateRead, Stop, TableId, TimeMs, Unconverted,
+    limits, record,
+};
+
+pub(in crate::apps) use nodes::blockers;
+pub use nodes::next_verification;
+pub(crate) use nodes::{assign, record_verification};
+
+/// The leader's entry that names the nodes that verify their rows.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct AssignVerification {
+    /// The change to verify.
+    pub change: ChangeId,
+    /// The verifying nodes.
+    pub nodes: BTreeSet<NodeId>,
+}
+record!(AssignVerification { change, nodes });
+
+/// A node's report of its verification result.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct VerificationReport {
+    /// The reporting node.
+    pub node: NodeId,
+    /// The verified change.
+    pub change: ChangeId,
+    /// The result.
+    pub rows: VerifiedRows,
+}
+record!(VerificationReport { node, change, rows });
+
+/// The result of verifying all rows of an application, as of one entry.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct VerifiedRows {
+    /// The index of the verified state. Later writes are not covered.
+    pub as_of: Index,
+    /// The number of rows examined: all rows of tables whose shape changes, and any other rows that are not stored in
+    /// the new version's shape.
+    pub rows: u64,
+    /// The number of examined rows that cannot be converted, or that differ after the round trip.
+    pub failed: u64,
+    /// The first failed rows.
+    pub samples: Vec<Unconverted>,
+}
+record!(VerifiedRows {
+    as_of,
+    rows,
+    failed,
+    samples
+});
+
+/// The progress of one change's verification.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Verification {
+    /// The verifying nodes.
+    pub nodes: BTreeSet<NodeId>,
+    /// The log time of the latest assignment.
+    pub since: TimeMs,
+    /// The reports received so far.
+    pub found: BTreeMap<NodeId, VerifiedRows>,
+    /// Whether an operator has approved the failed rows.
+    pub approved: bool,
+}
+record!(Verification {
+    nodes,
+    since,
+    found,
+    approved
+});
+
+impl Verification {
+    /// Returns the nodes that have not reported yet.
+    pub fn waiting(&self) -> impl Iterator<Item = NodeId> {
+        let found = |node: &&NodeId| !self.found.contains_key(node);
+        self.nodes.iter().filter(found).copied()
+    }
+
+    /// Returns whether all nodes have reported, and any failed rows were approved.
+    #[must_use]
+    pub fn has_passed(&self) -> bool {
+        let is_whole = !self.nodes.is_empty() && self.waiting().next().is_none();
+        is_whole && (self.approved || !self.has_failed())
+    }
+
+    /// Returns whether any node has reported a failed row.
+    #[must_use]
+    pub fn has_failed(&self) -> bool {
+        self.found.values().any(|rows| rows.failed > 0)
+    }
+}
+
+/// A summary of a verification result.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RowTally {
+    /// The number of rows examined.
+    pub rows: u64,
+    /// The number of rows that failed.
+    pub failed: u64,
+    /// The first row that failed.
+    pub first: Option<Unconverted>,
+}
+record!(RowTally { rows, failed, first });
+
+impl RowTally {
+    fn of(found: &VerifiedRows) -> RowTally {
+        RowTally {
+            rows: found.rows,
+            failed: found.failed,
+            first: found.samples.first().cloned(),
+        }
+    }
+}
+
+impl fmt::Display for RowTally {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let RowTally { rows, failed, first } = self;
+        write!(
+            formatter,
+            "{rows} rows into the new shape and back, and {failed} of them did not come through"
+        )?;
+        match first {
+            Some(first) => {
+                let key = String::from_utf8_lossy(&first.key);
+                write!(formatter, ", the first {key:?}: {}", first.why)
+            }
+            None => Ok(()),
+        }
+    }
+}
+
+impl VerifiedRows {
+    fn fail(&mut self, table: &str, key: &[u8], why: String) {
+        self.failed += 1;
+        if self.samples.len() < limits::CONVERSION_SAMPLES_MAX {
+            let key = Bytes::copy_from_slice(key);
+            self.samples.push(Unconverted::new(key, format!("{table}: {why}")));
+        }
+    }
+
+    /// Returns whether the report is within the size limits that every correct node observes.
+    pub(crate) fn is_valid(&self) -> bool {
+        let fits = |sample: &Unconverted| {
+            sample.key.len() <= limits::KEY_BYTES_MAX && sample.why.len() <= limits::SAMPLE_BYTES_MAX
+        };
+        self.samples.len() <= limits::CONVERSION_SAMPLES_MAX && self.samples.iter().all(fits)
+    }
+}
+
+/// The number of rows after which the converter's instances are recreated.
+const ROWS_PER_INSTANCE: u64 = 256;
+
+/// Converts the affected rows to the new version's shape and back, with the same code that would do so after the
+/// switch. `is_equal` compares two documents. `should_continue` is polled periodically, and cancels the verification by
+/// returning `false`.
+///
+/// # Errors
+/// Fails on a disk or engine error, on cancellation, or if the code is not ready on this node.
+pub fn verify_rows(
+    catalog: &Catalog,
+    id: ChangeId,
+    state: &dyn StateRead,
+    converter: &mut dyn Applications,
+    is_equal: &dyn Fn(&[u8], &[u8]) -> bool,
+    should_continue: &dyn Fn() -> bool,
+) -> Result<VerifiedRows, Stop> {
+    let mut found = VerifiedRows::default();
+    let Some(upgrade) = catalog.upgrade(id) else {
+        return Ok(found);
+    };
+    let Some((now, application)) =
+        Tables::of(catalog, &upgrade.application).zip(catalog.applications.get(&upgrade.application))
+    else {
+        return Ok(found);
+    };
+    // Include retained tables, whose rows become readable again if the new version declares them.
+    let kept = catalog.kept_tables(&upgrade.application);
+    let mut ids: BTreeMap<String, TableId> = kept.map(|(name, id)| (name.to_owned(), id)).collect();
+    ids.extend(application.tables.clone());
+    let Some(candidate) = Tables::after_upgrade(catalog, upgrade, &ids) else {
+        return Ok(found);
+    };
+    for table in &candidate.version.manifest.tables {
+        let old = now.version.manifest.table(&table.name).map(|old| old.shape);
+        // Moved rows are checked by the move itself.
+        let has_moved = catalog.moved_to(&upgrade.application, &table.name).is_some();
+        let Some(table_id) = ids.get(&table.name).filter(|_| !has_moved) else {
+            continue;
+        };
+        let mut failure = None;
+        state.scan(*table_id, &[], None, false, &mut |key, row| {
+            if row.shape == table.shape && old.is_none_or(|old| old == table.shape) {
+                return true;
+            }
+            let mut context =
+                CommandContext::reading(&candidate, state, converter, TimeMs::default(), Index::default());
+            let both = (old, table.shape);
+            // Catch panics before they reach the store's scan, which would treat them as corruption of its files.
+            let looked = Stop::catch_panic(|| {
+                let row = (table.name.as_str(), key, row);
+                check_round_trip(&mut context, (&now, &candidate), row, both, is_equal)
+            });
+            match looked {
+                Ok(None) => {}
+                Ok(Some(why)) => found.fail(&table.name, key, why),
+                Err(stop) => failure = Some(stop),
+            }
+            drop(context);
+            found.rows += 1;
+            if found.rows.is_multiple_of(ROWS_PER_INSTANCE) {
+                converter.end_entry();
+                if !should_continue() {
+                    failure = Some(Stop::Halt("the node is stopping".to_owned()));
+                }
+            }
+            failure.is_none()
+        })?;
+        if let Some(stop) = failure {
+            return Err(stop);
+        }
+    }
+    converter.end_entry();
+    Ok(found)
+}
+
+/// Converts a row to the new shape and back. Returns a description of the problem, if there is one.
+fn check_round_trip<'a>(
+    context: &mut CommandContext<'a>,
+    (now, candidate): (&'a Tables<'a>, &'a Tables<'a>),
+    (table, key, row): (&str, &[u8], &Row),
+    (old, new): (Option<Shape>, Shape),
+    is_equal: &dyn Fn(&[u8], &[u8]) -> bool,
+) -> Result<Option<String>, Stop> {
+    // The current reading must not use the upcoming version's code. After the switch, that code may be used in both
+    // directions.
+    let mut convert = |(by, reader): (&Tables<'a>, &Tables<'a>), document: &[u8], (from, to)| match from == to {
+        true => Ok(Bytes::copy_from_slice(document)),
+        false => {
+            let version = by.converter(reader.version, table, from, to);
+            context.convert_by(version, table, key, document, (from, to))
+        }
+    };
+    let mut all = || -> Result<Option<(Bytes, Bytes)>, Misuse> {
+        let Some(old) = old else {
+            // The active version does not declare the table, so only the forward conversion is needed.
+            return convert((candidate, candidate), &row.document, (row.shape, new)).map(|_| None);
+        };
+        let before = convert((now, now), &row.document, (row.shape, old))?;
+        let up = convert((candidate, candidate), &row.document, (row.shape, new))?;
+        let down = convert((candidate, now), &up, (new, old))?;
+        Ok(Some((before, down)))
+    };
+    match all() {
+        Ok(None) => Ok(None),
+        Ok(Some((before, down))) if is_equal(&before, &down) => Ok(None),
+        Ok(Some((before, down))) => {
+            let what = match old == Some(new) {
+                true => format!("it would be another one in shape {new}"),
+                false => format!("it is another one after the way to shape {new} and back"),
+            };
+            let [before, down] = [before, down].map(|document| String::from_utf8_lossy(&document).into_owned());
+            Ok(Some(format!("{what}: {before} and then {down}")))
+        }
+        Err(Misuse::Failed(failure)) => Ok(Some(failure.to_string())),
+        Err(Misuse::Stop(stop)) => Err(stop),
+    }
+}

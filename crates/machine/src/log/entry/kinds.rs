@@ -1,0 +1,262 @@
+//! The table of all entry kinds, with the number, body and flags of each. [`crate::apply`] implements their effects.
+
+use super::{
+    ChangeStep, CommitConsumer, Genesis, GoOnWithout, ModuleChunk, NodeReady, PinConsumer, PlanApplication,
+    PlanGuarded, PurgeApplication, RaiseWithout, RegisterNode, RemoveApplication, RemoveConsumer, ReportDigest,
+    Request, RequestsBy, RunTimers, TrimStreams,
+};
+use crate::log::codec::{Codec, Error, Reader};
+use crate::security::access::{Attributed, ChangeAccess};
+use crate::{
+    AssignVerification, ChangeSetting, ControlConversion, ControlMigration, ConvertRows, DropIndex, DropModule,
+    Feature, FillIndex, FillTable, HandOver, ImportEvents, ImportRows, Level, NoteMember, OpenWindow, PlanMembers,
+    PlanMigration, PlanSecurity, PlanTakeover, PurgeTable, Recover, ResolveTimers, RetireVersion, SkipEntry,
+    StepTakeover, SwitchFeed, VerificationReport, WindowReport, kafka,
+};
+
+/// A property of an entry kind.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum KindFlag {
+    /// The entry may precede the genesis entry.
+    BeforeGenesis,
+    /// The entry reports on a node, so any node may submit it through the leader.
+    AnyNode,
+    /// The entry may use the reserved disk space, because it frees space, completes a change or carries a node's
+    /// report.
+    MayUseReserve,
+    /// The entry acts for clients, so only a cluster that is serving clients applies it.
+    Clients,
+    /// The cluster must have enabled the feature before the entry is proposed. A node of an earlier release would park
+    /// at the entry.
+    Since(Feature),
+}
+
+macro_rules! kinds {
+    ($($(#[$about:meta])* $number:literal $kind:ident $(($body:ident: $holds:ty))? [$($particular:expr),*];)*) => {
+        /// The kinds of entries.
+        #[derive(Debug, Clone, PartialEq, Eq)]
+        pub enum Body {
+            $($(#[$about])* $kind $(($holds))?,)*
+        }
+
+        impl Body {
+            /// Returns the number that identifies this kind in the log. Numbers are never reused.
+            pub(crate) fn number(&self) -> u64 {
+                match self {
+                    $(Body::$kind { .. } => $number,)*
+                }
+            }
+
+            /// Returns the name of this kind. Names are written to the audit stream, so they must not change.
+            pub(crate) fn name(&self) -> &'static str {
+                match self {
+                    $(Body::$kind { .. } => stringify!($kind),)*
+                }
+            }
+
+            fn particular(&self) -> &'static [KindFlag] {
+                use KindFlag::{Clients, BeforeGenesis, AnyNode, MayUseReserve, Since};
+                match self {
+                    $(Body::$kind { .. } => &[$($particular),*],)*
+                }
+            }
+
+            pub(crate) fn encode(&self, out: &mut Vec<u8>) {
+                match self {
+                    $(Body::$kind $(($body))? => { $($body.encode(out);)? })*
+                }
+            }
+
+            pub(crate) fn decode(number: u64, reader: &mut Reader<'_>) -> Result<Body, Error> {
+                Ok(match number {
+                    $($number => Body::$kind $(({
+                        let $body: $holds = Codec::decode(reader)?;
+                        $body
+                    }))?,)*
+                    number => return Err(reader.unknown("entry kind", number)),
+                })
+            }
+        }
+    };
+}
+
+kinds! {
+    /// The first entry of a cluster.
+    1 Genesis(body: Genesis) [BeforeGenesis];
+    /// A batch of client requests.
+    2 Requests(body: Vec<Request>) [];
+    /// Opens a session, whose id is derived from this entry's index.
+    3 OpenSession [Clients];
+    /// A chunk of a module upload.
+    4 ModuleChunk(body: ModuleChunk) [];
+    /// Plans the installation or upgrade of an application.
+    5 PlanApplication(body: PlanApplication) [];
+    /// Reports whether a node can run the code that a change requires.
+    6 NodeReady(body: NodeReady) [AnyNode, MayUseReserve];
+    /// A step of a change.
+    7 ChangeStep(body: ChangeStep) [];
+    /// Records a node's name and addresses, and assigns an id to a new node.
+    8 RegisterNode(body: RegisterNode) [AnyNode, MayUseReserve];
+    /// Only advances the log time.
+    9 Tick [BeforeGenesis, MayUseReserve];
+    /// Raises the level.
+    10 RaiseLevel(body: Level) [];
+    /// Moves or creates a named consumer of a stream.
+    11 CommitConsumer(body: CommitConsumer) [Clients];
+    /// Removes a named consumer.
+    12 RemoveConsumer(body: RemoveConsumer) [Clients];
+    /// Trims the oldest events of streams.
+    13 TrimStreams(body: TrimStreams) [MayUseReserve];
+    /// Starts a comparison of the nodes' digests as of just before this entry.
+    14 MarkDigest [AnyNode];
+    /// Reports a node's digest at a mark.
+    15 ReportDigest(body: ReportDigest) [AnyNode, MayUseReserve];
+    /// Like [`Body::PlanApplication`], but with safeguards that monitor the change after its switch.
+    16 PlanGuarded(body: PlanGuarded) [];
+    /// Takes an application out of service.
+    17 RemoveApplication(body: RemoveApplication) [MayUseReserve];
+    /// Deletes a batch of a removed application's data.
+    18 PurgeApplication(body: PurgeApplication) [MayUseReserve];
+    /// Opens a window of a rehearsal.
+    19 OpenWindow(body: OpenWindow) [];
+    /// Reports a node's results for a rehearsal window.
+    20 Rehearsed(body: WindowReport) [AnyNode, MayUseReserve];
+    /// Converts a batch of rows to the newest shape.
+    21 ConvertRows(body: ConvertRows) [];
+    /// Pauses or resumes row conversion, or sets its rate.
+    22 SteerConversion(body: ControlConversion) [];
+    /// Selects the nodes that verify their rows before a switch.
+    23 AssignVerification(body: AssignVerification) [];
+    /// Reports the result of a node's row verification.
+    24 Verified(body: VerificationReport) [AnyNode, MayUseReserve];
+    /// Skips an entry that the server fails to apply.
+    25 SkipEntry(body: SkipEntry) [MayUseReserve];
+    /// Pins a named consumer to a version of its stream's events.
+    26 PinConsumer(body: PinConsumer) [Clients];
+    /// Retires a version that can no longer be called.
+    27 LetGo(body: RetireVersion) [MayUseReserve];
+    /// Deletes an unreferenced module.
+    28 DropModule(body: DropModule) [MayUseReserve];
+    /// Deletes a batch of rows from a table that the active version does not declare.
+    29 PurgeTable(body: PurgeTable) [MayUseReserve, Since(Feature::KeptTables)];
+    /// Lets a change proceed without voters that are down.
+    30 GoOnWithout(body: GoOnWithout) [Since(Feature::AbsentVoters)];
+    /// Like [`Body::RaiseLevel`], but some members need not support the level. Those members park at this entry until
+    /// their binary is upgraded.
+    31 RaiseWithout(body: RaiseWithout) [];
+    /// Changes a setting of the cluster.
+    32 ChangeSetting(body: ChangeSetting) [MayUseReserve, Since(Feature::Settings)];
+    /// Plans a change of the set of voters.
+    33 PlanMembers(body: PlanMembers) [MayUseReserve, Since(Feature::Members)];
+    /// Records information about a member.
+    34 NoteMember(body: NoteMember) [AnyNode, MayUseReserve, Since(Feature::Members)];
+    /// Recovers the cluster from a lost quorum. The entry is written directly to the log of a stopped node.
+    35 Recover(body: Recover) [MayUseReserve];
+    /// Backfills a batch of rows into an index.
+    36 FillIndex(body: FillIndex) [Since(Feature::Indexes)];
+    /// Deletes a batch of entries from an index that no version needs.
+    37 DropIndex(body: DropIndex) [MayUseReserve, Since(Feature::Indexes)];
+    /// Enables or disables a table's feed.
+    38 SwitchFeed(body: SwitchFeed) [Since(Feature::Feeds)];
+    /// Runs the commands of the timers that are due.
+    39 RunTimers(body: RunTimers) [Clients, Since(Feature::Timers)];
+    /// Moves a batch of rows into a table of an upcoming version.
+    40 FillTable(body: FillTable) [Since(Feature::Moves)];
+    /// Plans a migration from another cluster.
+    41 PlanMigration(body: PlanMigration) [Since(Feature::Migrations)];
+    /// Imports a batch of a migration's rows.
+    42 TakeRows(body: ImportRows) [Since(Feature::Migrations)];
+    /// Controls a migration, for example by pausing it.
+    43 SteerMigration(body: ControlMigration) [Since(Feature::Migrations)];
+    /// Imports a batch of events from another cluster.
+    44 TakeEvents(body: ImportEvents) [Since(Feature::Takeovers)];
+    /// Advances or cancels the handover to another cluster.
+    45 HandOver(body: HandOver) [MayUseReserve, Since(Feature::Takeovers)];
+    /// Plans a takeover from another cluster.
+    46 PlanTakeover(body: PlanTakeover) [Since(Feature::Takeovers)];
+    /// Records the progress of a takeover.
+    47 StepTakeover(body: StepTakeover) [MayUseReserve, Since(Feature::Takeovers)];
+    /// Like [`Body::Requests`], but includes the authenticated callers.
+    48 RequestsBy(body: RequestsBy) [Since(Feature::Access)];
+    /// Wraps an entry of any other kind, and records the principal that requested it.
+    49 Asked(body: Box<Attributed>) [Since(Feature::Access)];
+    /// Changes the access control configuration.
+    50 ChangeAccess(body: ChangeAccess) [MayUseReserve, Since(Feature::Access)];
+    /// Plans a change of the connection security settings.
+    51 PlanSecurity(body: PlanSecurity) [Since(Feature::Access)];
+    /// A batch of requests from Kafka clients.
+    52 Kafka(body: Vec<kafka::Request>) [Clients, Since(Feature::Topics)];
+    /// Creates, changes or deletes a plain topic.
+    53 ChangeTopic(body: kafka::ChangeTopic) [MayUseReserve, Since(Feature::Topics)];
+    /// Compacts a topic, or removes expired Kafka state.
+    54 CleanTopics(body: kafka::Cleaning) [MayUseReserve, Since(Feature::Topics)];
+    /// Retries or cancels failed timers.
+    55 ResolveTimers(body: ResolveTimers) [Since(Feature::FailedTimers)];
+}
+
+impl Body {
+    /// The number of [`Body::Asked`].
+    pub(crate) const ASKED: u64 = 49;
+
+    /// Returns the inner body of a [`Body::Asked`], and any other body unchanged.
+    #[must_use]
+    pub fn bare(&self) -> &Body {
+        match self {
+            Body::Asked(asked) => &asked.body,
+            body => body,
+        }
+    }
+
+    /// Returns whether the entry is valid only after [`Body::Genesis`].
+    pub(crate) fn needs_genesis(&self) -> bool {
+        !self.particular().contains(&KindFlag::BeforeGenesis)
+    }
+
+    /// Returns whether any node may submit the entry, rather than only the leader.
+    #[must_use]
+    pub fn any_node_may_submit(&self) -> bool {
+        self.bare().particular().contains(&KindFlag::AnyNode)
+    }
+
+    /// Returns whether the entry is applied only while the cluster is serving clients.
+    #[must_use]
+    pub fn is_client_request(&self) -> bool {
+        self.bare().particular().contains(&KindFlag::Clients)
+    }
+
+    /// Returns whether the entry can change which application versions are active.
+    pub(crate) fn changes_applications(&self) -> bool {
+        use Body::{PlanApplication, PlanGuarded, RemoveApplication};
+        matches!(self, PlanApplication(_) | PlanGuarded(_) | RemoveApplication(_))
+    }
+
+    /// Returns whether the entry may use the reserved disk space. A change step may do so if it completes the change.
+    #[must_use]
+    pub fn may_use_reserve(&self) -> bool {
+        use super::Step::{Abort, Confirm, Finalize, Revert};
+        match self.bare() {
+            Body::ChangeStep(asked) => matches!(asked.step, Abort | Revert | Finalize | Confirm),
+            other => other.particular().contains(&KindFlag::MayUseReserve),
+        }
+    }
+
+    /// Returns the feature that the cluster must have enabled before this entry is proposed.
+    #[must_use]
+    pub fn needs(&self) -> Option<Feature> {
+        if let Body::PlanGuarded(planned) = self.bare()
+            && let Some(feature) = planned.safeguards.differences_need()
+        {
+            return Some(feature);
+        }
+        if let Body::PlanGuarded(planned) = self.bare()
+            && let Some(contract) = &planned.safeguards.contract
+            && let Some(feature) = contract.needs()
+        {
+            return Some(feature);
+        }
+        self.particular().iter().find_map(|particular| match particular {
+            KindFlag::Since(feature) => Some(*feature),
+            KindFlag::BeforeGenesis | KindFlag::AnyNode | KindFlag::MayUseReserve | KindFlag::Clients => None,
+        })
+    }
+}

@@ -1,0 +1,499 @@
+//! Encoding tests for every kind of entry.
+
+use proptest::prelude::*;
+
+use super::*;
+use crate::log::codec::{Codec, Reader};
+use crate::{
+    AssignVerification, ChangeAccess, ChangeSetting, ClientStateRow, ControlConversion, ControlMigration, ConvertRows,
+    DropIndex, DropModule, FillIndex, FillTable, Findings, HandOver, HandoverStep, ImportEvents, ImportRows,
+    ImportedEvent, ImportedRow, MemberNote, MigrationTable, NoteMember, Offset, OpenWindow, PlanMembers, PlanMigration,
+    PlanSecurity, PlanTakeover, PurgeTable, Recover, Requester, RetireVersion, Sample, Security, Setting, Shape,
+    SkipEntry, StepTakeover, SwitchFeed, TableId, TakeoverStep, Unconverted, VerificationReport, VerifiedRows, Version,
+    WindowReport,
+};
+
+fn request() -> impl Strategy<Value = Request> {
+    let claim = proptest::option::of((any::<u64>(), any::<u64>(), any::<u64>()));
+    (
+        claim,
+        "[a-z]{1,8}",
+        "[a-z]{1,8}",
+        any::<u16>(),
+        proptest::collection::vec(any::<u8>(), 0..64),
+    )
+        .prop_map(|(claim, application, command, version, payload)| Request {
+            caller: None,
+            claim: claim.map(|(session, sequence, settled)| IdempotencyKey {
+                session: SessionId(session),
+                sequence: Sequence(sequence),
+                settled: Sequence(settled),
+            }),
+            application,
+            command,
+            version,
+            payload: payload.into(),
+        })
+}
+
+fn authenticated_request() -> Request {
+    Request {
+        caller: Some(Arc::new(Caller::named("ada"))),
+        claim: None,
+        application: "ledger".into(),
+        command: "open".into(),
+        version: 1,
+        payload: Bytes::from_static(b"{}"),
+    }
+}
+
+pub(crate) fn manifest() -> Manifest {
+    Manifest {
+        application: "ledger".into(),
+        version: Version(2),
+        about: "an example".into(),
+        commands: vec![crate::apps::manifest::CommandSpec {
+            name: "open".into(),
+            versions: vec![1],
+        }],
+        queries: vec!["total".into()],
+        tables: vec![crate::apps::manifest::TableSpec {
+            name: "accounts".into(),
+            shape: Shape(2),
+            converts: vec![Shape(1)],
+        }],
+        streams: vec!["ledger.transfers".into()],
+    }
+}
+
+fn register() -> RegisterNode {
+    RegisterNode {
+        nonce: 1,
+        name: "a".into(),
+        peer_address: "127.0.0.1:1".into(),
+        http_address: "127.0.0.1:2".into(),
+        level_max: Level(1),
+        binary: "0.1.0".into(),
+    }
+}
+
+pub(crate) fn one_of_each() -> Vec<Body> {
+    let (digest, change, node) = (Digest([7; 32]), ChangeId(9), NodeId(3));
+    let all = vec![
+        Body::Genesis(Genesis {
+            cluster: ClusterId(5),
+            level: Level(1),
+            founder: register(),
+        }),
+        Body::Requests(vec![]),
+        Body::OpenSession,
+        Body::ModuleChunk(ModuleChunk {
+            module: digest,
+            bytes_total: 9,
+            at: 4,
+            bytes: Bytes::from_static(b"wasm"),
+        }),
+        Body::PlanApplication(PlanApplication {
+            manifest: manifest(),
+            code: Code::Wasm {
+                module: digest,
+                meter: MeterNumber(1),
+            },
+            finalize: true,
+        }),
+        Body::NodeReady(NodeReady {
+            node,
+            change,
+            readiness: Readiness::Failed { reason: "no".into() },
+        }),
+        Body::ChangeStep(ChangeStep {
+            change,
+            step: Step::Revert,
+            reason: "asked".into(),
+        }),
+        Body::RegisterNode(register()),
+        Body::Tick,
+        Body::RaiseLevel(Level(2)),
+        Body::CommitConsumer(CommitConsumer {
+            stream: "ledger.transfers".into(),
+            consumer: "audit".into(),
+            offset: Offset(300),
+            expected: Some(Offset(200)),
+            reset: true,
+        }),
+        Body::RemoveConsumer(RemoveConsumer {
+            stream: "ledger.transfers".into(),
+            consumer: "audit".into(),
+        }),
+        Body::TrimStreams(TrimStreams {
+            starts: [("ledger.transfers".to_owned(), Offset(300))].into(),
+        }),
+        Body::MarkDigest,
+        Body::ReportDigest(ReportDigest {
+            node,
+            mark: Index(70),
+            digest: StateDigest { rows: 5, history: 6 },
+        }),
+    ];
+    let of_kafka = crate::kafka::samples::entries();
+    [
+        all,
+        of_upgrades(node),
+        of_administration(node),
+        of_tables(),
+        of_takeovers(),
+        of_kafka,
+        of_level_3(),
+    ]
+    .concat()
+}
+
+fn of_level_3() -> Vec<Body> {
+    vec![Body::ResolveTimers(crate::ResolveTimers {
+        application: "ledger".into(),
+        action: crate::TimerAction::Cancel,
+        keys: vec![Bytes::from_static(b"ada")],
+    })]
+}
+
+fn of_upgrades(node: NodeId) -> Vec<Body> {
+    vec![
+        Body::PlanGuarded(plan_guarded()),
+        Body::RemoveApplication(RemoveApplication {
+            application: "ledger".into(),
+            reason: "moved".into(),
+        }),
+        Body::PurgeApplication(PurgeApplication {
+            application: "ledger".into(),
+        }),
+        Body::OpenWindow(OpenWindow {
+            change: ChangeId(80),
+            after: Index(81),
+            nodes: [node, NodeId(9)].into(),
+        }),
+        Body::Rehearsed(rehearsed(node)),
+        Body::ConvertRows(ConvertRows {
+            application: "ledger".into(),
+            table: "accounts".into(),
+            to: Shape(2),
+            after: Bytes::from_static(b"ada"),
+            rows: 100,
+        }),
+        Body::SteerConversion(ControlConversion {
+            application: "ledger".into(),
+            paused: Some(true),
+            rate: None,
+        }),
+        Body::AssignVerification(AssignVerification {
+            change: ChangeId(80),
+            nodes: [node].into(),
+        }),
+        Body::Verified(VerificationReport {
+            node,
+            change: ChangeId(80),
+            rows: VerifiedRows {
+                as_of: Index(70),
+                rows: 5,
+                failed: 1,
+                samples: vec![Unconverted {
+                    key: Bytes::from_static(b"ada"),
+                    why: "it is another one".into(),
+                }],
+            },
+        }),
+    ]
+}
+
+fn of_administration(node: NodeId) -> Vec<Body> {
+    vec![
+        Body::SkipEntry(SkipEntry {
+            entry: Index(70),
+            reason: "a panic".into(),
+        }),
+        Body::PinConsumer(PinConsumer {
+            stream: "ledger.transfers".into(),
+            consumer: "audit".into(),
+            version: Some(1),
+        }),
+        Body::LetGo(RetireVersion {
+            application: "ledger".into(),
+            version: Version(2),
+        }),
+        Body::DropModule(DropModule {
+            module: Digest([8; 32]),
+        }),
+        Body::PurgeTable(PurgeTable {
+            application: "ledger".into(),
+            table: "totals".into(),
+        }),
+        Body::GoOnWithout(GoOnWithout {
+            change: ChangeId(80),
+            nodes: [node].into(),
+        }),
+        Body::RaiseWithout(RaiseWithout {
+            level: Level(2),
+            without: [node].into(),
+        }),
+        Body::ChangeSetting(ChangeSetting {
+            setting: Setting::ScanSeconds,
+            value: Some(60),
+        }),
+        Body::PlanMembers(PlanMembers {
+            before: [node].into(),
+            voters: [node, NodeId(9)].into(),
+            degrade: true,
+            reason: "moved".into(),
+            ..PlanMembers::default()
+        }),
+        Body::NoteMember(NoteMember {
+            node,
+            what: MemberNote::Zone { name: "east".into() },
+        }),
+        Body::Recover(Recover {
+            survivor: node,
+            dead: [NodeId(9)].into(),
+            held: Index(100),
+            committed: Index(98),
+            reason: "two disks are gone".into(),
+        }),
+    ]
+}
+
+fn of_tables() -> Vec<Body> {
+    vec![
+        Body::FillIndex(FillIndex {
+            application: "ledger".into(),
+            index: TableId(18),
+            after: Bytes::from_static(b"ada"),
+            rows: 100,
+        }),
+        Body::DropIndex(DropIndex {
+            application: "ledger".into(),
+            index: TableId(18),
+        }),
+        Body::RunTimers(RunTimers { due: TimeMs(7) }),
+        Body::SwitchFeed(SwitchFeed {
+            application: "ledger".into(),
+            table: "accounts".into(),
+            on: true,
+        }),
+        Body::FillTable(FillTable {
+            application: "ledger".into(),
+            number: 1,
+            after: Bytes::from_static(b"ada"),
+            rows: 100,
+        }),
+        Body::PlanMigration(PlanMigration {
+            application: "ledger".into(),
+            from: vec!["127.0.0.1:2".into()],
+            cluster: ClusterId(9),
+            tables: vec![MigrationTable {
+                from: "accounts".into(),
+                to: "holders".into(),
+                program: ".document".into(),
+                undo: ".document".into(),
+                command: "import".into(),
+            }],
+            streams: vec!["ledger.transfers".into()],
+            since: Some(Index(7)),
+            follow: true,
+            whole: false,
+            rate: 10_000,
+            deadline: Some(TimeMs(9)),
+        }),
+        Body::TakeRows(ImportRows {
+            change: ChangeId(80),
+            table: 0,
+            after: "r1".into(),
+            rows: vec![ImportedRow {
+                cursor: "r2".into(),
+                key: Bytes::from_static(b"ada"),
+                shape: Shape(1),
+                document: Some(Bytes::from_static(b"{}")),
+                until: Some(TimeMs(9)),
+            }],
+            next: "c3".into(),
+            reached: Some(Index(70)),
+        }),
+        Body::SteerMigration(ControlMigration {
+            change: ChangeId(80),
+            paused: Some(false),
+            rate: None,
+            skip: true,
+            source_error: None,
+        }),
+    ]
+}
+
+fn of_takeovers() -> Vec<Body> {
+    vec![
+        Body::TakeEvents(ImportEvents {
+            change: ChangeId(80),
+            stream: 0,
+            from: Offset(7),
+            events: vec![ImportedEvent {
+                time: TimeMs(9),
+                key: None,
+                value: Bytes::from_static(b"{}"),
+                version: 2,
+            }],
+            reached: None,
+        }),
+        Body::HandOver(HandOver {
+            to: ClusterId(9),
+            change: ChangeId(80),
+            step: HandoverStep::Fence {
+                addresses: vec!["127.0.0.1:2".into()],
+                hold_ms: 5000,
+            },
+        }),
+        Body::PlanTakeover(PlanTakeover {
+            from: vec!["127.0.0.1:2".into()],
+            cluster: ClusterId(9),
+            hold_ms: 5000,
+            left_behind: vec!["ledger.accounts".into()],
+        }),
+        Body::StepTakeover(StepTakeover {
+            change: ChangeId(80),
+            step: TakeoverStep::Carry {
+                time: TimeMs(7),
+                predecessors: [ClusterId(3)].into(),
+                after: Bytes::new(),
+                rows: vec![ClientStateRow {
+                    key: Bytes::from_static(b"\x01"),
+                    value: Bytes::from_static(b"{}"),
+                }],
+                all: false,
+            },
+        }),
+        Body::RequestsBy(RequestsBy(vec![authenticated_request()])),
+        Body::OpenSession.requested_by(Requester {
+            caller: Some(Caller::named("ada")),
+            from: "127.0.0.1:5".into(),
+        }),
+        Body::PlanSecurity(PlanSecurity {
+            security: Security {
+                tls_only: true,
+                trusted: [(Digest([7; 32]), Bytes::from_static(b"der"))].into(),
+                distrusted: [Digest([8; 32])].into(),
+            },
+            finalize: true,
+        }),
+        Body::ChangeAccess(ChangeAccess::SetRole {
+            role: "clerk".into(),
+            grants: ["send ledger transfer".parse().unwrap()].into(),
+        }),
+    ]
+}
+
+fn rehearsed(node: NodeId) -> WindowReport {
+    let sample = Sample {
+        index: Index(90),
+        place: 3,
+        command: "transfer".into(),
+        what: "otherwise".into(),
+    };
+    WindowReport {
+        node,
+        change: ChangeId(80),
+        window: Index(82),
+        findings: Findings {
+            commands: 7,
+            differed: 2,
+            expected: 1,
+            trapped: 1,
+            digest: StateDigest { rows: 0, history: 8 },
+            samples: vec![sample],
+        },
+    }
+}
+
+fn plan_guarded() -> PlanGuarded {
+    PlanGuarded {
+        plan: PlanApplication {
+            manifest: manifest(),
+            code: Code::Native,
+            finalize: false,
+        },
+        safeguards: Safeguards {
+            confirm_within_ms: Some(600_000),
+            revert_on_trap: true,
+            refusals_max: None,
+            allow_breaking: None,
+            rehearse: None,
+            verify_data: false,
+            contract: None,
+            thorough: false,
+        },
+    }
+}
+
+#[test]
+fn entry_encoding_is_stable_and_round_trips() {
+    let mut all = String::new();
+    for body in one_of_each() {
+        let entry = Entry {
+            time: TimeMs(1_000),
+            body,
+        };
+        let bytes = entry.to_bytes();
+        assert_eq!(Entry::kind_of(&bytes), Some(entry.body.number()));
+        assert_eq!(Entry::from_bytes(&bytes), Ok(entry));
+        all += &format!("{}\n", Digest::of(&bytes).short());
+    }
+    // Format 1 must remain readable. If this assertion fails, introduce a new format instead of updating the expected
+    // file.
+    expect_test::expect_file!["../entry.format-1.txt"].assert_eq(&all);
+}
+
+proptest! {
+    #[test]
+    fn packed_requests_match_entry_encoding(
+        requests in proptest::collection::vec(request(), 0..8),
+        together in 1..4_usize,
+        time: u64,
+    ) {
+        let packed: Vec<PackedRequests> = requests.chunks(together).map(PackedRequests::from).collect();
+        let bytes = pack(TimeMs(time), packed.iter());
+        let entry = Entry { time: TimeMs(time), body: Body::Requests(requests.clone()) };
+        prop_assert_eq!(&bytes, &entry.to_bytes());
+        prop_assert_eq!(Entry::from_bytes(&bytes), Ok(entry));
+        let mut reader = Reader::new(&bytes[bytes.len() - packed.iter().map(PackedRequests::bytes).sum::<usize>()..]);
+        for request in requests {
+            prop_assert_eq!(RequestView::read(&mut reader).map(|view| view.to_request()), Ok(request));
+        }
+    }
+
+    #[test]
+    fn callers_round_trip(
+        requests in proptest::collection::vec((request(), 0..4_u8), 1..8),
+        together in 1..4_usize,
+    ) {
+        let called = requests.into_iter().map(|(request, who)| Request {
+            caller: (who > 0).then(|| Arc::new(Caller::named(format!("{who}")))),
+            ..request
+        });
+        let requests: Vec<Request> = called.chain([self::authenticated_request()]).collect();
+        let packed: Vec<PackedRequests> = requests.chunks(together).map(PackedRequests::from).collect();
+        let bytes = pack(TimeMs(1), packed.iter());
+        let entry = Entry { time: TimeMs(1), body: Body::RequestsBy(RequestsBy(requests.clone())) };
+        prop_assert_eq!(&bytes, &entry.to_bytes());
+        prop_assert_eq!(Entry::from_bytes(&bytes), Ok(entry));
+        let views = RequestView::all(&bytes).unwrap().unwrap();
+        prop_assert_eq!(views.iter().map(RequestView::to_request).collect::<Vec<_>>(), requests);
+    }
+
+    #[test]
+    fn arbitrary_bytes_do_not_panic(bytes in proptest::collection::vec(any::<u8>(), 0..256)) {
+        let _ = Entry::from_bytes(&bytes);
+    }
+
+    #[test]
+    fn corrupted_entry_does_not_panic(which in 0..one_of_each().len(), at: proptest::sample::Index, byte: u8) {
+        let mut bytes = Entry { time: TimeMs(1), body: one_of_each().swap_remove(which) }.to_bytes();
+        let at = at.index(bytes.len());
+        bytes[at] = byte;
+        let _ = Entry::from_bytes(&bytes);
+        let _ = Entry::from_bytes(&bytes[..at]);
+    }
+}

@@ -1,0 +1,182 @@
+//! Newtypes for numeric identifiers and counters, so that the compiler rejects mixing them up.
+
+use std::fmt;
+
+use super::codec::{Codec, Error, Reader};
+
+macro_rules! number {
+    ($(#[$doc:meta])* $name:ident($inner:ty)) => {
+        $(#[$doc])*
+        #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+        pub struct $name(pub $inner);
+
+        impl fmt::Display for $name {
+            fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+                self.0.fmt(formatter)
+            }
+        }
+
+        impl super::codec::Codec for $name {
+            fn encode(&self, out: &mut Vec<u8>) {
+                self.0.encode(out);
+            }
+            fn decode(reader: &mut super::codec::Reader<'_>) -> Result<Self, super::codec::Error> {
+                Ok($name(super::codec::Codec::decode(reader)?))
+            }
+        }
+    };
+}
+
+number!(/// Position of an entry in the replicated log, from 1.
+    Index(u64));
+number!(/// A leader's term.
+    Term(u64));
+number!(/// A node, unique to its incarnation: never used again after the node is removed.
+    NodeId(u64));
+number!(/// A cluster, drawn at random when it is founded.
+    ClusterId(u64));
+impl ClusterId {
+    /// Returns the id as it appears in the API and in messages: 16 hexadecimal digits.
+    #[must_use]
+    pub fn name(self) -> String {
+        format!("{:016x}", self.0)
+    }
+}
+
+number!(/// A client's session. The value is opaque: it implies neither age nor order.
+    SessionId(u64));
+number!(/// Position of a request within its session, from 1.
+    Sequence(u64));
+number!(/// A change: the index of the entry that planned it.
+    ChangeId(u64));
+number!(/// A numbered release of an application, from 1.
+    Version(u32));
+number!(/// A numbered form of a table's documents, from 1.
+    Shape(u16));
+number!(/// A table of one application, never used again.
+    TableId(u32));
+number!(/// Dense position of an event in its stream, from 0.
+    Offset(u64));
+number!(/// Milliseconds since the Unix epoch, as stamped by a leader.
+    TimeMs(u64));
+number!(/// The numbered set of node features that the cluster as a whole has switched on.
+    Level(u16));
+number!(/// The numbered meter that a module was instrumented with.
+    MeterNumber(u16));
+
+/// A Raft group of a cluster. A cluster has one group, but the formats allow for more. A record without a group belongs
+/// to the first group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct GroupId(pub u16);
+
+impl Default for GroupId {
+    fn default() -> Self {
+        GroupId::FIRST
+    }
+}
+
+impl fmt::Display for GroupId {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(formatter)
+    }
+}
+
+impl GroupId {
+    /// The group that every cluster has.
+    pub const FIRST: GroupId = GroupId(1);
+
+    /// Decodes a group from a fixed-width field, in which 0 denotes the first group.
+    #[must_use]
+    pub fn from_zero_based(number: u16) -> GroupId {
+        GroupId(number.saturating_add(1))
+    }
+
+    /// Returns the value for a fixed-width field, in which 0 denotes the first group.
+    #[must_use]
+    pub fn to_zero_based(self) -> u16 {
+        self.0.saturating_sub(1)
+    }
+
+    /// Appends the group as the last field of a record. The first group is omitted.
+    pub fn encode_trailing(self, out: &mut Vec<u8>) {
+        if self != GroupId::FIRST {
+            self.0.encode(out);
+        }
+    }
+
+    /// Decodes a group that [`GroupId::encode_trailing`] wrote.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub fn decode_trailing(reader: &mut Reader<'_>) -> Result<GroupId, Error> {
+        match reader.left() {
+            0 => Ok(GroupId::FIRST),
+            _ => Ok(GroupId(Codec::decode(reader)?)),
+        }
+    }
+}
+
+impl Index {
+    /// Returns the next index.
+    #[must_use]
+    pub fn next(self) -> Index {
+        Index(self.0 + 1)
+    }
+}
+
+/// A SHA-256 digest.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
+pub struct Digest(pub [u8; 32]);
+
+impl Digest {
+    /// Computes the digest of `bytes`.
+    #[must_use]
+    pub fn of(bytes: &[u8]) -> Digest {
+        use sha2::Digest as _;
+        Digest(sha2::Sha256::digest(bytes).into())
+    }
+
+    /// Parses 64 hexadecimal digits.
+    #[must_use]
+    pub fn parse(text: &str) -> Option<Digest> {
+        if text.len() != 64 || !text.is_ascii() {
+            return None;
+        }
+        let mut bytes = [0; 32];
+        for (byte, pair) in bytes.iter_mut().zip(text.as_bytes().chunks(2)) {
+            let pair = std::str::from_utf8(pair).ok()?;
+            *byte = u8::from_str_radix(pair, 16).ok()?;
+        }
+        Some(Digest(bytes))
+    }
+
+    /// Returns the first eight hexadecimal digits, for display.
+    #[must_use]
+    pub fn short(&self) -> String {
+        self.to_string()[..8].to_owned()
+    }
+}
+
+impl fmt::Display for Digest {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.iter().try_for_each(|byte| write!(formatter, "{byte:02x}"))
+    }
+}
+
+impl fmt::Debug for Digest {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "{}", self.short())
+    }
+}
+
+impl super::codec::Codec for Digest {
+    fn encode(&self, out: &mut Vec<u8>) {
+        out.extend_from_slice(&self.0);
+    }
+    fn decode(reader: &mut super::codec::Reader<'_>) -> Result<Self, super::codec::Error> {
+        let bytes = reader.take(32)?;
+        let mut digest = [0; 32];
+        digest.copy_from_slice(bytes);
+        Ok(Digest(digest))
+    }
+}

@@ -1,0 +1,7 @@
+//! Log entries and their binary encoding.
+
+pub mod codec;
+pub(crate) mod digest;
+pub(crate) mod entry;
+pub(crate) mod history;
+pub(crate) mod ids;

@@ -1,0 +1,364 @@
+//! Fault tolerance: the number of additional members that can fail without losing the quorum, before, during and after
+//! a membership change.
+
+use std::borrow::Cow;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+use super::{PlanMembers, Way};
+use crate::change::history::{NamedNode, join_names};
+use crate::{Catalog, NodeId, numbered, record, variants};
+
+/// The cluster's fault tolerance in each phase of a plan. Without a plan, it covers only the current voters.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct FaultTolerance {
+    /// The phases, in chronological order.
+    pub steps: Vec<FaultTolerancePhase>,
+    /// Warnings about the voters of the last phase.
+    pub cautions: Vec<Caution>,
+}
+record!(FaultTolerance { steps, cautions });
+
+/// A phase during which the Raft configuration does not change.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct FaultTolerancePhase {
+    pub when: When,
+    /// The sets of voters. A quorum of each set must agree.
+    pub voters: Vec<BTreeSet<NodeId>>,
+    /// The number of additional members that can fail, or `None` if there is no quorum.
+    pub may_fail: Option<u64>,
+}
+record!(FaultTolerancePhase { when, voters, may_fail });
+
+/// A phase of a membership change.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum When {
+    /// The current configuration.
+    Before,
+    /// Joint consensus, which requires quorums of both the old and the new voters.
+    During,
+    /// The final configuration.
+    After,
+}
+numbered!(When { Before = 1, During = 2, After = 3 });
+
+impl When {
+    /// Returns the stable name used in the public API.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            When::Before => "before",
+            When::During => "during",
+            When::After => "after",
+        }
+    }
+}
+
+/// A weakness of a set of voters.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Caution {
+    /// A network partition into these two halves would leave neither with a quorum.
+    Halves {
+        /// One side.
+        one: Vec<NamedNode>,
+        /// The other side.
+        other: Vec<NamedNode>,
+    },
+    /// Losing this zone would lose the quorum.
+    Zone {
+        /// The zone's name.
+        zone: String,
+    },
+}
+variants!(Caution {
+    1 Halves { one, other },
+    2 Zone { zone },
+});
+
+impl Caution {
+    /// Returns the stable name used in the public API.
+    #[must_use]
+    pub fn name(&self) -> &'static str {
+        match self {
+            Caution::Halves { .. } => "halves",
+            Caution::Zone { .. } => "zone",
+        }
+    }
+}
+
+impl fmt::Display for Caution {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Caution::Halves { one, other } => write!(
+                formatter,
+                "an even number of voters: if {} no longer reach {}, neither side takes commands; one voter fewer tolerates as much",
+                join_names(one),
+                join_names(other)
+            ),
+            Caution::Zone { zone } => write!(
+                formatter,
+                "if zone {zone} is lost, the others are no majority: spread the voters over three zones"
+            ),
+        }
+    }
+}
+
+/// Returns how many more voters can fail while every group retains a quorum, or `None` if some group has no quorum now.
+#[must_use]
+pub fn may_fail<'g>(
+    groups: impl IntoIterator<Item = &'g BTreeSet<NodeId>>,
+    is_alive: impl Fn(NodeId) -> bool,
+) -> Option<u64> {
+    let spare = |group: &BTreeSet<NodeId>| {
+        let alive = group.iter().filter(|node| is_alive(**node)).count() as u64;
+        alive.checked_sub(majority(group.len()))
+    };
+    groups.into_iter().map(spare).min().flatten()
+}
+
+fn majority(voters: usize) -> u64 {
+    voters as u64 / 2 + 1
+}
+
+impl FaultTolerance {
+    /// Computes the fault tolerance of a plan, given which nodes are alive. New voters count as alive because the
+    /// change waits for them, unless they vote before they have the data.
+    #[must_use]
+    pub fn of(catalog: &Catalog, plan: Option<&PlanMembers>, is_alive: impl Fn(NodeId) -> bool) -> FaultTolerance {
+        let before = &catalog.voters;
+        let mut steps = vec![FaultTolerancePhase {
+            when: When::Before,
+            voters: vec![before.clone()],
+            may_fail: may_fail([before], &is_alive),
+        }];
+        let Some(plan) = plan else {
+            return FaultTolerance {
+                steps,
+                cautions: cautions(catalog, before),
+            };
+        };
+        let after = &plan.after(catalog);
+        // Add the placeholder members, so that the warnings can name them.
+        let mut catalog = Cow::Borrowed(catalog);
+        if !plan.beside.expected.is_empty() {
+            catalog.to_mut().expect(&plan.beside.expected);
+        }
+        let counts = |node: NodeId| match before.contains(&node) {
+            true => is_alive(node),
+            false => plan.beside.way != Way::BeforeData,
+        };
+        if after != before && plan.beside.way != Way::OneStep {
+            steps.push(FaultTolerancePhase {
+                when: When::During,
+                voters: vec![before.clone(), after.clone()],
+                may_fail: may_fail([before, after], counts),
+            });
+        }
+        steps.push(FaultTolerancePhase {
+            when: When::After,
+            voters: vec![after.clone()],
+            may_fail: may_fail([after], counts),
+        });
+        FaultTolerance {
+            steps,
+            cautions: cautions(&catalog, after),
+        }
+    }
+
+    /// Returns the reason to reject the plan, if one of its phases would have no quorum or tolerate fewer failures than
+    /// the cluster does now.
+    #[must_use]
+    pub fn degrades(&self, plan: &PlanMembers) -> Option<String> {
+        let now = self.now().unwrap_or(0);
+        match self.least() {
+            None if plan.degrade && plan.beside.way == Way::BeforeData => None,
+            None => Some(
+                "there would be no majority that can be reached, and commands would wait: start those members, or name others"
+                    .to_owned(),
+            ),
+            Some(least) if least < now && !plan.degrade => Some(format!(
+                "now {now} more may fail before commands wait, and with that plan {least}: add a member first, or say \
+                 --allow-degraded"
+            )),
+            Some(_) => None,
+        }
+    }
+
+    /// Returns the number of failures that the cluster currently tolerates.
+    #[must_use]
+    pub fn now(&self) -> Option<u64> {
+        self.steps.first()?.may_fail
+    }
+
+    /// Returns the lowest number of tolerated failures in any future phase.
+    #[must_use]
+    pub fn least(&self) -> Option<u64> {
+        self.steps.iter().skip(1).map(|step| step.may_fail).min().flatten()
+    }
+}
+
+fn cautions(catalog: &Catalog, voters: &BTreeSet<NodeId>) -> Vec<Caution> {
+    let mut zones: BTreeMap<&str, Vec<NodeId>> = BTreeMap::new();
+    for voter in voters {
+        let notes = catalog.cluster.members.notes.get(voter);
+        zones
+            .entry(notes.map_or("", |notes| &notes.zone))
+            .or_default()
+            .push(*voter);
+    }
+    let is_needed = |nodes: &Vec<NodeId>| ((voters.len() - nodes.len()) as u64) < majority(voters.len());
+    let needed = zones
+        .iter()
+        .filter(|(zone, nodes)| !zone.is_empty() && voters.len() > nodes.len() && is_needed(nodes));
+    let needed = needed.map(|(zone, _)| Caution::Zone {
+        zone: (*zone).to_owned(),
+    });
+    halves(catalog, voters, &zones).into_iter().chain(needed).collect()
+}
+
+/// Returns a partition of an even number of voters that leaves neither half with a quorum. Prefers a partition along
+/// zone boundaries.
+fn halves(catalog: &Catalog, voters: &BTreeSet<NodeId>, zones: &BTreeMap<&str, Vec<NodeId>>) -> Option<Caution> {
+    let half = voters.len() / 2;
+    if voters.is_empty() || voters.len() % 2 == 1 {
+        return None;
+    }
+    let groups: Vec<&Vec<NodeId>> = zones.values().collect();
+    // Limit the search to 16 zones. With more, there is about one voter per zone anyway.
+    let choices = 1_u32 << groups.len().min(16);
+    let chosen = |choice: u32| -> BTreeSet<NodeId> {
+        let taken = groups
+            .iter()
+            .enumerate()
+            .filter(|(position, _)| choice >> position & 1 == 1);
+        taken.flat_map(|(_, nodes)| nodes.iter().copied()).collect()
+    };
+    let between_zones = (1..choices).map(chosen).find(|side| side.len() == half);
+    let one = between_zones.unwrap_or_else(|| voters.iter().take(half).copied().collect());
+    let names = |nodes: BTreeSet<NodeId>| nodes.into_iter().map(|node| catalog.named(node)).collect();
+    let other = names(voters - &one);
+    Some(Caution::Halves { one: names(one), other })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::log::codec::Codec;
+    use crate::{ClusterCatalog, MemberAttributes};
+
+    /// Returns every subset of the first `count` nodes.
+    fn subsets(count: u64) -> impl Iterator<Item = BTreeSet<NodeId>> {
+        (0..1_u64 << count).map(move |bits| {
+            (1..=count)
+                .filter(|node| bits >> (node - 1) & 1 == 1)
+                .map(NodeId)
+                .collect()
+        })
+    }
+
+    fn has_majority(group: &BTreeSet<NodeId>, alive: &BTreeSet<NodeId>) -> bool {
+        (group & alive).len() * 2 > group.len()
+    }
+
+    /// Checks exhaustively, for all plans with up to five voters and all sets of live nodes, that the reported
+    /// tolerance is exact.
+    #[test]
+    fn reported_fault_tolerance_is_exact() {
+        const NODES: u64 = 5;
+        let all: Vec<BTreeSet<NodeId>> = subsets(NODES).collect();
+        let mut plans = 0;
+        for before in all.iter().filter(|voters| !voters.is_empty()) {
+            for after in all.iter().filter(|voters| !voters.is_empty()) {
+                let groups = [before, after];
+                for alive in &all {
+                    let told = may_fail(groups, |node| alive.contains(&node));
+                    let survives = |alive: &BTreeSet<NodeId>| groups.iter().all(|group| has_majority(group, alive));
+                    let worst = |failures: usize| {
+                        let left = all.iter().filter(|left| left.is_subset(alive));
+                        left.filter(|left| left.len() + failures == alive.len()).all(survives)
+                    };
+                    match told {
+                        None => assert!(!survives(alive), "{before:?} {after:?} {alive:?}"),
+                        Some(told) => {
+                            let told = told as usize;
+                            assert!(worst(told), "{before:?} {after:?} {alive:?}: {told} is too much");
+                            assert!(
+                                told >= alive.len() || !worst(told + 1),
+                                "{before:?} {after:?} {alive:?}: {told} is too little"
+                            );
+                        }
+                    }
+                    plans += 1;
+                }
+            }
+        }
+        assert_eq!(plans, 31 * 31 * 32);
+    }
+
+    fn catalog(voters: u64, zones: &[&str]) -> Catalog {
+        let mut cluster = ClusterCatalog::default();
+        for (node, zone) in (1..).zip(zones) {
+            let notes = MemberAttributes {
+                zone: (*zone).to_owned(),
+                ..MemberAttributes::default()
+            };
+            cluster.members.notes.insert(NodeId(node), notes);
+        }
+        Catalog {
+            cluster,
+            voters: (1..=voters).map(NodeId).collect(),
+            ..Catalog::default()
+        }
+    }
+
+    #[test]
+    fn even_voters_and_two_zones_cause_warnings() {
+        let told = |voters, zones: &[&str]| {
+            let outlook = FaultTolerance::of(&catalog(voters, zones), None, |_| true);
+            assert_eq!(FaultTolerance::from_bytes(&outlook.to_bytes()).as_ref(), Ok(&outlook));
+            let texts = outlook
+                .cautions
+                .iter()
+                .map(|caution| caution.to_string().split(':').next().unwrap_or("").to_owned());
+            texts.collect::<Vec<_>>().join("; ")
+        };
+        assert_eq!(told(3, &[]), "");
+        assert_eq!(told(3, &["x", "y", "z"]), "");
+        assert_eq!(
+            told(3, &["x", "y", "x"]),
+            "if zone x is lost, the others are no majority"
+        );
+        assert_eq!(told(4, &[]), "an even number of voters");
+        let halves = FaultTolerance::of(&catalog(4, &["x", "y", "x", "y"]), None, |_| true).cautions;
+        assert!(
+            halves[0]
+                .to_string()
+                .contains("node 1 and node 3 no longer reach node 2 and node 4"),
+            "{}",
+            halves[0]
+        );
+        assert_eq!(halves.len(), 3);
+    }
+
+    #[test]
+    fn tolerance_is_reported_for_each_phase() {
+        let plan = |voters: &[u64], way| {
+            let plan = PlanMembers {
+                voters: voters.iter().copied().map(NodeId).collect(),
+                ..PlanMembers::default()
+            };
+            let plan = PlanMembers {
+                beside: super::super::MembershipOptions { way, ..plan.beside },
+                ..plan
+            };
+            let outlook = FaultTolerance::of(&catalog(3, &[]), Some(&plan), |node| node != NodeId(3));
+            (
+                outlook.steps.iter().map(|step| step.may_fail).collect::<Vec<_>>(),
+                outlook.least(),
+            )
+        };
+        assert_eq!(plan(&[1, 2, 4], Way::Joint), (vec![Some(0), Some(0), Some(1)], Some(0)));
+        assert_eq!(plan(&[1, 2], Way::OneStep), (vec![Some(0), Some(0)], Some(0)));
+        assert_eq!(plan(&[1, 4, 5], Way::BeforeData), (vec![Some(0), None, None], None));
+    }
+}

@@ -1,0 +1,358 @@
+//! Membership changes.
+//!
+//! A plan names the complete set of future voters. Once the new voters have caught up, the leader changes the Raft
+//! configuration in one joint-consensus step, however many voters differ. The entry with the new configuration
+//! completes the change. Removed members are deleted from the catalog, and their ids are never reused.
+
+mod fault_tolerance;
+mod newcomers;
+mod notes;
+mod recovery;
+mod registration;
+
+use std::collections::BTreeSet;
+
+use crate::apply::refusal::refused;
+use crate::change::lifecycle;
+use crate::log::codec::{Codec, Error, Reader};
+use crate::{
+    Blocker, BlockerKind, Catalog, Change, ChangeEventKind, ChangeId, Decision, Index, NamedNode, NodeId, Report,
+    Stage, Step, Subject, TimeMs, limits, numbered, record,
+};
+
+pub use fault_tolerance::{Caution, FaultTolerance, FaultTolerancePhase, When, may_fail};
+pub use newcomers::Newcomer;
+pub(crate) use notes::note;
+pub use notes::{MemberAttributes, MemberCatalog, MemberNote, NoteMember};
+pub(crate) use recovery::recover;
+pub use recovery::{Recover, Recovered};
+pub(crate) use registration::{found, register};
+
+/// The default node name. A node with this name does not implicitly replace a member with the same name.
+pub const UNNAMED: &str = "a";
+
+/// The plan of a membership change.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct PlanMembers {
+    /// The current voters, as the planner saw them. This prevents the accidental removal of a voter that has joined
+    /// since.
+    pub before: BTreeSet<NodeId>,
+    /// The complete set of future voters.
+    pub voters: BTreeSet<NodeId>,
+    /// Whether to proceed even if the cluster will tolerate fewer failures.
+    pub degrade: bool,
+    /// The operator's reason.
+    pub reason: String,
+    /// Further options of the change.
+    pub beside: MembershipOptions,
+}
+
+impl Codec for PlanMembers {
+    fn encode(&self, out: &mut Vec<u8>) {
+        self.before.encode(out);
+        self.voters.encode(out);
+        self.degrade.encode(out);
+        self.reason.encode(out);
+        if self.beside != MembershipOptions::default() {
+            self.beside.encode(out);
+        }
+    }
+    fn decode(reader: &mut Reader<'_>) -> Result<Self, Error> {
+        Ok(PlanMembers {
+            before: Codec::decode(reader)?,
+            voters: Codec::decode(reader)?,
+            degrade: Codec::decode(reader)?,
+            reason: Codec::decode(reader)?,
+            beside: match reader.left() {
+                0 => MembershipOptions::default(),
+                _ => Codec::decode(reader)?,
+            },
+        })
+    }
+}
+
+impl PlanMembers {
+    /// Returns a plan that removes a voter or a learner.
+    #[must_use]
+    pub fn without(catalog: &Catalog, node: NodeId, reason: &str) -> PlanMembers {
+        let mut voters = catalog.voters.clone();
+        let voted = voters.remove(&node);
+        let dropped = (!voted).then_some(node).into_iter().collect();
+        PlanMembers {
+            before: catalog.voters.clone(),
+            voters,
+            reason: reason.to_owned(),
+            beside: MembershipOptions {
+                dropped,
+                ..MembershipOptions::default()
+            },
+            ..PlanMembers::default()
+        }
+    }
+}
+
+/// The options of a membership change, in addition to its set of voters.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct MembershipOptions {
+    /// Voters that become learners. All other former voters are removed from the cluster.
+    pub demoted: BTreeSet<NodeId>,
+    /// Learners that are removed from the cluster.
+    pub dropped: BTreeSet<NodeId>,
+    /// The method of changing the voters.
+    pub way: Way,
+    /// New voters whose nodes do not exist yet.
+    pub expected: Vec<Newcomer>,
+}
+record!(MembershipOptions {
+    demoted,
+    dropped,
+    way,
+    expected
+});
+
+/// A method of changing the voters.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub enum Way {
+    /// Joint consensus, once the new voters have caught up.
+    #[default]
+    Joint,
+    /// A single step without joint consensus. Exactly one voter may differ.
+    OneStep,
+    /// Joint consensus, immediately. The new voters receive the data while they already count towards the quorum.
+    BeforeData,
+}
+numbered!(Way { Joint = 1, OneStep = 2, BeforeData = 3 });
+
+/// The voters before and after a membership change.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Roster {
+    /// The voters when the change was planned.
+    pub before: BTreeSet<NodeId>,
+    /// The future voters.
+    pub after: BTreeSet<NodeId>,
+}
+record!(Roster { before, after });
+
+/// Returns the reason why apply would reject the plan, if it would.
+#[must_use]
+pub fn check_members(catalog: &Catalog, request: &PlanMembers) -> Option<String> {
+    match check(catalog, request) {
+        Err(Decision::Refused { reason, .. }) => Some(reason),
+        _ => None,
+    }
+}
+
+/// Plans a membership change, or rejects it.
+pub(crate) fn plan(catalog: &mut Catalog, at: (Index, TimeMs), request: PlanMembers) -> Decision {
+    if let Err(refused) = check(catalog, &request) {
+        return refused;
+    }
+    let after = request.after(catalog);
+    catalog.expect(&request.beside.expected);
+    let PlanMembers {
+        before, reason, beside, ..
+    } = request;
+    let names = |ids: BTreeSet<NodeId>| -> Vec<NamedNode> { ids.into_iter().map(|id| catalog.named(id)).collect() };
+    let what = ChangeEventKind::MembersPlanned {
+        added: names(&after - &catalog.voters),
+        removed: names(&(&(&catalog.voters - &after) - &beside.demoted) | &beside.dropped),
+    };
+    catalog.cluster.members.beside = beside;
+    Decision::Planned(lifecycle::begin(
+        catalog,
+        at,
+        Subject::Members(Roster { before, after }),
+        (what, &reason),
+    ))
+}
+
+fn check(catalog: &Catalog, request: &PlanMembers) -> Result<(), Decision> {
+    let invalid = |why: &str| Err(refused("members_invalid", why));
+    if request.reason.len() > limits::REASON_BYTES_MAX {
+        let detail = format!("a reason has {} bytes at most", limits::REASON_BYTES_MAX);
+        return Err(refused("reason_too_long", detail));
+    }
+    let (after, beside) = (request.after(catalog), &request.beside);
+    if after.is_empty() {
+        return invalid("a cluster needs a voter: name one at least");
+    }
+    if let Some(stranger) = request.voters.iter().find(|id| !catalog.cluster.nodes.contains_key(id)) {
+        let detail = format!("there is no node {stranger}: start it with --join first");
+        return Err(refused("unknown_node", detail));
+    }
+    if request.before != catalog.voters {
+        return invalid("the voters have changed meanwhile: look again");
+    }
+    if after == catalog.voters && beside.dropped.is_empty() {
+        return invalid("those are the voters already");
+    }
+    if let Err(why) = newcomers::check(catalog, beside).and_then(|()| check_beside(catalog, &after, beside)) {
+        return invalid(&why);
+    }
+    match catalog.members_change() {
+        Some((id, ..)) => {
+            let detail = format!("change {id} of the members is under way: wait for it, or abort it");
+            Err(refused("change_running", detail))
+        }
+        None => Ok(()),
+    }
+}
+
+fn check_beside(catalog: &Catalog, after: &BTreeSet<NodeId>, beside: &MembershipOptions) -> Result<(), String> {
+    let MembershipOptions {
+        demoted, dropped, way, ..
+    } = beside;
+    let others = &catalog.voters - after;
+    if let Some(node) = demoted.difference(&others).next() {
+        return Err(format!("node {node} loses no vote by that"));
+    }
+    let is_learner = |node: &NodeId| catalog.cluster.nodes.contains_key(node) && !catalog.voters.contains(node);
+    if let Some(node) = dropped.iter().find(|node| !is_learner(node) || after.contains(node)) {
+        return Err(format!("node {node} is no member without a vote"));
+    }
+    let differ = after.symmetric_difference(&catalog.voters).count();
+    if *way == Way::OneStep && differ != 1 {
+        return Err(format!(
+            "{differ} voters differ, and one at a time can change in a single step: two majorities with no member in common could \
+             decide otherwise; leave out --one-step"
+        ));
+    }
+    Ok(())
+}
+
+/// Performs a step of a membership change whose Raft configuration has not started to change.
+pub(super) fn perform_step(
+    catalog: &mut Catalog,
+    index: Index,
+    (id, step): (ChangeId, Step),
+) -> Result<ChangeEventKind, Decision> {
+    match step {
+        Step::Abort => {
+            lifecycle::end(catalog, id, Stage::Aborted);
+            catalog.remove_placeholders();
+            catalog.cluster.members.beside = MembershipOptions::default();
+            Ok(ChangeEventKind::Aborted)
+        }
+        Step::Switch => {
+            if let Some(change) = catalog.changes.get_mut(&id) {
+                change.stage = Stage::Switched;
+                change.switch_index = Some(index);
+            }
+            Ok(ChangeEventKind::MembersSwitched)
+        }
+        Step::Approve | Step::Finalize | Step::Revert | Step::Confirm => Err(refused(
+            "step_refused",
+            format!("change {id} of the members waits for nobody: abort it, or let it go on"),
+        )),
+    }
+}
+
+/// Returns whether the Raft group still has the voters that it had when the change was planned.
+pub(super) fn has_not_begun(catalog: &Catalog, subject: &Subject) -> bool {
+    matches!(subject, Subject::Members(roster) if roster.before == catalog.voters && roster.after != roster.before)
+}
+
+/// Completes the running membership change, if the Raft configuration now matches its plan.
+pub(crate) fn settle(catalog: &mut Catalog, at: (Index, TimeMs)) {
+    let Some((id, _, roster)) = catalog.members_change() else {
+        return;
+    };
+    let beside = &catalog.cluster.members.beside;
+    if catalog.voters != roster.after || !beside.dropped.is_disjoint(&catalog.learners) {
+        return;
+    }
+    let (new, old) = (&roster.after - &roster.before, &roster.before - &roster.after);
+    let gone = &(&old - &beside.demoted) | &beside.dropped;
+    let beside = std::mem::take(&mut catalog.cluster.members.beside);
+    let is_gone = |node: &NodeId| gone.contains(node) && !catalog.learners.contains(node);
+    catalog.cluster.nodes.retain(|node, _| !is_gone(node));
+    let notes = &mut catalog.cluster.members.notes;
+    notes.retain(|node, _| !is_gone(node));
+    for node in &beside.demoted {
+        notes.entry(*node).or_default().learner = true;
+    }
+    for node in new {
+        notes.entry(node).or_default().learner = false;
+    }
+    notes.retain(|_, notes| *notes != MemberAttributes::default());
+    lifecycle::end(catalog, id, Stage::Finalized);
+    catalog.record_event(id, at, ChangeEventKind::MembersChanged);
+}
+
+/// Returns the change's blockers. No step is ever reported as due, because only the leader knows when a node has caught
+/// up.
+pub(super) fn report(catalog: &Catalog, change: &Change, roster: &Roster) -> Report {
+    let planned = change.history.first().map_or(TimeMs(0), |event| event.time);
+    let new = roster.after.difference(&catalog.voters);
+    let waits = catalog.cluster.members.beside.way != Way::BeforeData;
+    let blocker = |id: &NodeId| Blocker {
+        node: Some(*id),
+        since: planned,
+        what: BlockerKind::CaughtUp {
+            node: catalog.named(*id),
+        },
+    };
+    Report {
+        blockers: match change.stage {
+            Stage::Preparing | Stage::Ready if waits => new.map(blocker).collect(),
+            Stage::Preparing | Stage::Ready => Vec::new(),
+            Stage::Switched | Stage::Finalized | Stage::Aborted | Stage::Reverted => Vec::new(),
+        },
+        due: None,
+    }
+}
+
+impl Catalog {
+    /// Returns the running membership change, if any.
+    #[must_use]
+    pub fn members_change(&self) -> Option<(ChangeId, &Change, &Roster)> {
+        self.changes.iter().find_map(|(id, change)| match &change.subject {
+            Subject::Members(roster) if !change.stage.is_final() => Some((*id, change, roster)),
+            Subject::Members(_)
+            | Subject::Application(_)
+            | Subject::Level(_)
+            | Subject::Migration(_)
+            | Subject::Takeover(_)
+            | Subject::Security(_) => None,
+        })
+    }
+
+    /// Returns the voter that a learner may replace: the only voter with the same name.
+    #[must_use]
+    pub fn namesake(&self, learner: NodeId) -> Option<NodeId> {
+        let is_voter = |node: &NodeId| *node != learner && self.voters.contains(node);
+        let mut voters = self.members_with_same_name(learner).filter(is_voter);
+        let only = voters.next()?;
+        voters.next().is_none().then_some(only)
+    }
+
+    /// Returns all members with the same name as `node`, including `node`. Returns none if `node` only has the default
+    /// name.
+    pub fn members_with_same_name(&self, node: NodeId) -> impl Iterator<Item = NodeId> + '_ {
+        let name = |node: &NodeId| self.cluster.nodes.get(node).map(|node| node.name.as_str());
+        let own = name(&node).filter(|own| *own != UNNAMED || self.member_attributes(node).named);
+        let members = self.voters.union(&self.learners).copied();
+        members.filter(move |other| own.is_some() && name(other) == own)
+    }
+
+    /// Returns a message that explains why a former member was removed.
+    #[must_use]
+    pub fn why_removed(&self, node: NodeId) -> String {
+        let recoveries = self.cluster.members.recoveries.iter().zip(2..);
+        let without = |(recovered, _): &(&Recovered, u64)| recovered.how.dead.contains(&node);
+        match recoveries.into_iter().find(without) {
+            Some((recovered, epoch)) => format!(
+                "the cluster lost most of its members, and went on without node {node} in its epoch {epoch}, from entry {} on; what this \
+                 node has taken since then is in no other",
+                recovered.index
+            ),
+            None => format!("node {node} was taken out of the cluster"),
+        }
+    }
+
+    /// Returns whether a node with this id was a member and has been removed. Ids are never reused.
+    #[must_use]
+    pub fn was_removed(&self, node: NodeId) -> bool {
+        node != NodeId(0) && node < self.cluster.node_next && !self.cluster.nodes.contains_key(&node)
+    }
+}

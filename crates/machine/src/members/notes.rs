@@ -1,0 +1,155 @@
+//! Member attributes other than the registration. Some are reported by the members, and others are set by operators.
+
+use std::collections::BTreeMap;
+
+use super::MembershipOptions;
+use super::recovery::Recovered;
+use crate::apply::refusal::refused;
+use crate::{Catalog, Decision, Index, NodeId, limits, record, variants};
+
+/// Membership metadata, available from level 2.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct MemberCatalog {
+    /// The attributes of each member. Members with only default values are omitted.
+    pub notes: BTreeMap<NodeId, MemberAttributes>,
+    /// The latest leadership transfer request: its entry, and the member that should lead.
+    pub asked_to_lead: Option<(Index, NodeId)>,
+    /// The options of the running membership change.
+    pub beside: MembershipOptions,
+    /// Every recovery from a lost quorum.
+    pub recoveries: Vec<Recovered>,
+}
+record!(MemberCatalog {
+    notes,
+    asked_to_lead,
+    beside,
+    recoveries
+});
+
+/// The attributes of one member.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct MemberAttributes {
+    /// The member's zone, a failure domain. Empty if the member has not reported one.
+    pub zone: String,
+    /// Whether the member is a learner that must not be promoted automatically.
+    pub learner: bool,
+    /// Whether the member is about to be stopped. It then does not lead, and clients are directed to other nodes.
+    pub drained: bool,
+    /// Whether the node was explicitly given the default name, so that it can replace the member with that name.
+    pub named: bool,
+    /// The `HOST:PORT` of the member's Kafka listener, or an empty string if it has none.
+    pub kafka: String,
+}
+record!(MemberAttributes {
+    zone,
+    learner,
+    drained,
+    named,
+    kafka
+});
+
+/// An entry that updates one attribute of a member.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct NoteMember {
+    /// The member.
+    pub node: NodeId,
+    /// The update.
+    pub what: MemberNote,
+}
+record!(NoteMember { node, what });
+
+/// An update of a member's attributes.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum MemberNote {
+    /// Sets the member's zone.
+    Zone {
+        /// The zone's name.
+        name: String,
+    },
+    /// Sets whether the member remains a learner.
+    Learner { stays: bool },
+    /// Sets whether the member is about to be stopped.
+    Drained { is: bool },
+    /// Requests one leadership transfer to the member.
+    Lead,
+    /// Records that the member's name was given explicitly.
+    Named,
+    /// Sets the address of the member's Kafka listener.
+    Kafka {
+        /// See [`MemberAttributes::kafka`].
+        address: String,
+    },
+}
+variants!(MemberNote {
+    1 Zone { name },
+    2 Learner { stays },
+    3 Drained { is },
+    4 Lead {},
+    5 Named {},
+    6 Kafka { address },
+});
+
+/// Updates a member's attribute, or rejects the request.
+pub(crate) fn note(catalog: &mut Catalog, index: Index, request: NoteMember) -> Decision {
+    let NoteMember { node, what } = request;
+    if !catalog.cluster.nodes.contains_key(&node) {
+        return refused("unknown_node", format!("there is no node {node}"));
+    }
+    let is_voter = catalog.voters.contains(&node);
+    let members = &mut catalog.cluster.members;
+    let notes = members.notes.entry(node).or_default();
+    let refusal = match what {
+        MemberNote::Zone { name } if name.len() > limits::ZONE_BYTES_MAX => {
+            let detail = format!("a zone's name has {} bytes at most", limits::ZONE_BYTES_MAX);
+            Some(refused("members_invalid", detail))
+        }
+        MemberNote::Zone { name } => {
+            notes.zone = name;
+            None
+        }
+        MemberNote::Learner { stays: true } if is_voter => {
+            let detail = format!("node {node} votes: take its vote with `members demote`");
+            Some(refused("members_invalid", detail))
+        }
+        MemberNote::Learner { stays } => {
+            notes.learner = stays;
+            None
+        }
+        MemberNote::Drained { is } => {
+            notes.drained = is;
+            None
+        }
+        MemberNote::Kafka { address } => {
+            notes.kafka = address;
+            None
+        }
+        MemberNote::Named => {
+            notes.named = true;
+            None
+        }
+        MemberNote::Lead if !is_voter => {
+            let detail = format!("node {node} has no vote, so it cannot lead");
+            Some(refused("members_invalid", detail))
+        }
+        MemberNote::Lead => {
+            members.asked_to_lead = Some((index, node));
+            None
+        }
+    };
+    members.notes.retain(|_, notes| *notes != MemberAttributes::default());
+    refusal.unwrap_or(Decision::Done { index })
+}
+
+impl Catalog {
+    /// Returns a member's attributes.
+    #[must_use]
+    pub fn member_attributes(&self, node: NodeId) -> MemberAttributes {
+        self.cluster.members.notes.get(&node).cloned().unwrap_or_default()
+    }
+
+    /// Returns whether a member is about to be stopped.
+    #[must_use]
+    pub fn is_drained(&self, node: NodeId) -> bool {
+        self.cluster.members.notes.get(&node).is_some_and(|notes| notes.drained)
+    }
+}

@@ -1,0 +1,92 @@
+//! Node registration: nodes report their names and addresses, and receive their ids.
+
+use super::{newcomers, recovery};
+use crate::apply::refusal::refused;
+use crate::state::machine::TABLE_FIRST;
+use crate::{Body, Catalog, Decision, Genesis, Index, Level, Node, NodeId, RegisterNode, TimeMs, limits};
+
+/// Initializes the cluster and registers its founding node.
+pub(crate) fn found(catalog: &mut Catalog, genesis: Genesis) {
+    catalog.cluster.id = genesis.cluster;
+    catalog.cluster.level = genesis.level;
+    catalog.table_next = TABLE_FIRST;
+    // Raft already knows the founder as node 1, so no other node may ever receive that id.
+    catalog.cluster.node_next = NodeId(1);
+    register(catalog, genesis.founder);
+}
+
+pub(crate) fn register(catalog: &mut Catalog, register: RegisterNode) -> Decision {
+    let known = catalog
+        .cluster
+        .nodes
+        .iter()
+        .find(|(_, node)| node.nonce == register.nonce)
+        .map(|(id, _)| *id);
+    let texts = [
+        &register.name,
+        &register.peer_address,
+        &register.http_address,
+        &register.binary,
+    ];
+    if texts.iter().any(|text| text.len() > limits::ADDRESS_BYTES_MAX) {
+        let reason = format!(
+            "a node's name, addresses and version have {} bytes at most, each",
+            limits::ADDRESS_BYTES_MAX
+        );
+        return refused("node_invalid", reason);
+    }
+    let level = catalog.cluster.level;
+    if known.is_none() && register.level_max < level && level > Level(1) {
+        let reason = format!(
+            "the cluster is at level {level}, and {} runs a binary that knows levels up to {}: give it a newer one",
+            register.name, register.level_max
+        );
+        return refused("level_unknown_to_member", reason);
+    }
+    let known = known.or_else(|| catalog.expected(&register.name));
+    if known.is_none() && catalog.cluster.nodes.len() >= limits::NODES_MAX {
+        return refused(
+            "too_many_nodes",
+            format!("a cluster registers {} nodes at most", limits::NODES_MAX),
+        );
+    }
+    let id = known.unwrap_or(catalog.cluster.node_next);
+    if known.is_none() {
+        catalog.cluster.node_next.0 += 1;
+    }
+    let RegisterNode {
+        nonce,
+        name,
+        peer_address,
+        http_address,
+        level_max,
+        binary,
+    } = register;
+    catalog.cluster.nodes.insert(
+        id,
+        Node {
+            nonce,
+            name,
+            peer_address,
+            http_address,
+            level_max,
+            binary,
+        },
+    );
+    Decision::Registered(id)
+}
+
+impl Catalog {
+    /// Applies only the membership information of an entry. This is for callers that cannot apply the log.
+    pub fn apply_membership_only(&mut self, index: Index, body: Body) {
+        match body {
+            Body::Genesis(genesis) if self.cluster.level == Level(0) => found(self, genesis),
+            Body::RegisterNode(node) => drop(register(self, node)),
+            Body::PlanMembers(plan) if newcomers::check(self, &plan.beside).is_ok() => {
+                self.expect(&plan.beside.expected);
+            }
+            Body::Recover(how) => drop(recovery::recover(self, (index, TimeMs(0)), how)),
+            _ => {}
+        }
+    }
+}

@@ -1,0 +1,478 @@
+//! Tracks which cluster serves this cluster's clients: this one, or another one that has taken over.
+//!
+//! The log of the serving cluster decides. After a fence entry, no client requests are applied until the cluster either
+//! hands over permanently or lifts the fence. Requests that a leader appended after the fence have no effect, and the
+//! nodes that received them resend them after the decision.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::apply::refusal::refused;
+use crate::state::machine::{Machine, Output, Stop, World};
+use crate::{Body, Catalog, ChangeId, ClusterId, Decision, Index, TimeMs, limits, record, variants};
+
+/// The cluster's serving state, and its relations to other clusters.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Service {
+    pub serving: Serving,
+    /// The clusters that this cluster has taken over from, and whose clients it now serves.
+    pub predecessors: BTreeSet<ClusterId>,
+    /// The number of times that serving has been interrupted. A request that a node accepted before a fence never
+    /// enters the log after it.
+    pub fences: u64,
+    /// The other clusters that may take over from this one.
+    pub successors: Successors,
+}
+record!(Service {
+    serving,
+    predecessors,
+    fences,
+    successors
+});
+
+/// The HTTP addresses of the nodes of each cluster.
+pub type Successors = BTreeMap<ClusterId, Vec<String>>;
+
+/// The cluster that serves this cluster's clients, if any.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub enum Serving {
+    /// This cluster serves.
+    #[default]
+    Here,
+    /// No cluster serves until it is decided whether another cluster takes over.
+    Fenced { fence: Fence },
+    /// Another cluster serves.
+    HandedOver {
+        /// The fence at which the other cluster took over.
+        fence: Fence,
+        /// The index of the entry that committed the handover.
+        index: Index,
+    },
+    /// This cluster will serve once it has received all data of another cluster.
+    TakingOver {
+        /// The takeover's change.
+        change: ChangeId,
+    },
+    /// No cluster serves until it is known whether another cluster has taken over. This cluster's state may predate
+    /// such a takeover.
+    Unresolved {
+        /// The clusters that may have taken over, and have not yet responded.
+        pending: Successors,
+        /// The cluster that they may have taken over from: this one, or the one from whose backup it was restored.
+        own: ClusterId,
+        /// The index at which this state began.
+        index: Index,
+    },
+}
+variants!(Serving {
+    1 Here {},
+    2 Fenced { fence },
+    3 HandedOver { fence, index },
+    4 TakingOver { change },
+    5 Unresolved { pending, own, index },
+});
+
+/// The point at which a cluster stops serving, so that another cluster can take over.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Fence {
+    /// The index of the fence entry. No client requests are applied after it.
+    pub index: Index,
+    /// The cluster that is taking over.
+    pub to: ClusterId,
+    /// The takeover's change in that cluster.
+    pub change: ChangeId,
+    /// The HTTP addresses of that cluster's nodes.
+    pub addresses: Vec<String>,
+    /// The log time at which the fence is lifted if the handover has not been committed.
+    pub until: TimeMs,
+}
+record!(Fence {
+    index,
+    to,
+    change,
+    addresses,
+    until
+});
+
+/// A request to the serving cluster from a cluster that is taking over.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct HandOver {
+    /// The cluster that is taking over.
+    pub to: ClusterId,
+    /// The takeover's change in that cluster.
+    pub change: ChangeId,
+    pub step: HandoverStep,
+}
+record!(HandOver { to, change, step });
+
+/// A step of a handover. Steps are idempotent: a retry receives the same response.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum HandoverStep {
+    /// Stops serving at this entry.
+    Fence {
+        /// The HTTP addresses of the other cluster's nodes.
+        addresses: Vec<String>,
+        /// The maximum duration of the fence, in log time.
+        hold_ms: u64,
+    },
+    /// Commits the handover. The other cluster serves from now on.
+    Commit {
+        /// The index of the fence that the other cluster has caught up to.
+        fence: Index,
+    },
+    /// Lifts the fence, so that this cluster resumes serving.
+    Lift {
+        /// The index of the fence to lift. `None` matches any fence.
+        fence: Option<Index>,
+    },
+    /// Resumes serving because the other cluster is lost, together with all writes that it has accepted since the
+    /// handover.
+    Reopen,
+    /// Registers the other cluster as a possible successor. If this cluster later loses entries, it asks that cluster
+    /// which of them is serving.
+    Announce {
+        /// The HTTP addresses of the other cluster's nodes. An empty list removes the registration.
+        addresses: Vec<String>,
+    },
+}
+variants!(HandoverStep {
+    1 Fence { addresses, hold_ms },
+    2 Commit { fence },
+    3 Lift { fence },
+    4 Reopen {},
+    5 Announce { addresses },
+});
+
+impl Serving {
+    /// Returns whether the same cluster has been serving since the same entry as in `before`, ignoring changes of its
+    /// addresses.
+    #[must_use]
+    pub(crate) fn is_unchanged(&self, before: &Serving) -> bool {
+        match (self, before) {
+            (
+                Serving::HandedOver { fence, index },
+                Serving::HandedOver {
+                    fence: earlier,
+                    index: since,
+                },
+            ) => (fence.to, index) == (earlier.to, since),
+            _ => self == before,
+        }
+    }
+}
+
+impl Service {
+    /// Returns the fence of the completed handover, which has the addresses of the cluster that took over.
+    #[must_use]
+    pub fn successor(&self) -> Option<&Fence> {
+        match &self.serving {
+            Serving::HandedOver { fence, .. } => Some(fence),
+            Serving::Here | Serving::Fenced { .. } | Serving::TakingOver { .. } | Serving::Unresolved { .. } => None,
+        }
+    }
+
+    /// Returns the clusters that have taken over, or may have.
+    #[must_use]
+    pub fn others(&self) -> Successors {
+        match &self.serving {
+            Serving::HandedOver { fence, .. } => Successors::from([(fence.to, fence.addresses.clone())]),
+            Serving::Unresolved { pending: unheard, .. } => unheard.clone(),
+            Serving::Here | Serving::Fenced { .. } | Serving::TakingOver { .. } => Successors::new(),
+        }
+    }
+
+    /// Records that entries of the cluster `own` may have been lost. If those entries could have contained a handover,
+    /// stops serving until that is resolved.
+    pub(crate) fn mark_unresolved(&mut self, own: ClusterId, index: Index) {
+        if let (false, Serving::Here | Serving::Fenced { .. }) = (self.successors.is_empty(), &self.serving) {
+            let unheard = self.successors.clone();
+            self.fences += 1;
+            self.serving = Serving::Unresolved {
+                pending: unheard,
+                own,
+                index,
+            };
+        }
+    }
+
+    /// Returns the initial state of a cluster that is restored from a backup of the cluster `own`.
+    #[must_use]
+    pub(crate) fn restored(self, own: ClusterId) -> Service {
+        let (heirs, own) = match self.serving {
+            Serving::Unresolved {
+                pending: unheard, own, ..
+            } => (unheard, own),
+            _ => (self.others().into_iter().chain(self.successors).collect(), own),
+        };
+        let mut service = Service {
+            successors: heirs,
+            ..Service::default()
+        };
+        service.mark_unresolved(own, Index::default());
+        service
+    }
+
+    /// Returns whether the clients' latest writes may be in another cluster that is not known to continue serving.
+    #[must_use]
+    pub fn may_lack_writes(&self) -> bool {
+        matches!(self.serving, Serving::TakingOver { .. } | Serving::Unresolved { .. })
+    }
+
+    /// Returns whether a read reflects all writes that preceded it. `fences` is the value of [`Service::fences`] when
+    /// the read began.
+    #[must_use]
+    pub fn is_latest(&self, fences: u64) -> bool {
+        self.fences == fences && !self.may_lack_writes()
+    }
+
+    /// Returns whether client requests must wait until it is decided which cluster serves.
+    #[must_use]
+    pub fn is_undecided(&self) -> bool {
+        !matches!(self.serving, Serving::Here | Serving::HandedOver { .. })
+    }
+}
+
+impl Catalog {
+    /// Returns the HTTP addresses of all members.
+    #[must_use]
+    pub fn http_addresses(&self) -> Vec<String> {
+        let members = self.voters.iter().chain(&self.learners);
+        let nodes = members.filter_map(|node| self.cluster.nodes.get(node));
+        nodes.map(|node| node.http_address.clone()).collect()
+    }
+
+    /// Returns whether this cluster is serving client requests.
+    #[must_use]
+    #[inline]
+    pub fn serves(&self) -> bool {
+        matches!(self.cluster.service.serving, Serving::Here)
+    }
+
+    /// Returns whether an entry must wait until it is decided which cluster serves. This applies to client requests,
+    /// and to application changes, which the other cluster would miss.
+    #[must_use]
+    pub fn must_defer(&self, body: &Body) -> bool {
+        match &self.cluster.service.serving {
+            Serving::Here => false,
+            Serving::HandedOver { .. } | Serving::Unresolved { .. } => body.is_client_request(),
+            Serving::Fenced { .. } | Serving::TakingOver { .. } => {
+                body.is_client_request() || body.changes_applications()
+            }
+        }
+    }
+}
+
+impl Machine {
+    /// Advances past a request entry that follows a fence, without applying it.
+    pub(crate) fn discard_fenced(&mut self, index: Index, time: TimeMs) -> Output {
+        self.advance_time(time);
+        self.trail.clear();
+        crate::log::codec::Codec::encode(&index, &mut self.trail);
+        self.position.digest.chain(&self.trail);
+        self.position.applied = index;
+        Output::Void
+    }
+
+    /// Returns a refusal if the entry must wait until it is decided which cluster serves.
+    pub(crate) fn not_serving(&self, body: &Body) -> Option<Decision> {
+        let reason = "this cluster does not serve now: nothing was done";
+        self.catalog.must_defer(body).then(|| refused("not_serving", reason))
+    }
+
+    /// Applies or refuses a step of a handover.
+    pub(crate) fn hand_over(
+        &mut self,
+        index: Index,
+        request: HandOver,
+        world: &mut World<'_>,
+    ) -> Result<Decision, Stop> {
+        let at = (index, self.position.time);
+        let others = self.catalog.cluster.service.others();
+        match request.step {
+            HandoverStep::Reopen if !others.is_empty() && self.catalog.takeover().is_none() => {
+                self.reopen(at, &others, world)?;
+                Ok(Decision::Done { index })
+            }
+            _ => Ok(hand_over(self.catalog_mut(), at, request)),
+        }
+    }
+
+    /// Resumes serving after the other cluster has been lost. Its activity since the handover is unknown, so anything
+    /// that it may have executed must not run again. All sessions are therefore expired, and timers that became due in
+    /// the meantime are deleted.
+    fn reopen(&mut self, at: (Index, TimeMs), others: &Successors, world: &mut World<'_>) -> Result<(), Stop> {
+        self.sessions.forget_all();
+        self.forget_timers_due(world)?;
+        let catalog = self.catalog_mut();
+        catalog.cluster.service.fences += 1;
+        catalog.cluster.service.serving = Serving::Here;
+        catalog.cluster.service.successors.clear();
+        for other in others.keys() {
+            super::end_from(catalog, *other, at);
+        }
+        Ok(())
+    }
+}
+
+fn hand_over(catalog: &mut Catalog, (index, time): (Index, TimeMs), request: HandOver) -> Decision {
+    if let Some(decision) = resolve_ownership(catalog, (index, time), &request) {
+        return decision;
+    }
+    let HandOver { to, change, step } = request;
+    let is_its = |fence: &Fence| fence.to == to && fence.change == change;
+    let serving = catalog.cluster.service.serving.clone();
+    match (step, serving) {
+        (HandoverStep::Announce { addresses }, _) => announce(catalog, index, (to, addresses)),
+        (HandoverStep::Fence { addresses, .. }, _) if to == catalog.cluster.id || !are_addresses(&addresses) => {
+            let reason = "another cluster takes over, and says where its nodes are";
+            refused("handover_invalid", reason)
+        }
+        (HandoverStep::Fence { addresses, hold_ms }, serving) => {
+            let until = TimeMs(time.0.saturating_add(hold_ms.clamp(1, limits::FENCE_MS_MAX)));
+            let fence = Fence {
+                index,
+                to,
+                change,
+                addresses,
+                until,
+            };
+            set_fence(catalog, fence, serving)
+        }
+        (HandoverStep::Commit { fence: at }, Serving::Fenced { fence }) if is_its(&fence) && fence.index == at => {
+            catalog.cluster.service.serving = Serving::HandedOver { fence, index };
+            super::takeover::mark_reverted(catalog, (index, time), to);
+            Decision::Done { index }
+        }
+        (HandoverStep::Commit { fence: at }, Serving::HandedOver { fence, index })
+            if is_its(&fence) && fence.index == at =>
+        {
+            Decision::Done { index }
+        }
+        (HandoverStep::Lift { fence: at }, Serving::Fenced { fence })
+            if is_its(&fence) && at.is_none_or(|at| at == fence.index) =>
+        {
+            catalog.cluster.service.serving = Serving::Here;
+            Decision::Done { index }
+        }
+        (HandoverStep::Lift { .. }, Serving::HandedOver { fence, .. }) if is_its(&fence) => refused(
+            "handed_over",
+            "this cluster has handed over already, and there is no way back but the same way from there",
+        ),
+        // The fence has already been lifted, or never existed.
+        (HandoverStep::Lift { .. }, _) => Decision::Done { index },
+        (HandoverStep::Commit { .. }, _) => {
+            let reason = "the fence was lifted before that, and this cluster serves on: take over anew";
+            refused("fence_lifted", reason)
+        }
+        (HandoverStep::Reopen, _) => not_elsewhere(),
+    }
+}
+
+fn not_elsewhere() -> Decision {
+    refused(
+        "handover_invalid",
+        "this cluster has not handed over to any other, or is about to take over again: abort that first",
+    )
+}
+
+fn announce(catalog: &mut Catalog, index: Index, (to, addresses): (ClusterId, Vec<String>)) -> Decision {
+    let own = catalog.cluster.id;
+    let heirs = &mut catalog.cluster.service.successors;
+    if addresses.is_empty() {
+        heirs.remove(&to);
+        return Decision::Done { index };
+    }
+    if to == own || !are_addresses(&addresses) {
+        let reason = "another cluster may take over, and says where its nodes are";
+        return refused("handover_invalid", reason);
+    }
+    if heirs.len() >= limits::HEIRS_MAX && !heirs.contains_key(&to) {
+        let most = limits::HEIRS_MAX;
+        let reason =
+            format!("{most} other clusters follow this one already: stop the migrations that are not needed there");
+        return refused("handover_invalid", reason);
+    }
+    heirs.insert(to, addresses);
+    Decision::Done { index }
+}
+
+/// Sets a fence for another cluster. If the fence already exists, returns its index.
+fn set_fence(catalog: &mut Catalog, request: Fence, serving: Serving) -> Decision {
+    let is_its = |fence: &Fence| fence.to == request.to && fence.change == request.change;
+    let is_free = catalog.takeover().is_none();
+    let service = &mut catalog.cluster.service;
+    match serving {
+        Serving::Here if is_free => {
+            let index = request.index;
+            service.fences += 1;
+            service.successors.insert(request.to, request.addresses.clone());
+            service.serving = Serving::Fenced { fence: request };
+            Decision::Done { index }
+        }
+        Serving::Fenced { fence } if is_its(&fence) => Decision::Done { index: fence.index },
+        // The other cluster's addresses have changed, or it has lost the record of its takeover and is repeating it.
+        Serving::HandedOver { fence, index } if fence.to == request.to => {
+            let at = fence.index;
+            let Fence { change, addresses, .. } = request;
+            let fence = Fence {
+                change,
+                addresses,
+                ..fence
+            };
+            service.serving = Serving::HandedOver { fence, index };
+            Decision::Done { index: at }
+        }
+        _ => refused(
+            "not_serving",
+            "this cluster does not serve its clients now, and cannot hand them over: another one is about to, or does",
+        ),
+    }
+}
+
+/// Applies another cluster's response to the question of which cluster serves. Returns `None` if the entry is not a
+/// response for the current unresolved period.
+fn resolve_ownership(catalog: &mut Catalog, (index, time): (Index, TimeMs), request: &HandOver) -> Option<Decision> {
+    let (id, service) = (catalog.cluster.id, &mut catalog.cluster.service);
+    let Serving::Unresolved {
+        pending: unheard,
+        own,
+        index: since,
+    } = &mut service.serving
+    else {
+        return None;
+    };
+    let (is_same, since) = (*own == id, *since);
+    let serves = match request.step {
+        HandoverStep::Commit { fence } if fence == since => true,
+        HandoverStep::Lift { fence: Some(fence) } if fence == since => false,
+        _ => return None,
+    };
+    if serves && !is_same {
+        let reason = "it has taken over from the cluster whose backup this one began with, and not from this one";
+        return Some(refused("handover_invalid", reason));
+    }
+    let addresses = unheard.remove(&request.to)?;
+    if serves {
+        let fence = Fence {
+            index: since,
+            to: request.to,
+            change: request.change,
+            addresses,
+            until: time,
+        };
+        service.serving = Serving::HandedOver { fence, index };
+        super::takeover::mark_reverted(catalog, (index, time), request.to);
+        return Some(Decision::Done { index });
+    }
+    if unheard.is_empty() {
+        service.serving = Serving::Here;
+    }
+    if !is_same {
+        service.successors.remove(&request.to);
+    }
+    Some(Decision::Done { index })
+}
+
+fn are_addresses(addresses: &[String]) -> bool {
+    let is_one = |address: &String| !address.is_empty() && address.len() <= limits::ADDRESS_BYTES_MAX;
+    (1..=limits::NODES_MAX).contains(&addresses.len()) && addresses.iter().all(is_one)
+}

@@ -1,0 +1,257 @@
+//! Imports rows and writes from the source cluster, one batch per entry. Each row is written as a command would write
+//! it, so indexes, feeds and moves are updated.
+
+use bytes::Bytes;
+
+use super::{MigrationTable, TableProgress, settle};
+use crate::apply::refusal::refused;
+use crate::apply::{CommandContext, Tables, WriteOrigin, command_outcome};
+use crate::log::codec::Codec;
+use crate::state::machine::{Machine, Stop, World};
+use crate::{
+    CallOutcome, ChangeId, Decision, Index, Misuse, Outcome, Reply, RequestView, RowViolation, Shape, TRANSFORM,
+    TimeMs, Trap, Unconverted, record,
+};
+
+/// The command name that a table's feed reports for imported rows.
+const MIGRATE: &str = "migrate";
+
+/// An entry that imports the next batch of one table's rows and writes.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ImportRows {
+    /// The migration.
+    pub change: ChangeId,
+    /// The table's position in the plan.
+    pub table: u64,
+    /// The cursor that the table must have reached. This makes an outdated batch from a former leader a no-op.
+    pub after: String,
+    /// The rows, in the source's order.
+    pub rows: Vec<ImportedRow>,
+    /// The cursor after the whole batch, including any source positions that yielded no row.
+    pub next: String,
+    /// The source index up to which the table is complete after this batch, if the initial copy has finished.
+    pub reached: Option<Index>,
+}
+record!(ImportRows {
+    change,
+    table,
+    after,
+    rows,
+    next,
+    reached
+});
+
+/// A row of the source cluster, either from the initial copy or as written by a later command.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ImportedRow {
+    /// The source's cursor after this row.
+    pub cursor: String,
+    pub key: Bytes,
+    /// The document's shape.
+    pub shape: Shape,
+    /// The document, or `None` if the row was deleted.
+    pub document: Option<Bytes>,
+    /// The row's expiry time, if it has one.
+    pub until: Option<TimeMs>,
+}
+record!(ImportedRow {
+    cursor,
+    key,
+    shape,
+    document,
+    until
+});
+
+/// The result of importing one row.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ImportResult {
+    Written,
+    Deleted,
+    /// The program produced no document for the row, or an operator skipped it.
+    LeftOut,
+    /// The local row was already identical.
+    Same,
+}
+
+/// Returns the message for an outcome that did not import its row.
+fn failure_message(outcome: &Outcome) -> String {
+    match outcome {
+        Outcome::Applied(reply) | Outcome::Refused(reply) => String::from_utf8_lossy(reply).into_owned(),
+        Outcome::Failed(failure) => failure.to_string(),
+        Outcome::SessionExpired => "its session has expired".to_owned(),
+    }
+}
+
+/// Builds the record of a row that cannot be imported, with a truncated reason.
+fn unfit(key: &Bytes, why: String) -> RowViolation {
+    RowViolation {
+        key: key.clone(),
+        duplicate_of: None,
+        why: Unconverted::new(Bytes::new(), why).why,
+    }
+}
+
+impl Machine {
+    /// Checks that all code needed to import the migration's rows is available, before any row is written.
+    pub(crate) fn require_code_for(&self, id: ChangeId, world: &mut World<'_>) -> Result<(), Stop> {
+        let Some((.., migration)) = self.catalog.migrations().find(|(progress, ..)| *progress == id) else {
+            return Ok(());
+        };
+        self.require_code_of(&migration.plan.application, world)?;
+        let has_programs = migration.plan.tables.iter().any(|table| !table.program.is_empty());
+        let transform = self.catalog.active_version(TRANSFORM).filter(|_| has_programs);
+        let ready = transform.map(|version| world.applications.ready(&version.manifest, &version.code));
+        ready.transpose().map(drop).map_err(Stop::from)
+    }
+
+    /// Imports a batch of rows, and stops at the first one that fails.
+    pub(crate) fn import_rows(
+        &mut self,
+        index: Index,
+        request: &ImportRows,
+        world: &mut World<'_>,
+    ) -> Result<Decision, Stop> {
+        let catalog = self.catalog.clone();
+        let migration = catalog.migrations().find(|(id, ..)| *id == request.change);
+        let position = usize::try_from(request.table).unwrap_or(usize::MAX);
+        let is_next = |progress: &&TableProgress| progress.cursor == request.after && progress.stuck.is_none();
+        let found = migration
+            .filter(|(.., migration)| !migration.paused)
+            .and_then(|(.., migration)| {
+                let progress = migration.tables.get(position).filter(is_next)?;
+                let tables = Tables::of(&catalog, &migration.plan.application)?;
+                Some((migration.plan.tables.get(position)?, progress, tables))
+            });
+        let Some((spec, progress, tables)) = found else {
+            let reason = format!(
+                "these rows are not what migration {} takes next: something came in between",
+                request.change
+            );
+            return Ok(refused("no_filling", reason));
+        };
+        let mut progress = progress.clone();
+        self.trail.clear();
+        for (position, row) in request.rows.iter().enumerate() {
+            let taken = match progress.skip.take_if(|key| *key == row.key) {
+                Some(_) => Ok(ImportResult::LeftOut),
+                None => self.import_row((index, position), (&tables, spec), row, world)?,
+            };
+            match taken {
+                Ok(ImportResult::Written) => progress.written += 1,
+                Ok(ImportResult::Deleted) => progress.deleted += 1,
+                Ok(ImportResult::LeftOut) => progress.left_out += 1,
+                Ok(ImportResult::Same) => {}
+                Err(why) => {
+                    progress.stuck = Some(unfit(&row.key, why));
+                    break;
+                }
+            }
+            progress.read += 1;
+            progress.cursor.clone_from(&row.cursor);
+        }
+        world.applications.end_entry();
+        world.converter.end_entry();
+        if self.rehearsing
+            && let Some(rehearser) = world.rehearser.as_deref_mut()
+        {
+            rehearser.end_entry();
+        }
+        if progress.stuck.is_none() {
+            progress.cursor.clone_from(&request.next);
+            progress.reached = request.reached.or(progress.reached);
+            progress.skip = progress.skip.filter(|_| request.reached.is_none());
+        }
+        self.position.digest.chain(&self.trail);
+        // The progress is part of the digest that the nodes compare. The human-readable reason is not.
+        let mut compared = progress.clone();
+        if let Some(row) = &mut compared.stuck {
+            row.why.clear();
+        }
+        self.position.digest.chain(&compared.to_bytes());
+        self.store_progress((request.change, position), progress, index);
+        Ok(Decision::Done { index })
+    }
+
+    /// Stores a table's progress.
+    fn store_progress(&mut self, (change, position): (ChangeId, usize), progress: TableProgress, index: Index) {
+        let time = self.position.time;
+        let catalog = self.catalog_mut();
+        if let Some(migration) = catalog.migration_mut(change) {
+            migration.source_error.clear();
+            if let Some(stored) = migration.tables.get_mut(position) {
+                *stored = progress;
+            }
+        }
+        settle(catalog, change, (index, time));
+    }
+
+    /// Imports one row. The inner error is the reason why it cannot be imported.
+    fn import_row(
+        &mut self,
+        (index, place): (Index, usize),
+        (tables, spec): (&Tables<'_>, &MigrationTable),
+        row: &ImportedRow,
+        world: &mut World<'_>,
+    ) -> Result<Result<ImportResult, String>, Stop> {
+        if !spec.command.is_empty() {
+            return self.send_row((index, place), (tables, spec), row, world);
+        }
+        let seed = (index.0, place as u64);
+        let read = &*world.txn;
+        let mut context = CommandContext::writing(tables, read, world.converter, self.position.time, index, seed);
+        let (taken, mut outcome) = match context.import_row(spec, row) {
+            Ok(taken) => (taken, CallOutcome::Done(Bytes::new())),
+            Err(misuse) => (ImportResult::Same, CallOutcome::Trapped(Trap::Misuse(misuse))),
+        };
+        context.index(&mut outcome);
+        let (indexing, mut effects) = (context.take_indexing(), context.into_effects());
+        match command_outcome(outcome, true)? {
+            Outcome::Applied(_) => {
+                let command = MIGRATE;
+                let author = WriteOrigin {
+                    index,
+                    position: place,
+                    command,
+                };
+                self.commit_effects((&mut effects, indexing), tables, &author, world.txn)?;
+                Ok(Ok(taken))
+            }
+            outcome => Ok(Err(failure_message(&outcome))),
+        }
+    }
+
+    /// Imports one row by sending it to the application as a command. The inner error is the reason why the command did
+    /// not succeed.
+    fn send_row(
+        &mut self,
+        (index, position): (Index, usize),
+        (tables, spec): (&Tables<'_>, &MigrationTable),
+        row: &ImportedRow,
+        world: &mut World<'_>,
+    ) -> Result<Result<ImportResult, String>, Stop> {
+        let read = &*world.txn;
+        let seed = (index.0, position as u64);
+        let mut context = CommandContext::writing(tables, read, world.converter, self.position.time, index, seed);
+        let payload = match context.payload_of(spec, row) {
+            Ok(Some(payload)) => payload,
+            Ok(None) => return Ok(Ok(ImportResult::LeftOut)),
+            Err(Misuse::Stop(stop)) => return Err(stop),
+            Err(Misuse::Failed(failure)) => return Ok(Err(failure.to_string())),
+        };
+        let request = RequestView {
+            caller: None,
+            claim: None,
+            application: &tables.version.manifest.application,
+            command: &spec.command,
+            version: 1,
+            payload: &payload,
+        };
+        let outcome = self.run(index, position, &request, world)?.into_stored(&self.catalog);
+        let reply = Reply { index, outcome };
+        reply.encode_for_digest(&self.catalog, &mut self.trail);
+        Ok(match reply.outcome {
+            Outcome::Applied(_) => Ok(ImportResult::Written),
+            outcome => Err(failure_message(&outcome)),
+        })
+    }
+}

@@ -1,0 +1,252 @@
+//! Transfer of client state in a takeover: sessions with their replies, consumer positions, timers, tokens and roles.
+//!
+//! The state is read from the fenced source cluster and stored in a staging table. It becomes active only after the
+//! source has handed over.
+
+use std::ops::Bound;
+
+use bytes::Bytes;
+
+use crate::apply::replace_row;
+use crate::kafka::is_partition;
+use crate::log::codec::Codec;
+use crate::state::machine::{CARRIED_TABLE, Machine, Stop, World};
+use crate::tables::timers::{TIMER_TABLE, has_failed, key_of, with_failure};
+use crate::{Access, Consumer, Row, SessionId, Shape, StateError, StateRead, limits, record};
+
+/// One item of transferred client state.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ClientStateRow {
+    /// The item's kind and identity. Items are read in key order.
+    pub key: Bytes,
+    /// The item, encoded as it is in the state.
+    pub value: Bytes,
+}
+record!(ClientStateRow { key, value });
+
+/// The key prefix of a session. The session's id follows.
+const SESSION: u8 = 1;
+/// The key prefix of a consumer. The stream, a zero byte and the consumer's name follow.
+const CONSUMER: u8 = 2;
+/// The key prefix of a timer. Its owner, a zero byte and its key follow.
+const TIMER: u8 = 3;
+/// The key of the single row that contains the access control state.
+const ACCESS: u8 = 4;
+
+/// A consumer, with the event version that it is pinned to.
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct PinnedConsumer {
+    consumer: Consumer,
+    pin: Option<u16>,
+}
+record!(PinnedConsumer { consumer, pin });
+
+impl Machine {
+    /// Returns a size-limited page of the client state after the key `after`, and whether more follows.
+    ///
+    /// # Errors
+    /// Fails on a disk error.
+    pub fn export_client_state(
+        &self,
+        after: &[u8],
+        state: &dyn StateRead,
+    ) -> Result<(Vec<ClientStateRow>, bool), StateError> {
+        let mut page = Page::default();
+        let (kind, rest) = after.split_first().unwrap_or((&0, &[]));
+        if *kind <= SESSION {
+            let id = rest.try_into().map(u64::from_be_bytes).map(SessionId);
+            let start = id.map_or(Bound::Unbounded, Bound::Excluded);
+            for (id, session) in self.sessions.iter_from(start) {
+                if !page.add([&[SESSION], &id.0.to_be_bytes()[..]].concat(), || {
+                    session.encode_for_transfer()
+                }) {
+                    return Ok((page.rows, true));
+                }
+            }
+        }
+        if *kind <= CONSUMER {
+            // Plain topics are not transferred.
+            for (stream, name, consumer) in self.consumers().iter().filter(|(stream, ..)| !is_partition(stream)) {
+                let key = [&[CONSUMER], stream.as_bytes(), &[0], name.as_bytes()].concat();
+                let pin = self.catalog.pin(stream, name);
+                if key.as_slice() > after && !page.add(key, || PinnedConsumer { consumer, pin }.to_bytes()) {
+                    return Ok((page.rows, true));
+                }
+            }
+        }
+        for name in self.catalog.applications.keys() {
+            // Row expiry timers are not included, because they are rebuilt from the copied rows.
+            let own = key_of(name, b"");
+            let last = [&[TIMER], &own[1..]].concat();
+            let (from, prefix) = match after.strip_prefix(last.as_slice()) {
+                Some(key) => ([&own, key, &[0]].concat(), own),
+                None if after > last.as_slice() => continue,
+                None => (own.clone(), own),
+            };
+            let (mut more, first, bytes) = (false, page.rows.len(), page.bytes);
+            state.scan(TIMER_TABLE, &from, None, false, &mut |key, row| {
+                let is_its = key.starts_with(&prefix);
+                more = is_its && !page.add([&[TIMER], &key[1..]].concat(), || row.document.to_vec());
+                is_its && !more
+            })?;
+            if has_failed(state, name)? {
+                // Failure records make rows larger, so the page is filled again.
+                page.bytes = bytes;
+                for row in page.rows.split_off(first) {
+                    let by_key = [&prefix[..1], &row.key[1..]].concat();
+                    let value = with_failure(state, &by_key, &row.value)?;
+                    more |= !page.add(row.key.to_vec(), || value.to_vec());
+                }
+            }
+            if more {
+                return Ok((page.rows, true));
+            }
+        }
+        let access = &self.catalog.cluster.access;
+        if *kind < ACCESS && *access != Access::default() && !page.add(vec![ACCESS], || access.to_bytes()) {
+            return Ok((page.rows, true));
+        }
+        Ok((page.rows, false))
+    }
+
+    /// Writes rows to the staging table. The inner error describes a row that cannot be transferred. If `returns` is
+    /// set, this cluster's own sessions are outdated and will be deleted, so they cannot conflict.
+    pub(super) fn stage_client_state(
+        &mut self,
+        rows: &[ClientStateRow],
+        returns: bool,
+        world: &mut World<'_>,
+    ) -> Result<Result<(), String>, Stop> {
+        for row in rows {
+            let known = match row.key.split_first() {
+                Some((&SESSION, id)) if !returns => {
+                    let id = id.try_into().map(u64::from_be_bytes).unwrap_or_default();
+                    self.sessions.has(SessionId(id)).then_some(id)
+                }
+                Some((&(SESSION | CONSUMER | TIMER | ACCESS), _)) => None,
+                _ => {
+                    let why = "the other cluster has something that this release does not know: run a newer one here";
+                    return Ok(Err(why.to_owned()));
+                }
+            };
+            if let Some(id) = known {
+                return Ok(Err(format!(
+                    "session {id} is open in both clusters: have this cluster's own clients end, and take over half an hour after their last \
+                     command"
+                )));
+            }
+            let document = row.value.clone();
+            let shape = Shape(0);
+            let row = (row.key.as_ref(), Some(Row { shape, document }));
+            replace_row(&mut self.position.digest, world.txn, CARRIED_TABLE, row.0, row.1)?;
+        }
+        Ok(Ok(()))
+    }
+
+    /// Deletes the outdated client state from the time when this cluster served before the source did. Returns `false`
+    /// if some remains.
+    pub(super) fn delete_outdated_state(&mut self, world: &mut World<'_>) -> Result<bool, Stop> {
+        self.sessions.forget_all();
+        let consumers = self.consumers().clone();
+        for (stream, name, _) in consumers.iter().filter(|(stream, ..)| !is_partition(stream)) {
+            self.unpin(stream, name);
+            // This cannot fail, because the consumer was just listed.
+            let _ = self.consumers.remove(stream, name);
+        }
+        Ok(self.forget_timers(limits::PURGE_ROWS_MAX, world)? < limits::PURGE_ROWS_MAX)
+    }
+
+    /// Activates a batch of the staged state. Returns `false` if some remains.
+    pub(super) fn activate_staged(&mut self, returns: bool, world: &mut World<'_>) -> Result<bool, Stop> {
+        let (rows, all) = self.staged_rows(limits::PURGE_ROWS_MAX, world)?;
+        for row in &rows {
+            match row.key.split_first() {
+                Some((&SESSION, id)) => self.adopt_session(id, &row.value),
+                Some((&CONSUMER, names)) => self.adopt_consumer(names, &row.value),
+                Some((&TIMER, key)) => self.carry_timer(key, &row.value, world)?,
+                Some((&ACCESS, _)) => {
+                    // An undecodable access state grants nothing.
+                    if let Ok(access) = Access::from_bytes(&row.value) {
+                        self.catalog_mut().cluster.access.adopt(access, returns);
+                    }
+                }
+                _ => {}
+            }
+            replace_row(&mut self.position.digest, world.txn, CARRIED_TABLE, &row.key, None)?;
+        }
+        self.timer_next = crate::tables::timers::next_due(&*world.txn)?;
+        Ok(all)
+    }
+
+    /// Deletes all staged state, because the source continues to serve.
+    pub(super) fn discard_staged(&mut self, world: &mut World<'_>) -> Result<(), Stop> {
+        for row in self.staged_rows(usize::MAX, world)?.0 {
+            replace_row(&mut self.position.digest, world.txn, CARRIED_TABLE, &row.key, None)?;
+        }
+        Ok(())
+    }
+
+    /// Returns up to `count` staged rows within a size limit, and whether these are all of them.
+    fn staged_rows(&self, count: usize, world: &mut World<'_>) -> Result<(Vec<ClientStateRow>, bool), Stop> {
+        let (mut rows, mut bytes, mut all) = (Vec::new(), 0, true);
+        world.txn.scan(CARRIED_TABLE, &[], None, false, &mut |key, row| {
+            all = rows.len() < count && (bytes < limits::CARRIED_BYTES || count == usize::MAX);
+            if all {
+                bytes += key.len() + row.document.len();
+                rows.push(ClientStateRow {
+                    key: Bytes::copy_from_slice(key),
+                    value: row.document.clone(),
+                });
+            }
+            all
+        })?;
+        Ok((rows, all))
+    }
+
+    /// Adopts a session. An undecodable session is dropped, and its client receives a session expiry.
+    fn adopt_session(&mut self, id: &[u8], value: &[u8]) {
+        if let Ok(id) = id.try_into().map(u64::from_be_bytes) {
+            let _ = self.sessions.adopt(SessionId(id), value, self.position.time);
+        }
+    }
+
+    /// Adopts a consumer. If it cannot be decoded or would exceed the consumer limit, it is dropped and must start
+    /// again.
+    fn adopt_consumer(&mut self, names: &[u8], value: &[u8]) {
+        let names = std::str::from_utf8(names).ok().and_then(|names| names.split_once('\0'));
+        let Some(((stream, name), PinnedConsumer { consumer, pin })) = names.zip(Codec::from_bytes(value).ok()) else {
+            return;
+        };
+        let is_known = self.consumers().get(stream, name).is_some();
+        if !is_known && self.consumers().count() >= limits::CONSUMERS_MAX {
+            return;
+        }
+        self.consumers.put(stream, name, consumer);
+        if self.catalog.pin(stream, name) != pin {
+            self.catalog_mut().set_pin(stream, name, pin);
+        }
+    }
+}
+
+/// A size-limited page of client state.
+#[derive(Default)]
+struct Page {
+    rows: Vec<ClientStateRow>,
+    bytes: usize,
+}
+
+impl Page {
+    /// Adds a row, or returns `false` if the page is full.
+    fn add(&mut self, key: Vec<u8>, value: impl FnOnce() -> Vec<u8>) -> bool {
+        if self.bytes >= limits::CARRIED_BYTES {
+            return false;
+        }
+        let value = value();
+        self.bytes += key.len() + value.len() + 16;
+        self.rows.push(ClientStateRow {
+            key: key.into(),
+            value: value.into(),
+        });
+        true
+    }
+}

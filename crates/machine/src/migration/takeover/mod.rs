@@ -1,0 +1,441 @@
+//! Takeovers, in which this cluster starts to serve another cluster's clients, with all of their state.
+//!
+//! Migrations have already copied the rows and events, and follow the source. The source cluster writes a fence to its
+//! own log. Everything before the fence is then copied to this cluster, together with sessions, consumers and timers.
+//! Finally, the source hands over and this cluster starts to serve. Only an entry that names the fence can cause that
+//! last step.
+
+mod client_state;
+mod config;
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+
+use super::Migration;
+use crate::apply::refusal::refused;
+use crate::change::lifecycle;
+use crate::migration;
+use crate::state::machine::{Machine, Stop, World};
+use crate::{
+    Blocker, BlockerKind, Catalog, Change, ChangeEventKind, ChangeId, ClusterId, Decision, Index, Report, Serving,
+    Stage, Step, Subject, TimeMs, limits, record, variants,
+};
+
+pub use client_state::ClientStateRow;
+pub use config::ActiveConfig;
+
+/// The plan for this cluster to take over from another one.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PlanTakeover {
+    /// The HTTP addresses of the source cluster's nodes.
+    pub from: Vec<String>,
+    /// The source cluster's id.
+    pub cluster: ClusterId,
+    /// The maximum time, in milliseconds, for which the source may remain fenced.
+    pub hold_ms: u64,
+    /// Human-readable names of the data that the takeover excludes.
+    pub left_behind: Vec<String>,
+}
+record!(PlanTakeover {
+    from,
+    cluster,
+    hold_ms,
+    left_behind
+});
+
+/// A takeover and its progress.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Takeover {
+    pub plan: PlanTakeover,
+    /// The index of the source's fence, once this cluster knows it.
+    pub fence: Option<Index>,
+    /// The key of the last client state row that was transferred.
+    pub last: Bytes,
+    /// Whether all client state has been transferred.
+    pub carried: bool,
+    /// The reason for a pending abort. Only the source knows whether it has already handed over, so the abort may not
+    /// succeed.
+    pub giving_up: Option<String>,
+    /// Whether the source has handed over. This cluster then activates the staged state and starts to serve.
+    pub decided: bool,
+    /// Whether this cluster's own outdated client state has been deleted.
+    pub cleared: bool,
+    /// This cluster's serving state before the takeover.
+    pub before: Serving,
+    /// The clusters whose clients the source was serving.
+    pub predecessors: BTreeSet<ClusterId>,
+}
+record!(Takeover {
+    plan,
+    fence,
+    last,
+    carried,
+    giving_up,
+    decided,
+    cleared,
+    before,
+    predecessors
+});
+
+impl Takeover {
+    /// Returns whether this takeover reverts an earlier one, in which this cluster handed over to the source.
+    #[must_use]
+    pub fn is_reverse(&self) -> bool {
+        matches!(&self.before, Serving::HandedOver { fence, .. } if fence.to == self.plan.cluster)
+    }
+}
+
+/// An entry that records the progress of a takeover.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct StepTakeover {
+    /// The takeover.
+    pub change: ChangeId,
+    pub step: TakeoverStep,
+}
+record!(StepTakeover { change, step });
+
+/// A step of a takeover.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum TakeoverStep {
+    /// The source cluster was fenced.
+    Fenced {
+        /// The index of the fence in the source's log.
+        fence: Index,
+    },
+    /// A page of the source's client state: sessions, consumers, timers and access control.
+    Carry {
+        /// The source's log time.
+        time: TimeMs,
+        /// The clusters whose clients the source serves.
+        predecessors: BTreeSet<ClusterId>,
+        /// The last key of the previous page. This makes an outdated page from a former leader a no-op.
+        after: Bytes,
+        /// The rows, in key order.
+        rows: Vec<ClientStateRow>,
+        /// Whether this is the last page.
+        all: bool,
+    },
+    /// The source has handed over. This cluster activates a batch of the staged state, and starts to serve once all of
+    /// it is active. The leader repeats this step until then.
+    Open {
+        /// The fence after which the source handed over.
+        fence: Index,
+        /// Whether an operator has declared the source lost, without knowing whether it handed over.
+        forced: bool,
+    },
+    /// Aborts the takeover, if that is still possible.
+    Fail {
+        /// The human-readable reason.
+        reason: String,
+        /// Whether the source has confirmed that it lifted the fence and continues to serve.
+        lifted: bool,
+    },
+}
+variants!(TakeoverStep {
+    1 Fenced { fence },
+    2 Carry { time, predecessors, after, rows, all },
+    3 Open { fence, forced },
+    4 Fail { reason, lifted },
+});
+
+impl Catalog {
+    /// Returns the takeover that is in progress, if any.
+    #[must_use]
+    pub fn takeover(&self) -> Option<(ChangeId, &Takeover)> {
+        let under_way = |stage| matches!(stage, Stage::Preparing | Stage::Ready);
+        let mut all = self.changes.iter().rev();
+        all.find_map(|(id, change)| match &change.subject {
+            Subject::Takeover(takeover) if under_way(change.stage) => Some((*id, takeover)),
+            _ => None,
+        })
+    }
+
+    fn takeover_mut(&mut self, id: ChangeId) -> Option<(&mut Stage, &mut Takeover)> {
+        let change = self.changes.get_mut(&id)?;
+        match &mut change.subject {
+            Subject::Takeover(takeover) => Some((&mut change.stage, takeover)),
+            _ => None,
+        }
+    }
+
+    /// Returns the running migrations from `cluster`.
+    pub fn migrations_from(&self, cluster: ClusterId) -> impl Iterator<Item = (ChangeId, &Change, &Migration)> {
+        self.migrations()
+            .filter(move |(.., migration)| migration.plan.cluster == cluster)
+    }
+}
+
+/// Plans a takeover, or rejects it.
+pub(crate) fn plan(catalog: &mut Catalog, at: (Index, TimeMs), plan: PlanTakeover) -> Decision {
+    if let Err(why) = check(catalog, &plan) {
+        return refused("takeover_invalid", why);
+    }
+    let what = ChangeEventKind::TakeoverPlanned {
+        cluster: plan.cluster,
+        left_behind: plan.left_behind.clone(),
+    };
+    let takeover = Takeover {
+        plan,
+        fence: None,
+        last: Bytes::new(),
+        carried: false,
+        giving_up: None,
+        decided: false,
+        cleared: false,
+        before: catalog.cluster.service.serving.clone(),
+        predecessors: BTreeSet::new(),
+    };
+    Decision::Planned(lifecycle::begin(catalog, at, Subject::Takeover(takeover), (what, "")))
+}
+
+/// Validates a plan. The error is a human-readable reason.
+fn check(catalog: &Catalog, plan: &PlanTakeover) -> Result<(), String> {
+    let cluster = plan.cluster;
+    if cluster == catalog.cluster.id {
+        return Err("a cluster cannot take over from itself: give the addresses of the other one".to_owned());
+    }
+    if plan.from.is_empty() || plan.from.len() > limits::MIGRATION_ADDRESSES_MAX {
+        let most = limits::MIGRATION_ADDRESSES_MAX;
+        return Err(format!("the other cluster has 1 to {most} addresses"));
+    }
+    if let Some((id, _)) = catalog.takeover() {
+        return Err(format!("change {id} takes over already: wait for its end, or abort it"));
+    }
+    match &catalog.cluster.service.serving {
+        Serving::Here if catalog.cluster.service.predecessors.contains(&cluster) => {
+            return Err("this cluster serves the clients of that one already".to_owned());
+        }
+        Serving::Here => {}
+        Serving::HandedOver { fence, .. } if fence.to == cluster => {}
+        Serving::HandedOver { fence, .. } => {
+            let to = fence.to.0;
+            return Err(format!(
+                "cluster {to:016x} serves in the place of this one: take over from that"
+            ));
+        }
+        Serving::Unresolved { .. } => {
+            return Err("it is not known yet whether another cluster has taken over from this one".to_owned());
+        }
+        Serving::Fenced { .. } | Serving::TakingOver { .. } => {
+            return Err("another cluster is just taking over from this one".to_owned());
+        }
+    }
+    let behind = catalog.migrations_from(cluster).find(|(_, change, migration)| {
+        change.stage != Stage::Ready || migration.needs_operator() || !migration.source_error.is_empty()
+    });
+    match behind {
+        Some((id, ..)) => Err(format!(
+            "migration {id} of the cluster that is to take over has not brought all rows yet, or waits: see `seachange migrate show {id} \
+             --at` there, and take over once changes come as they happen"
+        )),
+        None => Ok(()),
+    }
+}
+
+/// Performs a step that an operator requested.
+pub(crate) fn perform_step(catalog: &mut Catalog, id: ChangeId, step: Step) -> Result<ChangeEventKind, Decision> {
+    let Some((stage, takeover)) = catalog.takeover_mut(id) else {
+        return Err(refused("unknown_change", format!("there is no change {id}")));
+    };
+    let cluster = takeover.plan.cluster;
+    match (step, *stage) {
+        (Step::Abort, _) if takeover.decided => Err(refused(
+            "step_refused",
+            format!(
+                "cluster {:016x} has handed over already: `seachange migrate revert` leads back",
+                cluster.0
+            ),
+        )),
+        (Step::Abort, Stage::Preparing | Stage::Ready) if takeover.fence.is_some() => {
+            takeover.giving_up = Some("somebody has given it up".to_owned());
+            Ok(ChangeEventKind::TakeoverGivenUp)
+        }
+        (Step::Abort, Stage::Preparing | Stage::Ready) => {
+            lifecycle::end(catalog, id, Stage::Aborted);
+            Ok(ChangeEventKind::Aborted)
+        }
+        (Step::Finalize, Stage::Switched) => {
+            lifecycle::end(catalog, id, Stage::Finalized);
+            Ok(ChangeEventKind::TakeoverFinalized { cluster })
+        }
+        (Step::Revert, _) => Err(refused(
+            "step_refused",
+            format!(
+                "cluster {:016x} takes over again from there: `seachange migrate revert`",
+                cluster.0
+            ),
+        )),
+        _ => Err(refused(
+            "step_refused",
+            format!("change {id} takes over from another cluster, and goes on by itself: wait, or abort it"),
+        )),
+    }
+}
+
+/// Called when cluster `to` takes over from this one. If this cluster had taken over from `to`, marks that takeover as
+/// reverted.
+pub(crate) fn mark_reverted(catalog: &mut Catalog, at: (Index, TimeMs), to: ClusterId) {
+    let mut all = catalog.changes.iter().rev();
+    let back = all.find_map(|(id, change)| match &change.subject {
+        Subject::Takeover(takeover) if change.stage == Stage::Switched && takeover.plan.cluster == to => Some(*id),
+        _ => None,
+    });
+    if let Some(id) = back {
+        catalog.record_event(id, at, ChangeEventKind::TakeoverReverted { cluster: to });
+        lifecycle::end(catalog, id, Stage::Reverted);
+    }
+}
+
+impl Machine {
+    /// Records a step of the takeover, or rejects it.
+    pub(crate) fn step_takeover(
+        &mut self,
+        index: Index,
+        request: StepTakeover,
+        world: &mut World<'_>,
+    ) -> Result<Decision, Stop> {
+        let id = request.change;
+        let catalog = self.catalog.clone();
+        let Some((_, takeover)) = catalog.takeover().filter(|(one, _)| *one == id) else {
+            let reason = format!("change {id} does not take over from any cluster now");
+            return Ok(refused("unknown_change", reason));
+        };
+        let is_known = |fence| takeover.fence == Some(fence);
+        match request.step {
+            // Another cluster may have taken over from this one since the plan was made.
+            TakeoverStep::Fenced { fence }
+                if takeover.fence.is_none() && catalog.cluster.service.serving.is_unchanged(&takeover.before) =>
+            {
+                self.note_fence((id, fence), index);
+            }
+            TakeoverStep::Fenced { fence } if is_known(fence) => {}
+            TakeoverStep::Carry {
+                time,
+                predecessors,
+                after,
+                rows,
+                all,
+            } if takeover.fence.is_some() && !takeover.carried && after == takeover.last => {
+                // Advance to the source's log time, so that transferred timers stay consistent with it regardless of
+                // the two clusters' clocks.
+                self.advance_time(time);
+                if let Err(why) = self.stage_client_state(&rows, takeover.is_reverse(), world)? {
+                    return Ok(refused("takeover_invalid", why));
+                }
+                if let Some((_, takeover)) = self.catalog_mut().takeover_mut(id) {
+                    takeover.last = rows.last().map(|row| row.key.clone()).unwrap_or(after);
+                    takeover.carried = all;
+                    takeover.predecessors = predecessors;
+                }
+            }
+            TakeoverStep::Open { fence, forced } if is_known(fence) && (takeover.carried || forced) => {
+                self.activate_and_open((id, takeover, forced), index, world)?;
+            }
+            TakeoverStep::Fail { reason, lifted } if !takeover.decided => match lifted || takeover.fence.is_none() {
+                true => self.give_up((id, takeover), reason, index, world)?,
+                false => {
+                    if let Some((_, takeover)) = self.catalog_mut().takeover_mut(id) {
+                        takeover.giving_up.get_or_insert(reason);
+                    }
+                }
+            },
+            TakeoverStep::Fenced { .. }
+            | TakeoverStep::Carry { .. }
+            | TakeoverStep::Open { .. }
+            | TakeoverStep::Fail { .. } => {
+                let reason = format!("change {id} has come another way: something came in between");
+                return Ok(refused("takeover_passed", reason));
+            }
+        }
+        Ok(Decision::Done { index })
+    }
+
+    fn note_fence(&mut self, (id, fence): (ChangeId, Index), index: Index) {
+        let at = (index, self.position.time);
+        let catalog = self.catalog_mut();
+        catalog.cluster.service.fences += 1;
+        catalog.cluster.service.serving = Serving::TakingOver { change: id };
+        if let Some((stage, takeover)) = catalog.takeover_mut(id) {
+            *stage = Stage::Ready;
+            takeover.fence = Some(fence);
+        }
+        catalog.record_event(id, at, ChangeEventKind::OtherFenced { fence });
+    }
+
+    /// Activates one batch of the staged state, so that no entry takes long, and starts serving after the last batch.
+    /// This cannot be undone.
+    fn activate_and_open(
+        &mut self,
+        (id, takeover, forced): (ChangeId, &Takeover, bool),
+        index: Index,
+        world: &mut World<'_>,
+    ) -> Result<(), Stop> {
+        let cleared = takeover.cleared || !takeover.is_reverse() || self.delete_outdated_state(world)?;
+        let is_news = !takeover.decided || cleared != takeover.cleared;
+        if is_news && let Some((_, takeover)) = self.catalog_mut().takeover_mut(id) {
+            (takeover.decided, takeover.cleared) = (true, cleared);
+        }
+        if cleared && self.activate_staged(takeover.is_reverse(), world)? {
+            self.open((id, takeover, forced), index);
+        }
+        Ok(())
+    }
+
+    fn open(&mut self, (id, takeover, forced): (ChangeId, &Takeover, bool), index: Index) {
+        let at = (index, self.position.time);
+        let cluster = takeover.plan.cluster;
+        let catalog = self.catalog_mut();
+        let own = catalog.cluster.id;
+        let service = &mut catalog.cluster.service;
+        service.predecessors.extend(takeover.predecessors.iter().copied());
+        service.predecessors.insert(cluster);
+        service.predecessors.remove(&own);
+        service.serving = Serving::Here;
+        if let Some(change) = catalog.changes.get_mut(&id) {
+            change.stage = Stage::Switched;
+            change.switch_index = Some(index);
+        }
+        let from_index = index.next();
+        catalog.record_event(id, at, ChangeEventKind::TakenOver { from_index, forced });
+        migration::end_from(catalog, cluster, at);
+    }
+
+    fn give_up(
+        &mut self,
+        (id, takeover): (ChangeId, &Takeover),
+        reason: String,
+        index: Index,
+        world: &mut World<'_>,
+    ) -> Result<(), Stop> {
+        self.discard_staged(world)?;
+        let at = (index, self.position.time);
+        let catalog = self.catalog_mut();
+        if catalog.cluster.service.serving == (Serving::TakingOver { change: id }) {
+            catalog.cluster.service.serving = takeover.before.clone();
+        }
+        let mut reason = reason;
+        reason.truncate(reason.floor_char_boundary(limits::REASON_BYTES_MAX));
+        catalog.record_event(id, at, ChangeEventKind::TakeoverFailed { reason });
+        lifecycle::end(catalog, id, Stage::Aborted);
+        Ok(())
+    }
+}
+
+/// Returns the takeover's blockers.
+pub(crate) fn report(change: &Change, takeover: &Takeover) -> Report {
+    let is_open = matches!(change.stage, Stage::Preparing | Stage::Ready);
+    let since = change.history.last().map_or(TimeMs(0), |event| event.time);
+    let blocker = Blocker {
+        node: None,
+        since,
+        what: BlockerKind::OtherCluster {
+            cluster: takeover.plan.cluster,
+            is_fenced: takeover.fence.is_some(),
+        },
+    };
+    Report {
+        blockers: is_open.then_some(blocker).into_iter().collect(),
+        due: None,
+    }
+}

@@ -1,0 +1,199 @@
+//! Entries that record their requester. Apply checks the requester's permission again and writes the request to the
+//! audit stream.
+
+use super::{ANONYMOUS, Access, Action, Caller, ChangeAccess, Permission, Right, TokenId, action};
+use crate::apply::refusal::refused;
+use crate::log::codec::{Codec, Error, Reader};
+use crate::state::machine::Machine;
+use crate::tables::json::quoted;
+use crate::{Body, Cause, Decision, EVENT_VERSION_FIRST, Feature, Index, Outcome, RequestView, StateTxn, record};
+
+/// The name of the audit stream. It cannot collide with an application's streams, whose names start with the
+/// application's name and a dot.
+pub const AUDIT_STREAM: &str = "audit";
+/// The maximum length, in bytes, of each string in the audit record of a rejected request.
+const REFUSED_BYTES_MAX: usize = 300;
+
+/// The client that requested an entry, and its address.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Requester {
+    /// The client's identity, or `None` if it is anonymous.
+    pub caller: Option<Caller>,
+    /// The client's address as seen by the receiving node. Informational only.
+    pub from: String,
+}
+record!(Requester { caller, from });
+
+/// An entry body together with its requester.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Attributed {
+    /// The requester.
+    pub by: Requester,
+    /// The requested operation.
+    pub body: Body,
+}
+
+/// The whole struct is boxed because very few entries have a requester.
+impl Codec for Box<Attributed> {
+    fn encode(&self, out: &mut Vec<u8>) {
+        self.by.encode(out);
+        self.body.number().encode(out);
+        self.body.encode(out);
+    }
+    fn decode(reader: &mut Reader<'_>) -> Result<Self, Error> {
+        let by = Codec::decode(reader)?;
+        let number = u64::decode(reader)?;
+        if number == Body::ASKED {
+            return Err(reader.invalid("an entry that somebody has asked for holds another one"));
+        }
+        let body = Body::decode(number, reader)?;
+        Ok(Box::new(Attributed { by, body }))
+    }
+}
+
+impl Body {
+    /// Attaches the requester to this body, unless it already has one.
+    #[must_use]
+    pub fn requested_by(self, by: Requester) -> Body {
+        match self {
+            Body::Asked(_) => self,
+            body => Body::Asked(Box::new(Attributed { by, body })),
+        }
+    }
+
+    /// Splits the body into its requester, if any, and the operation.
+    #[must_use]
+    pub fn split_requester(self) -> (Option<Requester>, Body) {
+        match self {
+            Body::Asked(request) => (Some(request.by), request.body),
+            body => (None, body),
+        }
+    }
+
+    /// Returns whether the entry is audited. Routine client traffic and module chunks are not.
+    fn is_audited(&self) -> bool {
+        !self.is_client_request() && !matches!(self, Body::ModuleChunk(_))
+    }
+}
+
+impl Machine {
+    /// Returns a rejection if the requester lacks the permission for `body`. The receiving node may have checked it
+    /// against outdated roles.
+    pub(crate) fn check_permission(&self, by: &Requester, body: &Body) -> Option<Decision> {
+        // `Recover` does its own permission check. `SkipEntry` takes effect as soon as it is committed, so only the
+        // receiving node can authorize it.
+        if matches!(body, Body::ChangeAccess(ChangeAccess::Recover) | Body::SkipEntry(_)) {
+            return None;
+        }
+        let access = &self.catalog.cluster.access;
+        let action = body.required_action(&self.catalog);
+        // Access changes require an administrator even before permissions are enforced. Otherwise, any client could
+        // lock out all others.
+        let counts = access.required || matches!(body, Body::ChangeAccess(_));
+        let is_refused = counts && !access.evaluate(by.caller.as_ref(), &action).is_allowed();
+        is_refused.then(|| refused("permission_denied", action::denied(by.name(), &action)))
+    }
+
+    /// Returns the failure outcome of a command if its caller lacks the permission to send it.
+    pub(crate) fn denied(&self, request: &RequestView<'_>) -> Option<Outcome> {
+        let access = &self.catalog.cluster.access;
+        if !access.required {
+            return None;
+        }
+        let caller = request.caller.as_deref();
+        let permission = self.permission_for(request);
+        let action = permission.action();
+        (!access.evaluate(caller, &action).is_allowed()).then(|| permission_denied(caller, &action))
+    }
+
+    /// Returns the permission that apply requires for a client's command at the cluster's level.
+    pub(crate) fn permission_for<'a>(&self, request: &RequestView<'a>) -> Permission<'a> {
+        if !self.catalog.has(Feature::CollectionGrants) {
+            return Action::within(Right::Send, request.application, request.command).into();
+        }
+        let (caller, names) = (request.caller.as_deref(), (request.application, request.command));
+        self.catalog.permission_to_send(caller, names, request.payload)
+    }
+
+    /// Appends a request and its outcome to the audit stream. The format must not change, because nodes compare these
+    /// bytes.
+    pub(crate) fn write_audit(&mut self, index: Index, by: &Requester, told: &str, txn: &mut dyn StateTxn) {
+        let mut value = format!("{{\"index\":{index},\"by\":{}", quoted(by.name()));
+        let token = by.caller.as_ref().and_then(|caller| caller.token);
+        if let Some(token) = token {
+            value += &format!(",\"token\":\"{token}\"");
+        }
+        value += &format!(",\"from\":{},{told}", quoted(&by.from));
+        value.push('}');
+        let stream = AUDIT_STREAM.to_owned();
+        self.emit(&stream, (None, value.as_bytes()), EVENT_VERSION_FIRST, txn);
+    }
+
+    /// Describes an entry for the audit stream, or returns `None` if the entry is not audited. Must be called before
+    /// the entry changes any state.
+    pub(crate) fn audit_record(&self, body: &Body) -> Option<AuditRecord> {
+        body.is_audited().then(|| AuditRecord {
+            entry: body.name(),
+            right: body.required_action(&self.catalog).to_string(),
+            what: body.detail(&self.catalog),
+        })
+    }
+}
+
+/// Returns the outcome of a command that was sent in another principal's session.
+pub(crate) fn foreign_session(request: &RequestView<'_>) -> Outcome {
+    let action = Action::within(Right::Send, request.application, request.command);
+    permission_denied(request.caller.as_deref(), &action)
+}
+
+#[cold]
+fn permission_denied(caller: Option<&Caller>, wish: &Action<'_>) -> Outcome {
+    let name = caller.map_or(ANONYMOUS, |caller| &caller.name).to_owned();
+    let wish = wish.to_string();
+    Outcome::Failed(Cause::Denied { name, action: wish }.into())
+}
+
+/// The description of a request in the audit stream.
+pub(crate) struct AuditRecord {
+    entry: &'static str,
+    right: String,
+    what: String,
+}
+
+impl AuditRecord {
+    /// Formats the request and its outcome as JSON object members. The strings of a rejected request are unvalidated,
+    /// so they are truncated.
+    pub(crate) fn with_outcome(&self, decision: &Decision) -> String {
+        let (outcome, bytes_max) = match decision {
+            Decision::Refused { code, .. } => (format!("refused\",\"code\":\"{code}"), REFUSED_BYTES_MAX),
+            Decision::Done { .. }
+            | Decision::SessionOpened { .. }
+            | Decision::Planned(_)
+            | Decision::Registered(_)
+            | Decision::Answered(_) => ("done".to_owned(), usize::MAX),
+        };
+        let short = |text: &str| quoted(&text[..text.floor_char_boundary(bytes_max)]);
+        let mut told = format!("\"entry\":\"{}\",\"right\":{}", self.entry, short(&self.right));
+        if !self.what.is_empty() {
+            told += &format!(",\"what\":{}", short(&self.what));
+        }
+        format!("{told},\"outcome\":\"{outcome}\"")
+    }
+}
+
+impl Requester {
+    /// Returns the principal's name.
+    #[must_use]
+    pub fn name(&self) -> &str {
+        self.caller.as_ref().map_or(ANONYMOUS, |caller| &caller.name)
+    }
+}
+
+impl Access {
+    /// Returns whether the caller can still administer the cluster after the token `but` is revoked. A cluster without
+    /// an administrator would be locked.
+    pub(super) fn still_administers(&self, by: Option<&Caller>, but: Option<TokenId>) -> bool {
+        let is_its_own = but.is_some() && by.is_some_and(|caller| caller.token == but);
+        !is_its_own && self.evaluate(by, &Action::to(Right::Administer)).is_allowed()
+    }
+}

@@ -1,0 +1,282 @@
+//! Changes to roles, role assignments and tokens.
+
+use std::collections::BTreeSet;
+
+use super::{ANONYMOUS, Access, Action, Grant, Holder, OWNER, Requester, Right, ScramKeys, Token, TokenId, grant};
+use crate::apply::refusal::refused;
+use crate::apps::manifest::is_name;
+use crate::log::codec::Codec;
+use crate::{Catalog, Decision, Digest, Index, TimeMs, limits};
+
+/// A change to the access control state.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum ChangeAccess {
+    /// Creates a custom role, or replaces its grants.
+    SetRole {
+        /// The role's name.
+        role: String,
+        /// The complete set of grants.
+        grants: BTreeSet<Grant>,
+    },
+    /// Removes a custom role and its assignments.
+    RemoveRole {
+        /// The role's name.
+        role: String,
+    },
+    /// Assigns a role.
+    Give { to: Holder, role: String },
+    /// Removes a role assignment.
+    Take { from: Holder, role: String },
+    /// Adds a token, and assigns roles to its principal.
+    AddToken {
+        /// The principal that the token authenticates.
+        principal: String,
+        /// The SHA-256 hash of the token.
+        hash: Digest,
+        /// The expiry time, if any.
+        expires: Option<TimeMs>,
+        /// Roles to assign to the principal, in addition to its current ones.
+        roles: BTreeSet<String>,
+        /// See [`Token::scram`].
+        scram: ScramKeys,
+    },
+    /// Revokes a token.
+    RevokeToken { token: TokenId },
+    /// Enables or disables the enforcement of permissions.
+    Require {
+        /// Whether permissions are enforced. If not, anonymous clients have full access.
+        credentials: bool,
+    },
+    /// A report by the owner of a voter's data directory that all administrator credentials are lost.
+    Recover,
+    /// Adds one grant to [the holder's own role](Holder::own_role).
+    Allow { to: Holder, grant: Grant },
+    /// Removes one grant from the holder's own role.
+    Disallow { to: Holder, grant: Grant },
+}
+crate::variants!(ChangeAccess {
+    1 SetRole { role, grants },
+    2 RemoveRole { role },
+    3 Give { to, role },
+    4 Take { from, role },
+    5 AddToken { principal, hash, expires, roles, scram },
+    6 RevokeToken { token },
+    7 Require { credentials },
+    8 Recover {},
+    9 Allow { to, grant },
+    10 Disallow { to, grant },
+});
+
+/// A rejection: an error code and a message.
+type Rejection = (&'static str, String);
+
+/// Applies an access change, or rejects it and leaves the state unchanged.
+pub(crate) fn change(
+    catalog: &mut Catalog,
+    (index, time): (Index, TimeMs),
+    by: &Requester,
+    request: ChangeAccess,
+) -> Decision {
+    if request == ChangeAccess::Recover {
+        return recover(catalog, (index, time), by);
+    }
+    let before = &catalog.cluster.access;
+    let mut after = before.clone();
+    let revoked = match &request {
+        ChangeAccess::RevokeToken { token } => Some(*token),
+        _ => None,
+    };
+    let is_begun = before.has_administrator();
+    if let Err((code, reason)) = after.apply_change(request, time) {
+        return refused(code, reason);
+    }
+    if after.evaluate(None, &Action::to(Right::Administer)).is_allowed() {
+        let message = "whoever shows no credentials cannot say who may do what: give the role to a principal";
+        return refused("access_invalid", message);
+    }
+    let is_owner = by.caller.as_ref().is_some_and(|caller| caller.owner.is_some());
+    if is_owner && after.has_administrator() {
+        after.claims.clear();
+        after.reclaimed = false;
+    }
+    let is_lost = match is_owner {
+        // An owner creates the first administrator, but is not an administrator itself.
+        true => after.required && !after.has_administrator(),
+        false => is_begun && !after.still_administers(by.caller.as_ref(), revoked),
+    };
+    if is_lost {
+        let message = "whoever asks for it could not administer the cluster any more, and perhaps nobody: have another administrator do it";
+        return refused("last_administrator", message);
+    }
+    let bytes = after.to_bytes().len();
+    if bytes > limits::ACCESS_BYTES_MAX {
+        let message = format!(
+            "roles and tokens would take {bytes} bytes, and {} are the most: revoke tokens that have expired",
+            limits::ACCESS_BYTES_MAX
+        );
+        return refused("access_invalid", message);
+    }
+    catalog.cluster.access = after;
+    Decision::Done { index }
+}
+
+/// Records an owner's recovery request. A majority is sufficient, because root access to a majority of the voters
+/// already allows writing arbitrary log entries.
+fn recover(catalog: &mut Catalog, (index, time): (Index, TimeMs), by: &Requester) -> Decision {
+    let voters = &catalog.voters;
+    let owned = by.caller.as_ref().and_then(|caller| caller.owner);
+    let Some(node) = owned.filter(|node| voters.contains(node)) else {
+        let message = "only the owner of a voter's data directory can say that: run it on the machine of one";
+        return refused("permission_denied", message);
+    };
+    let access = &mut catalog.cluster.access;
+    access.claims.insert(node, time);
+    access
+        .claims
+        .retain(|node, since| voters.contains(node) && time.0.saturating_sub(since.0) <= limits::CLAIM_MS_MAX);
+    access.reclaimed |= access.claims.len() > voters.len() / 2;
+    Decision::Done { index }
+}
+
+impl Access {
+    fn apply_change(&mut self, request: ChangeAccess, time: TimeMs) -> Result<(), Rejection> {
+        match request {
+            ChangeAccess::SetRole { role, grants } => {
+                self.require_custom_role(&role)?;
+                self.roles.insert(role, grants);
+            }
+            ChangeAccess::RemoveRole { role } => self.remove_role(&role)?,
+            ChangeAccess::Allow { to, grant } => self.allow(to, grant)?,
+            ChangeAccess::Disallow { to, grant } => self.disallow(&to, &grant)?,
+            ChangeAccess::Give { to, role } => self.give(to, role)?,
+            ChangeAccess::Take { from, role } => {
+                let roles = self.given.entry(from.clone()).or_default();
+                let is_gone = roles.remove(&role);
+                self.given.retain(|_, roles| !roles.is_empty());
+                if !is_gone {
+                    return Err(("access_invalid", format!("{from} does not have the role {role}")));
+                }
+            }
+            ChangeAccess::AddToken {
+                principal,
+                hash,
+                expires,
+                roles,
+                scram,
+            } => {
+                if principal == ANONYMOUS {
+                    let message = format!(
+                        "{ANONYMOUS} is whoever shows no credentials, and has no token: name another principal"
+                    );
+                    return Err(("access_invalid", message));
+                }
+                check_principal(&principal)?;
+                for role in roles {
+                    let name = principal.clone();
+                    self.give(Holder::Principal { name }, role)?;
+                }
+                let made = time;
+                let token = Token {
+                    principal,
+                    hash,
+                    expires,
+                    made,
+                    scram,
+                };
+                self.tokens.insert(TokenId::of(&hash), token);
+            }
+            ChangeAccess::RevokeToken { token } => {
+                if self.tokens.remove(&token).is_none() {
+                    return Err(("unknown_token", format!("there is no token {token}")));
+                }
+            }
+            ChangeAccess::Require { credentials } => {
+                if credentials && !self.has_administrator() {
+                    let message = "nobody could administer the cluster any more: make an administrator first (seachange access begin)";
+                    return Err(("last_administrator", message.to_owned()));
+                }
+                self.required = credentials;
+            }
+            // `recover` handles this request.
+            ChangeAccess::Recover => {}
+        }
+        Ok(())
+    }
+
+    fn remove_role(&mut self, role: &str) -> Result<(), Rejection> {
+        self.require_custom_role(role)?;
+        if self.roles.remove(role).is_none() {
+            return Err(unknown_role(role));
+        }
+        self.given
+            .values_mut()
+            .for_each(|roles| roles.retain(|given| *given != role));
+        self.given.retain(|_, roles| !roles.is_empty());
+        Ok(())
+    }
+
+    fn allow(&mut self, to: Holder, grant: Grant) -> Result<(), Rejection> {
+        let role = to.own_role();
+        self.roles.entry(role.clone()).or_default().insert(grant);
+        self.give(to, role)
+    }
+
+    fn disallow(&mut self, to: &Holder, grant: &Grant) -> Result<(), Rejection> {
+        let role = to.own_role();
+        let grants = self.roles.entry(role.clone()).or_default();
+        grants.remove(grant);
+        if grants.is_empty() {
+            self.remove_role(&role)
+        } else {
+            Ok(())
+        }
+    }
+
+    fn give(&mut self, to: Holder, role: String) -> Result<(), Rejection> {
+        let (Holder::Principal { name } | Holder::Group { name }) = &to;
+        check_principal(name)?;
+        self.role(&role).ok_or_else(|| unknown_role(&role))?;
+        self.given.entry(to).or_default().insert(role);
+        Ok(())
+    }
+
+    fn require_custom_role(&self, role: &str) -> Result<(), Rejection> {
+        if grant::built_in(role).is_some() {
+            let message = format!("every cluster has the role {role}, and it stays as it is: make one of another name");
+            return Err(("access_invalid", message));
+        }
+        match is_name(role) {
+            true => Ok(()),
+            false => Err((
+                "access_invalid",
+                format!("{role:?} can name no role: use a-z 0-9 - _, a letter first"),
+            )),
+        }
+    }
+}
+
+/// Validates a principal or group name. The rules are lenient because names also come from certificates and identity
+/// providers.
+pub(super) fn check_principal(name: &str) -> Result<(), Rejection> {
+    let is_sound = !name.is_empty() && name.len() <= limits::PRINCIPAL_BYTES_MAX && !name.chars().any(char::is_control);
+    if !is_sound || name == OWNER {
+        let most = limits::PRINCIPAL_BYTES_MAX;
+        let message =
+            format!("{name:?} can name nobody: use 1 to {most} bytes without control characters, and not {OWNER}");
+        return Err(("access_invalid", message));
+    }
+    Ok(())
+}
+
+fn unknown_role(role: &str) -> Rejection {
+    let message = format!("there is no role {role:?}: seachange role list shows those there are");
+    ("unknown_role", message)
+}
+
+impl Catalog {
+    /// Returns whether the caller may perform the action now.
+    #[must_use]
+    pub fn allows(&self, caller: Option<&super::Caller>, action: &Action<'_>) -> bool {
+        self.cluster.access.allows(caller, action)
+    }
+}

@@ -1,0 +1,4 @@
+//! Access control and the cluster's TLS settings.
+
+pub(crate) mod access;
+pub(crate) mod tls;

@@ -1,0 +1,229 @@
+//! Online changes of connection security: requiring TLS or allowing plaintext again, and rotating certificate
+//! authorities (CAs).
+//!
+//! Certificates and keys are stored in each node's files. The log contains the cluster-wide settings: whether TLS is
+//! required, which CAs are trusted in addition to those in the files, and which are distrusted. Every voter reports
+//! whether it, and the clients that have recently connected to it, could work with the planned settings.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bytes::Bytes;
+
+use crate::apply::refusal::refused;
+use crate::change::lifecycle;
+use crate::log::codec::Codec;
+use crate::{
+    Blocker, BlockerKind, Catalog, Change, ChangeEventKind, ChangeId, Decision, Digest, Index, Readiness, Report,
+    Stage, Step, Subject, TimeMs, limits, record,
+};
+
+/// The connection security settings that apply to all nodes.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Security {
+    /// Whether only TLS connections are accepted.
+    pub tls_only: bool,
+    /// CA certificates that are trusted in addition to those in the nodes' files, by SHA-256 fingerprint.
+    pub trusted: BTreeMap<Digest, Bytes>,
+    /// The fingerprints of CAs that are no longer trusted, even if the files contain them.
+    pub distrusted: BTreeSet<Digest>,
+}
+record!(Security {
+    tls_only,
+    trusted,
+    distrusted
+});
+
+/// The plan of a change of connection security.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PlanSecurity {
+    /// The new settings.
+    pub security: Security,
+    /// Whether to finalize automatically at the switch.
+    pub finalize: bool,
+}
+record!(PlanSecurity { security, finalize });
+
+impl PlanSecurity {
+    /// The reason for refusing a plan whose settings are already in effect. The command line recognizes it in responses.
+    pub const UNCHANGED: &str = "connections are secured like that already";
+}
+
+/// A change of connection security.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SecurityChange {
+    /// The previous settings.
+    pub before: Security,
+    /// The new settings.
+    pub after: Security,
+    /// Whether to finalize automatically at the switch.
+    pub finalize: bool,
+}
+record!(SecurityChange {
+    before,
+    after,
+    finalize
+});
+
+impl std::fmt::Display for SecurityChange {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let SecurityChange { before, after, .. } = self;
+        let new = after.trusted.keys().filter(|known| !before.trusted.contains_key(known));
+        let gone = after.distrusted.difference(&before.distrusted);
+        let mut parts = Vec::new();
+        match (before.tls_only, after.tls_only) {
+            (false, true) => parts.push("TLS alone".to_owned()),
+            (true, false) => parts.push("connections without TLS too".to_owned()),
+            (true, true) | (false, false) => {}
+        }
+        parts.extend(new.map(|known| format!("the authority {} too", known.short())));
+        parts.extend(gone.map(|gone| format!("no longer the authority {}", gone.short())));
+        formatter.write_str(&parts.join(", "))
+    }
+}
+
+impl Catalog {
+    /// Returns the running security change, if any.
+    #[must_use]
+    pub fn security_change(&self) -> Option<(ChangeId, &Change, &SecurityChange)> {
+        self.changes.iter().find_map(|(id, change)| match &change.subject {
+            Subject::Security(securing) if !change.stage.is_final() => Some((*id, change, securing)),
+            _ => None,
+        })
+    }
+}
+
+/// Plans a security change, or rejects it.
+pub(crate) fn plan(catalog: &mut Catalog, at: (Index, TimeMs), plan: PlanSecurity) -> Decision {
+    let PlanSecurity { security, finalize } = plan;
+    let before = catalog.cluster.security.clone();
+    if security == before {
+        return refused("security_invalid", PlanSecurity::UNCHANGED);
+    }
+    if let Some((id, change, _)) = catalog.security_change() {
+        let message = match change.stage {
+            Stage::Switched => {
+                format!("change {id} can still be taken back: finalize it first (seachange change finalize {id})")
+            }
+            _ => format!("change {id} is under way: wait for it, or abort it"),
+        };
+        return refused("change_running", message);
+    }
+    let bytes = security.to_bytes().len();
+    if bytes > limits::SECURITY_BYTES_MAX {
+        let most = limits::SECURITY_BYTES_MAX;
+        return refused(
+            "security_invalid",
+            format!("the authorities take {bytes} bytes, and {most} are the most"),
+        );
+    }
+    let securing = SecurityChange {
+        before,
+        after: security,
+        finalize,
+    };
+    let what = ChangeEventKind::SecurityPlanned {
+        what: securing.to_string(),
+    };
+    Decision::Planned(lifecycle::begin(catalog, at, Subject::Security(securing), (what, "")))
+}
+
+/// Moves the running security change between `Preparing` and `Ready`.
+pub(crate) fn settle(catalog: &mut Catalog, index: Index, time: TimeMs) {
+    let Some((id, change, _)) = catalog.security_change() else {
+        return;
+    };
+    let is_ready = unready_voters(catalog, id, change).is_empty();
+    let (stage, what) = match (change.stage, is_ready) {
+        (Stage::Preparing, true) => (Stage::Ready, ChangeEventKind::EveryVoterReady { others: false }),
+        (Stage::Ready, false) => (Stage::Preparing, ChangeEventKind::SecurityWaits),
+        _ => return,
+    };
+    if let Some(change) = catalog.changes.get_mut(&id) {
+        change.stage = stage;
+    }
+    catalog.record_event(id, (index, time), what);
+}
+
+fn unready_voters(catalog: &Catalog, id: ChangeId, change: &Change) -> Vec<Blocker> {
+    let since = change.history.last().map_or(TimeMs(0), |event| event.time);
+    let waits = catalog.required_voters(id).into_iter().filter_map(|node| {
+        let reason = match change.readiness.get(&node) {
+            Some(Readiness::Ready { .. }) => return None,
+            Some(Readiness::Failed { reason }) => reason.clone(),
+            None => String::new(),
+        };
+        let what = BlockerKind::Secured {
+            node: catalog.named(node),
+            reason,
+        };
+        let node = Some(node);
+        Some(Blocker { node, since, what })
+    });
+    waits.collect()
+}
+
+/// Returns the change's blockers, and the step that is due.
+pub(crate) fn report(catalog: &Catalog, id: ChangeId, change: &Change) -> Report {
+    match change.stage {
+        Stage::Preparing | Stage::Ready => {
+            let blockers = unready_voters(catalog, id, change);
+            let due = (blockers.is_empty() && change.stage == Stage::Ready).then_some(Step::Switch);
+            Report { blockers, due }
+        }
+        Stage::Switched | Stage::Finalized | Stage::Aborted | Stage::Reverted => Report::default(),
+    }
+}
+
+/// Performs a step that the change's stage allows.
+pub(crate) fn perform_step(
+    catalog: &mut Catalog,
+    index: Index,
+    (id, step): (ChangeId, Step),
+) -> Result<ChangeEventKind, Decision> {
+    let unknown = || refused("unknown_change", format!("there is no change {id}"));
+    let change = catalog.changes.get(&id).ok_or_else(unknown)?;
+    let Subject::Security(securing) = &change.subject else {
+        return Err(unknown());
+    };
+    let SecurityChange {
+        before,
+        after,
+        finalize,
+    } = securing.clone();
+    match step {
+        Step::Switch => {
+            if let Some(blocker) = unready_voters(catalog, id, change).first() {
+                let message = format!("change {id} cannot switch: {}", blocker.what);
+                return Err(refused("change_blocked", message));
+            }
+            let what = after.tls_only;
+            catalog.cluster.security = after;
+            if let Some(change) = catalog.changes.get_mut(&id) {
+                change.switch_index = Some(index);
+            }
+            let stage = if finalize { Stage::Finalized } else { Stage::Switched };
+            lifecycle::end(catalog, id, stage);
+            Ok(ChangeEventKind::SecuritySwitched {
+                tls_only: what,
+                finalized: finalize,
+            })
+        }
+        Step::Revert => {
+            catalog.cluster.security = before;
+            lifecycle::end(catalog, id, Stage::Reverted);
+            Ok(ChangeEventKind::SecurityReverted)
+        }
+        Step::Finalize => {
+            lifecycle::end(catalog, id, Stage::Finalized);
+            Ok(ChangeEventKind::SecurityFinalized)
+        }
+        Step::Abort => {
+            lifecycle::end(catalog, id, Stage::Aborted);
+            Ok(ChangeEventKind::Aborted)
+        }
+        Step::Confirm | Step::Approve => Err(refused(
+            "step_refused",
+            format!("change {id} waits for nobody to say so: it switches once every voter is ready"),
+        )),
+    }
+}

@@ -1,0 +1,9 @@
+//! The replicated state and its catalog.
+
+pub(crate) mod catalog;
+pub(crate) mod checkpoint_meta;
+pub(crate) mod comparison;
+pub(crate) mod machine;
+pub(crate) mod read;
+pub(crate) mod restore;
+pub(crate) mod settings;

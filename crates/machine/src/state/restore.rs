@@ -1,0 +1,89 @@
+//! Creating a new cluster from the state of another cluster.
+
+use std::collections::BTreeSet;
+
+use super::machine::{CATALOG_KEY, SYSTEM_TABLE};
+use crate::log::codec::Codec;
+use crate::{
+    Catalog, ClusterId, Feature, Level, MemberCatalog, Node, NodeId, RegisterNode, Row, Stage, StateError, Subject,
+    TableId,
+};
+
+/// Returns the cluster's level, if this is the row that stores the catalog.
+#[must_use]
+pub fn level_in(table: TableId, key: &[u8], row: &Row) -> Option<Level> {
+    catalog_in(table, key, row).map(|catalog| catalog.cluster.level)
+}
+
+/// Returns the catalog, if this is the row that stores it and it can be decoded.
+#[must_use]
+pub fn catalog_in(table: TableId, key: &[u8], row: &Row) -> Option<Catalog> {
+    let is_it = table == SYSTEM_TABLE && key == CATALOG_KEY;
+    is_it.then(|| Catalog::from_bytes(&row.document).ok())?
+}
+
+/// Converts a row of the old cluster for the new cluster. Only the catalog changes, because it describes the cluster
+/// and its nodes.
+///
+/// The new cluster has one node, whose id the old cluster never assigned. For the catalog row, that id and the
+/// cluster's level are also returned. The old cluster's tokens remain valid only if `keeps_tokens` is set.
+///
+/// # Errors
+/// Fails if the catalog cannot be decoded.
+pub fn restore_row(
+    table: TableId,
+    key: &[u8],
+    row: Row,
+    (cluster, keeps_tokens): (ClusterId, bool),
+    founder: &RegisterNode,
+) -> Result<(Row, Option<(NodeId, Level)>), StateError> {
+    if table != SYSTEM_TABLE || key != CATALOG_KEY {
+        return Ok((row, None));
+    }
+    let catalog = Catalog::from_bytes(&row.document);
+    let mut catalog = catalog.map_err(|error| StateError::Damaged(format!("the catalog cannot be read: {error}")))?;
+    let node = catalog.cluster.node_next;
+    let own = std::mem::replace(&mut catalog.cluster.id, cluster);
+    catalog.cluster.node_next.0 += 1;
+    let founder = founder.clone();
+    catalog.cluster.nodes = [(
+        node,
+        Node {
+            nonce: founder.nonce,
+            name: founder.name,
+            peer_address: founder.peer_address,
+            http_address: founder.http_address,
+            level_max: founder.level_max,
+            binary: founder.binary,
+        },
+    )]
+    .into();
+    catalog.voters = BTreeSet::from([node]);
+    catalog.learners = BTreeSet::new();
+    catalog.cluster.members = MemberCatalog::default();
+    // The new cluster does not inherit the old cluster's predecessors. However, a cluster that took over from the old
+    // one, or may have done so since the backup, may be serving.
+    let before = std::mem::take(&mut catalog.cluster.service);
+    catalog.cluster.service = before.restored(own);
+    // Changes that concern the old cluster's members or its relation to other clusters do not apply to the new cluster.
+    for change in catalog.changes.values_mut().filter(|change| !change.stage.is_final()) {
+        change.stage = match &change.subject {
+            // The TLS settings are inherited, so a change of them that is in effect stays in effect.
+            Subject::Security(securing) if securing.after == catalog.cluster.security => Stage::Finalized,
+            Subject::Members(_) | Subject::Migration(_) | Subject::Takeover(_) | Subject::Security(_) => Stage::Aborted,
+            Subject::Application(_) | Subject::Level(_) => change.stage,
+        };
+    }
+    if !keeps_tokens && catalog.has(Feature::Access) {
+        catalog.cluster.access.forget_tokens();
+    }
+    // Cursors that name no history identify a feed by `since` alone, and may point past the end of the backup.
+    if !catalog.has(Feature::UniqueIds) {
+        for feed in catalog.feeds.values_mut().flat_map(|feeds| feeds.values_mut()) {
+            feed.since.0 = feed.since.0.saturating_add(1);
+        }
+    }
+    let level = catalog.cluster.level;
+    let document = catalog.to_bytes().into();
+    Ok((Row { document, ..row }, Some((node, level))))
+}

@@ -1,0 +1,159 @@
+//! Control entries for streams: trimming, and the positions of named consumers.
+
+use super::consumers::{Commit, Refusal, unknown_consumer};
+use crate::apply::refusal::refused;
+use crate::state::machine::{Machine, Stop, World};
+use crate::{Catalog, CommitConsumer, Decision, Index, Offset, PinConsumer, RemoveConsumer, Stage, TrimStreams};
+
+impl Machine {
+    pub(crate) fn commit_consumer(&mut self, index: Index, commit: &CommitConsumer) -> Decision {
+        let time = self.position.time;
+        let moved = self.extent(&commit.stream).and_then(|(start, end)| {
+            let commit = Commit {
+                stream: &commit.stream,
+                name: &commit.consumer,
+                offset: commit.offset,
+                expected: commit.expected,
+                reset: commit.reset,
+            };
+            self.consumers.commit(&commit, start, end, time)
+        });
+        decision(index, moved)
+    }
+
+    pub(crate) fn remove_consumer(&mut self, index: Index, remove: &RemoveConsumer) -> Decision {
+        let removed = self.consumers.remove(&remove.stream, &remove.consumer);
+        if removed.is_ok() {
+            self.unpin(&remove.stream, &remove.consumer);
+        }
+        decision(index, removed)
+    }
+
+    /// Removes a consumer's event version pin, if it has one.
+    pub(crate) fn unpin(&mut self, stream: &str, consumer: &str) {
+        if self.catalog.pin(stream, consumer).is_some() {
+            self.catalog_mut().set_pin(stream, consumer, None);
+        }
+    }
+
+    pub(crate) fn pin_consumer(&mut self, index: Index, pin: &PinConsumer) -> Decision {
+        let PinConsumer {
+            stream,
+            consumer,
+            version,
+        } = pin;
+        let known = self.extent(stream).and_then(|_| {
+            let known = self.consumers.shared().get(stream, consumer);
+            known.map(drop).ok_or_else(|| unknown_consumer(stream, consumer))
+        });
+        let Some(version) = *version else {
+            if known.is_ok() {
+                self.unpin(stream, consumer);
+            }
+            return decision(index, known);
+        };
+        let served = known.and_then(|()| require_served(&self.catalog, stream, version));
+        if served.is_ok() {
+            self.catalog_mut().set_pin(stream, consumer, Some(version));
+        }
+        decision(index, served)
+    }
+
+    pub(crate) fn trim_streams(
+        &mut self,
+        index: Index,
+        trim: TrimStreams,
+        world: &mut World<'_>,
+    ) -> Result<Decision, Stop> {
+        let mut further = Vec::new();
+        for (stream, wanted) in trim.starts {
+            let (start, end) = match self.extent(&stream) {
+                Ok(extent) => extent,
+                Err((code, reason)) => return Ok(refused(code, reason)),
+            };
+            if wanted > end {
+                let reason = format!("stream {stream} ends at {end}: it cannot begin at {wanted}, beyond its end");
+                return Ok(refused("offset_past_end", reason));
+            }
+            // Ignore a stream that has already been trimmed further.
+            if wanted > start {
+                further.push((stream, wanted));
+            }
+        }
+        for (stream, start) in further {
+            self.start_at(index, stream, start, world)?;
+        }
+        Ok(Decision::Done { index })
+    }
+
+    /// Returns the start and end offsets of a stream that has events or is declared in a manifest.
+    fn extent(&self, stream: &str) -> Result<(Offset, Offset), Refusal> {
+        if let Some(extent) = self.kafka.extents.get(stream) {
+            return Ok((extent.start, extent.end));
+        }
+        match self.position.streams.get(stream) {
+            Some(end) => Ok((self.stream_starts().get(stream).copied().unwrap_or_default(), *end)),
+            None if self.catalog.has_stream(stream) || self.catalog.partition_of(stream).is_some() => {
+                Ok((Offset(0), Offset(0)))
+            }
+            None => Err((
+                "unknown_stream",
+                format!("there is no stream {stream:?}: seachange stream list shows those there are"),
+            )),
+        }
+    }
+}
+
+/// Checks that events can be served in `version`, both by the active version and by any version that a running change
+/// may activate.
+fn require_served(catalog: &Catalog, stream: &str, version: u16) -> Result<(), Refusal> {
+    let emitted = catalog.event_version(stream);
+    if version == 0 || version > emitted {
+        let reason =
+            format!("events of {stream} are emitted in version {emitted}: pin to that one, or to an earlier one");
+        return Err(("event_version_unserved", reason));
+    }
+    if version < emitted && catalog.downcast_chain(stream, emitted, version).is_none() {
+        let reason = format!(
+            "events of {stream} are emitted in version {emitted}, and the manifest in force has no downcast that brings \
+             them into version {version}: pin to {emitted}, or bring a version of the application with one"
+        );
+        return Err(("event_version_unserved", reason));
+    }
+    let name = stream.split('.').next().unwrap_or_default();
+    let Some((id, change, upgrade)) = catalog.running_change(name) else {
+        return Ok(());
+    };
+    // Also check the upcoming version, or the one that a revert would restore.
+    let others = match change.stage {
+        Stage::Switched => upgrade.from,
+        Stage::Preparing | Stage::Ready => Some(upgrade.to),
+        Stage::Finalized | Stage::Aborted | Stage::Reverted => None,
+    };
+    let Some(other) = others else {
+        return Ok(());
+    };
+    let events = catalog.contract(name, other).map(|contract| &contract.events);
+    let serves = events.is_none_or(|events| {
+        let emitted = events.version_of(stream);
+        version >= emitted || events.downcasts_of(stream, emitted, version).is_some()
+    });
+    match serves {
+        true => Ok(()),
+        false => {
+            let reason = format!(
+                "while change {id} is {}, version {other} of {name} may answer, which has no downcast of events of {stream} \
+                 into version {version}: end that change first, or pin to a later version",
+                change.stage.name()
+            );
+            Err(("event_version_unserved", reason))
+        }
+    }
+}
+
+fn decision(index: Index, done: Result<(), Refusal>) -> Decision {
+    match done {
+        Ok(()) => Decision::Done { index },
+        Err((code, reason)) => refused(code, reason),
+    }
+}

@@ -1,0 +1,4 @@
+//! Event streams and their named consumers.
+
+pub(crate) mod apply;
+pub(crate) mod consumers;

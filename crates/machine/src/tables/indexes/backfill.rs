@@ -1,0 +1,319 @@
+//! Index backfill, at one batch per entry, and deletion of indexes that are no longer needed.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use bytes::Bytes;
+
+use super::{Indexes, RowViolation, StoredIndex, describe_rows};
+use crate::apply::refusal::refused;
+use crate::apply::{CommandContext, Effects, Indexing, Tables, replace_row};
+use crate::apps::conversion::next_rows;
+use crate::log::codec::Codec;
+use crate::state::machine::{Machine, Stop, World};
+use crate::{BlockerKind, Catalog, ChangeId, Decision, Feature, Index, Misuse, TableId, TimeMs, limits, record};
+
+/// Backfills the next batch of a table's rows into an index.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct FillIndex {
+    pub application: String,
+    /// The table that stores the index.
+    pub index: TableId,
+    /// The expected backfill cursor. It ensures that a stale batch from an earlier leader has no effect.
+    pub after: Bytes,
+    /// The maximum number of rows to scan.
+    pub rows: u64,
+}
+record!(FillIndex {
+    application,
+    index,
+    after,
+    rows
+});
+
+/// Deletes a batch of rows from an index, or from the source table of a move, that no version needs.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct DropIndex {
+    pub application: String,
+    /// The table to delete rows from.
+    pub index: TableId,
+}
+record!(DropIndex { application, index });
+
+/// Returns the next backfill batch for an application's indexes, of at most `rows` rows, if one is due.
+#[must_use]
+pub fn next_fill(catalog: &Catalog, name: &str, rows: u64) -> Option<FillIndex> {
+    let indexes = catalog.indexes.get(name).filter(|indexes| !indexes.paused)?;
+    let (id, index) = indexes.stored.iter().find(|(_, index)| index.done.is_none())?;
+    // The rescan of a removed application waits until the application is installed again.
+    if catalog.active_version(name).is_none() && catalog.running_change(name).is_none() {
+        return None;
+    }
+    Some(FillIndex {
+        application: name.to_owned(),
+        index: *id,
+        after: index.reached.clone(),
+        rows,
+    })
+}
+
+/// Schedules a rescan of the indexes that levels below 3 may have left incomplete. A unique index lacks fingerprints, and any index
+/// lacks the rows of which a command changed only the expiry time.
+pub(crate) fn rescan_incomplete(catalog: &mut Catalog, time: TimeMs) {
+    let indexes = catalog
+        .indexes
+        .values_mut()
+        .flat_map(|indexes| indexes.stored.values_mut());
+    indexes
+        .filter(|index| index.spec.unique || catalog.expiring.contains(&index.rows_of))
+        .for_each(|index| index.rescan(time));
+}
+
+/// Returns the entry that deletes from the next dropped index that is not yet empty.
+#[must_use]
+pub fn next_drop(catalog: &Catalog) -> Option<DropIndex> {
+    catalog.indexes.iter().find_map(|(name, indexes)| {
+        let index = *indexes.dropped.first()?;
+        let application = name.clone();
+        Some(DropIndex { application, index })
+    })
+}
+
+/// Returns the blockers of a change's switch that are caused by its new indexes.
+pub(crate) fn blockers(catalog: &Catalog, change: ChangeId) -> Vec<BlockerKind> {
+    let Some(upgrade) = catalog.upgrade(change) else {
+        return Vec::new();
+    };
+    let indexes = catalog.indexes.get(&upgrade.application).into_iter();
+    let ahead = indexes.flat_map(|indexes| indexes.stored.values().map(move |index| (indexes, index)));
+    let ahead = ahead.filter(|(_, index)| index.pending_change == Some(change));
+    ahead.filter_map(|(indexes, index)| blocker(indexes, index)).collect()
+}
+
+fn blocker(indexes: &Indexes, index: &StoredIndex) -> Option<BlockerKind> {
+    let ahead = PendingIndex {
+        index: index.spec.name.clone(),
+        table: index.spec.table.clone(),
+        scanned: index.scanned,
+        paused: indexes.paused,
+        duplicates: index.duplicates,
+        failed: index.failed,
+        first: index.samples.first().cloned(),
+    };
+    (index.done.is_none() || ahead.has_violations()).then_some(BlockerKind::Index { ahead })
+}
+
+/// The status of a change's new index that is incomplete or has violations.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PendingIndex {
+    /// The index's name.
+    pub index: String,
+    /// The indexed table.
+    pub table: String,
+    /// The number of rows that the backfill has scanned.
+    pub scanned: u64,
+    /// Whether an operator has paused the backfill.
+    pub paused: bool,
+    /// The number of rows that violate uniqueness.
+    pub duplicates: u64,
+    /// The number of rows that cannot be converted to the index's shape.
+    pub failed: u64,
+    /// An example of a duplicate or failed row.
+    pub first: Option<RowViolation>,
+}
+
+impl PendingIndex {
+    /// Returns whether any rows are duplicates or cannot be converted.
+    pub(crate) fn has_violations(&self) -> bool {
+        self.duplicates + self.failed > 0
+    }
+}
+
+/// Describes the problem and how to fix it.
+impl fmt::Display for PendingIndex {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let PendingIndex {
+            index,
+            table,
+            scanned: looked,
+            ..
+        } = self;
+        if !self.has_violations() {
+            write!(
+                formatter,
+                "index {index} of table {table} is being filled: {looked} rows so far"
+            )?;
+            return match self.paused {
+                true => formatter.write_str(", and paused (seachange app convert APP --resume)"),
+                false => Ok(()),
+            };
+        }
+        let alike = describe_rows(
+            self.duplicates,
+            "has the same values as another",
+            "have the same values as others",
+        );
+        let failed = describe_rows(
+            self.failed,
+            "cannot be brought into its shape",
+            "cannot be brought into its shape",
+        );
+        let unique = if alike.is_some() { "unique " } else { "" };
+        let kinds: Vec<String> = alike.into_iter().chain(failed).collect();
+        write!(
+            formatter,
+            "{unique}index {index} of table {table}: {}",
+            kinds.join(", and ")
+        )?;
+        match &self.first {
+            Some(first) => write!(formatter, " ({first}): change or delete such rows, or abort the change"),
+            None => formatter.write_str(": abort the change; planned again, it says which"),
+        }
+    }
+}
+
+impl Machine {
+    /// Backfills the next batch of rows into an index. Refuses a batch that is not the one due.
+    pub(crate) fn fill_index(
+        &mut self,
+        index: Index,
+        fill: &FillIndex,
+        world: &mut World<'_>,
+    ) -> Result<Decision, Stop> {
+        let name = &fill.application;
+        let catalog = self.catalog.clone();
+        let due = next_fill(&catalog, name, fill.rows).filter(|due| due == fill);
+        let stored = due.and_then(|due| catalog.indexes.get(name)?.stored.get(&due.index));
+        let nothing = BTreeMap::new();
+        // An application that is being installed over existing rows has no active version.
+        let to_come = || {
+            let (_, _, upgrade) = catalog.running_change(name)?;
+            Tables::after_upgrade(&catalog, upgrade, &nothing)
+        };
+        let Some((stored, tables)) = stored.zip(Tables::of(&catalog, name).or_else(to_come)) else {
+            let reason = format!("these rows of {name} are not what is to be indexed next: something came in between");
+            return Ok(refused("no_filling", reason));
+        };
+        let found = next_rows(&*world.txn, stored.rows_of, &fill.after, fill.rows)?;
+        let time = self.position.time;
+        let mut context = CommandContext::writing(&tables, &*world.txn, world.converter, time, index, (index.0, 0));
+        for (key, row) in &found.rows {
+            let listed = context.index_row((fill.index, stored), key, Some(row));
+            match listed.and_then(|()| context.sample_duplicate((fill.index, stored), key)) {
+                Ok(()) => {}
+                // In a rescan, a row that cannot be converted keeps its entry.
+                Err(Misuse::Failed(_)) if catalog.has(Feature::UniqueValues) => {}
+                Err(Misuse::Stop(stop)) => return Err(stop),
+                // Below that level, conversion failures are recorded with the index, so this error is unexpected.
+                Err(Misuse::Failed(failure)) => return Err(Stop::Fault(failure.to_string())),
+            }
+        }
+        let listed = (context.take_indexing(), context.into_effects());
+        world.converter.end_entry();
+        self.commit_indexing(name, listed, world)?;
+        if let Some(stored) = self.stored_index(name, fill.index) {
+            stored.scanned += found.rows.len() as u64;
+            if let Some((last, _)) = found.rows.last() {
+                stored.reached = last.clone();
+            }
+            stored.done = (!found.more).then_some(time);
+            // Nodes compare the progress of the backfill, but not the human-readable samples.
+            let mut compared = stored.clone();
+            compared.samples.clear();
+            self.position.digest.chain(&compared.to_bytes());
+        }
+        Ok(Decision::Done { index })
+    }
+
+    /// Writes the pending index entries to the state, and records the resulting index statistics.
+    pub(crate) fn commit_indexing(
+        &mut self,
+        name: &str,
+        (indexing, mut effects): (Option<Box<Indexing>>, Effects),
+        world: &mut World<'_>,
+    ) -> Result<(), Stop> {
+        let digest = &mut self.position.digest;
+        effects
+            .writes
+            .take(|table, key, row| replace_row(digest, world.txn, table, key, row))?;
+        if let Some(indexing) = indexing {
+            self.record_violations(name, *indexing);
+        }
+        Ok(())
+    }
+
+    /// Updates the catalog with the violations of indexes and moves that commands or a backfill have added or resolved.
+    pub(crate) fn record_violations(&mut self, name: &str, indexing: Indexing) {
+        if !indexing.expiring.is_subset(&self.catalog.expiring) {
+            self.catalog_mut().expiring.extend(indexing.expiring);
+        }
+        for (number, news) in indexing.moves {
+            let moves = self.catalog_mut().moves.get_mut(name);
+            let moving = moves.and_then(|moves| moves.running.as_mut());
+            if let Some(one) = moving.and_then(|moving| moving.moves.get_mut(number)) {
+                one.take(news);
+            }
+        }
+        let (time, may_rescan) = (self.position.time, self.catalog.has(Feature::UniqueValues));
+        for (id, news) in indexing.news {
+            if let Some(index) = self.stored_index(name, id) {
+                index.take(news);
+                if may_rescan && index.needs_samples() {
+                    index.rescan(time);
+                }
+            }
+        }
+    }
+
+    fn stored_index(&mut self, name: &str, id: TableId) -> Option<&mut StoredIndex> {
+        self.catalog_mut().indexes.get_mut(name)?.stored.get_mut(&id)
+    }
+
+    /// Backfills the indexes of a version that was activated without a change. See [`Machine::force_version`].
+    ///
+    /// # Errors
+    /// See [`Stop`].
+    pub fn fill_forced(&mut self, name: &str, world: &mut World<'_>) -> Result<(), Stop> {
+        if let Some(indexes) = self.catalog_mut().indexes.get_mut(name) {
+            indexes.paused = false;
+        }
+        while let Some(fill) = next_fill(&self.catalog, name, limits::CONVERT_ROWS_MAX as u64) {
+            self.fill_index(self.position.applied, &fill, world)?;
+        }
+        Ok(())
+    }
+
+    /// Deletes a batch of rows from a dropped index.
+    pub(crate) fn drop_index(
+        &mut self,
+        index: Index,
+        request: &DropIndex,
+        world: &mut World<'_>,
+    ) -> Result<Decision, Stop> {
+        let DropIndex { application, index: id } = request;
+        let indexes = self.catalog.indexes.get(application);
+        if !indexes.is_some_and(|indexes| indexes.dropped.contains(id)) {
+            let reason = format!("table {id} of {application} holds nothing that nobody needs");
+            return Ok(refused("no_filling", reason));
+        }
+        if self.delete_rows(*id, limits::PURGE_ROWS_MAX, world)? < limits::PURGE_ROWS_MAX {
+            let catalog = self.catalog_mut();
+            catalog.written.remove(id);
+            catalog.expiring.remove(id);
+            let indexes = &mut self.catalog_mut().indexes;
+            if let Some(indexes) = indexes.get_mut(application) {
+                indexes.dropped.remove(id);
+            }
+            indexes.retain(|_, indexes| !indexes.stored.is_empty() || !indexes.dropped.is_empty());
+        }
+        Ok(Decision::Done { index })
+    }
+}
+
+impl Catalog {
+    /// Returns the tables that store an application's current and dropped indexes.
+    pub(crate) fn tables_of_indexes(&self, name: &str) -> impl Iterator<Item = TableId> {
+        let indexes = self.indexes.get(name).into_iter();
+        indexes.flat_map(|indexes| indexes.stored.keys().chain(&indexes.dropped).copied())
+    }
+}

@@ -1,0 +1,7 @@
+//! Secondary indexes, table migrations, change feeds and timers.
+
+pub(crate) mod feeds;
+pub(crate) mod indexes;
+pub(crate) mod json;
+pub(crate) mod moves;
+pub(crate) mod timers;

@@ -1,0 +1,218 @@
+//! Timers whose command failed.
+//!
+//! A failed timer is an ordinary pending timer that is due at its next retry, plus a failure record under the same key.
+//! Invariant: a failure record exists only while that pending timer does.
+
+use bytes::Bytes;
+
+use super::version::prepend_member;
+use super::{TIMER_TABLE, key_of, parts, row_of};
+use crate::log::codec::Codec;
+use crate::state::machine::{Machine, Stop, World, decode};
+use crate::tables::indexes::prefix_range;
+use crate::tables::json::quoted;
+use crate::{Cause, Failure, FailureCode, Feature, ReadValue, StateError, StateRead, TimeMs, limits, record};
+
+/// The table name under which a [`Read::Scan`](crate::Read::Scan) lists an application's failed timers.
+pub const FAILED_TIMERS: &str = "/timers/failed";
+
+/// Key prefix of failure records. The application's name, a zero byte and the timer's key follow.
+const FAILURES: u8 = 2;
+
+/// Steps of the backoff that a timer skips if it exhausts its fuel, because each such attempt delays all applications.
+const FUEL_DOUBLINGS: u64 = 6;
+
+/// The member that holds the failure record, in hexadecimal, while a timer is transferred to another cluster. A cluster
+/// without [`Feature::FailedTimers`] ignores it and keeps the pending timer, whereas it would reject a new kind of row.
+const TRANSFERRED_MEMBER: &str = "\"/failure\":\"";
+
+/// The last failure of a timer. Nodes compare it, so it contains no message that a later release could reword.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct TimerFailure {
+    /// Failed runs since the timer was scheduled.
+    pub(super) attempts: u64,
+    time: TimeMs,
+    code: FailureCode,
+    /// The application's own panic message.
+    panic: Option<String>,
+}
+record!(TimerFailure {
+    attempts,
+    time,
+    code,
+    panic
+});
+
+impl TimerFailure {
+    pub(super) fn new(previous: Option<TimerFailure>, failure: &Failure, time: TimeMs) -> TimerFailure {
+        let panic = if let Failure::Structured(cause) = failure
+            && let Cause::Trapped { why } = &**cause
+        {
+            why.clone()
+        } else {
+            None
+        };
+        TimerFailure {
+            attempts: previous.map_or(0, |previous| previous.attempts).saturating_add(1),
+            time,
+            code: failure.code(),
+            panic,
+        }
+    }
+
+    /// Returns the log time of the next attempt, unless a version switch or an operator brings it forward.
+    pub(super) fn retry_at(&self) -> TimeMs {
+        let needs_switch = matches!(
+            self.code,
+            FailureCode::UnknownCommand | FailureCode::UnknownCommandVersion
+        );
+        let delay = if needs_switch {
+            limits::TIMER_RETRY_MS_MAX
+        } else {
+            let head_start = if self.code == FailureCode::FuelExhausted {
+                FUEL_DOUBLINGS
+            } else {
+                0
+            };
+            let doublings = self.attempts.saturating_sub(1).min(32) + head_start;
+            (limits::TIMER_RETRY_MS_MIN << doublings).min(limits::TIMER_RETRY_MS_MAX)
+        };
+        TimeMs(self.time.0.saturating_add(delay))
+    }
+
+    fn to_json(&self, retry_at: TimeMs, timer: &[u8]) -> Bytes {
+        let panic = self.panic.as_deref();
+        let head = format!(
+            "{{\"attempts\":{},\"code\":\"{}\",{}\"failed_at_ms\":{},\"retry_at_ms\":{},\"timer\":",
+            self.attempts,
+            self.code.name(),
+            panic.map_or_else(String::new, |text| format!("\"panic\":{},", quoted(text))),
+            self.time.0,
+            retry_at.0
+        );
+        [head.as_bytes(), timer, b"}"].concat().into()
+    }
+}
+
+/// Returns the key of the failure record of the timer that is stored under `by_key`.
+pub(crate) fn failure_key(by_key: &[u8]) -> Vec<u8> {
+    [&[FAILURES], by_key.get(1..).unwrap_or_default()].concat()
+}
+
+pub(super) fn failure_of(state: &dyn StateRead, by_key: &[u8]) -> Result<Option<TimerFailure>, StateError> {
+    let key = failure_key(by_key);
+    let row = state.get(TIMER_TABLE, &key)?;
+    row.map(|row| decode(&key, &row.document)).transpose()
+}
+
+/// Returns up to `count` keys of an application's failed timers, from `start` on.
+pub(super) fn failed_keys(
+    state: &dyn StateRead,
+    application: &str,
+    start: &[u8],
+    count: usize,
+) -> Result<Vec<Bytes>, StateError> {
+    let all = prefix_range(failure_key(&key_of(application, b"")));
+    // No key is longer, and the store limits the length of a bound.
+    let start = [&all.start, &start[..start.len().min(limits::KEY_BYTES_MAX + 1)]].concat();
+    let mut keys = Vec::new();
+    state.scan(TIMER_TABLE, &start, Some(&all.end), false, &mut |key, _| {
+        keys.push(Bytes::copy_from_slice(&key[all.start.len()..]));
+        keys.len() < count
+    })?;
+    Ok(keys)
+}
+
+/// Returns one page of [`FAILED_TIMERS`].
+pub(crate) fn list_failed(
+    state: &dyn StateRead,
+    application: &str,
+    start: &[u8],
+    limit: usize,
+) -> Result<ReadValue, StateError> {
+    let limit = limit.min(limits::SCAN_ROWS_MAX);
+    let (mut pairs, mut bytes) = (Vec::new(), 0);
+    for key in failed_keys(state, application, start, limit + 1)? {
+        if pairs.len() == limit || bytes >= limits::SCAN_BYTES_MAX {
+            return Ok(ReadValue::Pairs { pairs, more: true });
+        }
+        let by_key = key_of(application, &key);
+        let timer = state.get(TIMER_TABLE, &by_key)?.and_then(|row| parts(&row.document));
+        if let Some(((retry_at, timer), failure)) = timer.zip(failure_of(state, &by_key)?) {
+            let document = failure.to_json(retry_at, &timer);
+            bytes += key.len() + document.len();
+            pairs.push((key, document));
+        }
+    }
+    Ok(ReadValue::Pairs { pairs, more: false })
+}
+
+/// Returns whether an application has any failed timer.
+pub(crate) fn has_failed(state: &dyn StateRead, application: &str) -> Result<bool, StateError> {
+    Ok(!failed_keys(state, application, b"", 1)?.is_empty())
+}
+
+/// Returns a timer's row as it is transferred to another cluster: with its failure record, if it has one.
+pub(crate) fn with_failure(state: &dyn StateRead, by_key: &[u8], row: &Bytes) -> Result<Bytes, StateError> {
+    let Some((failure, (due, document))) = failure_of(state, by_key)?.zip(parts(row)) else {
+        return Ok(row.clone());
+    };
+    let digits: String = failure.to_bytes().iter().map(|byte| format!("{byte:02x}")).collect();
+    let member = format!("{TRANSFERRED_MEMBER}{digits}\"");
+    Ok(row_of(due, &prepend_member(&member, &document)))
+}
+
+/// Reverses [`with_failure`]. Returns `None` for a row without a failure record.
+fn split_failure(row: &Bytes) -> Option<(TimerFailure, Bytes)> {
+    let (due, document) = parts(row)?;
+    let rest = document
+        .strip_prefix(b"{")?
+        .strip_prefix(TRANSFERRED_MEMBER.as_bytes())?;
+    let (digits, rest) = rest.split_at(rest.iter().position(|byte| *byte == b'"')?);
+    let byte = |pair| u8::from_str_radix(std::str::from_utf8(pair).ok()?, 16).ok();
+    let failure = TimerFailure::from_bytes(&digits.chunks(2).map(byte).collect::<Option<Vec<u8>>>()?).ok()?;
+    let document = [b"{", rest.strip_prefix(b"\",")?].concat();
+    Some((failure, row_of(due, &document)))
+}
+
+impl Machine {
+    /// Stores a timer again after its command has failed, due at its next retry.
+    pub(super) fn keep_failed(
+        &mut self,
+        (application, key): (&str, &[u8]),
+        document: &[u8],
+        failure: &TimerFailure,
+        world: &mut World<'_>,
+    ) -> Result<(), Stop> {
+        let by_key = key_of(application, key);
+        self.store_timer(&by_key[1..], &row_of(failure.retry_at(), document), world)?;
+        self.replace(&failure_key(&by_key), Some(failure.to_bytes().into()), world)?;
+        self.watch_for_switch(application, world)
+    }
+
+    /// Deletes and returns the failure record of the timer that is stored under `by_key`.
+    pub(super) fn take_failure(&mut self, by_key: &[u8], world: &mut World<'_>) -> Result<Option<TimerFailure>, Stop> {
+        if !self.catalog.has(Feature::FailedTimers) {
+            return Ok(None);
+        }
+        let failure = failure_of(&*world.txn, by_key)?;
+        if failure.is_some() {
+            self.replace(&failure_key(by_key), None, world)?;
+        }
+        Ok(failure)
+    }
+
+    /// Stores a timer that was transferred from another cluster, replacing any timer of the same owner and key.
+    pub(crate) fn carry_timer(&mut self, owner_and_key: &[u8], row: &Bytes, world: &mut World<'_>) -> Result<(), Stop> {
+        let by_key = [&[super::BY_KEY], owner_and_key].concat();
+        self.take_failure(&by_key, world)?;
+        let Some((failure, row)) = split_failure(row).filter(|_| self.catalog.has(Feature::FailedTimers)) else {
+            return self.store_timer(owner_and_key, row, world);
+        };
+        self.store_timer(owner_and_key, &row, world)?;
+        self.replace(&failure_key(&by_key), Some(failure.to_bytes().into()), world)?;
+        // This cluster may run another version of the application, so a takeover counts as a switch.
+        let owner = owner_and_key.split(|byte| *byte == 0).next().unwrap_or_default();
+        self.retry_all(&String::from_utf8_lossy(owner), world)
+    }
+}

@@ -1,0 +1,217 @@
+//! Holds: protection of documents from their old expiry times while those are recomputed.
+//!
+//! The built-in `documents` application applies a changed rule to its rows page by page, with a timer. Until that timer has
+//! processed its last page, a hold under the same key lists the changes. The *effective* expiry time of a row is its stored time with
+//! those changes applied. It decides whether the row is hidden or deleted, and reads return it. The recomputation stores it.
+//!
+//! Invariant: the effective time is never before the stored time, and a row that had expired before a change stays expired.
+
+mod rules;
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+
+use super::{TIMER_TABLE, parts};
+use crate::apply::expiry_time;
+use crate::state::machine::decode;
+use crate::tables::json;
+use crate::{Catalog, DOCUMENTS, Feature, Index, StateError, StateRead, TableId, TimeMs, record};
+
+/// Key prefix of holds in the timer table. See [`Scope::name`] for the rest of the key.
+const HOLDS: u8 = 6;
+/// The table that stores the earlier versions of all documents, under `COLLECTION/…`.
+const HISTORY: &str = "history";
+/// The table that stores the file chunks of all documents.
+const PIECES: &str = "pieces";
+/// Changes that a hold lists separately. This affects expiry times, so changing it requires a new level.
+const CHANGES_MAX: usize = 16;
+
+/// The rows that a hold covers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Scope<'c> {
+    /// The documents of a collection.
+    Documents(&'c str),
+    /// The earlier versions of a collection's documents.
+    Versions(&'c str),
+    /// All file chunks, because a chunk does not name its document. This hold exists while any other does.
+    Files,
+}
+
+impl<'c> Scope<'c> {
+    fn of_row(table: &'c str, key: &'c [u8]) -> Option<Scope<'c>> {
+        Some(match table {
+            PIECES => Scope::Files,
+            HISTORY => Scope::Versions(std::str::from_utf8(key.split(|byte| *byte == b'/').next()?).ok()?),
+            collection => Scope::Documents(collection),
+        })
+    }
+
+    /// Returns the name of the hold, which is also the key of the timer that recomputes its rows.
+    fn name(self) -> String {
+        match self {
+            Scope::Documents(collection) => format!("expiry/{collection}"),
+            Scope::Versions(collection) => format!("versions/{collection}"),
+            Scope::Files => "files".to_owned(),
+        }
+    }
+
+    /// Reverses [`Scope::name`] for the holds that have a timer.
+    fn of_timer(key: &'c [u8]) -> Option<Scope<'c>> {
+        match std::str::from_utf8(key).ok()?.split_once('/')? {
+            ("expiry", collection) => Some(Scope::Documents(collection)),
+            ("versions", collection) => Some(Scope::Versions(collection)),
+            _ => None,
+        }
+    }
+
+    fn key(self) -> Vec<u8> {
+        [&[HOLDS], self.name().as_bytes()].concat()
+    }
+
+    fn load(self, state: &dyn StateRead) -> Result<Option<Hold>, StateError> {
+        let key = self.key();
+        let row = state.get(TIMER_TABLE, &key)?;
+        row.map(|row| decode(&key, &row.document)).transpose()
+    }
+}
+
+/// The rule changes that the stored expiry times of some rows may not reflect yet.
+#[derive(Debug, Default)]
+struct Hold {
+    /// Oldest first.
+    changes: Vec<RuleChange>,
+    /// Earlier values of `expire_after_ms`. They identify the rule-based times of rows that do not record the origin of their time.
+    former_rules: BTreeSet<u64>,
+}
+record!(Hold { changes, former_rules });
+
+#[derive(Debug, Clone, Copy)]
+struct RuleChange {
+    /// The change applies to the expiry times that were set up to this entry.
+    index: Index,
+    /// Rows that had expired at this log time stay expired.
+    time: TimeMs,
+    /// The new lifetime. `None` if the rule was removed.
+    lifetime_ms: Option<u64>,
+    /// For versions, the amount by which the lifetime grew. A version does not record when it was replaced.
+    added_ms: u64,
+    /// The latest time at which a covered version was replaced. It differs from `time` only after a merge.
+    last_time: TimeMs,
+}
+record!(RuleChange {
+    index,
+    time,
+    lifetime_ms,
+    added_ms,
+    last_time
+});
+
+impl RuleChange {
+    /// Returns one change that covers the rows of both, and retains them as long as the more generous one.
+    fn merge(self, other: RuleChange) -> RuleChange {
+        let lifetimes = self.lifetime_ms.zip(other.lifetime_ms);
+        RuleChange {
+            index: self.index.max(other.index),
+            time: self.time.min(other.time),
+            lifetime_ms: lifetimes.map(|(one, other)| one.max(other)),
+            added_ms: self.added_ms.saturating_add(other.added_ms),
+            last_time: self.last_time.max(other.last_time),
+        }
+    }
+}
+
+impl Hold {
+    fn add(&mut self, change: RuleChange) {
+        if self.changes.len() == CHANGES_MAX {
+            let oldest = self.changes.remove(0);
+            self.changes[0] = self.changes[0].merge(oldest);
+        }
+        self.changes.push(change);
+    }
+
+    /// Applies the changes to an expiry time that was set at the entry `set_at`. `extend` returns the time that one change yields.
+    fn apply(
+        &self,
+        (mut at, set_at): (TimeMs, Index),
+        extend: impl Fn(&RuleChange, TimeMs) -> Option<u64>,
+    ) -> Option<TimeMs> {
+        for change in self.changes.iter().filter(|change| set_at <= change.index) {
+            if at <= change.time {
+                break;
+            }
+            at = at.max(TimeMs(extend(change, at)?));
+        }
+        Some(at)
+    }
+
+    /// Returns the time of a document's last write, if its expiry time `at` came from a rule.
+    fn rule_start(&self, row: &[u8], at: TimeMs) -> Option<u64> {
+        let changed_ms = number(row, "changed_ms")?;
+        let is_inferred = || {
+            let mut former = self.former_rules.iter();
+            former.any(|rule| changed_ms.saturating_add(*rule) == at.0) && number(row, "explicit_expiry_ms").is_none()
+        };
+        (number(row, "expire_after_ms").is_some() || is_inferred()).then_some(changed_ms)
+    }
+}
+
+fn number(object: &[u8], member: &str) -> Option<u64> {
+    parse_number(json::member(object, member)?)
+}
+
+fn parse_number(value: &[u8]) -> Option<u64> {
+    std::str::from_utf8(json::value(value)).ok()?.parse().ok()
+}
+
+/// Returns whether an application's rows can be held.
+#[inline]
+pub(crate) fn has_holds(catalog: &Catalog, application: &str) -> bool {
+    catalog.is_builtin_documents(application) && catalog.has(Feature::DocumentsUpgrade)
+}
+
+/// Encodes the document of an expiry timer in an application with holds: the expiry time, and the entry that sets it.
+pub(crate) fn stamp(at: TimeMs, set_at: Index) -> Vec<u8> {
+    [at.0.to_be_bytes(), set_at.0.to_be_bytes()].concat()
+}
+
+/// Returns the effective expiry time of a row of an application that [has holds](has_holds). `timer` is the row of its expiry timer.
+pub(crate) fn effective_expiry(
+    state: &dyn StateRead,
+    catalog: &Catalog,
+    (table, key): (TableId, &[u8]),
+    timer: &Bytes,
+) -> Result<Option<TimeMs>, StateError> {
+    let stored = expiry_time(timer);
+    let mut tables = catalog
+        .applications
+        .get(DOCUMENTS)
+        .into_iter()
+        .flat_map(|it| &it.tables);
+    let scope = tables
+        .find(|(_, id)| **id == table)
+        .and_then(|(name, _)| Scope::of_row(name, key));
+    let Some((at, scope)) = stored.zip(scope) else {
+        return Ok(stored);
+    };
+    let Some(hold) = scope.load(state)? else {
+        return Ok(stored);
+    };
+    // A time that was set below level 3 has no stamp, and precedes every change.
+    let set_at = parts(timer).and_then(|(_, stamp)| stamp.get(size_of::<u64>()..)?.first_chunk().copied());
+    let expiry = (at, Index(set_at.map_or(0, u64::from_be_bytes)));
+    Ok(match scope {
+        Scope::Files => hold.apply(expiry, |_, _| None),
+        Scope::Versions(_) => hold.apply(expiry, |change, at| {
+            let latest = change.last_time.0.saturating_add(change.lifetime_ms?);
+            Some(at.0.saturating_add(change.added_ms).min(latest))
+        }),
+        Scope::Documents(_) => match state
+            .get(table, key)?
+            .and_then(|row| hold.rule_start(&row.document, at))
+        {
+            Some(start) => hold.apply(expiry, |change, _| Some(start.saturating_add(change.lifetime_ms?))),
+            None => stored,
+        },
+    })
+}

@@ -1,0 +1,190 @@
+//! Selects the timers that an entry runs.
+//!
+//! If all due timers fit into one entry, they run in order of time. Otherwise applications take turns: see [`rotation`].
+
+mod rotation;
+
+use bytes::Bytes;
+
+use self::rotation::Rotation;
+use super::{BY_TIME, TIMER_TABLE, application_of, by_time, due_key, key_of, parts, row_of};
+use crate::log::codec::Codec;
+use crate::state::machine::{Machine, Stop, World};
+use crate::{Decision, FailureCode, Feature, Index, Outcome, RunTimers, StateError, StateRead, TimeMs, limits};
+
+/// A timer that is due.
+pub(super) struct Due {
+    pub(super) at: TimeMs,
+    pub(super) owner: String,
+    pub(super) key: Bytes,
+}
+
+/// A key of the time index, split into its parts.
+struct IndexKey<'k> {
+    at: TimeMs,
+    owner: &'k [u8],
+    key: &'k [u8],
+}
+
+impl<'k> IndexKey<'k> {
+    fn parse(key: &'k [u8]) -> Option<IndexKey<'k>> {
+        let (at, rest) = key.strip_prefix(&[BY_TIME])?.split_first_chunk()?;
+        let (owner, key) = rest.split_at(rest.iter().position(|byte| *byte == 0)?);
+        Some(IndexKey {
+            at: TimeMs(u64::from_be_bytes(*at)),
+            owner,
+            key: &key[1..],
+        })
+    }
+
+    fn to_due(&self) -> Due {
+        Due {
+            at: self.at,
+            owner: String::from_utf8_lossy(self.owner).into_owned(),
+            key: Bytes::copy_from_slice(self.key),
+        }
+    }
+}
+
+/// Returns the exclusive upper bound of the index keys of timers that are due at `now`.
+fn due_bound(now: TimeMs) -> Vec<u8> {
+    let next = now.0.checked_add(1);
+    next.map_or(vec![BY_TIME + 1], |next| by_time(TimeMs(next), b""))
+}
+
+/// Returns the earliest timers that are due at `now`, as many as fit into one entry.
+pub(super) fn due(state: &dyn StateRead, now: TimeMs) -> Result<Vec<Due>, StateError> {
+    let mut found = Vec::new();
+    state.scan(TIMER_TABLE, &[BY_TIME], None, false, &mut |key, _| {
+        let Some(timer) = IndexKey::parse(key).filter(|timer| timer.at <= now) else {
+            return false;
+        };
+        found.push(timer.to_due());
+        found.len() < limits::TIMERS_OF_ENTRY_MAX
+    })?;
+    Ok(found)
+}
+
+/// Returns the time of the earliest pending timer.
+pub(crate) fn next_due(state: &dyn StateRead) -> Result<Option<TimeMs>, StateError> {
+    let mut next = None;
+    state.scan(TIMER_TABLE, &[BY_TIME], None, false, &mut |key, _| {
+        next = IndexKey::parse(key).map(|timer| timer.at);
+        false
+    })?;
+    Ok(next)
+}
+
+impl Machine {
+    /// Counts up to `limit` timers and row expiries that are due at `now`, starting at `cursor`, which is empty at
+    /// first. Returns the count, and the next cursor if more are due.
+    ///
+    /// # Errors
+    /// Fails if the state cannot be read.
+    pub fn count_due_timers(
+        state: &dyn StateRead,
+        now: TimeMs,
+        cursor: &[u8],
+        limit: u64,
+    ) -> Result<(u64, Option<Vec<u8>>), StateError> {
+        let (mut count, mut next) = (0, None);
+        let start = cursor.max(&[BY_TIME][..]);
+        state.scan(TIMER_TABLE, start, Some(&due_bound(now)), false, &mut |key, _| {
+            if count == limit {
+                next = Some(key.to_vec());
+                return false;
+            }
+            count += 1;
+            true
+        })?;
+        Ok((count, next))
+    }
+
+    /// Parks the node unless it has the code of every timer that the entry will run.
+    pub(crate) fn require_timers(&self, time: TimeMs, world: &mut World<'_>) -> Result<(), Stop> {
+        let (mut timers, _) = self.select_timers(&*world.txn, self.position.time.max(time))?;
+        timers.dedup_by(|timer, previous| timer.owner == previous.owner);
+        for timer in timers {
+            self.require_code_of(application_of(&timer.owner).0, world)?;
+        }
+        Ok(())
+    }
+
+    /// Runs one entry's worth of due timers, each as a command of its application.
+    pub(crate) fn run_timers(&mut self, index: Index, _: &RunTimers, world: &mut World<'_>) -> Result<Decision, Stop> {
+        let now = self.position.time;
+        self.trail.clear();
+        let (timers, mut rotation) = self.select_timers(&*world.txn, now)?;
+        let mut has_held_rows = false;
+        // One call that exhausts its fuel can take a second, so the rest of its application waits for the next entry.
+        let mut exhausted = Vec::new();
+        for (position, timer) in timers.iter().enumerate() {
+            let (application, _) = application_of(&timer.owner);
+            if exhausted.contains(&application) {
+                rotation.iter_mut().for_each(|rotation| rotation.put_back(timer));
+                continue;
+            }
+            let commands_before = self.commands_run.len();
+            let is_expiry = self.is_pending_expiry(timer, &*world.txn)?;
+            if is_expiry && self.postpone_if_held(timer, world)? {
+                has_held_rows = true;
+            } else {
+                self.run_timer((index, position), timer, world)?;
+            }
+            if is_expiry {
+                self.keep_expired(timer, world)?;
+            }
+            if let Some((_, Outcome::Failed(failure))) = self.commands_run.get(commands_before)
+                && failure.code() == FailureCode::FuelExhausted
+                && self.catalog.has(Feature::FairTimers)
+            {
+                exhausted.push(application);
+            }
+        }
+        if has_held_rows {
+            // An operator or a takeover may have removed the recomputation.
+            self.update_holds(world)?;
+        }
+        self.end_commands(world);
+        self.timer_next = next_due(&*world.txn)?;
+        if self.catalog.has(Feature::FairTimers) {
+            let rotation = rotation.filter(|_| self.timer_next.is_some_and(|next| next <= now));
+            let row = rotation.map(|rotation| rotation.to_bytes().into());
+            self.replace(rotation::KEY, row, world)?;
+        }
+        Ok(Decision::Done { index })
+    }
+
+    /// Returns the timers for an entry at `now`, and the state of the rotation after it if there is a backlog.
+    fn select_timers(&self, state: &dyn StateRead, now: TimeMs) -> Result<(Vec<Due>, Option<Rotation>), StateError> {
+        let earliest = due(state, now)?;
+        let has_backlog = earliest.len() == limits::TIMERS_OF_ENTRY_MAX && self.catalog.has(Feature::FairTimers);
+        let Some(first) = earliest.first().filter(|_| has_backlog) else {
+            return Ok((earliest, None));
+        };
+        let mut rotation = Rotation::load(state, first)?;
+        let timers = rotation.select(state, now)?;
+        Ok((timers, Some(rotation)))
+    }
+
+    /// Returns whether the timer is a row expiry that no earlier timer of this entry has cancelled or replaced.
+    fn is_pending_expiry(&self, timer: &Due, state: &dyn StateRead) -> Result<bool, StateError> {
+        if !self.catalog.has(Feature::HiddenExpiredRows) || application_of(&timer.owner).1.is_none() {
+            return Ok(false);
+        }
+        let key = due_key(timer.at, &timer.owner, &timer.key);
+        Ok(state.get(TIMER_TABLE, &key)?.is_some())
+    }
+
+    /// Records the original time of an expiry if deleting the row was postponed. Otherwise the row would appear to be live until the
+    /// next attempt, for example after a removed application is installed again.
+    fn keep_expired(&mut self, timer: &Due, world: &mut World<'_>) -> Result<(), Stop> {
+        let key = key_of(&timer.owner, &timer.key);
+        match world.txn.get(TIMER_TABLE, &key)?.and_then(|row| parts(&row.document)) {
+            Some((next_attempt, original)) if original.is_empty() => {
+                self.replace(&key, Some(row_of(next_attempt, &timer.at.0.to_be_bytes())), world)
+            }
+            Some(_) | None => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,184 @@
+//! Runs one timer: a command of an application, or the deletion of an expired row.
+
+use bytes::Bytes;
+
+use super::failed::TimerFailure;
+use super::queue::Due;
+use super::{TIMER_TABLE, Timer, application_of, due_key, failed_timers_of, has_holds, key_of, parts, row_of};
+use crate::apply::{CommandContext, Origin, Tables, WriteOrigin, command_outcome};
+use crate::log::entry::RequestView;
+use crate::state::machine::{Machine, Stop, World};
+use crate::tables::json::quoted;
+use crate::{CallOutcome, EVENT_VERSION_FIRST, Feature, Index, Outcome, Reply, TableId, TimeMs, Trap, limits};
+
+/// The command name that a table's feed reports for the deletion of an expired row.
+const EXPIRE: &str = "expire";
+/// The command with which the built-in `documents` application deletes a permanently dropped collection.
+const CLEAR_DROPPED: &str = "clear_dropped";
+
+impl Machine {
+    pub(super) fn run_timer(&mut self, at: (Index, usize), timer: &Due, world: &mut World<'_>) -> Result<(), Stop> {
+        let (owner, key) = (timer.owner.as_str(), &timer.key[..]);
+        let (application, ending) = application_of(owner);
+        let (by_key, by_time) = (key_of(owner, key), due_key(timer.at, owner, key));
+        // An earlier timer of this entry may have cancelled or rescheduled this one.
+        if world.txn.get(TIMER_TABLE, &by_time)?.is_none() {
+            return Ok(());
+        }
+        let row = world.txn.get(TIMER_TABLE, &by_key)?;
+        for key in [&by_key, &by_time] {
+            self.replace(key, None, world)?;
+        }
+        let Some((_, document)) = row.and_then(|row| parts(&row.document)) else {
+            return Ok(());
+        };
+        let is_out_of_reach = match ending {
+            Some(table) => self.catalog.keeps_rows(application, table),
+            // The source cluster serves the application until its migration completes.
+            None => self.importing_change(application).is_some(),
+        };
+        if self.catalog.active_version(application).is_none() || is_out_of_reach {
+            // Retry until the application is reinstalled, a version declares the table, or the rows are purged.
+            return self.postpone(timer, &document, world);
+        }
+        if let Some(table) = ending {
+            let has_failed = self.delete_expired_row(at, application, (table, key), world)?;
+            if has_failed && self.catalog.has(Feature::HiddenExpiredRows) {
+                // Without its timer, the expired row would be visible again.
+                self.postpone(timer, &document, world)?;
+            }
+            return Ok(());
+        }
+        // A permanent drop must also delete expired rows: their own timers cannot run once the table is removed.
+        let sees_expired_rows = has_holds(&self.catalog, application)
+            && Timer::read(&document).is_some_and(|timer| timer.command == CLEAR_DROPPED);
+        self.timer_due = Some(if sees_expired_rows { TimeMs(0) } else { timer.at });
+        let result = self.run_command(at, (application, key), &document, world);
+        self.timer_due = None;
+        result
+    }
+
+    /// Returns the latest expiry time that hides a row from the running command. However late a timer runs, it sees the rows that
+    /// expire at or after its due time, as it does below level 3.
+    #[inline]
+    pub(crate) fn expired_until(&self) -> TimeMs {
+        self.timer_due
+            .map_or(self.position.time, |due| TimeMs(due.0.saturating_sub(1)))
+    }
+
+    /// Stores a dequeued timer again, for a later attempt.
+    pub(super) fn postpone(&mut self, timer: &Due, document: &[u8], world: &mut World<'_>) -> Result<(), Stop> {
+        let later = TimeMs(self.position.time.0.saturating_add(limits::TIMER_PUT_OFF_MS));
+        if let (application, None) = application_of(&timer.owner) {
+            self.mark_postponed((application, &timer.key), later, world)?;
+        }
+        self.replace(&key_of(&timer.owner, &timer.key), Some(row_of(later, document)), world)?;
+        self.replace(&due_key(later, &timer.owner, &timer.key), Some(Bytes::new()), world)
+    }
+
+    /// Runs the command of a dequeued timer. Stores the timer again if the command fails. A refusal is final.
+    fn run_command(
+        &mut self,
+        at: (Index, usize),
+        (application, key): (&str, &[u8]),
+        document: &[u8],
+        world: &mut World<'_>,
+    ) -> Result<(), Stop> {
+        let previous = self.take_failure(&key_of(application, key), world)?;
+        // The document was validated when the timer was scheduled.
+        let Some(read) = Timer::read(document) else {
+            return Ok(());
+        };
+        let request = RequestView {
+            caller: None,
+            claim: None,
+            application,
+            command: read.command,
+            version: read.version,
+            payload: read.payload,
+        };
+        let outcome = self
+            .run_from(Origin::Timer, at, &request, world)?
+            .into_stored(&self.catalog);
+        let reply = Reply { index: at.0, outcome };
+        reply.encode_for_digest(&self.catalog, &mut self.trail);
+        let outcome = reply.outcome;
+        let retry = match &outcome {
+            Outcome::Failed(failure) if self.catalog.has(Feature::FailedTimers) => {
+                let failure = TimerFailure::new(previous, failure, self.position.time);
+                self.keep_failed((application, key), document, &failure, world)?;
+                Some(failure)
+            }
+            Outcome::Applied(_) | Outcome::Refused(_) | Outcome::Failed(_) | Outcome::SessionExpired => None,
+        };
+        if let Outcome::Applied(_) = outcome {
+            self.end_hold(application, key, world)?;
+        }
+        self.report_failure((application, read.command, key), &outcome, retry.as_ref(), world);
+        self.commands_run.push((request.to_request(), outcome));
+        Ok(())
+    }
+
+    /// Reports a refusal or a failure in `APP.timers.failed`, because no client waits for a timer's reply.
+    fn report_failure(
+        &mut self,
+        (application, command, key): (&str, &str, &[u8]),
+        outcome: &Outcome,
+        retry: Option<&TimerFailure>,
+        world: &mut World<'_>,
+    ) {
+        let (how, why) = match outcome {
+            Outcome::Applied(_) | Outcome::SessionExpired => return,
+            Outcome::Refused(reply) => ("refused", String::from_utf8_lossy(reply).into_owned()),
+            Outcome::Failed(failure) => ("failed", failure.code().name().to_owned()),
+        };
+        let why = quoted(&why);
+        let retry = retry.map_or_else(String::new, |failure| {
+            format!(
+                ",\"attempts\":{},\"retry_at_ms\":{}",
+                failure.attempts,
+                failure.retry_at().0
+            )
+        });
+        let value = format!("{{\"command\":\"{command}\",\"outcome\":\"{how}\",\"why\":{why}{retry}}}");
+        let stream = failed_timers_of(application);
+        self.emit(&stream, (Some(key), value.as_bytes()), EVENT_VERSION_FIRST, world.txn);
+    }
+
+    /// Deletes an expired row, as a command of the application would. Returns whether the deletion failed.
+    fn delete_expired_row(
+        &mut self,
+        (index, place): (Index, usize),
+        application: &str,
+        (table, key): (TableId, &[u8]),
+        world: &mut World<'_>,
+    ) -> Result<bool, Stop> {
+        let catalog = self.catalog.clone();
+        // Rows that moved to another table have separate expiry timers, which also delete the original rows.
+        let tables = Tables::of(&catalog, application);
+        let Some((tables, name)) = tables.and_then(|tables| tables.name(table).map(|name| (tables, name))) else {
+            return Ok(false);
+        };
+        let seed = (index.0, place as u64);
+        let read = &*world.txn;
+        let mut context = CommandContext::writing(&tables, read, world.converter, self.position.time, index, seed);
+        let mut outcome = match crate::Context::delete(&mut context, name, key) {
+            Ok(()) => CallOutcome::Done(Bytes::new()),
+            Err(misuse) => CallOutcome::Trapped(Trap::Misuse(misuse)),
+        };
+        context.index(&mut outcome);
+        let (indexing, mut effects) = (context.take_indexing(), context.into_effects());
+        let outcome = command_outcome(outcome, false)?;
+        if let Outcome::Applied(_) = outcome {
+            let command = EXPIRE;
+            let author = WriteOrigin {
+                index,
+                position: place,
+                command,
+            };
+            self.commit_effects((&mut effects, indexing), &tables, &author, world.txn)?;
+        }
+        self.report_failure((application, EXPIRE, key), &outcome, None, world);
+        Ok(!matches!(outcome, Outcome::Applied(_)))
+    }
+}

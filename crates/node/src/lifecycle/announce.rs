@@ -1,0 +1,202 @@
+//! Registers this node's name and addresses. In a new cluster, proposes the genesis entry instead.
+
+use environment::timeout;
+use machine::{Body, Catalog, ClusterId, Genesis, Index, Level, NodeId, RegisterNode};
+use tracing::{info, warn};
+
+use crate::limits::{ANNOUNCE_RETRY, EXECUTOR_INTERVAL};
+use crate::tasks::TaskContext;
+
+pub async fn run(context: TaskContext, register: RegisterNode) {
+    let mut seen = Index::default();
+    let mut registration = Registration {
+        register,
+        follows: false,
+    };
+    loop {
+        if context.is_stale_leader() {
+            // A registration computed from old state could drop a hold on the level, or found the cluster a second time.
+            let replayed = context.published.applied.until(|| !context.is_stale_leader());
+            timeout(&context.environment, EXECUTOR_INTERVAL, replayed).await.ok();
+            if context.published.applied.is_closed() {
+                return;
+            }
+            continue;
+        }
+        let catalog = context.published.catalog();
+        let register = registration.as_of(&catalog, context.node);
+        if is_registered(&catalog, &context, &register) {
+            // The local state may be stale after a restart. A different binary may have run on this node in the
+            // meantime and changed the registration.
+            if context.cluster.fresh().await.is_ok() {
+                let catalog = context.published.catalog();
+                if is_registered(&catalog, &context, &registration.as_of(&catalog, context.node)) {
+                    return;
+                }
+            }
+            if !context.wait_for_change(&mut seen).await {
+                return;
+            }
+            continue;
+        }
+        match step(&context, &catalog, &register).await {
+            // Wait for the registration to be applied locally. Otherwise a lagging node would fill the log with
+            // repeats.
+            Ok(true) => drop(
+                timeout(
+                    &context.environment,
+                    ANNOUNCE_RETRY,
+                    context
+                        .published
+                        .changed
+                        .until(|| is_registered(&context.published.catalog(), &context, &register)),
+                )
+                .await,
+            ),
+            Ok(false) => {}
+            Err(error) => warn!(%error, "cannot register this node yet"),
+        }
+        if !context.wait_for_change(&mut seen).await {
+            return;
+        }
+    }
+}
+
+/// The state from which a node's registration is computed.
+struct Registration {
+    register: RegisterNode,
+    /// Whether this node holds the level only because other nodes do. Such a hold ends when theirs end.
+    follows: bool,
+}
+
+impl Registration {
+    /// Returns the registration for the given catalog. A node that joins while others hold the level holds it too,
+    /// because they may still be downgraded. A node's own existing hold is preserved.
+    fn as_of(&mut self, catalog: &Catalog, node: NodeId) -> RegisterNode {
+        let (own, others): (Vec<_>, Vec<_>) = catalog
+            .cluster
+            .nodes
+            .iter()
+            .filter(|(_, node)| node.holds().is_some())
+            .partition(|(id, _)| **id == node);
+        self.follows |= own.is_empty() && !others.is_empty();
+        let holds = !others.is_empty() || !own.is_empty() && !self.follows;
+        let register = self.register.clone();
+        match holds && register.level_max > catalog.cluster.level {
+            true => register.holding(catalog.cluster.level),
+            false => register,
+        }
+    }
+}
+
+fn is_registered(catalog: &Catalog, context: &TaskContext, register: &RegisterNode) -> bool {
+    catalog.cluster.nodes.get(&context.node).is_some_and(|node| {
+        node.nonce == register.nonce
+            && node.name == register.name
+            && node.peer_address == register.peer_address
+            && node.http_address == register.http_address
+            && node.level_max == register.level_max
+            && node.binary == register.binary
+    })
+}
+
+/// Proposes the genesis entry or the registration. Returns true if an entry was proposed.
+async fn step(context: &TaskContext, catalog: &Catalog, register: &RegisterNode) -> Result<bool, String> {
+    if catalog.cluster.level == Level(0) {
+        if !context.group.is_leader() {
+            return Ok(false);
+        }
+        let cluster: ClusterId = context.cluster.status().cluster;
+        let founder = register.clone();
+        let genesis = Body::Genesis(Genesis {
+            cluster,
+            level: register.level_max,
+            founder,
+        });
+        context
+            .cluster
+            .propose(genesis)
+            .await
+            .map_err(|error| error.to_string())?;
+        info!(cluster = format!("{:x}", cluster.0), "created a new cluster");
+        return Ok(true);
+    }
+    if context.group.leader().is_none() {
+        return Ok(false);
+    }
+    let body = Body::RegisterNode(register.clone());
+    context
+        .leader
+        .propose(&*context.cluster, body)
+        .await
+        .map(|_| true)
+        .map_err(|error| error.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use machine::Node;
+
+    use super::*;
+
+    const ME: NodeId = NodeId(1);
+
+    fn register() -> RegisterNode {
+        RegisterNode {
+            nonce: 1,
+            name: "a".into(),
+            peer_address: String::new(),
+            http_address: String::new(),
+            level_max: Level(2),
+            binary: "0.2.0".into(),
+        }
+    }
+
+    /// Returns a catalog with this node and one other. The arguments specify which of them hold the level.
+    fn catalog(own: bool, other: bool) -> Catalog {
+        let node = |holds: bool| {
+            let register = match holds {
+                true => register().holding(Level(1)),
+                false => register(),
+            };
+            Node {
+                nonce: 1,
+                name: register.name,
+                peer_address: register.peer_address,
+                http_address: register.http_address,
+                level_max: register.level_max,
+                binary: register.binary,
+            }
+        };
+        Catalog {
+            cluster: machine::ClusterCatalog {
+                level: Level(1),
+                nodes: [(ME, node(own)), (NodeId(2), node(other))].into(),
+                ..machine::ClusterCatalog::default()
+            },
+            ..Catalog::default()
+        }
+    }
+
+    #[test]
+    fn own_hold_persists_and_inherited_hold_ends() {
+        let holds = |looks: &[(bool, bool)]| {
+            let mut registration = Registration {
+                register: register(),
+                follows: false,
+            };
+            let looks = looks.iter().map(|(own, other)| catalog(*own, *other));
+            let registers = looks.map(|catalog| registration.as_of(&catalog, ME));
+            registers.last().is_some_and(|last| last.level_max == Level(1))
+        };
+        assert!(!holds(&[(false, false)]));
+        assert!(holds(&[(true, false)]), "its own hold is preserved");
+        assert!(holds(&[(false, true)]), "it inherits the hold of another node");
+        assert!(holds(&[(false, true), (true, true)]));
+        assert!(
+            !holds(&[(false, true), (true, false)]),
+            "the others were released meanwhile"
+        );
+        assert!(!holds(&[(true, false), (false, false)]), "its own hold was released");
+    }
+}

@@ -1,0 +1,264 @@
+//! The identity of a data directory, which is read from disk or assigned when the node founds or joins a cluster.
+
+use environment::{Environment, Listener, Stream};
+use machine::log::codec::Codec;
+use machine::{ClusterId, Level, NodeId, RegisterNode, UNNAMED};
+use store::format::identity::{self, IDENTITY_FILE, StoredIdentity};
+use store::log;
+use tracing::{info, warn};
+
+use super::node::{Config, StartError};
+use super::status::state_directory;
+use super::status::unusable;
+use crate::limits::PEER_CALL_TIMEOUT;
+use crate::peer;
+use crate::peer::calls::Proposed;
+use crate::peer::frames::{self, Frame, Kind};
+use crate::peer::startup_listener::StartupListener;
+use crate::storage::restore::RESTORE_STAGING;
+
+/// Maximum number of join attempts.
+const JOIN_ATTEMPTS: u32 = 30;
+
+/// Loads or creates the identity of the data directory. Also returns whether this node is the founder of its cluster.
+///
+/// # Errors
+/// Fails on an I/O error, if the identity file is unusable, or if the cluster cannot be joined.
+pub async fn load_or_create(
+    config: &Config,
+    environment: &Environment,
+    listener: &dyn Listener,
+) -> Result<(StoredIdentity, bool), StartError> {
+    let store = |error: store::format::Error| StartError::Store(unusable(&error));
+    let stored = identity::read(&*environment.disk, &config.data).map_err(store)?;
+    if let Some(StoredIdentity { level, .. }) = stored.filter(|stored| stored.level > config.level_max) {
+        return Err(StartError::Store(format!(
+            "{} contains data of level {level}, but this binary supports levels up to {}: run a newer binary; \
+                 nothing was changed",
+            config.data.display(),
+            config.level_max
+        )));
+    }
+    if let Some(stored) = stored.filter(|stored| stored.node != NodeId(0)) {
+        check_cluster(config, environment, listener, stored).await?;
+        // Founding is idempotent, and repeating it completes a founding that a crash interrupted.
+        return Ok((stored, stored.node == NodeId(1)));
+    }
+    if stored.is_none() {
+        require_no_log(config, environment)?;
+        require_no_restore(config, environment)?;
+    }
+    let nonce = stored.map_or_else(|| environment.chance.next_u64(), |stored| stored.nonce);
+    let unfinished = |cluster| StoredIdentity {
+        cluster,
+        node: NodeId(0),
+        nonce,
+        level: Level(1),
+    };
+    let (cluster, node) = match &config.join {
+        None => {
+            let begun = stored.map(|stored| stored.cluster).filter(|cluster| cluster.0 != 0);
+            let cluster = begun.unwrap_or_else(|| ClusterId(environment.chance.next_u64() | 1));
+            // Store the cluster id before creating the log, so that a restart after a crash reuses it.
+            identity::write(&*environment.disk, &config.data, &unfinished(cluster)).map_err(store)?;
+            (cluster, NodeId(1))
+        }
+        Some(address) => {
+            // Store the nonce before joining, so that a retry after a crash gets the same node id.
+            identity::write(&*environment.disk, &config.data, &unfinished(ClusterId(0))).map_err(store)?;
+            join(config, environment, listener, (address, nonce)).await?
+        }
+    };
+    // Create the log before the identity, so that an identity without a log always means that the log was lost.
+    let begun = log::begin(
+        &*environment.disk,
+        &config.data.join("log"),
+        log::Identity { cluster, node },
+    );
+    begun.map_err(|error| StartError::Store(error.to_string()))?;
+    let identity = StoredIdentity {
+        cluster,
+        node,
+        nonce,
+        level: Level(1),
+    };
+    identity::write(&*environment.disk, &config.data, &identity).map_err(store)?;
+    Ok((identity, config.join.is_none()))
+}
+
+/// Fails if a log exists without an identity. The log does not contain the node's nonce, so the identity cannot be
+/// reconstructed.
+fn require_no_log(config: &Config, environment: &Environment) -> Result<(), StartError> {
+    match log::exists(&*environment.disk, &config.data.join("log")) {
+        Ok(false) => Ok(()),
+        Ok(true) => Err(StartError::Store(format!(
+            "{} contains a node's log but no {IDENTITY_FILE} file: if a restore into it was interrupted, remove \
+                 the directory and restore again; otherwise put the file back, or join as a new member with an empty \
+                 directory (--data) and the peer address of a member (--join)",
+            config.data.display()
+        ))),
+        Err(error) => Err(StartError::Store(error.to_string())),
+    }
+}
+
+/// A restore writes the identity last. Founding a cluster over its other files would hide that it did not finish.
+fn require_no_restore(config: &Config, environment: &Environment) -> Result<(), StartError> {
+    let data = &config.data;
+    let entries = environment.disk.list(data);
+    let entries = entries.map_err(|error| StartError::Store(format!("{}: {error}", data.display())))?;
+    let restore_paths = [data.join(RESTORE_STAGING), state_directory(data, 0)];
+    if entries.iter().any(|entry| restore_paths.contains(&entry.path)) {
+        return Err(StartError::Store(format!(
+            "{} contains data but no {IDENTITY_FILE} file, probably because a restore was interrupted. Empty the directory, \
+             then restore again or join a cluster",
+            data.display()
+        )));
+    }
+    Ok(())
+}
+
+/// Verifies that the join address belongs to this node's cluster. A mismatch means that the wrong data directory was
+/// given. An unreachable address is not an error, because that member may no longer exist.
+async fn check_cluster(
+    config: &Config,
+    environment: &Environment,
+    listener: &dyn Listener,
+    stored: StoredIdentity,
+) -> Result<(), StartError> {
+    let Some(address) = &config.join else {
+        return Ok(());
+    };
+    let door = StartupListener::new(environment, stored.nonce);
+    let hello = door.hello();
+    let response = door.reject_during(listener, peer::connect(environment, address, &hello));
+    let Ok((_, welcome)) = response.await else {
+        return Ok(());
+    };
+    if welcome.cluster == stored.cluster {
+        return Ok(());
+    }
+    Err(StartError::OtherCluster {
+        data: config.data.clone(),
+        found: format!("{:x}", stored.cluster.0),
+        address: address.clone(),
+        wanted: format!("{:x}", welcome.cluster.0),
+    })
+}
+
+/// Refuses to start if the same node still responds at its previous address.
+///
+/// # Errors
+/// [`StartError::RunsElsewhere`].
+pub async fn require_not_running(
+    config: &Config,
+    environment: &Environment,
+    listener: &dyn Listener,
+    (stored, before): (&StoredIdentity, &str),
+) -> Result<(), StartError> {
+    // The previous address may be an alias of this node's own port. In that case only the temporary listener responds.
+    let door = StartupListener::new(environment, stored.nonce);
+    let hello = door.hello();
+    let response = door.reject_during(listener, peer::connect(environment, before, &hello));
+    match response.await {
+        Ok((_, welcome)) if (welcome.cluster, welcome.node) == (stored.cluster, stored.node) => {
+            Err(StartError::RunsElsewhere {
+                data: config.data.clone(),
+                node: stored.node,
+                address: before.to_owned(),
+            })
+        }
+        Ok(_) | Err(_) => Ok(()),
+    }
+}
+
+async fn join(
+    config: &Config,
+    environment: &Environment,
+    listener: &dyn Listener,
+    (address, nonce): (&str, u64),
+) -> Result<(ClusterId, NodeId), StartError> {
+    let door = StartupListener::new(environment, nonce);
+    let asking = async {
+        let mut why = String::new();
+        for _ in 0..JOIN_ATTEMPTS {
+            match request_join(config, environment, &door, (address, nonce)).await {
+                Ok((cluster, node)) => {
+                    info!(%node, cluster = format!("{:x}", cluster.0), "joined a cluster");
+                    return Ok((cluster, node));
+                }
+                Err(_) if door.called_itself() => return Err(StartError::JoinsItself(address.to_owned())),
+                Err(error) if error == why => {}
+                Err(error) => {
+                    warn!(address, reason = error, "cannot join the cluster yet; retrying");
+                    why = error;
+                }
+            }
+            environment.sleep(std::time::Duration::from_millis(500)).await;
+        }
+        Err(StartError::Join {
+            address: address.to_owned(),
+            why,
+        })
+    };
+    door.reject_during(listener, asking).await
+}
+
+async fn request_join(
+    config: &Config,
+    environment: &Environment,
+    door: &StartupListener,
+    (address, nonce): (&str, u64),
+) -> Result<(ClusterId, NodeId), String> {
+    let register = RegisterNode {
+        nonce,
+        name: config.name.clone(),
+        peer_address: config.peer_address.clone(),
+        http_address: config.http_address.clone(),
+        level_max: config.level_max,
+        binary: env!("CARGO_PKG_VERSION").to_owned(),
+    };
+    let send = async |flags: &[bool]| {
+        let connected = peer::connect(environment, address, &door.hello()).await;
+        let (mut stream, welcome) = connected.map_err(|error| error.to_string())?;
+        let mut body = register.to_bytes();
+        flags.iter().for_each(|flag| flag.encode(&mut body));
+        let reply = call_once(environment, &mut stream, (Kind::Join, body)).await?;
+        Ok::<_, String>((welcome.cluster, reply))
+    };
+    // Only the default name is ambiguous: a node replaces a lost member of that name only if it was given the name explicitly.
+    let mut response = None;
+    if config.named && config.name == UNNAMED {
+        // Releases before 0.3.0 fail a request that has the second flag.
+        response = Some(send(&[config.learner, true]).await?).filter(|(_, reply)| reply.kind == Kind::Answer);
+    }
+    let (cluster, reply) = match response {
+        Some(response) => response,
+        None if config.learner => send(&[true]).await?,
+        None => send(&[]).await?,
+    };
+    if reply.kind != Kind::Answer {
+        return Err(String::from_utf8_lossy(&reply.body).into_owned());
+    }
+    match Proposed::from_bytes(&reply.body).map_err(|error| error.to_string())? {
+        Proposed::Registered(node) => Ok((cluster, node)),
+        Proposed::Refused(reason) => Err(reason),
+        Proposed::Done(_) => Err("the cluster did not assign a node id".to_owned()),
+    }
+}
+
+/// Makes one call on a connection that has completed its handshake.
+async fn call_once(
+    environment: &Environment,
+    stream: &mut Box<dyn Stream>,
+    (kind, body): (Kind, Vec<u8>),
+) -> Result<Frame, String> {
+    let text = |error: std::io::Error| error.to_string();
+    let call = async {
+        let (id, body) = (1, body.into());
+        frames::write(stream, &Frame { kind, id, body }).await?;
+        frames::read(stream).await
+    };
+    let reply = environment::timeout(environment, PEER_CALL_TIMEOUT, call).await;
+    let reply = reply.map_err(|_| "the request timed out".to_owned())?.map_err(text)?;
+    reply.ok_or_else(|| "the connection was closed".to_owned())
+}

@@ -1,0 +1,290 @@
+//! Starts and stops one node.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use environment::channel::{mpsc, oneshot};
+use environment::{Environment, FileLock, Listener};
+use host::Registry;
+use machine::{Cluster, Level, NodeId};
+use parking_lot::Mutex;
+use store::log::{Log, LogOptions};
+use store::state::{Backend, StateOptions};
+use store::streams::StreamOptions;
+use tracing::warn;
+
+use super::start;
+use super::status::{ExitReason, Lifecycle};
+use crate::limits;
+use crate::metrics::Observed;
+use crate::pipeline::applier::ApplierMessage;
+use crate::pipeline::driver::Event;
+use crate::pipeline::handle::Handle;
+use crate::storage::maintenance::Maintenance;
+use crate::tasks::duties::Retention;
+use crate::tasks::hand_over;
+
+/// The configuration of a node.
+pub struct Config {
+    /// The node's human-readable name.
+    pub name: String,
+    /// Path of the data directory.
+    pub data: PathBuf,
+    /// The `HOST:PORT` at which peers reach this node.
+    pub peer_address: String,
+    /// The `HOST:PORT` at which clients reach this node.
+    pub http_address: String,
+    /// The `HOST:PORT` that is advertised to Kafka clients, or empty if the node does not serve them.
+    pub kafka_address: String,
+    /// The peer address of an existing member. A node without data joins that member's cluster, and a node that cannot
+    /// reach the others uses it for discovery. If `None`, a node without data creates a new cluster.
+    pub join: Option<String>,
+    /// The node's failure zone, or empty if unspecified. Members in the same zone may fail together.
+    pub zone: String,
+    /// Whether the name was set explicitly, which allows the node to replace a member with the same name.
+    pub named: bool,
+    /// Whether the node joins as a permanent learner.
+    pub learner: bool,
+    /// The applications that the node can run.
+    pub registry: Registry,
+    /// The highest level that the node supports.
+    pub level_max: Level,
+    /// Storage options for the log.
+    pub log: LogOptions,
+    /// Storage options for the state.
+    pub state: StateOptions,
+    /// Storage options for streams.
+    pub streams: StreamOptions,
+    /// Retention limits for streams, which apply while this node is the leader.
+    pub retention: Retention,
+    /// Options for snapshots, scrubs and the disk reserve.
+    pub upkeep: MaintenanceOptions,
+}
+
+/// Options for a node's background maintenance.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct MaintenanceOptions {
+    /// Size in bytes of the applied entries that triggers a snapshot.
+    pub snapshot_log_bytes: u64,
+    /// Number of entries retained in the log before the newest snapshot.
+    pub log_keep_entries: u64,
+    /// Maximum size in bytes of the snapshot and log that are retained to allow a replay across a change. Zero disables
+    /// this retention.
+    pub replay_keep_bytes: u64,
+    /// Interval between scrubs of all data on disk.
+    pub scan_interval: Duration,
+    /// Free disk space in bytes below which the node rejects writes.
+    pub disk_reserve_bytes: u64,
+}
+
+impl Default for MaintenanceOptions {
+    fn default() -> Self {
+        MaintenanceOptions {
+            snapshot_log_bytes: limits::SNAPSHOT_LOG_BYTES,
+            log_keep_entries: limits::LOG_KEEP_ENTRIES,
+            replay_keep_bytes: limits::REPLAY_KEEP_BYTES,
+            scan_interval: limits::SCAN_INTERVAL,
+            disk_reserve_bytes: limits::DISK_RESERVE_BYTES,
+        }
+    }
+}
+
+/// An error that prevented a node from starting.
+#[derive(Debug, thiserror::Error)]
+pub enum StartError {
+    /// Another process has locked the data directory.
+    #[error("{0} is in use by another process: stop that process, or give this node a different directory (--data)")]
+    InUse(PathBuf),
+    /// An I/O operation failed, or the stored data is unusable.
+    #[error("{0}")]
+    Store(String),
+    /// The data directory belongs to a different cluster from the one to join.
+    #[error(
+        "{} belongs to a node of cluster {found}, but the node at {address} (--join) belongs to cluster \
+             {wanted}: give this node a different directory (--data), or omit --join to start with the existing data",
+        data.display()
+    )]
+    OtherCluster {
+        /// The data directory.
+        data: PathBuf,
+        /// Id of the cluster that the directory belongs to.
+        found: String,
+        /// The join address.
+        address: String,
+        /// Id of the cluster at the join address.
+        wanted: String,
+    },
+    /// The join address is the node's own address.
+    #[error(
+        "--join refers to this node itself ({0}): specify the peer address of another member, or omit --join on \
+             the node that creates the cluster"
+    )]
+    JoinsItself(String),
+    /// The same node is already running at another address.
+    #[error(
+        "{} belongs to node {node}, which is already running at {address}: two processes with the same identity \
+             would lose acknowledged commands. If this directory is a copy, start with an empty directory (--data) \
+             and join as a new member (--join); to move the node, stop the running process first",
+        data.display()
+    )]
+    RunsElsewhere {
+        /// The data directory.
+        data: PathBuf,
+        /// The node that the directory belongs to.
+        node: NodeId,
+        /// The address at which that node is running.
+        address: String,
+    },
+    /// The node has been removed from the cluster.
+    #[error("{0}")]
+    Removed(String),
+    /// The cluster could not be joined.
+    #[error(
+        "could not join the cluster at {address}: {why}; specify the peer address of a running member (--join): \
+             `seachange status` lists them"
+    )]
+    Join {
+        /// The join address.
+        address: String,
+        /// The error from the last attempt.
+        why: String,
+    },
+}
+
+/// A running node.
+pub struct Node {
+    pub(crate) handle: Arc<Handle>,
+    pub(crate) environment: Environment,
+    pub(crate) applier_sender: mpsc::UnboundedSender<ApplierMessage>,
+    pub(crate) log: Log,
+    pub(crate) upkeep: Maintenance,
+    pub(crate) condition: Lifecycle,
+    pub(crate) endings: Mutex<Endings>,
+    pub(crate) observed: Arc<Observed>,
+    pub(crate) _lock: Box<dyn FileLock>,
+}
+
+type Endings = Option<mpsc::UnboundedReceiver<ExitReason>>;
+
+/// A guard that puts the receiver back if the wait is cancelled.
+struct ReceiverGuard<'a> {
+    home: &'a Mutex<Endings>,
+    endings: Endings,
+}
+
+impl Drop for ReceiverGuard<'_> {
+    fn drop(&mut self) {
+        *self.home.lock() = self.endings.take();
+    }
+}
+
+impl Node {
+    /// Starts a node. `backend` opens the state backend for a directory, and `peer_listener` accepts connections from
+    /// peers.
+    ///
+    /// # Errors
+    /// See [`StartError`].
+    pub async fn start(
+        config: Config,
+        environment: Environment,
+        backend: impl Fn(&std::path::Path) -> Result<Arc<dyn Backend>, store::state::Error> + Send + Sync + 'static,
+        peer_listener: Box<dyn Listener>,
+    ) -> Result<Node, StartError> {
+        start::start(config, environment, Box::new(backend), peer_listener).await
+    }
+
+    /// Returns the interface that the client-facing servers use.
+    #[must_use]
+    pub fn cluster(&self) -> Arc<dyn Cluster> {
+        self.handle.clone()
+    }
+
+    /// Returns the additional interface for Kafka clients.
+    #[must_use]
+    pub fn topics(&self) -> Arc<dyn machine::Topics> {
+        self.handle.clone()
+    }
+
+    /// Returns the monitoring handle.
+    #[must_use]
+    pub fn observed(&self) -> Arc<Observed> {
+        self.observed.clone()
+    }
+
+    /// Returns the node's log, for example to compare it with other nodes' logs.
+    #[must_use]
+    pub fn log(&self) -> Log {
+        self.log.clone()
+    }
+
+    /// Returns the handle for snapshots and scrubs.
+    #[must_use]
+    pub fn upkeep(&self) -> Maintenance {
+        self.upkeep.clone()
+    }
+
+    /// Waits until the node must stop or restart, and returns the reason. Only one task may wait at a time.
+    pub async fn ended(&self) -> ExitReason {
+        let mut endings = ReceiverGuard {
+            home: &self.endings,
+            endings: self.endings.lock().take(),
+        };
+        let raft = async {
+            let failure = loop {
+                match self.handle.group.failure() {
+                    Some(failure) => break failure,
+                    None => self.environment.sleep(Duration::from_millis(200)).await,
+                }
+            };
+            self.condition.broken(failure);
+            std::future::pending::<()>().await;
+        };
+        let ending = async {
+            match endings.endings.as_mut() {
+                // The sender lives as long as the node, so the channel does not close earlier.
+                Some(receiver) => receiver.recv().await,
+                None => None,
+            }
+        };
+        let ending = async {
+            match ending.await {
+                Some(ending) => ending,
+                None => std::future::pending().await,
+            }
+        };
+        futures::pin_mut!(raft, ending);
+        match futures::future::select(ending, raft).await {
+            futures::future::Either::Left((ending, _)) => ending,
+            futures::future::Either::Right(((), ending)) => ending.await,
+        }
+    }
+
+    /// Transfers leadership if this node is the leader, and rejects new requests. Requests in progress still complete.
+    pub async fn prepare_to_stop(&self) {
+        self.hand_over().await;
+        self.handle.stopping.store(true, Ordering::Release);
+    }
+
+    /// Writes a checkpoint and stops the node.
+    pub async fn shutdown(self) {
+        let (done, checkpointed) = oneshot::channel();
+        if self.applier_sender.send(ApplierMessage::Stop(done)).is_ok() {
+            checkpointed.await.ok();
+        }
+        self.handle.group.shutdown().await;
+        // The driver may have exited already.
+        self.handle.events.send(Event::Stop).ok();
+        self.handle.published.close();
+        self.handle.group_changed.close();
+        self.log.shutdown().await;
+    }
+
+    async fn hand_over(&self) {
+        let group = &self.handle.group;
+        if group.is_leader() && !hand_over(&self.environment, group, self.handle.node).await {
+            warn!("no member took over leadership; any remaining members will elect a leader");
+        }
+    }
+}

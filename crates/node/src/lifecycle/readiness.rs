@@ -1,0 +1,182 @@
+//! Decides whether this node can serve requests and counts toward the quorum. The edge adds the checks that concern the leader.
+
+use std::time::Duration;
+
+use environment::timeout;
+use host::Registry;
+use machine::{ApplicationVersion, Catalog, Code, NodeId};
+
+use crate::pipeline::applied_state::AppliedSummary;
+use crate::pipeline::handle::Handle;
+use crate::storage::problems;
+
+/// Maximum time that a check waits for startup to finish, so that a node with little to replay passes its first check.
+const STARTUP_WAIT: Duration = Duration::from_millis(400);
+
+/// Returns the reason why the node is not ready, if there is one.
+pub async fn check(handle: &Handle) -> Result<(), String> {
+    let (published, lifecycle) = (&handle.published, handle.upkeep.condition());
+    let notes = lifecycle.notes();
+    // Checked before startup has finished, because startup needs a leader, and the election may need this node's vote.
+    if let (Some(from), None) = (notes.votes_from, &notes.repair) {
+        return Err(format!(
+            "the node lost log entries (it was rebuilt, or started from an older copy of its data directory) and does not vote \
+             until it has entry {from} again"
+        ));
+    }
+    let startup = timeout(
+        handle.leader.environment(),
+        STARTUP_WAIT,
+        published.started.reach(machine::Index(1)),
+    );
+    if startup.await.is_err() {
+        return Err(
+            "the node is starting: it has not yet replayed its log and checked which cluster is serving".to_owned(),
+        );
+    }
+    let (facts, notes) = (published.facts(), lifecycle.notes());
+    let (catalog, node) = (&facts.catalog, handle.node);
+    let reason = notes
+        .repair
+        .map(|_| "the node is about to restart and rebuild its state".to_owned())
+        .or_else(|| diverged(&facts, node))
+        .or_else(|| awaits_vote(catalog, node, handle.group.is_established_voter()))
+        .or_else(|| missing_code(catalog, &handle.registry))
+        .or_else(|| problems::in_doubt(catalog))
+        .or_else(|| published.service_fault(catalog));
+    reason.map_or(Ok(()), Err)
+}
+
+fn diverged(facts: &AppliedSummary, node: NodeId) -> Option<String> {
+    if !facts.differing().contains(&node) {
+        return None;
+    }
+    let mark = facts.comparison.mark;
+    match facts.comparison.difference(node, &facts.catalog.voters) {
+        // The node reported this digest before it was rebuilt.
+        Some(difference) if facts.marked != Some((mark, difference.own)) => None,
+        Some(_) => Some(format!(
+            "the node's data diverged from the majority's before entry {mark}"
+        )),
+        None => Some(format!(
+            "the node's data differed from another member's before entry {mark}, and no majority shows which is correct: run \
+             `seachange rebuild` on the incorrect node, then `seachange verify`"
+        )),
+    }
+}
+
+/// An orchestrator stops the next node as soon as this one is ready, so a future voter must not be ready before it votes.
+fn awaits_vote(catalog: &Catalog, node: NodeId, votes: bool) -> Option<String> {
+    let is_learner = catalog.member_attributes(node).learner || catalog.cluster.members.beside.demoted.contains(&node);
+    if votes || is_learner {
+        return None;
+    }
+    Some(match catalog.namesake(node) {
+        Some(old) => format!(
+            "the node does not vote yet: it replaces node {old}, which has the same name, once that node has stopped responding"
+        ),
+        None => "the node does not vote yet: it becomes a voter once it has caught up".to_owned(),
+    })
+}
+
+/// Checks the versions that a command may call. A version that an upgrade is still preparing is not among them.
+fn missing_code(catalog: &Catalog, registry: &Registry) -> Option<String> {
+    let applications = catalog.applications.values();
+    let mut activated = applications.flat_map(|application| {
+        // A binary may drop a superseded native version before the cluster has retired it.
+        let is_active = |version: &&ApplicationVersion| application.active == Some(version.manifest.version);
+        let versions = application.activated_versions();
+        versions.filter(move |version| version.code != Code::Native || is_active(version))
+    });
+    let missing = activated.find(|version| {
+        let manifest = &version.manifest;
+        !catalog.is_retired(&manifest.application, manifest.version) && !registry.is_ready(&version.code, manifest)
+    })?;
+    let why = match missing.code {
+        Code::Wasm { .. } => "its module is not compiled yet. If this persists, check the node's log",
+        Code::Native => "it is not linked into this binary",
+    };
+    let (application, version) = (&missing.manifest.application, missing.manifest.version);
+    Some(format!("the node cannot run version {version} of {application}: {why}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use machine::{Application, Comparison, Digest, Index, Manifest, MeterNumber, StateDigest, Version};
+
+    use super::*;
+
+    const ME: NodeId = NodeId(1);
+
+    #[test]
+    fn only_deliberate_learners_need_no_vote() {
+        let mut catalog = Catalog::default();
+        assert_eq!(awaits_vote(&catalog, ME, true), None);
+        assert!(awaits_vote(&catalog, ME, false).is_some());
+        catalog.cluster.members.beside.demoted.insert(ME);
+        assert_eq!(awaits_vote(&catalog, ME, false), None, "it is being demoted");
+        catalog.cluster.members.beside.demoted.clear();
+        catalog.cluster.members.notes.entry(ME).or_default().learner = true;
+        assert_eq!(awaits_vote(&catalog, ME, false), None);
+    }
+
+    #[test]
+    fn divergence_is_judged_by_the_current_digest() {
+        let digest = |rows| StateDigest { rows, history: 0 };
+        let is_diverged = |reported: &[u128], own: u128| {
+            let comparison = Comparison {
+                mark: Index(9),
+                found: (1..).map(NodeId).zip(reported.iter().copied().map(digest)).collect(),
+            };
+            let catalog = Catalog {
+                voters: [1, 2, 3].map(NodeId).into(),
+                ..Catalog::default()
+            };
+            let facts = AppliedSummary {
+                catalog: catalog.into(),
+                comparison: comparison.into(),
+                marked: Some((Index(9), digest(own))),
+                ..AppliedSummary::default()
+            };
+            diverged(&facts, ME).is_some()
+        };
+        assert!(!is_diverged(&[5, 5, 5], 5));
+        assert!(!is_diverged(&[5, 5, 6], 5), "another node diverged");
+        assert!(is_diverged(&[6, 5, 5], 6));
+        assert!(!is_diverged(&[6, 5, 5], 5), "it was rebuilt since");
+        assert!(is_diverged(&[6, 5], 6), "there is no majority");
+    }
+
+    #[test]
+    fn only_activated_modules_must_be_compiled() {
+        let version = ApplicationVersion {
+            manifest: Manifest {
+                application: "ledger".into(),
+                version: Version(1),
+                about: String::new(),
+                commands: Vec::new(),
+                queries: Vec::new(),
+                tables: Vec::new(),
+                streams: Vec::new(),
+            },
+            code: Code::Wasm {
+                module: Digest([7; 32]),
+                meter: MeterNumber(1),
+            },
+        };
+        let check = |active: Option<Version>| {
+            let application = Application {
+                active,
+                versions: [(Version(1), version.clone())].into(),
+                tables: Default::default(),
+                reversible: None,
+                history: active.map(|active| (Index(5), active)).into_iter().collect(),
+            };
+            let mut catalog = Catalog::default();
+            catalog.applications.insert("ledger".into(), application);
+            missing_code(&catalog, &Registry::new(Vec::new()))
+        };
+        assert_eq!(check(None), None, "the version is being prepared");
+        assert!(check(Some(Version(1))).is_some());
+    }
+}

@@ -1,0 +1,468 @@
+//! Node startup: opens the data on disk, starts Raft, and then starts the components that depend on them.
+
+mod open;
+mod private;
+mod stale_copy_check;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64};
+use std::time::Duration;
+
+use environment::channel::mpsc;
+use environment::{Environment, Listener};
+use host::RehearsalHost;
+use machine::{Index, Machine, NodeId, ReadError, RegisterNode, RowSums, Term};
+use parking_lot::{Mutex, RwLock};
+use store::format::identity::StoredIdentity;
+use store::log::Log;
+use store::streams::StreamReader;
+
+use super::node::{Config, Node, StartError};
+use super::quarantine::Quarantine;
+use super::status::{Lifecycle, unusable};
+use crate::limits::{CHECKPOINT_APPLYING, CHECKPOINT_BYTES};
+use crate::members::clocks::Clocks;
+use crate::members::fitness::Fitness;
+use crate::members::followers::Followers;
+use crate::metrics::{GroupWatch, Metrics, Observed};
+use crate::peer::Peers;
+use crate::peer::calls::{LeaderCalls, PeerCallHandler};
+use crate::peer::server::Server;
+use crate::pipeline::applied_state::{AppliedState, AppliedSummary};
+use crate::pipeline::applier::{Applier, ApplierMessage, SharedState};
+use crate::pipeline::driver::{Admission, Driver};
+use crate::pipeline::forwarded_batches::Batches;
+use crate::pipeline::handle::Handle;
+use crate::pipeline::progress::Progress;
+use crate::pipeline::reads::{ReadIndexBatcher, Readers};
+use crate::raft::{Group, GroupParts, PeerService, Queue};
+use crate::storage::checkpoint;
+use crate::storage::checkpoint::MembersRow;
+use crate::storage::copies::Copies;
+use crate::storage::disk_space::DiskSpace;
+use crate::storage::maintenance::Maintenance;
+use crate::storage::repair::OpenBackend;
+use crate::storage::retained::ReplayRetention;
+use crate::storage::snapshots::StorageProblem;
+use crate::tasks::TaskContext;
+
+/// The components that exist once the applier is running.
+struct Applying {
+    group: Group,
+    shared: Arc<RwLock<SharedState>>,
+    upkeep: Maintenance,
+    log: Log,
+    applied_bytes: Arc<AtomicU64>,
+    streams: StreamReader,
+    queue: Queue,
+    clocks: Clocks,
+    measures: Arc<Metrics>,
+    followers: Followers,
+    fitness: Fitness,
+}
+
+/// Starts a node with the given state backend and peer listener.
+pub async fn start(
+    config: Config,
+    environment: Environment,
+    backend: Box<OpenBackend>,
+    peer_listener: Box<dyn Listener>,
+) -> Result<Node, StartError> {
+    let (lock, opened) = open::open(&config, &environment, &*backend, &*peer_listener).await?;
+    let (identity, lifecycle, parts) = (opened.identity, opened.condition, opened.parts);
+    let log = parts.log.clone();
+    let published = Arc::new(AppliedState::default());
+    published.publish(facts_of(&parts.held.machine));
+    let metrics = Arc::new(Metrics::new(identity.node, environment.clock.clone()));
+    let peers = Peers::new(
+        environment.clone(),
+        identity.cluster,
+        config.peer_address.clone(),
+        published.clone(),
+        metrics.clone(),
+    )
+    .with_level_max(config.level_max);
+    let (sender, receiver) = mpsc::unbounded_channel();
+    let channel = (sender.clone(), receiver);
+    let applying = start_applying(&config, &environment, parts, &peers, &published, &lifecycle, channel).await?;
+    let leader = LeaderCalls::new(peers.clone(), applying.group.clone());
+    let disk_space = DiskSpace::new(config.upkeep.disk_reserve_bytes);
+    disk_space.record(lifecycle.free_bytes());
+    let handle = start_handle(
+        &config,
+        &environment,
+        identity,
+        &applying,
+        &leader,
+        &published,
+        &disk_space,
+    );
+    let server = Server {
+        peers,
+        raft: PeerService::new(applying.group.clone(), lifecycle.clone(), disk_space.clone()),
+        calls: Arc::new(PeerCallHandler {
+            cluster: handle.clone(),
+            group: applying.group.clone(),
+            leader: leader.clone(),
+            upkeep: applying.upkeep.clone(),
+            batches: Batches::new(environment.clone(), handle.clone()),
+            environment: environment.clone(),
+            followers: applying.followers.clone(),
+            fitness: applying.fitness.clone(),
+        }),
+        stop: published.clone(),
+    };
+    environment.spawn("peer server", server.run(peer_listener));
+    if opened.founding {
+        let founded = applying.group.bootstrap(identity.node, &config.peer_address).await;
+        founded.map_err(StartError::Store)?;
+    }
+    let observed = Arc::new(Observed {
+        measures: metrics,
+        handle: handle.clone(),
+        log: log.clone(),
+        queue: applying.queue.clone(),
+        shared: Arc::downgrade(&applying.shared),
+    });
+    let upkeep = applying.upkeep.clone();
+    let register = register_of(&config, identity.nonce);
+    let (join, attributes) = (config.join.clone(), configured_attributes(&config));
+    task_context(
+        config,
+        &environment,
+        &handle,
+        applying,
+        leader,
+        published,
+        disk_space,
+        &log,
+    )
+    .start(register, join, attributes);
+    Ok(Node {
+        observed,
+        handle,
+        environment,
+        upkeep,
+        applier_sender: sender,
+        log,
+        condition: lifecycle,
+        endings: Mutex::new(Some(opened.endings)),
+        _lock: lock,
+    })
+}
+
+/// Assembles the context for the background tasks.
+#[expect(
+    clippy::too_many_arguments,
+    reason = "this function combines everything that startup has created"
+)]
+fn task_context(
+    config: Config,
+    environment: &Environment,
+    handle: &Arc<Handle>,
+    applying: Applying,
+    leader: LeaderCalls,
+    published: Arc<AppliedState>,
+    room: DiskSpace,
+    log: &Log,
+) -> TaskContext {
+    TaskContext {
+        environment: environment.clone(),
+        node: handle.node,
+        group: applying.group,
+        cluster: handle.clone(),
+        leader,
+        published,
+        shared: applying.shared,
+        registry: config.registry,
+        upkeep: applying.upkeep,
+        options: config.upkeep,
+        applied_bytes: applying.applied_bytes,
+        log: log.clone(),
+        disk_space: room,
+        clocks: applying.clocks,
+        streams: applying.streams,
+        retention: config.retention,
+        measures: applying.measures,
+        followers: applying.followers,
+        fitness: applying.fitness,
+        lags: Arc::default(),
+    }
+}
+
+/// Returns this node's configured attributes. `named` is set only if the default name was given explicitly, because any
+/// other name is explicit by definition.
+fn configured_attributes(config: &Config) -> machine::MemberAttributes {
+    machine::MemberAttributes {
+        zone: config.zone.clone(),
+        named: config.named && config.name == machine::UNNAMED,
+        kafka: config.kafka_address.clone(),
+        ..Default::default()
+    }
+}
+
+/// Returns this node's registration.
+fn register_of(config: &Config, nonce: u64) -> RegisterNode {
+    RegisterNode {
+        nonce,
+        name: config.name.clone(),
+        peer_address: config.peer_address.clone(),
+        http_address: config.http_address.clone(),
+        level_max: config.level_max,
+        binary: env!("CARGO_PKG_VERSION").to_owned(),
+    }
+}
+
+type ApplierChannel = (
+    mpsc::UnboundedSender<ApplierMessage>,
+    mpsc::UnboundedReceiver<ApplierMessage>,
+);
+
+/// Starts the Raft group, and the applier on a dedicated thread.
+async fn start_applying(
+    config: &Config,
+    environment: &Environment,
+    parts: open::Stores,
+    peers: &Peers,
+    published: &Arc<AppliedState>,
+    lifecycle: &Lifecycle,
+    (sender, receiver): ApplierChannel,
+) -> Result<Applying, StartError> {
+    let open::Stores {
+        log,
+        held,
+        streams,
+        retained,
+    } = parts;
+    let ((members, sums), reader) = (load_node_rows(&held)?, streams.reader());
+    let (flushed, queue) = (Arc::new(Progress::default()), Queue::new(peers.measures().clone()));
+    flushed.set(log.flushed().unwrap_or_default());
+    let group = GroupParts {
+        peers: peers.clone(),
+        log: log.clone(),
+        flushed: flushed.clone(),
+        queue: queue.clone(),
+        applied: term_of(&log, held.machine.applied()),
+        members: members.as_ref().map(|row| row.0.clone()),
+        retained: retained.clone(),
+        log_keep_entries: config.upkeep.log_keep_entries,
+        campaigns: lifecycle.votes_from().is_none(),
+        measures: peers.measures().clone(),
+    };
+    let group = Group::start(group).await.map_err(StartError::Store)?;
+    let (held, applied_bytes) = (Arc::new(RwLock::new(held)), Arc::<AtomicU64>::default());
+    let applier = Applier {
+        environment: environment.clone(),
+        shared: held.clone(),
+        streams,
+        log: log.clone(),
+        flushed,
+        published: published.clone(),
+        queue: queue.clone(),
+        applications: config.registry.host(),
+        converter: config.registry.host(),
+        rehearsal: RehearsalHost::new(peers.node(), &config.registry),
+        level_max: config.level_max,
+        level_recorded: held.read().machine.catalog().cluster.level,
+        members,
+        quarantine: quarantine_of(lifecycle, held.read().machine.applied())?,
+        park_reason: None,
+        measures: peers.measures().clone(),
+        checkpoint_after: checkpoint_after(peers.node()),
+        sums,
+        keeper: retained.keeper().clone(),
+        applied_bytes: applied_bytes.clone(),
+    };
+    let upkeep = upkeep_of(environment, peers, retained, lifecycle, published, &sender);
+    run_applier(environment, applier, (sender, receiver), lifecycle);
+    Ok(Applying {
+        group,
+        shared: held,
+        upkeep,
+        log,
+        applied_bytes,
+        streams: reader,
+        queue,
+        clocks: Clocks::new(peers.node(), environment.clock.clone(), published.clone()),
+        measures: peers.measures().clone(),
+        followers: Followers::default(),
+        fitness: Fitness::default(),
+    })
+}
+
+/// Loads the membership and the checksum of the state machine's internal rows from the last checkpoint.
+fn load_node_rows(shared: &SharedState) -> Result<(Option<MembersRow>, RowSums), StartError> {
+    let members = checkpoint::load_members(&shared.state).map_err(store_error)?;
+    Ok((members, checkpoint::load_sums(&shared.state).map_err(store_error)?))
+}
+
+fn quarantine_of(lifecycle: &Lifecycle, applied: Index) -> Result<Quarantine, StartError> {
+    Quarantine::read(lifecycle, applied).map_err(|error| store_error(unusable(&error)))
+}
+
+fn upkeep_of(
+    environment: &Environment,
+    peers: &Peers,
+    retention: ReplayRetention,
+    lifecycle: &Lifecycle,
+    published: &Arc<AppliedState>,
+    sender: &mpsc::UnboundedSender<ApplierMessage>,
+) -> Maintenance {
+    let owner = (peers.cluster(), peers.node());
+    let (applied_state, channel) = (published.clone(), sender.clone());
+    Maintenance::new(
+        environment.clone(),
+        owner,
+        retention,
+        lifecycle.clone(),
+        applied_state,
+        channel,
+    )
+}
+
+/// Returns the checkpoint thresholds: dirty bytes, and time spent applying entries. They vary by node id. All members
+/// apply the same entries, so with equal thresholds they would checkpoint at the same time and delay every log sync.
+/// With staggered thresholds, a majority is usually not checkpointing.
+fn checkpoint_after(node: NodeId) -> (usize, Duration) {
+    let thirds = 3 + (node.0 % 3) as u8;
+    (
+        CHECKPOINT_BYTES / 3 * usize::from(thirds),
+        CHECKPOINT_APPLYING / 3 * u32::from(thirds),
+    )
+}
+
+fn term_of(log: &Log, applied: Index) -> Option<(Index, Term)> {
+    log.term_at(applied).map(|term| (applied, term))
+}
+
+/// Runs the applier on a dedicated thread. If it fails, checks the state for corruption, so that the node does not
+/// restart with corrupt data.
+fn run_applier(environment: &Environment, applier: Applier, (sender, receiver): ApplierChannel, lifecycle: &Lifecycle) {
+    let (queue, shared, lifecycle) = (applier.queue.clone(), applier.shared.clone(), lifecycle.clone());
+    environment.spawn_worker("applier", async move {
+        if let Err(reason) = applier.run(receiver, sender).await {
+            let backend = shared.read().state.backend();
+            let files = || backend.check_files().map_err(StorageProblem::from);
+            match checkpoint::check_rows(&*backend.view()).and_then(|_| files()) {
+                Ok(()) => lifecycle.broken(reason),
+                // A temporary failure, such as the open file limit, is no reason to discard the data.
+                Err(StorageProblem::Failed(detail)) => {
+                    lifecycle.broken(format!("{reason}; reading its rows also failed: {detail}"))
+                }
+                Err(StorageProblem::Damaged(detail) | StorageProblem::LogDamaged(detail)) => lifecycle.damaged(&detail),
+            }
+        }
+        // Close the queue last. A closed queue signals that the node has stopped, and any required repair must be
+        // recorded by then.
+        queue.close();
+    });
+}
+
+/// Starts the driver and the readers, and returns the node's handle.
+fn start_handle(
+    config: &Config,
+    environment: &Environment,
+    identity: StoredIdentity,
+    applying: &Applying,
+    leader: &LeaderCalls,
+    published: &Arc<AppliedState>,
+    disk_space: &DiskSpace,
+) -> Arc<Handle> {
+    let readers = Readers::start(
+        environment,
+        &applying.shared,
+        &config.registry,
+        &applying.streams,
+        applying.upkeep.condition(),
+        published,
+        &applying.clocks,
+    );
+    let fresh = leader.clone();
+    let freshness = ReadIndexBatcher::start(environment, move || {
+        let fresh = fresh.clone();
+        async move { fresh.read_index().await.map_err(ReadError::Unconfirmed) }
+    });
+    let (events, events_in) = mpsc::unbounded_channel();
+    let metrics = applying.measures.clone();
+    let driver = Driver::new(
+        environment.clone(),
+        applying.group.clone(),
+        events_in,
+        events.clone(),
+        applying.clocks.clone(),
+        published.clone(),
+        metrics.clone(),
+    );
+    environment.spawn("driver", driver.run());
+    let copies = Copies::new(
+        environment.clone(),
+        (identity.cluster, identity.node),
+        applying.upkeep.clone(),
+        applying.log.clone(),
+        published.clone(),
+    );
+    Arc::new(Handle {
+        node: identity.node,
+        cluster: identity.cluster,
+        group: applying.group.clone(),
+        events,
+        admission: Admission::default(),
+        published: published.clone(),
+        group_changed: watch_group(environment, &applying.group, published, &metrics),
+        readers,
+        clocks: applying.clocks.clone(),
+        freshness,
+        streams: applying.streams.clone(),
+        stopping: AtomicBool::new(false),
+        upkeep: applying.upkeep.clone(),
+        copies,
+        leader: leader.clone(),
+        disk_space: disk_space.clone(),
+        measures: metrics,
+        log: applying.log.clone(),
+        followers: applying.followers.clone(),
+        fitness: applying.fitness.clone(),
+        registry: config.registry.clone(),
+        draining: Default::default(),
+    })
+}
+
+fn store_error(error: impl std::fmt::Display) -> StartError {
+    StartError::Store(error.to_string())
+}
+
+fn facts_of(machine: &Machine) -> AppliedSummary {
+    AppliedSummary {
+        applied: machine.applied(),
+        time: machine.time(),
+        digest: machine.digest(),
+        catalog: machine.catalog().clone(),
+        consumers: machine.consumers().clone(),
+        kafka: machine.kafka().clone(),
+        comparison: machine.comparison().clone(),
+        marked: machine.marked(),
+        timer_next: machine.timer_next(),
+        parked: None,
+        failed_at: None,
+    }
+}
+
+/// Returns a [`Progress`] that wakes its waiters whenever the role, the leader or the membership changes.
+fn watch_group(
+    environment: &Environment,
+    group: &Group,
+    stop: &Arc<AppliedState>,
+    metrics: &Arc<Metrics>,
+) -> Arc<Progress> {
+    let changed = Arc::new(Progress::default());
+    let (moved, mut watch, stop) = (changed.clone(), group.watch(), stop.clone());
+    let (group, mut observer) = (group.clone(), GroupWatch::new(metrics.clone()));
+    environment.spawn("group watch", async move {
+        observer.observe(&group.view());
+        while !stop.applied.is_closed() && watch.changed().await {
+            moved.wake();
+            observer.observe(&group.view());
+        }
+    });
+    changed
+}

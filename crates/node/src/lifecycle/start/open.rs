@@ -1,0 +1,444 @@
+//! Opens the contents of the data directory, after performing any repair that the local metadata requests.
+
+use std::path::Path;
+
+use environment::channel::mpsc;
+use environment::{Disk, Environment, FileLock, Listener};
+use machine::{Machine, NodeId, StateError};
+use store::durable;
+use store::format::identity::StoredIdentity;
+use store::format::{Repair, copied};
+use store::log::{self, Identity, Log};
+use store::state::{self, State};
+use store::streams::{self, Streams};
+use tracing::{info, warn};
+
+use super::{private, stale_copy_check};
+use crate::lifecycle::identity;
+use crate::lifecycle::node::{Config, StartError};
+use crate::lifecycle::status::{ExitReason, Lifecycle, rebuild_remedy, removal, unusable};
+use crate::limits::{DISK_START_BYTES_MIN, REBUILD_RETRY, REBUILDS_MAX};
+use crate::members::recovery;
+use crate::peer;
+use crate::peer::frames::{Dismissed, Hello};
+use crate::pipeline::applier::SharedState;
+use crate::storage::checkpoint;
+use crate::storage::checkpoint::Plan;
+use crate::storage::maintenance::hello;
+use crate::storage::repair::{Bundle, INCOMING, LogHandling, OpenBackend, RepairContext, install, rebuild};
+use crate::storage::retained::ReplayRetention;
+use crate::storage::snapshots::{SnapshotStore, StorageProblem};
+
+/// The node's open on-disk stores.
+pub struct Stores {
+    pub log: Log,
+    /// The state machine and its tables.
+    pub held: SharedState,
+    pub streams: Streams,
+    /// The snapshots, and the data retained for replay.
+    pub retained: ReplayRetention,
+}
+
+/// An open data directory that belongs to this node.
+pub struct Opened {
+    /// The cluster and node that own the directory.
+    pub identity: StoredIdentity,
+    /// Whether the node must bootstrap a new cluster.
+    pub founding: bool,
+    /// The node's lifecycle state and local metadata.
+    pub condition: Lifecycle,
+    /// Receives the reason when the node decides to stop or restart itself.
+    pub endings: mpsc::UnboundedReceiver<ExitReason>,
+    /// The stores in the directory.
+    pub parts: Stores,
+}
+
+/// The reason that the stores could not be opened.
+enum OpenError {
+    /// The state or the streams are corrupt and must be rebuilt.
+    Damaged(String),
+    /// An error that requires an operator.
+    Other(StartError),
+}
+
+fn other(error: impl std::fmt::Display) -> OpenError {
+    OpenError::Other(StartError::Store(error.to_string()))
+}
+
+/// Locks the data directory for this process, creating the directory if it does not exist.
+fn lock(disk: &dyn Disk, data: &Path) -> Result<Box<dyn FileLock>, StartError> {
+    let store = |error: std::io::Error| StartError::Store(format!("{}: {error}", data.display()));
+    disk.create_dir_all(data).map_err(store)?;
+    let path = data.join("lock");
+    disk.lock(&path).map_err(|error| match error.kind() {
+        std::io::ErrorKind::WouldBlock => StartError::InUse(data.to_owned()),
+        std::io::ErrorKind::IsADirectory => StartError::Store(format!(
+            "{} is a directory, but must be a file: remove it",
+            path.display()
+        )),
+        _ => store(error),
+    })
+}
+
+/// Syncs the data directory and the path to it. The directory may be new, or the previous process may have replaced the
+/// identity or the local metadata and exited before it synced the rename.
+fn sync_data_directory(disk: &dyn Disk, data: &Path) -> Result<(), StartError> {
+    let synced = disk.sync_dir(data).and_then(|()| durable::sync_ancestors(disk, data));
+    synced.map_err(|error| StartError::Store(format!("cannot sync {}: {error}", data.display())))
+}
+
+/// Opens the data directory. Waits for free space if the disk is full, and rebuilds corrupt data.
+pub async fn open(
+    config: &Config,
+    environment: &Environment,
+    backend: &OpenBackend,
+    listener: &dyn Listener,
+) -> Result<(Box<dyn FileLock>, Opened), StartError> {
+    let disk = environment.disk.clone();
+    let lock = lock(&*disk, &config.data)?;
+    reject_replay_copy(config, environment)?;
+    private::restrict(&*disk, &config.data);
+    wait_for_disk_space(config, environment).await;
+    sync_data_directory(&*disk, &config.data)?;
+    let (identity, founding) = identity::load_or_create(config, environment, listener).await?;
+    let read = Lifecycle::read(disk, &config.data);
+    let (condition, endings) = read.map_err(|error| StartError::Store(unusable(&error)))?;
+    let site = RepairContext {
+        environment,
+        lifecycle: &condition,
+        identity: Identity {
+            cluster: identity.cluster,
+            node: identity.node,
+        },
+        log: config.log,
+        backend,
+    };
+    require_log(&site)?;
+    let mut rebuilt = 0;
+    let parts = loop {
+        repair(&site, &identity).await?;
+        match open_stores(config, &site).await {
+            Ok(parts) => break parts,
+            Err(OpenError::Other(error)) => return Err(error),
+            Err(OpenError::Damaged(reason)) if rebuilt == REBUILDS_MAX => {
+                return Err(StartError::Store(format!(
+                    "{reason}; the data was rebuilt {rebuilt} times and still cannot be read: either this binary \
+                         ({}) is older than the one that wrote the data, or the disk is failing",
+                    env!("CARGO_PKG_VERSION")
+                )));
+            }
+            Err(OpenError::Damaged(reason)) => {
+                rebuilt += 1;
+                let repair = Some(Repair::Rebuild { reason });
+                condition
+                    .update_notes(|notes| notes.repair = repair)
+                    .map_err(StartError::Store)?;
+            }
+        }
+    };
+    // An installed snapshot can have a higher level than the data that it replaced.
+    let level = parts.held.machine.catalog().cluster.level;
+    store::format::identity::raise(&*environment.disk, &config.data, level)
+        .map_err(|error| StartError::Store(unusable(&error)))?;
+    if let Err(error) = check_before_serving(config, environment, listener, &identity, (&condition, &parts)).await {
+        parts.log.shutdown().await;
+        return Err(error);
+    }
+    let opened = Opened {
+        identity,
+        founding,
+        condition,
+        endings,
+        parts,
+    };
+    Ok((lock, opened))
+}
+
+/// Fails if the log is missing. Every node that has an identity also has a log. A node that lost its log has forgotten
+/// its vote and the entries that it acknowledged, so it must not vote again.
+fn require_log(site: &RepairContext<'_>) -> Result<(), StartError> {
+    let directory = site.lifecycle.data().join("log");
+    let exists =
+        log::exists(&*site.environment.disk, &directory).map_err(|error| StartError::Store(error.to_string()))?;
+    // A pending full rebuild from the other members may already have deleted the log.
+    if exists || matches!(site.lifecycle.notes().repair, Some(Repair::RebuildAll { .. })) {
+        return Ok(());
+    }
+    Err(lost_log(site))
+}
+
+fn lost_log(site: &RepairContext<'_>) -> StartError {
+    let data = site.lifecycle.data();
+    let remedy = match site.lifecycle.knows_others(site.identity.node) {
+        true => rebuild_remedy(data),
+        false => "restore a backup (seachange restore)".to_owned(),
+    };
+    StartError::Store(format!(
+        "{} is the data directory of node {}, but its log is missing. The node acknowledged the entries in that \
+             log, so it must not vote without them: acknowledged commands could be lost. If the files were moved, \
+             move them back. Otherwise, add the node as a new member, with an empty directory (--data) and the peer \
+             address of a member (--join); or {remedy}",
+        data.display(),
+        site.identity.node
+    ))
+}
+
+/// Runs the checks that must pass before this node serves. Most of them consult the other members.
+async fn check_before_serving(
+    config: &Config,
+    environment: &Environment,
+    listener: &dyn Listener,
+    identity: &StoredIdentity,
+    (condition, parts): (&Lifecycle, &Stores),
+) -> Result<(), StartError> {
+    require_complete_recovery(config, &parts.log, identity)?;
+    let catalog = parts.held.machine.catalog();
+    let registered = catalog.cluster.nodes.get(&identity.node);
+    let registered = registered.map(|node| node.peer_address.clone());
+    check_and_record_address(config, environment, listener, identity, (condition, registered)).await?;
+    if recovery::ends_with_recovery(&parts.log) {
+        return Ok(());
+    }
+    let checked = stale_copy_check::check(environment, listener, identity, (catalog, &parts.log), condition).await;
+    checked.map_err(StartError::Store)
+}
+
+fn require_complete_recovery(config: &Config, log: &Log, identity: &StoredIdentity) -> Result<(), StartError> {
+    match recovery::interrupted_after(log, identity.node).map_err(StartError::Store)? {
+        None => Ok(()),
+        Some(_) => Err(StartError::Store(format!(
+            "cannot start on {}: `seachange recover apply` was interrupted before it recorded the new epoch. Run that command \
+             again with the same plan",
+            config.data.display()
+        ))),
+    }
+}
+
+/// Records the node's peer address. If the address has changed, first checks the old one, because this node may be a
+/// copy of a node that is still running.
+async fn check_and_record_address(
+    config: &Config,
+    environment: &Environment,
+    listener: &dyn Listener,
+    identity: &StoredIdentity,
+    (condition, registered): (&Lifecycle, Option<String>),
+) -> Result<(), StartError> {
+    let recorded = condition.notes().peers.remove(&identity.node);
+    // Earlier releases recorded only the addresses of the other members.
+    let before = recorded.or(registered).filter(|before| !before.is_empty());
+    if let Some(before) = before.filter(|before| *before != config.peer_address) {
+        identity::require_not_running(config, environment, listener, (identity, &before)).await?;
+    }
+    let here = config.peer_address.clone();
+    condition
+        .update_notes(|notes| drop(notes.peers.insert(identity.node, here)))
+        .map_err(StartError::Store)
+}
+
+/// Fails if the data directory is a copy made for replay, which must never be used to serve.
+fn reject_replay_copy(config: &Config, environment: &Environment) -> Result<(), StartError> {
+    let copied = copied::read(&*environment.disk, &config.data).map_err(|error| {
+        StartError::Store(format!(
+            "{error}: this file marks a copy made for replay, and a node cannot serve from such a copy; give \
+                 this node its own directory (--data)"
+        ))
+    })?;
+    if let Some(copied) = copied {
+        return Err(StartError::Store(format!(
+            "{} contains a copy of node {}'s snapshot and log made by `seachange replay --from`, and a node \
+                 cannot serve from it: replay it (seachange replay --data), or give this node its own directory \
+                 (--data)",
+            config.data.display(),
+            copied.node
+        )));
+    }
+    Ok(())
+}
+
+/// Waits until the disk has the minimum free space. Without it, the node would fail at its first write.
+async fn wait_for_disk_space(config: &Config, environment: &Environment) {
+    let mut warned = false;
+    loop {
+        match environment.disk.free_bytes(&config.data) {
+            Ok(free) if free < DISK_START_BYTES_MIN => {
+                if !warned {
+                    warn!(
+                        free,
+                        needed = DISK_START_BYTES_MIN,
+                        data = %config.data.display(),
+                        "the disk is full: waiting for free space before starting this node"
+                    );
+                }
+                warned = true;
+            }
+            // If the free space cannot be determined, later writes will report a full disk.
+            Ok(_) | Err(_) => return,
+        }
+        environment.sleep(REBUILD_RETRY).await;
+    }
+}
+
+/// Performs the repair that the local metadata requests. Fails if a member reports that this node was removed.
+async fn repair(site: &RepairContext<'_>, identity: &StoredIdentity) -> Result<(), StartError> {
+    let hello = hello(identity.cluster, identity.node);
+    let dismissed = wait_for_removal(site, &hello);
+    let repairing = run_pending_repair(site, &hello);
+    futures::pin_mut!(repairing, dismissed);
+    match futures::future::select(repairing, dismissed).await {
+        futures::future::Either::Left((done, _)) => done.map_err(StartError::Store),
+        futures::future::Either::Right((why, _)) => Err(StartError::Removed(removal(&why, site.lifecycle.data()))),
+    }
+}
+
+/// Completes when a member reports that this node was removed from the cluster. A removed node can never obtain a
+/// snapshot.
+async fn wait_for_removal(site: &RepairContext<'_>, hello: &Hello) -> String {
+    loop {
+        site.environment.sleep(REBUILD_RETRY).await;
+        for address in site.lifecycle.notes().peers.values() {
+            let called = peer::connect(site.environment, address, hello).await;
+            let why = called.err().and_then(|error| Dismissed::of(&error));
+            if let Some(why) = why {
+                return why;
+            }
+        }
+    }
+}
+
+async fn run_pending_repair(site: &RepairContext<'_>, hello: &Hello) -> Result<(), String> {
+    match site.lifecycle.notes().repair {
+        None => Ok(()),
+        Some(Repair::Install) => {
+            let bundle = Bundle::at(&site.lifecycle.data().join(INCOMING));
+            match install(site, &bundle, LogHandling::Keep).await {
+                Ok(_) => Ok(()),
+                // The existing data is unchanged, and the leader will offer its snapshot again.
+                Err(why) => {
+                    warn!(why, "cannot install the received snapshot");
+                    site.lifecycle.update_notes(|notes| notes.repair = None)
+                }
+            }
+        }
+        Some(Repair::Rebuild { reason }) => rebuild(site, hello, &reason, false).await,
+        Some(Repair::RebuildAll { reason }) => rebuild(site, hello, &reason, true).await,
+    }
+}
+
+async fn open_stores(config: &Config, site: &RepairContext<'_>) -> Result<Stores, OpenError> {
+    let opened = site.open_log().map_err(other)?;
+    for warning in opened.warnings {
+        warn!("{warning}");
+    }
+    let log = opened.log;
+    match open_rest(config, site, &log) {
+        Ok(parts) => Ok(parts),
+        Err(fault) => {
+            // The log is reopened after the other stores have been repaired.
+            log.shutdown().await;
+            if let OpenError::Damaged(reason) = &fault {
+                site.lifecycle.log_data_damage(reason);
+            }
+            Err(fault)
+        }
+    }
+}
+
+fn open_rest(config: &Config, site: &RepairContext<'_>, log: &Log) -> Result<Stores, OpenError> {
+    let (environment, condition) = (site.environment, site.lifecycle);
+    let directory = condition.state_directory(condition.notes().generation);
+    let backend = (site.backend)(&directory).map_err(|error| match error {
+        state::Error::Damaged { .. } => OpenError::Damaged(error.to_string()),
+        state::Error::Format(error) => other(unusable(&error)),
+        state::Error::Store { .. } => other(error),
+    })?;
+    let state = State::open(backend, config.state);
+    let unreadable = |error: StateError| match error {
+        StateError::Damaged(_) => OpenError::Damaged(error.to_string()),
+        StateError::Failed(_) => other(error),
+    };
+    let machine = Machine::load(&state).map_err(unreadable)?;
+    let applied = machine.applied();
+    if let Some((purged, _)) = log.purged().filter(|(purged, _)| *purged > applied) {
+        return Err(OpenError::Damaged(format!(
+            "the state is at entry {applied}, but the log begins after entry {purged}: a checkpoint was lost"
+        )));
+    }
+    if log.last().is_none() && once_had_entries(site, log) {
+        return Err(OpenError::Other(lost_log(site)));
+    }
+    // An entry is applied only after it is durable in the log, so the missing entries were acknowledged and then lost.
+    let last = log.last().map(|(last, _)| last).unwrap_or_default();
+    if applied > last {
+        return Err(other(format!(
+            "the log ends at entry {last}, but the state is at entry {applied}: the end of the log was lost; {}",
+            rebuild_remedy(&config.data)
+        )));
+    }
+    let streams = Streams::open(
+        environment,
+        &config.data.join("streams"),
+        config.streams,
+        machine.streams(),
+        machine.stream_starts(),
+    )
+    .map_err(|error| match error {
+        streams::Error::Damaged { .. } | streams::Error::Short { .. } => OpenError::Damaged(error.to_string()),
+        // A segment with a corrupt header cannot be distinguished from a file that is not a segment.
+        streams::Error::Format(store::format::Error::Unreadable { .. }) => OpenError::Damaged(error.to_string()),
+        streams::Error::Format(_)
+        | streams::Error::Trimmed { .. }
+        | streams::Error::Name(_)
+        | streams::Error::Order { .. }
+        | streams::Error::Disk { .. } => other(error),
+    })?;
+    let keeper = SnapshotStore::open(environment.disk.clone(), &config.data, site.identity.cluster).map_err(other)?;
+    keeper.forget_after(applied).map_err(other)?;
+    let held = SharedState { machine, state };
+    let helps = |purged| keeper.newest().is_some_and(|newest| newest.index >= purged);
+    if log.purged().is_some_and(|(purged, _)| !helps(purged)) {
+        first_snapshot(&held, &streams, log, &keeper)?;
+    }
+    // Retention must be set up before the Raft library purges any entries.
+    let retained = ReplayRetention::new(log.clone(), keeper, config.upkeep.replay_keep_bytes);
+    if retained.is_enabled() {
+        retained.update(held.machine.catalog()).map_err(other)?;
+    }
+    Ok(Stores {
+        log: log.clone(),
+        held,
+        streams,
+        retained,
+    })
+}
+
+/// Returns whether there is evidence that a log that is now empty once contained entries.
+fn once_had_entries(site: &RepairContext<'_>, log: &Log) -> bool {
+    // The node learns of other members only from the log. A node that has just joined can learn that an entry is
+    // committed before it has written that entry, but the founding node cannot.
+    let founder = site.identity.node == NodeId(1);
+    site.lifecycle.knows_others(site.identity.node) || founder && log.knew_committed()
+}
+
+/// Creates a snapshot of the current state. The Raft library requires that a node with a purged log has a snapshot from
+/// which the log continues.
+fn first_snapshot(held: &SharedState, streams: &Streams, log: &Log, keeper: &SnapshotStore) -> Result<(), OpenError> {
+    info!("creating a snapshot: the log was purged, and no snapshot covers the purged entries");
+    let backend = held.state.backend();
+    let members = checkpoint::load_members(&held.state).map_err(|error| match error {
+        StateError::Damaged(_) => OpenError::Damaged(error.to_string()),
+        StateError::Failed(_) => other(error),
+    })?;
+    let index = held.machine.applied();
+    let plan = Plan {
+        index,
+        term: log.term_at(index).unwrap_or_default(),
+        digest: held.machine.digest(),
+        members: members.map(|members| members.to_bytes()).unwrap_or_default().into(),
+        streams: streams.listing(),
+    };
+    match keeper.make(&plan, &*backend.view()) {
+        Ok(_) => Ok(()),
+        Err(StorageProblem::Damaged(reason)) => Err(OpenError::Damaged(reason)),
+        Err(error @ (StorageProblem::LogDamaged(_) | StorageProblem::Failed(_))) => Err(other(error)),
+    }
+}

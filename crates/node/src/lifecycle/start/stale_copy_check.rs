@@ -1,0 +1,343 @@
+//! Protects the cluster from a node that starts from an older copy of its data directory.
+//!
+//! Such a node has forgotten entries that it acknowledged and terms that it entered. Before it joins Raft it asks the other
+//! members about both. It adopts the highest term, so that it cannot follow a deposed leader, and it does not vote until its
+//! log again holds every entry that it is known to have acknowledged. Members that are down cannot contribute.
+
+use std::collections::BTreeMap;
+
+use environment::{Environment, Listener, timeout};
+use futures::future::{join, join_all};
+use machine::log::codec::Codec;
+use machine::{Catalog, Feature, Index, NodeId, Term};
+use store::format::identity::StoredIdentity;
+use store::log::{Log, Vote};
+use tracing::warn;
+
+use crate::lifecycle::status::Lifecycle;
+use crate::limits::STALE_COPY_CHECK_TIMEOUT;
+use crate::peer::frames::{self, Frame, Kind};
+use crate::peer::startup_listener::StartupListener;
+use crate::storage::repair::Front;
+use crate::{peer, raft};
+
+/// Exists in the data directory from the detection of an older copy until its term is certain.
+const TERM_UNCERTAIN_FILE: &str = "term-uncertain";
+
+/// Peer addresses of the other members.
+type Addresses = BTreeMap<NodeId, String>;
+
+/// The responses of the other members so far.
+#[derive(Default)]
+struct Reports {
+    /// The last entry that this node is known to have acknowledged.
+    held: Index,
+    /// The current term of each member that responded.
+    terms: BTreeMap<NodeId, Term>,
+    /// The latest term in which a member accepted this node as leader, and the last entry in that member's log.
+    led: Option<(Term, Index)>,
+    /// The term of a leader that a quorum has confirmed without this node.
+    confirmed: Option<Term>,
+}
+
+/// Restores the term from the other members, and suspends voting if the log has lost acknowledged entries.
+///
+/// A detected copy waits until the term is certain: the member that detected it may itself be a deposed leader.
+///
+/// # Errors
+/// The disk failed.
+pub async fn check(
+    environment: &Environment,
+    listener: &dyn Listener,
+    identity: &StoredIdentity,
+    (catalog, log): (&Catalog, &Log),
+    condition: &Lifecycle,
+) -> Result<(), String> {
+    // The checkpoint can be older than the node's local metadata, and can list no members at all.
+    let registered = catalog.cluster.nodes.iter();
+    let registered = registered.map(|(node, member)| (*node, member.peer_address.clone()));
+    let mut members: Addresses = registered.chain(condition.notes().peers).collect();
+    members.remove(&identity.node);
+    let (last, last_term) = log.last().unwrap_or_default();
+    let saved_term = log.read_vote().map(|vote| vote.term).unwrap_or_default();
+    let disk = &*environment.disk;
+    let marker = condition.data().join(TERM_UNCERTAIN_FILE);
+    let disk_error = |error: std::io::Error| format!("{}: {error}", marker.display());
+    let mut reports = Reports::default();
+    let gathering = async {
+        let mut warned = false;
+        loop {
+            reports.ask_members(environment, identity, &members).await;
+            // Followers do not track their leader's log. But a leader saves its term before it leads.
+            let forgotten = reports.led.filter(|(term, _)| *term > saved_term);
+            let held = forgotten.map_or(reports.held, |(_, index)| reports.held.max(index).max(last.next()));
+            if held > last.max(condition.votes_from().unwrap_or_default()) {
+                warn!(
+                    %held,
+                    %last,
+                    "the data directory is an older copy; this node does not vote until its log has caught up. \
+                         If the other voters do not form a quorum, as in a cluster of two, run `seachange recover` on \
+                         an intact member"
+                );
+                // Both are saved before waiting, because the member that detected the copy may be down at the next start.
+                disk.write_whole(&marker, &[]).map_err(disk_error)?;
+                condition.update_notes(|notes| notes.votes_from = Some(held))?;
+            }
+            if !disk.exists(&marker).map_err(disk_error)? {
+                return Ok::<bool, String>(false);
+            }
+            if reports.terms.len() == members.len() || reports.ask_leader(environment, identity, &members).await {
+                return Ok(true);
+            }
+            if !std::mem::replace(&mut warned, true) {
+                warn!(
+                    "the data directory is an older copy, so this node cannot start until the other members have a leader or \
+                     all of them respond. Start them. If a majority is lost or also started from older copies, run \
+                     `seachange recover` on an intact member"
+                );
+            }
+            environment.sleep(STALE_COPY_CHECK_TIMEOUT).await;
+        }
+    };
+    let is_copy = StartupListener::new(environment, identity.nonce)
+        .reject_during(listener, gathering)
+        .await?;
+
+    // An installed snapshot can end in a later term than the saved vote.
+    let terms = reports.terms.into_values().chain(reports.confirmed);
+    let term = terms.fold(last_term, Term::max);
+    adopt_term(log, term)?;
+    if is_copy {
+        let removed = disk.remove_file(&marker);
+        removed
+            .and_then(|()| disk.sync_dir(condition.data()))
+            .map_err(disk_error)?;
+    }
+    Ok(())
+}
+
+impl Reports {
+    async fn ask_members(&mut self, environment: &Environment, identity: &StoredIdentity, members: &Addresses) {
+        let requests = members.values().map(|address| report(environment, address, identity));
+        for (node, (held, probed)) in members.keys().zip(join_all(requests).await) {
+            self.held = self.held.max(held.unwrap_or_default());
+            let Some(probed) = probed else { continue };
+            self.terms.insert(*node, probed.term);
+            if probed.leader == Some(identity.node) {
+                self.led = self.led.max(Some((probed.term, probed.last)));
+            }
+        }
+    }
+
+    /// Returns whether a leader confirmed its term with a quorum. The leader may have joined after the copy was made.
+    async fn ask_leader(&mut self, environment: &Environment, identity: &StoredIdentity, members: &Addresses) -> bool {
+        let requests = members.values().map(|address| async move {
+            let leader = call(environment, address, identity, Kind::WhoLeads, Vec::new()).await;
+            let leader = leader.and_then(|leader| String::from_bytes(&leader).ok());
+            let leader = leader.as_ref().unwrap_or(address);
+            let front = call(environment, leader, identity, Kind::Front, Vec::new()).await?;
+            Some(Front::from_bytes(&front).ok()?.term)
+        });
+        self.confirmed = join_all(requests).await.into_iter().flatten().max();
+        self.confirmed.is_some()
+    }
+}
+
+/// Enters `term` with a vote for no node: this node may already have voted in it, and must not vote twice.
+fn adopt_term(log: &Log, term: Term) -> Result<(), String> {
+    if term <= log.read_vote().map(|vote| vote.term).unwrap_or_default() {
+        return Ok(());
+    }
+    let vote = Vote {
+        term,
+        node: None,
+        committed: false,
+    };
+    log.save_vote(vote)
+        .map_err(|error| format!("the vote could not be saved: {error}"))
+}
+
+/// Returns the last entry that a member knows this node to have acknowledged, and that member's term.
+async fn report(
+    environment: &Environment,
+    address: &str,
+    identity: &StoredIdentity,
+) -> (Option<Index>, Option<raft::Probed>) {
+    let held = async {
+        // Release 0.1.0 does not know this request.
+        if identity.level < Feature::Members.level() {
+            return None;
+        }
+        let response = call(environment, address, identity, Kind::Held, identity.node.to_bytes()).await?;
+        Index::from_bytes(&response).ok()
+    };
+    let term = async {
+        let probe = raft::term_probe(identity.node);
+        raft::probed(&call(environment, address, identity, Kind::PreVote, probe).await?)
+    };
+    join(held, term).await
+}
+
+async fn call(
+    environment: &Environment,
+    address: &str,
+    identity: &StoredIdentity,
+    kind: Kind,
+    body: Vec<u8>,
+) -> Option<bytes::Bytes> {
+    let exchange = async {
+        let hello = crate::storage::maintenance::hello(identity.cluster, identity.node);
+        let (mut stream, _) = peer::connect(environment, address, &hello).await.ok()?;
+        let body = body.into();
+        frames::write(&mut stream, &Frame { kind, id: 1, body }).await.ok()?;
+        let response = frames::read(&mut stream).await.ok()??;
+        (response.kind == Kind::Answer).then_some(response.body)
+    };
+    timeout(environment, STALE_COPY_CHECK_TIMEOUT, exchange).await.ok()?
+}
+
+#[cfg(test)]
+mod tests {
+    use environment::real;
+    use machine::{ClusterCatalog, ClusterId, Level, Node};
+    use store::log::{Identity, LogOptions};
+
+    use super::*;
+    use crate::peer::server::read_hello;
+
+    const CLUSTER: ClusterId = ClusterId(5);
+
+    /// Plays node 2, which knows that node 1 held `held`, and reports `term` if there is one. It leads in term 12.
+    async fn member(
+        listener: Box<dyn Listener>,
+        held: Index,
+        term: Option<Term>,
+        leader: NodeId,
+        environment: Environment,
+    ) {
+        while let Ok((mut stream, _)) = listener.accept().await {
+            environment.spawn("connection", async move {
+                read_hello(&mut stream).await.expect("a hello");
+                let welcome = frames::Welcome {
+                    version: 1,
+                    cluster: CLUSTER,
+                    node: NodeId(2),
+                };
+                let (kind, id, body) = (Kind::Welcome, 1, welcome.to_bytes().into());
+                frames::write(&mut stream, &Frame { kind, id, body })
+                    .await
+                    .expect("sent");
+                let request = frames::read(&mut stream).await.expect("read").expect("a request");
+                let (kind, body) = match (request.kind, term) {
+                    (Kind::Held, _) => (Kind::Answer, held.to_bytes()),
+                    // A committed vote for `leader`, not granted, and an empty log.
+                    (Kind::PreVote, Some(term)) => {
+                        let vote = [term.to_bytes(), leader.to_bytes(), true.to_bytes()].concat();
+                        let rest = [false.to_bytes(), Index(0).to_bytes(), Term(0).to_bytes()].concat();
+                        (Kind::Answer, [vote, rest].concat())
+                    }
+                    (Kind::Front, _) => {
+                        let (leader, term, last) = (NodeId(2), Term(12), held);
+                        (Kind::Answer, Front { leader, term, last }.to_bytes())
+                    }
+                    _ => (Kind::Failed, Vec::new()),
+                };
+                let body = body.into();
+                frames::write(&mut stream, &Frame { kind, id, body })
+                    .await
+                    .expect("sent");
+            });
+        }
+    }
+
+    /// Starts node 1 with an empty log and a vote in term 3. Returns whether it may start, its voting bar and its vote.
+    async fn start(level: u16, held: u64, term: Option<u64>) -> Outcome {
+        start_under(NodeId(2), level, held, term).await
+    }
+
+    type Outcome = (bool, Option<Index>, (Term, Option<NodeId>));
+
+    async fn start_under(leader: NodeId, level: u16, held: u64, term: Option<u64>) -> Outcome {
+        let environment = real::environment();
+        let here = environment.network.bind("127.0.0.1:0").await.expect("a port");
+        let other = environment.network.bind("127.0.0.1:0").await.expect("a port");
+        let node = Node {
+            nonce: 1,
+            name: "b".into(),
+            peer_address: other.local_addr().to_string(),
+            http_address: String::new(),
+            level_max: Level(2),
+            binary: String::new(),
+        };
+        environment.spawn(
+            "member",
+            member(other, Index(held), term.map(Term), leader, environment.clone()),
+        );
+        let catalog = Catalog {
+            cluster: ClusterCatalog {
+                level: Level(level),
+                nodes: [(NodeId(2), node)].into(),
+                ..ClusterCatalog::default()
+            },
+            ..Catalog::default()
+        };
+        let (cluster, node) = (CLUSTER, NodeId(1));
+        let identity = StoredIdentity {
+            cluster,
+            node,
+            nonce: 7,
+            level: Level(level),
+        };
+        let directory = tempfile::tempdir().expect("a directory");
+        let (condition, _endings) = Lifecycle::read(environment.disk.clone(), directory.path()).expect("its notes");
+        let options = LogOptions {
+            segment_bytes: 64 << 10,
+            ..LogOptions::default()
+        };
+        let log = Log::open(
+            &environment,
+            &directory.path().join("log"),
+            Identity { cluster, node },
+            options,
+        );
+        let log = log.expect("a log").log;
+        let vote = Vote {
+            term: Term(3),
+            node: Some(NodeId(3)),
+            committed: true,
+        };
+        log.save_vote(vote).expect("saved");
+        let checked = check(&environment, &*here, &identity, (&catalog, &log), &condition).await;
+        log.shutdown().await;
+        let vote = log.read_vote().expect("a vote");
+        (checked.is_ok(), condition.votes_from(), (vote.term, vote.node))
+    }
+
+    #[tokio::test]
+    async fn older_copy_adopts_term_and_stops_voting() {
+        assert_eq!(start(2, 100, Some(9)).await, (true, Some(Index(100)), (Term(9), None)));
+    }
+
+    #[tokio::test]
+    async fn term_is_adopted_without_lost_entries() {
+        assert_eq!(start(2, 0, Some(9)).await, (true, None, (Term(9), None)));
+        assert_eq!(start(1, 100, Some(9)).await, (true, None, (Term(9), None)));
+    }
+
+    #[tokio::test]
+    async fn forgotten_leadership_reveals_copy() {
+        let forgotten = start_under(NodeId(1), 2, 0, Some(9)).await;
+        assert_eq!(forgotten, (true, Some(Index(1)), (Term(9), None)));
+        assert_eq!(start_under(NodeId(1), 2, 0, Some(3)).await.1, None);
+    }
+
+    #[tokio::test]
+    async fn current_vote_is_unchanged() {
+        assert_eq!(start(2, 0, Some(3)).await, (true, None, (Term(3), Some(NodeId(3)))));
+    }
+
+    #[tokio::test]
+    async fn confirmed_leader_replaces_missing_term() {
+        assert_eq!(start(2, 100, None).await, (true, Some(Index(100)), (Term(12), None)));
+    }
+}

@@ -1,0 +1,60 @@
+//! Rediscovers the members when this node cannot reach a majority. If all members restart at new addresses, none of
+//! them knows where the others are. A node with a join address announces itself there, and learns the addresses of the
+//! other nodes that did the same.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use tracing::info;
+
+use crate::peer::address_book;
+use crate::peer::frames::{Dismissed, Hello};
+use crate::tasks::TaskContext;
+
+/// Interval between discovery attempts while the node cannot reach a majority.
+const DISCOVERY_INTERVAL: Duration = Duration::from_secs(1);
+/// Number of consecutive checks without a majority before discovery starts.
+const CHECKS_BEFORE_DISCOVERY: u32 = 3;
+
+pub async fn run(context: TaskContext, join: Option<String>) {
+    let mut alone = 0;
+    while context.pause(DISCOVERY_INTERVAL).await {
+        // Do not test for a known leader: after a restart, the last leader is assumed until another is elected. A node
+        // with no entries knows no voters, and only the member that it joined can tell it that it was removed.
+        let is_connected = !context.published.catalog().voters.is_empty() && context.clocks.sees_majority();
+        alone = if is_connected { 0 } else { alone + 1 };
+        if alone > CHECKS_BEFORE_DISCOVERY {
+            discover(&context, join.as_ref()).await;
+        }
+    }
+}
+
+/// Announces this node's address to every member that it can discover.
+async fn discover(context: &TaskContext, join: Option<&String>) {
+    let peers = context.leader.peers();
+    let hello = Hello {
+        peer_address: peers.own_address().to_owned(),
+        level_max: peers.level_max(),
+        ..crate::storage::maintenance::hello(peers.cluster(), context.node)
+    };
+    let heard = peers.address_book().into_values();
+    let mut addresses: Vec<String> = join.cloned().into_iter().chain(heard).collect();
+    let mut visited = BTreeSet::from([peers.own_address().to_owned()]);
+    while let Some(address) = addresses.pop() {
+        if !visited.insert(address.clone()) {
+            continue;
+        }
+        let answer = match address_book::query(&context.environment, &address, &hello).await {
+            Ok(answer) => answer,
+            Err(error) => match Dismissed::of(&error) {
+                Some(why) => return context.upkeep.condition().removed(&why),
+                // A member that is down is asked again in the next round.
+                None => continue,
+            },
+        };
+        if answer.node != context.node && peers.record_address(answer.node, &address) {
+            info!(peer = %answer.node, address, "found a member at a new address");
+        }
+        addresses.extend(answer.known.into_values());
+    }
+}

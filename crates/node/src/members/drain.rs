@@ -1,0 +1,86 @@
+//! The leader's check that the quorum survives when a drained member is stopped.
+
+use std::collections::BTreeSet;
+
+use machine::{Catalog, NodeId, Stage, may_fail};
+
+use crate::limits::CLOCK_CALL_TIMEOUT;
+use crate::peer::calls::LeaderCalls;
+use crate::peer::frames::Kind;
+
+/// Returns the reason why `node` must not be drained now, if there is one.
+pub async fn refusal(leader: &LeaderCalls, catalog: &Catalog, node: NodeId) -> Option<String> {
+    // Heartbeats are not enough: a voter that has just died still looks alive, and one that is being rebuilt does not vote.
+    let probes = catalog.voters.iter().map(|voter| async move {
+        let is_healthy = *voter == leader.peers().node() || {
+            let caller = leader.caller(*voter);
+            caller.call(Kind::MayLead, Vec::new(), CLOCK_CALL_TIMEOUT).await.is_ok()
+        };
+        is_healthy.then_some(*voter)
+    });
+    let healthy = futures::future::join_all(probes).await;
+    judge(catalog, node, &healthy.into_iter().flatten().collect())
+}
+
+fn judge(catalog: &Catalog, node: NodeId, healthy: &BTreeSet<NodeId>) -> Option<String> {
+    let quorums = match catalog.members_change() {
+        Some((_, change, roster)) if change.stage == Stage::Switched => vec![&roster.before, &roster.after],
+        Some(_) | None => vec![&catalog.voters],
+    };
+    let remains = |voter: NodeId| voter != node && healthy.contains(&voter) && !catalog.is_drained(voter);
+    let mut affected = quorums.into_iter().filter(|voters| voters.contains(&node));
+    let voters = affected.find(|voters| may_fail([*voters], remains).is_none())?;
+    let missing = voters.iter().filter(|voter| **voter != node && !remains(**voter));
+    let missing: Vec<String> = missing
+        .map(|voter| {
+            let state = if catalog.is_drained(*voter) {
+                "drained"
+            } else {
+                "unavailable"
+            };
+            format!("{} is {state}", catalog.node_name(*voter))
+        })
+        .collect();
+    let advice = if missing.is_empty() {
+        "Add voters first; stopping it now causes an outage".to_owned()
+    } else {
+        format!("Restore the other voters first: {}", missing.join(", "))
+    };
+    Some(format!(
+        "cannot drain {}: the remaining voters would not be a majority of {}. {advice}",
+        catalog.node_name(node),
+        voters.len()
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns whether `node` may be drained in a cluster whose voters are numbered from 1.
+    fn may_drain(voters: u64, node: u64, down: &[u64], drained: &[u64]) -> bool {
+        let mut catalog = Catalog {
+            voters: (1..=voters).map(NodeId).collect(),
+            ..Catalog::default()
+        };
+        for node in drained {
+            catalog.cluster.members.notes.entry(NodeId(*node)).or_default().drained = true;
+        }
+        let healthy = (1..=voters).filter(|node| !down.contains(node)).map(NodeId).collect();
+        judge(&catalog, NodeId(node), &healthy).is_none()
+    }
+
+    #[test]
+    fn drain_requires_a_remaining_majority() {
+        assert!(may_drain(3, 2, &[], &[]));
+        assert!(!may_drain(3, 2, &[3], &[]));
+        assert!(!may_drain(3, 2, &[], &[3]));
+        assert!(may_drain(3, 3, &[3], &[]), "it is down already");
+        assert!(may_drain(3, 3, &[], &[3]), "the request is repeated");
+        assert!(!may_drain(1, 1, &[], &[]));
+        assert!(!may_drain(2, 1, &[], &[]));
+        assert!(may_drain(5, 1, &[5], &[5]), "a voter is counted once");
+        assert!(!may_drain(5, 1, &[4], &[5]));
+        assert!(may_drain(1, 2, &[], &[]), "a learner is not part of any quorum");
+    }
+}

@@ -1,0 +1,76 @@
+//! Detects two processes that run as the same member because its data directory was copied. Both would vote and
+//! acknowledge entries, and neither would know the other's commitments.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use machine::{ClusterId, NodeId};
+use tracing::{error, info};
+
+use crate::peer::address_book;
+use crate::tasks::TaskContext;
+
+/// Interval between probes of members that have been seen at several addresses.
+const PROBE_INTERVAL: Duration = Duration::from_secs(2);
+/// Number of failed probes after which an address is no longer associated with its member.
+const PROBE_FAILURES_MAX: u32 = 3;
+
+type ProbeFailures = BTreeMap<(NodeId, String), u32>;
+
+pub async fn run(context: TaskContext) {
+    let mut silent = ProbeFailures::new();
+    while context.pause(PROBE_INTERVAL).await {
+        let places = context.leader.peers().ambiguous_addresses();
+        silent.retain(|(node, address), _| places.get(node).is_some_and(|places| places.contains(address)));
+        let mut duplicates = BTreeMap::new();
+        for (node, addresses) in places {
+            let found = probe(&context, node, addresses, &mut silent).await;
+            if found.len() > 1 {
+                duplicates.insert(node, found);
+            }
+        }
+        report(&context, duplicates);
+    }
+}
+
+/// Probes `addresses`, and returns the advertised address of each process that identifies itself as `node`.
+async fn probe(
+    context: &TaskContext,
+    node: NodeId,
+    addresses: BTreeSet<String>,
+    silent: &mut ProbeFailures,
+) -> BTreeSet<String> {
+    // Connect anonymously, because members treat a closed connection from the leader as a sign that it has failed.
+    let hello = crate::storage::maintenance::hello(ClusterId(0), NodeId(0));
+    let mut found = BTreeSet::new();
+    for address in addresses {
+        let answer = address_book::query(&context.environment, &address, &hello).await.ok();
+        let answer = answer.filter(|answer| answer.node == node);
+        // One process may be reachable at two addresses, so identify it by the address that it advertises.
+        if let Some(here) = answer.and_then(|mut answer| answer.known.remove(&node)) {
+            silent.remove(&(node, address));
+            found.insert(here);
+            continue;
+        }
+        let failures = silent.entry((node, address.clone())).or_default();
+        *failures += 1;
+        if *failures >= PROBE_FAILURES_MAX {
+            context.leader.peers().forget(node, &address);
+        }
+    }
+    found
+}
+
+fn report(context: &TaskContext, duplicates: BTreeMap<NodeId, BTreeSet<String>>) {
+    let before = context.published.set_duplicates(duplicates.clone());
+    for (node, places) in &duplicates {
+        if !before.contains_key(node) {
+            let places = places.iter().map(String::as_str).collect::<Vec<_>>().join(" and ");
+            error!(%node, places, "two processes are running as the same member because its data directory was copied; stop the copy \
+                 immediately");
+        }
+    }
+    for node in before.keys().filter(|node| !duplicates.contains_key(node)) {
+        info!(%node, "only one process is running as this member now");
+    }
+}

@@ -1,0 +1,16 @@
+//! Membership, leadership, clocks and recovery from the loss of a quorum.
+
+pub(crate) mod absence_duty;
+pub(crate) mod admission;
+pub(crate) mod attributes;
+pub(crate) mod clock_task;
+pub(crate) mod clocks;
+pub(crate) mod discovery;
+pub(crate) mod drain;
+pub(crate) mod duplicate_detection;
+pub(crate) mod fitness;
+pub(crate) mod fitness_task;
+pub(crate) mod followers;
+pub(crate) mod leadership;
+pub(crate) mod membership_duty;
+pub(crate) mod recovery;

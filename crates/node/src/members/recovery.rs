@@ -1,0 +1,289 @@
+//! Offline recovery after the permanent loss of a quorum. It inspects the stopped survivors, and makes one of them the
+//! only voter so that the cluster can continue from its data.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+use std::sync::Arc;
+
+use environment::{Environment, FileLock};
+use machine::log::codec::Codec;
+use machine::{Body, Catalog, ClusterId, Entry, Index, Level, Machine, NodeId, Recover, StateDigest, Term, TimeMs};
+use store::format::identity::{self, StoredIdentity};
+use store::format::notes;
+use store::log::{Identity, Log, LogOptions, Record, Vote};
+use store::state::{Backend, Error as BackendError, State, StateOptions};
+
+use crate::lifecycle::status::{state_directory, unusable};
+use crate::limits::RECOVERY_READ_BYTES;
+use crate::raft::{self, Members};
+use crate::storage::checkpoint;
+use crate::storage::repair::wait_for;
+
+/// A summary of one surviving node's data.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Survivor {
+    /// The cluster's id.
+    pub cluster: ClusterId,
+    /// The node's id.
+    pub node: NodeId,
+    /// The cluster's epoch, as known to this node.
+    pub epoch: u64,
+    /// Index and term of the last entry in the log.
+    pub last: (Index, Term),
+    /// Index of the last entry that the node knows to be committed.
+    pub committed: Index,
+    /// Index of the last applied entry.
+    pub applied: Index,
+    /// The digest at the applied index.
+    pub digest: StateDigest,
+    /// The voter sets, each of which must provide a majority. A joint configuration has two.
+    pub voters: Vec<BTreeSet<NodeId>>,
+    /// The names of the members that the node knows.
+    pub names: BTreeMap<NodeId, String>,
+}
+
+/// A recovery that was written to the survivor's log.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Recovery {
+    /// Index of the entry that records the recovery.
+    pub index: Index,
+    /// The highest level that the survivor has applied.
+    pub level: Level,
+}
+
+/// The opened and locked data directory of a stopped node.
+struct DataDirectory {
+    log: Log,
+    machine: Machine,
+    /// The membership as of the applied index.
+    members: Option<Members>,
+    identity: StoredIdentity,
+    _lock: Box<dyn FileLock>,
+}
+
+/// Number of terms that a recovery skips, so that the survivor's term exceeds any term of a lost member.
+const SKIPPED_TERMS: u64 = 1000;
+
+type OpenBackend<'b> = &'b dyn Fn(&Path) -> Result<Arc<dyn Backend>, BackendError>;
+
+impl DataDirectory {
+    fn open(environment: &Environment, backend: OpenBackend<'_>, data: &Path) -> Result<DataDirectory, String> {
+        let disk = &*environment.disk;
+        let identity = identity::read(disk, data).map_err(|error| unusable(&error))?;
+        let identity = identity
+            .filter(|identity| identity.node != NodeId(0))
+            .ok_or_else(|| format!("{} is not a node's data directory", data.display()))?;
+        let lock = disk.lock(&data.join("lock")).map_err(|error| match error.kind() {
+            std::io::ErrorKind::WouldBlock => format!("{} is in use: stop the node first", data.display()),
+            _ => format!("{}: {error}", data.display()),
+        })?;
+        let notes = notes::read(disk, data).map_err(|error| unusable(&error))?;
+        if notes.repair.is_some() || notes.votes_from.is_some() {
+            return Err(format!(
+                "the node in {} was being rebuilt from the other members: it lacks entries that it had \
+                     acknowledged, so it cannot be used for recovery",
+                data.display()
+            ));
+        }
+        let owner = Identity {
+            cluster: identity.cluster,
+            node: identity.node,
+        };
+        let state = State::open(
+            backend(&state_directory(data, notes.generation)).map_err(|error| error.to_string())?,
+            StateOptions::default(),
+        );
+        let machine = Machine::load(&state).map_err(|error| error.to_string())?;
+        let members = checkpoint::load_members(&state).map_err(|error| error.to_string())?;
+        let opened = Log::open(environment, &data.join("log"), owner, LogOptions::default());
+        Ok(DataDirectory {
+            log: opened.map_err(|error| error.to_string())?.log,
+            machine,
+            members: members.and_then(|row| raft::members_of(row.0)),
+            identity,
+            _lock: lock,
+        })
+    }
+
+    fn catalog(&self) -> &Catalog {
+        self.machine.catalog()
+    }
+
+    /// Returns the last entry, ignoring the record of an interrupted recovery.
+    fn last(&self) -> Result<(Index, Term), String> {
+        let last = interrupted_after(&self.log, self.identity.node)?.or_else(|| self.log.last());
+        last.ok_or_else(|| "its log is empty".to_owned())
+    }
+
+    /// Returns the membership as of the last entry, and the catalog updated with the member entries up to there. Raft
+    /// uses the latest membership whether or not it is applied.
+    fn members(&self) -> Result<(Members, Catalog), String> {
+        let mut members = self.members.clone();
+        let mut catalog = self.catalog().clone();
+        let (last, _) = self.last()?;
+        let mut next = self.machine.applied().next().max(self.log.first());
+        while next <= last {
+            let records = self.log.read(next, last.next(), RECOVERY_READ_BYTES);
+            for record in records.map_err(|error| error.to_string())? {
+                next = record.index.next();
+                // Skip entries that this binary cannot decode, because it could not use any member information in them.
+                if let Some(entry) = raft::entry_of(&record).and_then(|entry| Entry::from_bytes(entry).ok()) {
+                    catalog.apply_membership_only(record.index, entry.body.split_requester().1);
+                }
+                members = raft::members_of(record).or(members);
+            }
+        }
+        let members = members.ok_or("it was never a member")?;
+        Ok((members, catalog))
+    }
+}
+
+/// Returns a summary of the stopped node in `data`.
+///
+/// # Errors
+/// Fails if the node is running, if it cannot be used for recovery, or if its files cannot be read.
+pub async fn collect(
+    environment: &Environment,
+    backend: impl Fn(&Path) -> Result<Arc<dyn Backend>, BackendError>,
+    data: &Path,
+) -> Result<Survivor, String> {
+    let directory = DataDirectory::open(environment, &backend, data)?;
+    let survivor = summarize(&directory);
+    directory.log.shutdown().await;
+    survivor
+}
+
+fn summarize(directory: &DataDirectory) -> Result<Survivor, String> {
+    let (members, catalog) = directory.members()?;
+    let applied = directory.machine.applied();
+    let committed = directory
+        .log
+        .read_committed()
+        .map_or(applied, |(index, _)| index.max(applied));
+    let names = catalog.cluster.nodes.iter();
+    Ok(Survivor {
+        cluster: directory.identity.cluster,
+        node: directory.identity.node,
+        epoch: catalog.epoch(),
+        last: directory.last()?,
+        committed,
+        applied,
+        digest: directory.machine.digest(),
+        voters: members.voters,
+        names: names.map(|(node, known)| (*node, known.name.clone())).collect(),
+    })
+}
+
+/// Makes the stopped node in `data` the only voter of its cluster. Members that are not listed as `dead` become
+/// learners, and vote again once they have caught up. `cluster` and `last` are the cluster id and the last log entry
+/// for which the recovery was planned.
+///
+/// # Errors
+/// Fails if the node is running or is not the planned survivor, if its log has changed since the plan, or on an I/O
+/// error.
+pub async fn recover(
+    environment: &Environment,
+    backend: impl Fn(&Path) -> Result<Arc<dyn Backend>, BackendError>,
+    data: &Path,
+    (cluster, last): (ClusterId, (Index, Term)),
+    how: Recover,
+) -> Result<Recovery, String> {
+    let directory = DataDirectory::open(environment, &backend, data)?;
+    let recovered = match directory.identity.cluster == cluster {
+        true => force(&directory, last, how.with_nonce(environment.chance.next_u64())).await,
+        false => Err(format!(
+            "this directory belongs to cluster {:016x}, but the plan is for cluster {:016x}",
+            directory.identity.cluster.0, cluster.0
+        )),
+    };
+    directory.log.shutdown().await;
+    recovered
+}
+
+/// Returns whether the log ends with a recovery. If so, this node's data is authoritative, even if other members know
+/// that it once had more entries.
+pub fn ends_with_recovery(log: &Log) -> bool {
+    let Some((last, _)) = log.last() else { return false };
+    let records = log.read(last, last.next(), RECOVERY_READ_BYTES).unwrap_or_default();
+    let entry = records.last().and_then(raft::entry_of);
+    let entry = entry.and_then(|entry| Entry::from_bytes(entry).ok());
+    entry.is_some_and(|entry| matches!(entry.body, Body::Recover(_)))
+}
+
+/// Returns the last entry before an interrupted recovery of `node`, if the log ends with one.
+///
+/// A recovery appends a membership record and a `Recover` entry in one write. Each is a frame with its own checksum, so a power
+/// loss can keep only the first. The node would then be the only voter without starting a new epoch.
+///
+/// # Errors
+/// The last record cannot be read.
+pub fn interrupted_after(log: &Log, node: NodeId) -> Result<Option<(Index, Term)>, String> {
+    let Some((last, term)) = log.last() else {
+        return Ok(None);
+    };
+    // An elected leader begins its term with a blank entry, so only a recovery begins one with a membership record.
+    let previous = Index(last.0.saturating_sub(1));
+    let Some(previous_term) = log.term_at(previous).filter(|previous_term| *previous_term < term) else {
+        return Ok(None);
+    };
+    // A node that received the record from a leader, such as the survivor after a rebuild, has a vote in a later term.
+    if log.read_vote().is_none_or(|vote| vote.term != term) {
+        return Ok(None);
+    }
+    let records = log.read(last, last.next(), RECOVERY_READ_BYTES);
+    let members = records
+        .map_err(|error| error.to_string())?
+        .pop()
+        .and_then(raft::members_of);
+    let is_only_voter = members.is_some_and(|members| members.voters == [BTreeSet::from([node])]);
+    Ok(is_only_voter.then_some((previous, previous_term)))
+}
+
+async fn force(directory: &DataDirectory, planned: (Index, Term), how: Recover) -> Result<Recovery, String> {
+    if directory.identity.node != how.survivor {
+        return Err(format!(
+            "this directory belongs to node {}, but the plan is for node {}",
+            directory.identity.node, how.survivor
+        ));
+    }
+    let last = directory.last()?;
+    if last != planned {
+        return Err(format!(
+            "its log ends with entry {} of term {}, but ended with entry {} of term {} when the recovery was \
+                 planned: collect and plan again",
+            last.0, last.1, planned.0, planned.1
+        ));
+    }
+    let vote = directory.log.read_vote();
+    // Choose a term above any in which a lost member may have been the leader.
+    let term = Term(vote.map_or(last.1, |vote| vote.term.max(last.1)).0 + SKIPPED_TERMS);
+    let mut followers = directory.members()?.0.nodes;
+    followers.retain(|node, _| !how.dead.contains(node));
+    let at = last.0.next();
+    let members = raft::lone_voter_record((at, term), how.survivor, followers);
+    let members = members.ok_or("the survivor is not among the members that it knows")?;
+    let recover_entry = Entry {
+        time: TimeMs(directory.machine.time().0),
+        body: Body::Recover(how),
+    };
+    let recover_entry =
+        raft::machine_record((at.next(), term), recover_entry.to_bytes().into()).ok_or("its log is empty")?;
+    // The record of an interrupted recovery is recognized by the saved vote, so it must be removed before that changes.
+    if directory.log.last() != Some(last) {
+        wait_for(|done| directory.log.truncate_after(Some(last.0), done)).await?;
+    }
+    // Save the vote first, so that the node never votes again in a term in which it has written entries.
+    let vote = Vote {
+        term,
+        node: Some(directory.identity.node),
+        committed: false,
+    };
+    directory.log.save_vote(vote).map_err(|error| error.to_string())?;
+    let records: Vec<Record> = vec![members, recover_entry];
+    wait_for(|done| directory.log.append(records, done)).await?;
+    Ok(Recovery {
+        index: at.next(),
+        // The last checkpoint can be older than a raise, which the identity file records at once.
+        level: directory.identity.level.max(directory.catalog().cluster.level),
+    })
+}

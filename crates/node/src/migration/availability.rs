@@ -1,0 +1,177 @@
+//! Checks that some cluster serves this cluster's clients. A cluster that has handed over cannot tell from its own log: its successor
+//! may be down, or may have handed back. The checks only read from other clusters.
+
+use std::time::Duration;
+
+use client::Error;
+use client::wire::{Code, HandoverRecord, ServedBy};
+use environment::{Moment, timeout};
+use machine::{Catalog, Fence, Index};
+use tracing::warn;
+
+use crate::tasks::TaskContext;
+
+/// Interval between checks.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// A cutover that holds requests for longer than this is stuck. The old cluster lifts its fence well before then.
+const CUTOVER_MAX: Duration = Duration::from_secs(30);
+/// Length of the longest chain of successors that is followed.
+const HOPS_MAX: usize = 8;
+
+/// The outcome of one check.
+#[derive(Debug, PartialEq, Eq)]
+enum Finding {
+    /// A cluster serves, or nothing indicates otherwise.
+    Served,
+    /// Requests are held until a cutover is decided.
+    Cutover,
+    /// No cluster is serving, for the given reason.
+    Unserved(String),
+}
+
+pub async fn run(context: TaskContext) {
+    let mut seen = Index::default();
+    while context.cluster.fresh().await.is_err() {
+        if !context.wait_for_change(&mut seen).await {
+            return;
+        }
+    }
+    let mut cutover = CutoverTimer::default();
+    loop {
+        let catalog = context.published.catalog();
+        let finding = check(&context, &catalog).await;
+        let fault = cutover.fault(finding, catalog.cluster.service.fences, context.environment.clock.now());
+        // The other cluster's response may be newer than `catalog`. Catching up first makes such a fault obsolete before it is visible.
+        if fault.is_none() || context.cluster.fresh().await.is_ok() {
+            if let Some(reason) = &fault
+                && context.published.service_fault(&catalog).is_none()
+            {
+                warn!(reason, "this node is not ready");
+            }
+            context.published.set_service_fault(&catalog, fault);
+            context.published.started.set(Index(1));
+        }
+        if !context.pause(CHECK_INTERVAL).await {
+            return;
+        }
+    }
+}
+
+/// The cutover in progress, identified by the number of fences, and when it was first observed.
+#[derive(Default)]
+struct CutoverTimer(Option<(u64, Moment)>);
+
+impl CutoverTimer {
+    fn fault(&mut self, finding: Finding, fences: u64, now: Moment) -> Option<String> {
+        let running = self.0.take().filter(|(of, _)| *of == fences);
+        match finding {
+            Finding::Served => None,
+            Finding::Unserved(reason) => Some(reason),
+            Finding::Cutover => {
+                let (_, since) = *self.0.insert(running.unwrap_or((fences, now)));
+                (now - since > CUTOVER_MAX).then(|| {
+                    format!(
+                        "no cluster is serving: a cutover has been undecided for more than {} s; check that both \
+                             clusters are running and can reach each other",
+                        CUTOVER_MAX.as_secs()
+                    )
+                })
+            }
+        }
+    }
+}
+
+async fn check(context: &TaskContext, catalog: &Catalog) -> Finding {
+    let service = &catalog.cluster.service;
+    match service.successor() {
+        Some(fence) => check_successor(context, &catalog.cluster.id.name(), fence).await,
+        None if service.is_undecided() => Finding::Cutover,
+        // An unreachable source does not affect this cluster, so it must not delay startup for long.
+        None => timeout(&context.environment, CHECK_INTERVAL, check_sources(context, catalog))
+            .await
+            .unwrap_or(Finding::Served),
+    }
+}
+
+/// Follows the path of a forwarded request.
+async fn check_successor(context: &TaskContext, own: &str, fence: &Fence) -> Finding {
+    let mut addresses = fence.addresses.clone();
+    for _ in 0..HOPS_MAX {
+        let record = match handover_record(context, &addresses).await {
+            Ok(record) => record,
+            // The successor is running, and may accept forwarded requests although it does not show this node its state.
+            Err(error) if matches!(error.code(), Code::Unauthenticated | Code::PermissionDenied) => {
+                return Finding::Served;
+            }
+            Err(error) => {
+                return Finding::Unserved(format!(
+                    "the successor cluster at {} is unavailable ({}): start it, or run `seachange migrate reopen` if it is lost",
+                    addresses.join(", "),
+                    error.code()
+                ));
+            }
+        };
+        let is_direct = record.cluster == fence.to.name();
+        match record.served_by {
+            ServedBy::Itself if is_direct && !record.predecessors.iter().any(|name| name == own) => {
+                return not_taken_over(own, &record.cluster);
+            }
+            ServedBy::Itself => return Finding::Served,
+            ServedBy::Undecided => return Finding::Cutover,
+            ServedBy::Another if record.other.as_deref() == Some(own) => break,
+            ServedBy::Another => addresses = record.addresses,
+        }
+    }
+    Finding::Unserved(
+        "no cluster is serving: this cluster and its successor forward requests to each other; run `seachange \
+             migrate switch --from OTHER` at the cluster that should serve"
+            .to_owned(),
+    )
+}
+
+/// Detects a migration source that has handed over to this cluster, although this cluster has no record of a takeover.
+async fn check_sources(context: &TaskContext, catalog: &Catalog) -> Finding {
+    let (own, predecessors) = (catalog.cluster.id.name(), &catalog.cluster.service.predecessors);
+    let plans = catalog.migrations().map(|(.., migration)| &migration.plan);
+    let plans: Vec<_> = plans
+        .filter(|plan| plan.whole && !predecessors.contains(&plan.cluster))
+        .collect();
+    for plan in plans {
+        if let Ok(record) = handover_record(context, &plan.from).await
+            && record.served_by == ServedBy::Another
+            && record.other.as_ref() == Some(&own)
+        {
+            return not_taken_over(&record.cluster, &own);
+        }
+    }
+    Finding::Served
+}
+
+fn not_taken_over(old: &str, new: &str) -> Finding {
+    Finding::Unserved(format!(
+        "no cluster is serving: cluster {old} has handed over to cluster {new}, which has not taken over; run \
+             `seachange migrate switch --from OTHER` at cluster {new}"
+    ))
+}
+
+async fn handover_record(context: &TaskContext, addresses: &[String]) -> Result<HandoverRecord, Error> {
+    context.observer_of(addresses).map_err(Error::Invalid)?.handover().await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_stuck_cutover_is_a_fault() {
+        let mut timer = CutoverTimer::default();
+        let mut is_fault = |finding, fences, after| timer.fault(finding, fences, Moment::default() + after).is_some();
+        let late = CUTOVER_MAX + Duration::from_millis(1);
+        assert!(!is_fault(Finding::Cutover, 1, Duration::ZERO));
+        assert!(!is_fault(Finding::Cutover, 1, CUTOVER_MAX));
+        assert!(is_fault(Finding::Cutover, 1, late));
+        assert!(!is_fault(Finding::Cutover, 2, late), "another cutover has begun");
+        assert!(!is_fault(Finding::Served, 2, late * 2));
+        assert!(!is_fault(Finding::Cutover, 2, late * 3), "the timer starts again");
+    }
+}

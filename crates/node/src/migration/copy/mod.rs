@@ -1,0 +1,384 @@
+//! Copies tables and streams from other clusters. The leader reads them in batches and writes each batch to the log
+//! with its position, so the next leader resumes without gaps or duplicates.
+
+mod events;
+mod lag;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use client::wire::{Code, RowChangesParameters};
+use client::{Admin, Error, RowChanges};
+use environment::Moment;
+use machine::{
+    Body, Catalog, ChangeId, ControlMigration, Decision, ImportRows, ImportedRow, Index, Migration, MigrationTable,
+    Shape, TableProgress, TimeMs,
+};
+use tracing::{info, warn};
+
+pub use lag::Lags;
+
+use crate::limits::{
+    ARRIVAL_BYTES, ARRIVAL_ROWS, ARRIVAL_ROWS_UNSERVED, EXECUTOR_INTERVAL, MIGRATION_FOLLOW_PAUSE,
+    MIGRATION_RETRY_PAUSE,
+};
+use crate::tasks::TaskContext;
+
+/// The readers, by migration and table position. The position after the last table is the reader for all streams.
+type Readers = BTreeMap<(ChangeId, usize), Reader>;
+
+/// Read state for one table of the source cluster, or for all of its streams.
+#[derive(Default)]
+struct Reader {
+    /// A client for the source cluster, set once its id has been verified.
+    source: Option<Admin>,
+    /// The open feed, or `None` if a new request is needed.
+    changes: Option<RowChanges>,
+    /// The cursor after the last record that was read.
+    cursor: String,
+    /// A batch that was prefetched while the previous batch was being proposed, with the cursor at which it starts.
+    prefetched: Option<(String, Result<Batch, String>)>,
+    /// The fence that was known when the feed was requested. No writes follow the fence, so the end of that response is
+    /// final.
+    fence: Option<Index>,
+    /// Time at which the feed was requested.
+    requested_at: Moment,
+    /// Earliest time of the next read.
+    due: Moment,
+    /// Position of the stream that was read last, for round-robin scheduling.
+    turn: usize,
+    /// Whether the log may record a problem that a successful read must clear.
+    has_error: bool,
+}
+
+/// The rows of one read from the source.
+#[derive(Default)]
+struct Batch {
+    rows: Vec<ImportedRow>,
+    next: String,
+    reached: Option<Index>,
+    /// Whether this batch reaches the end of the data that existed when the feed was requested.
+    is_last: bool,
+}
+
+/// A migration, with the index of the source cluster's fence if it is fenced.
+#[derive(Clone, Copy)]
+struct Job<'m> {
+    id: ChangeId,
+    migration: &'m Migration,
+    fence: Option<Index>,
+}
+
+pub async fn run(context: TaskContext) {
+    let mut seen = Index::default();
+    let mut readers = Readers::new();
+    while context.wait_for_change_within(MIGRATION_FOLLOW_PAUSE, &mut seen).await {
+        while !context.published.changed.is_closed() && copy_next(&context, &mut readers).await {}
+    }
+}
+
+/// Returns the source cluster's fence index, if this cluster is taking over from it.
+fn fence_of(catalog: &Catalog, migration: &Migration) -> Option<Index> {
+    let (_, takeover) = catalog.takeover()?;
+    takeover
+        .fence
+        .filter(|_| takeover.plan.cluster == migration.plan.cluster)
+}
+
+/// Copies one batch for each reader that is due. Returns false if there was nothing to copy.
+async fn copy_next(context: &TaskContext, readers: &mut Readers) -> bool {
+    let catalog = context.published.catalog();
+    readers.retain(|(id, _), _| catalog.migrations().any(|(running, ..)| running == *id));
+    let mut some = false;
+    for (id, _, migration) in catalog
+        .migrations()
+        .filter(|(.., migration)| !migration.paused && !migration.plan.from.is_empty())
+    {
+        let fence = fence_of(&catalog, migration);
+        let job = Job { id, migration, fence };
+        let now = context.environment.clock.now();
+        let due = |position| {
+            readers
+                .get(&(id, position))
+                .map_or(Moment::default(), |reader| reader.due)
+        };
+        // A problem that an earlier leader recorded is cleared by the first successful read.
+        let new_reader = || Reader {
+            has_error: !migration.source_error.is_empty(),
+            ..Reader::default()
+        };
+        // Each reader has its own cursor in the log, so the readers can run concurrently.
+        let taking: Vec<(usize, Reader)> = job
+            .next(due, now)
+            .into_iter()
+            .map(|position| (position, readers.remove(&(id, position)).unwrap_or_else(new_reader)))
+            .collect();
+        let taking = taking.into_iter().map(|(position, mut reader)| async move {
+            let taken = match position < migration.plan.tables.len() {
+                true => copy_rows(context, job, position, &mut reader).await,
+                false => events::copy_events(context, job, &mut reader).await,
+            };
+            let some = record_result(context, job, &mut reader, taken).await;
+            (position, reader, some)
+        });
+        for (position, reader, taken) in futures::future::join_all(taking).await {
+            readers.insert((id, position), reader);
+            some |= taken;
+        }
+    }
+    some
+}
+
+/// Schedules the reader's next read, and records or clears its error. Returns whether any data was copied.
+async fn record_result(context: &TaskContext, job: Job<'_>, reader: &mut Reader, taken: Result<usize, String>) -> bool {
+    let now = context.environment.clock.now();
+    match taken {
+        Ok(count) => {
+            if std::mem::take(&mut reader.has_error) {
+                // The source is responding again, so clear the recorded problem.
+                report_problem(context, job, String::new()).await;
+            }
+            let rate = job.rate();
+            let pace = Duration::from_micros((count as u64).saturating_mul(1_000_000) / rate);
+            reader.due = now + if count == 0 { MIGRATION_FOLLOW_PAUSE } else { pace };
+            count > 0
+        }
+        Err(reason) => {
+            *reader = Reader {
+                due: now + MIGRATION_RETRY_PAUSE,
+                turn: reader.turn,
+                has_error: true,
+                ..Reader::default()
+            };
+            report_problem(context, job, reason).await;
+            false
+        }
+    }
+}
+
+impl Job<'_> {
+    /// Returns the positions to read now: the tables, followed by the streams. If the source is fenced, returns every
+    /// position that has not reached the fence, regardless of the rate limit.
+    fn next(&self, due: impl Fn(usize) -> Moment, now: Moment) -> Vec<usize> {
+        let (tables, streams) = (&self.migration.tables, self.migration.tables.len());
+        let has_streams = !self.migration.plan.streams.is_empty();
+        if let Some(fence) = self.fence {
+            let behind = |(_, one): &(usize, &TableProgress)| one.stuck.is_none() && one.reached < Some(fence);
+            let tables = tables.iter().enumerate().filter(behind).map(|(position, _)| position);
+            let is_behind = self.migration.streams.iter().any(|one| one.reached < Some(fence));
+            return tables.chain(is_behind.then_some(streams)).collect();
+        }
+        let streams = has_streams.then_some(streams);
+        let due_now = |position: &usize| due(*position) <= now;
+        self.next_tables().into_iter().chain(streams).filter(due_now).collect()
+    }
+
+    /// Returns the rate limit for each active table, in rows per second. The tables share the configured rate equally.
+    fn rate(&self) -> u64 {
+        (self.migration.plan.rate / self.next_tables().len().max(1) as u64).max(1)
+    }
+
+    /// Returns the tables to read. Tables are copied in order, so that a table is copied after the tables that it
+    /// references. Copied tables are followed in the meantime, so that their changes do not accumulate.
+    fn next_tables(&self) -> Vec<usize> {
+        let tables = &self.migration.tables;
+        let has_come = |one: &TableProgress| one.reached.is_some();
+        let copied = tables.iter().take_while(|one| has_come(one)).count();
+        let is_due = |(position, one): &(usize, &TableProgress)| {
+            let is_next = *position == copied || copied == tables.len() || self.migration.plan.follow;
+            one.stuck.is_none() && is_next
+        };
+        let begun = tables.iter().enumerate().take(copied + 1);
+        begun.filter(is_due).map(|(position, _)| position).collect()
+    }
+}
+
+/// Reads the next rows of a table and proposes them. Returns the number of records.
+async fn copy_rows(context: &TaskContext, job: Job<'_>, position: usize, reader: &mut Reader) -> Result<usize, String> {
+    let migration = job.migration;
+    let (spec, one) = (&migration.plan.tables[position], &migration.tables[position]);
+    let application = &migration.plan.application;
+    if context.published.catalog().active_version(application).is_none() {
+        return Err(format!(
+            "application {application} has no active version in this cluster"
+        ));
+    }
+    let rows_max = match migration.plan.whole {
+        true => ARRIVAL_ROWS_UNSERVED,
+        false => ARRIVAL_ROWS,
+    };
+    // Read at most one second's worth of rows.
+    let rows_max = usize::try_from(job.rate()).unwrap_or(rows_max).clamp(1, rows_max);
+    let batch = match reader.prefetched.take() {
+        Some((after, batch)) if after == one.cursor => batch?,
+        _ => {
+            if reader.changes.is_none() || reader.cursor != one.cursor {
+                let source = connect_source(context, migration, reader).await?;
+                (reader.fence, reader.requested_at) = (job.fence, context.environment.clock.now());
+                reader.changes = Some(open(context, &source, migration, spec, one).await?);
+                reader.cursor.clone_from(&one.cursor);
+            }
+            read(reader, rows_max).await?
+        }
+    };
+    if batch.is_last {
+        context.lags.record(job.id, position, reader.requested_at);
+    }
+    if batch.next == one.cursor && batch.reached <= one.reached {
+        return Ok(0);
+    }
+    let (rows, next) = (batch.rows.len(), batch.next.clone());
+    let body = Body::TakeRows(ImportRows {
+        change: job.id,
+        table: position as u64,
+        after: one.cursor.clone(),
+        rows: batch.rows,
+        next: batch.next,
+        reached: batch.reached,
+    });
+    let read_on = async {
+        match reader.changes {
+            Some(_) => Some((next, read(reader, rows_max).await)),
+            None => None,
+        }
+    };
+    let (is_taken, ahead) = futures::join!(propose_batch(context, body), read_on);
+    reader.prefetched = ahead;
+    if !is_taken {
+        (reader.changes, reader.prefetched) = (None, None);
+    }
+    Ok(rows.max(1))
+}
+
+/// Proposes a batch that was read from the source. Returns false if the batch must be read again.
+async fn propose_batch(context: &TaskContext, body: Body) -> bool {
+    match context.cluster.propose(body).await {
+        Ok(Decision::Refused { reason, .. }) => {
+            info!(reason, "a batch from the source cluster was rejected");
+            context.environment.sleep(EXECUTOR_INTERVAL).await;
+            false
+        }
+        Ok(_) => true,
+        Err(error) => {
+            // The batch may still have been committed. The position in the log determines where to resume.
+            warn!(%error, "cannot propose a batch from the source cluster; the leader will retry");
+            context.environment.sleep(EXECUTOR_INTERVAL).await;
+            false
+        }
+    }
+}
+
+/// Returns a client for the source cluster, after verifying that it has the planned cluster id.
+async fn connect_source(context: &TaskContext, migration: &Migration, reader: &mut Reader) -> Result<Admin, String> {
+    if let Some(source) = &reader.source {
+        return Ok(source.clone());
+    }
+    let plan = &migration.plan;
+    let source = context.other_cluster(&plan.from).await?;
+    let status = source.status().await.map_err(|error| error.to_string())?;
+    let planned = plan.cluster.name();
+    if status.cluster != planned {
+        let source = status.cluster;
+        return Err(format!(
+            "cluster {source} responded at the source addresses, but the migration is from cluster {planned}"
+        ));
+    }
+    reader.source = Some(source.clone());
+    Ok(source)
+}
+
+/// Opens the table's feed after the last copied row. Enables the feed first if no row has been copied yet.
+async fn open(
+    context: &TaskContext,
+    source: &Admin,
+    migration: &Migration,
+    spec: &MigrationTable,
+    one: &TableProgress,
+) -> Result<RowChanges, String> {
+    let application = &migration.plan.application;
+    // The source must retain changes from before the first row is read.
+    if one.cursor.is_empty() {
+        // This writes to the source cluster, and the client may have been created long ago.
+        context.confirm_leadership().await?;
+        let switched = source.switch_feed(application, &spec.from, true);
+        switched.await.map_err(|error| error.to_string())?;
+    }
+    let parameters = RowChangesParameters {
+        cursor: Some(one.cursor.clone()).filter(|cursor| !cursor.is_empty()),
+        ..RowChangesParameters::default()
+    };
+    Ok(source.row_changes(application, &spec.from, parameters))
+}
+
+async fn read(reader: &mut Reader, rows_max: usize) -> Result<Batch, String> {
+    let mut batch = Batch {
+        next: reader.cursor.clone(),
+        ..Batch::default()
+    };
+    let (mut bytes, mut last) = (0, None);
+    while batch.rows.len() < rows_max && bytes < ARRIVAL_BYTES {
+        let Some(changes) = &mut reader.changes else {
+            break;
+        };
+        let Some(record) = changes.next().await.map_err(describe_error)? else {
+            // All data that existed at the time of the request has been read.
+            reader.changes = None;
+            batch.is_last = true;
+            batch.reached = reader.fence.or(last).or(batch.reached);
+            break;
+        };
+        batch.next.clone_from(&record.cursor);
+        let Some(row) = record.row else {
+            batch.reached = Some(Index(record.index));
+            continue;
+        };
+        if record.by.is_some() {
+            last = Some(Index(record.index));
+        }
+        let (shape, document) = row.document.unzip();
+        bytes += row.key.len() + document.as_ref().map_or(0, bytes::Bytes::len) + record.cursor.len();
+        batch.rows.push(ImportedRow {
+            cursor: record.cursor,
+            key: row.key,
+            shape: Shape(shape.unwrap_or_default()),
+            document,
+            until: row.expires_at_ms.map(TimeMs),
+        });
+    }
+    reader.cursor.clone_from(&batch.next);
+    Ok(batch)
+}
+
+fn describe_error(error: Error) -> String {
+    match error.code() {
+        Code::ChangesGone | Code::FeedOff => format!(
+            "the source trimmed changes before they were copied ({error}): stop this migration and start a new \
+                 one; rows that were deleted at the source in the meantime remain in this cluster, and `migrate \
+                 compare` lists them"
+        ),
+        _ => error.to_string(),
+    }
+}
+
+/// Records in the log the problem that blocks the migration, unless it is already recorded. An empty string clears the
+/// problem.
+async fn report_problem(context: &TaskContext, job: Job<'_>, reason: String) {
+    if job.migration.source_error == reason {
+        return;
+    }
+    let change = job.id;
+    match reason.is_empty() {
+        true => info!(%change, "reading from the source cluster has resumed"),
+        false => warn!(%change, reason, "cannot read from the source cluster; retrying"),
+    }
+    let body = Body::SteerMigration(ControlMigration {
+        change,
+        paused: None,
+        rate: None,
+        skip: false,
+        source_error: Some(reason),
+    });
+    if let Err(error) = context.cluster.propose(body).await {
+        warn!(%error, "cannot record the migration's status in the log");
+    }
+}

@@ -1,0 +1,47 @@
+//! Queries a peer for the member addresses that it knows.
+
+use std::collections::BTreeMap;
+use std::io;
+
+use environment::{Environment, timeout};
+use machine::NodeId;
+use machine::log::codec::Codec;
+
+use super::frames::{self, Frame, Hello, Kind};
+use crate::limits::PEER_CALL_TIMEOUT;
+
+/// The result of querying a peer address.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct AddressBook {
+    /// Id of the node that responded.
+    pub node: NodeId,
+    /// The node's own address and the addresses that other members have announced to it. It is empty if the node's
+    /// binary does not support the query.
+    pub known: BTreeMap<NodeId, String>,
+}
+
+/// Queries the node that listens at `address`.
+///
+/// # Errors
+/// Fails if the connection fails or the node rejects the hello.
+pub async fn query(environment: &Environment, address: &str, hello: &Hello) -> io::Result<AddressBook> {
+    let (mut stream, welcome) = super::connect(environment, address, hello).await?;
+    let request = Frame {
+        kind: Kind::Whereabouts,
+        id: 1,
+        body: bytes::Bytes::new(),
+    };
+    let call = async {
+        frames::write(&mut stream, &request).await?;
+        frames::read(&mut stream).await
+    };
+    let response = timeout(environment, PEER_CALL_TIMEOUT, call).await;
+    let known = match response {
+        Ok(Ok(Some(frame))) if frame.kind == Kind::Answer => BTreeMap::from_bytes(&frame.body).ok(),
+        _ => None,
+    };
+    Ok(AddressBook {
+        node: welcome.node,
+        known: known.unwrap_or_default(),
+    })
+}

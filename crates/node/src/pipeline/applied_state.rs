@@ -1,0 +1,185 @@
+//! The state that the applier publishes to the node's other tasks.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use machine::{Catalog, ChangeId, Comparison, Consumers, Index, NodeId, Service, StateDigest, TimeMs, WindowReport};
+use parking_lot::{Mutex, RwLock};
+
+use super::progress::Progress;
+use crate::lifecycle::quarantine::truncate_reason;
+
+/// The state machine's metadata, without its tables, as of the last applied entry.
+#[derive(Debug, Clone, Default)]
+pub struct AppliedSummary {
+    /// Index of the last applied entry.
+    pub applied: Index,
+    /// Log time of that entry.
+    pub time: TimeMs,
+    /// The digest after that entry.
+    pub digest: StateDigest,
+    /// Metadata about applications, changes and members.
+    pub catalog: Arc<Catalog>,
+    /// Positions of the named consumers.
+    pub consumers: Arc<Consumers>,
+    /// Kafka consumer groups and compacted partitions.
+    pub kafka: machine::kafka::State,
+    /// The digests that the nodes reported for the last mark.
+    pub comparison: Arc<Comparison>,
+    /// The index of the last mark, and this node's digest before that entry.
+    pub marked: Option<(Index, StateDigest)>,
+    /// Log time at which the next timer is due.
+    pub timer_next: Option<TimeMs>,
+    /// The reason why the node is parked, if it is.
+    pub parked: Option<String>,
+    /// Index of the quarantined entry, if that is why the node is parked.
+    pub failed_at: Option<Index>,
+}
+
+impl AppliedSummary {
+    /// Returns the time of the next timer or row expiry that this cluster has to run. A cluster that is not serving
+    /// runs none.
+    pub fn timer_to_run(&self) -> Option<TimeMs> {
+        self.timer_next.filter(|_| self.catalog.serves())
+    }
+
+    /// Returns the members whose digest differed from the others at the last comparison.
+    pub fn differing(&self) -> BTreeSet<NodeId> {
+        self.comparison.differing(&self.catalog.voters)
+    }
+}
+
+/// Members whose id is used by several processes, with the advertised address of each process.
+pub type DuplicateNodes = BTreeMap<NodeId, BTreeSet<String>>;
+
+/// The applied state and related node-local status, shared by all tasks of a node.
+#[derive(Debug, Default)]
+pub struct AppliedState {
+    facts: RwLock<AppliedSummary>,
+    /// Rehearsal results that this node has not reported through the log yet.
+    rehearsed: Mutex<Vec<WindowReport>>,
+    /// Changes for which this node is not ready because the server itself failed while testing the new version, with
+    /// the reasons.
+    unfit: Mutex<BTreeMap<ChangeId, String>>,
+    /// Members whose id is used by several processes.
+    duplicates: Mutex<DuplicateNodes>,
+    /// The reason why no cluster is serving, with the service state of this cluster for which that was established.
+    service_fault: Mutex<Option<(Service, String)>>,
+    /// Becomes 1 once the node has applied the entries committed before it started, and has checked which cluster is
+    /// serving.
+    pub started: Progress,
+    /// Tracks the applied index.
+    pub applied: Progress,
+    /// The applied index up to which this node has prepared all required code, successfully or not.
+    pub prepared: Progress,
+    /// Advances when the catalog or the digest comparison changes, or when the applier parks or resumes. Its value is a
+    /// counter, not a log index.
+    pub changed: Progress,
+    /// Closed when the node stops.
+    pub stop: Progress,
+}
+
+impl AppliedState {
+    /// Publishes the state after an apply batch, and wakes waiting tasks.
+    pub fn publish(&self, facts: AppliedSummary) {
+        let changed = {
+            let mut current = self.facts.write();
+            let changed = !Arc::ptr_eq(&current.catalog, &facts.catalog)
+                || !Arc::ptr_eq(&current.comparison, &facts.comparison)
+                || current.parked != facts.parked;
+            *current = facts;
+            changed
+        };
+        self.applied.set(self.facts.read().applied);
+        if changed {
+            let count = self.changed.get().next();
+            self.changed.set(count);
+        }
+    }
+
+    /// Publishes append times ahead of the other facts. Retention must see them no later than the records that they protect.
+    pub fn publish_append_times(&self, kafka: &machine::kafka::State) {
+        self.facts.write().kafka.append_times.clone_from(&kafka.append_times);
+    }
+
+    /// Queues rehearsal results for the task that reports them through the log.
+    pub fn queue_rehearsed(&self, found: Vec<WindowReport>) {
+        self.rehearsed.lock().extend(found);
+    }
+
+    /// Removes and returns the queued rehearsal results.
+    pub fn take_rehearsed(&self) -> Vec<WindowReport> {
+        std::mem::take(&mut self.rehearsed.lock())
+    }
+
+    /// Records an internal error that occurred while testing the new version of a change. This node reports that it is
+    /// not ready for the change until it restarts.
+    pub fn mark_unfit(&self, change: ChangeId, why: &str) {
+        let reason = format!(
+            "{}; this is a bug in Seachange, not in the version, which is tried again after the node restarts",
+            truncate_reason(why)
+        );
+        self.unfit.lock().entry(change).or_insert(reason);
+    }
+
+    /// Returns the reason why this node is not ready for a change whose code it compiled successfully, if there is one.
+    pub fn unfit(&self, change: ChangeId) -> Option<String> {
+        self.unfit.lock().get(&change).cloned()
+    }
+
+    /// Returns a consistent copy of the state as of one index.
+    pub fn facts(&self) -> AppliedSummary {
+        self.facts.read().clone()
+    }
+
+    /// Replaces the set of duplicate nodes, and returns the previous set.
+    pub fn set_duplicates(&self, duplicates: DuplicateNodes) -> DuplicateNodes {
+        std::mem::replace(&mut self.duplicates.lock(), duplicates)
+    }
+
+    /// Returns the members whose id is used by several processes.
+    pub fn duplicates(&self) -> DuplicateNodes {
+        self.duplicates.lock().clone()
+    }
+
+    /// Records why no cluster is serving while this cluster is in the state of `catalog`.
+    pub fn set_service_fault(&self, catalog: &Catalog, fault: Option<String>) {
+        *self.service_fault.lock() = fault.map(|reason| (catalog.cluster.service.clone(), reason));
+    }
+
+    /// Returns why no cluster is serving, unless the state in `catalog` has changed since that was established.
+    pub fn service_fault(&self, catalog: &Catalog) -> Option<String> {
+        let fault = self.service_fault.lock();
+        let (service, reason) = fault.as_ref()?;
+        (*service == catalog.cluster.service).then(|| reason.clone())
+    }
+
+    /// Returns the log time of the last applied entry.
+    pub fn time(&self) -> TimeMs {
+        self.facts.read().time
+    }
+
+    /// Returns the current catalog.
+    pub fn catalog(&self) -> Arc<Catalog> {
+        self.facts.read().catalog.clone()
+    }
+
+    /// Returns the named consumers.
+    pub fn consumers(&self) -> Arc<Consumers> {
+        self.facts.read().consumers.clone()
+    }
+
+    /// Returns the applied index, and the Kafka groups and compacted partitions as of that index.
+    pub fn kafka(&self) -> (Index, machine::kafka::State) {
+        let facts = self.facts.read();
+        (facts.applied, facts.kafka.clone())
+    }
+
+    /// Wakes all waiting tasks because the node is stopping.
+    pub fn close(&self) {
+        self.applied.close();
+        self.prepared.close();
+        self.changed.close();
+        self.stop.close();
+    }
+}

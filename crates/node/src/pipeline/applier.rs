@@ -1,0 +1,637 @@
+//! The applier, which applies committed entries in order on a dedicated thread and replies to their proposers.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use environment::channel::{mpsc, oneshot};
+use environment::{Disk, Environment, Moment};
+use host::{Host, RehearsalHost};
+use machine::{Index, Level, Machine, Output, RowSums, Scanned, Stop, World};
+use parking_lot::RwLock;
+use store::EntryTxn;
+use store::format::identity;
+use store::log::Log;
+use store::snapshot::Header;
+use store::state::{Backend, State, View};
+use store::streams::{Streams, Trimmed};
+use tracing::info;
+
+use super::applied_state::{AppliedState, AppliedSummary};
+use super::progress::Progress;
+use crate::lifecycle::quarantine::Quarantine;
+use crate::limits::{APPEND_BYTES_MAX, APPLY_BATCH_MAX, CHECKPOINT_INTERVAL, PARK_RETRY, REHEARSAL_BACKLOG_MAX};
+use crate::metrics::Metrics;
+use crate::raft::{Applied, Batch, Committed, CommittedPayload, Queue, Responder};
+use crate::storage::checkpoint;
+use crate::storage::checkpoint::{Done, MembersRow, Plan};
+use crate::storage::snapshots::{SnapshotStore, StorageProblem};
+
+/// The state machine and its tables. Only the applier writes to them, and many tasks read them.
+pub struct SharedState {
+    /// The deterministic state machine.
+    pub machine: Machine,
+    /// The state machine's tables.
+    pub state: State,
+}
+
+/// The state and dependencies of the apply loop.
+pub struct Applier {
+    /// Clock, tasks and I/O.
+    pub environment: Environment,
+    /// The state machine and its tables.
+    pub shared: Arc<RwLock<SharedState>>,
+    /// The writer for all streams.
+    pub streams: Streams,
+    /// The log, from which entries are read back if they did not fit in the queue.
+    pub log: Log,
+    /// Highest index that is durable in the local log.
+    pub flushed: Arc<Progress>,
+    /// The applied state that is published to other tasks.
+    pub published: Arc<AppliedState>,
+    /// Committed entries that are waiting to be applied.
+    pub queue: Queue,
+    /// The host that runs commands.
+    pub applications: Host,
+    /// The host that converts documents between shapes.
+    pub converter: Host,
+    /// The host that rehearses new versions.
+    pub rehearsal: RehearsalHost,
+    /// Highest level that this node supports.
+    pub level_max: Level,
+    /// Highest level recorded in the data directory.
+    pub level_recorded: Level,
+    /// The membership as of the last applied membership entry.
+    pub members: Option<MembersRow>,
+    /// Records an entry that crashed this node, so that it does not cause a crash loop.
+    pub quarantine: Quarantine,
+    /// The reason why the node is parked, if it is.
+    pub park_reason: Option<String>,
+    /// Thresholds that trigger a checkpoint: dirty bytes, and time spent applying entries.
+    pub checkpoint_after: (usize, Duration),
+    /// Checksums of the state machine's internal rows on disk.
+    pub sums: RowSums,
+    /// The snapshot store.
+    pub keeper: SnapshotStore,
+    /// Total size in bytes of the entries applied since startup.
+    pub applied_bytes: Arc<AtomicU64>,
+    /// The node's metrics.
+    pub measures: Arc<Metrics>,
+}
+
+/// A view of all rows, and the index of the last entry that it reflects.
+pub type RowsAsOf = (Index, Arc<dyn View>);
+
+/// A control message for the applier.
+pub enum ApplierMessage {
+    /// A checkpoint has completed or failed.
+    Checkpointed(Result<Done, String>),
+    /// Create a snapshot from the next checkpoint.
+    Snapshot(oneshot::Sender<Result<Arc<Header>, StorageProblem>>),
+    /// Verify all data on disk as of the next checkpoint.
+    Scan(oneshot::Sender<Result<Scanned, StorageProblem>>),
+    /// Return a view of the rows as of the next checkpoint.
+    View(oneshot::Sender<Result<RowsAsOf, StorageProblem>>),
+    /// A snapshot or scrub has finished and no longer needs the stream files.
+    ListingReleased,
+    /// Write a checkpoint and stop.
+    Stop(oneshot::Sender<()>),
+}
+
+/// The reason why the apply loop ended.
+enum End {
+    Stopped,
+    Halted(String),
+}
+
+impl Applier {
+    /// Runs the apply loop until it is asked to stop. Returns the reason as an error if the node must halt.
+    pub async fn run(
+        mut self,
+        mut messages: mpsc::UnboundedReceiver<ApplierMessage>,
+        message_sender: mpsc::UnboundedSender<ApplierMessage>,
+    ) -> Result<(), String> {
+        let mut checkpoints = Checkpoints {
+            running: false,
+            last: self.environment.clock.now(),
+            applying: Duration::ZERO,
+            trimmed: Trimmed::default(),
+            sender: message_sender,
+            requests: CheckpointRequests::default(),
+        };
+        let queue = self.queue.clone();
+        loop {
+            let end = futures::select_biased! {
+                message = futures::FutureExt::fuse(messages.recv()) => match message {
+                    Some(message) => self.handle_message(message, &mut checkpoints).await,
+                    None => Some(End::Stopped),
+                },
+                batch = futures::FutureExt::fuse(Box::pin(queue.next(APPLY_BATCH_MAX))) => {
+                    self.apply_batch(batch, &mut messages, &mut checkpoints).await
+                },
+            };
+            match end {
+                None => {}
+                Some(End::Stopped) => return Ok(()),
+                Some(End::Halted(reason)) => return Err(reason),
+            }
+            self.checkpoint_if_due(&mut checkpoints)?;
+        }
+    }
+
+    /// Applies a batch. If an entry cannot be applied yet, parks and retries that entry until it succeeds.
+    async fn apply_batch(
+        &mut self,
+        batch: Batch,
+        messages: &mut mpsc::UnboundedReceiver<ApplierMessage>,
+        checkpoints: &mut Checkpoints,
+    ) -> Option<End> {
+        let last = match &batch {
+            Batch::Entries(entries) => entries.last().map(|committed| committed.index).unwrap_or_default(),
+            Batch::InLog(_, last) => *last,
+        };
+        if let Some(end) = self.wait_for_log(last, messages, checkpoints).await {
+            return Some(end);
+        }
+        if self.rehearsal.is_open() && self.queue.waiting().0 > REHEARSAL_BACKLOG_MAX {
+            self.rehearsal.skip_open_windows();
+        }
+        let mut rest = match self.entries_of(batch) {
+            Ok(entries) => entries,
+            Err(reason) => return Some(End::Halted(reason)),
+        };
+        loop {
+            let begun = self.environment.clock.now();
+            let applied = self.apply_some(&mut rest);
+            checkpoints.applying += self.environment.clock.now() - begun;
+            match applied {
+                Ok(()) => {
+                    if self.park_reason.take().is_some() {
+                        self.measures.applying_again(last);
+                    }
+                    return None;
+                }
+                Err(Stop::Halt(reason)) => return Some(End::Halted(reason)),
+                Err(Stop::Fault(reason)) => {
+                    let index = rest.first().map(|committed| committed.index).unwrap_or_default();
+                    self.quarantine.record_failure(index, &reason);
+                    return Some(End::Halted(format!("this program failed at entry {index}: {reason}")));
+                }
+                Err(Stop::Diverged { entry, by, reason }) => {
+                    return Some(match self.quarantine.record_skip(entry, by) {
+                        // Record the skip first. After the rebuild, the node may reach this entry again and must not
+                        // apply it.
+                        Ok(()) => {
+                            self.quarantine.lifecycle().diverged(&reason);
+                            End::Stopped
+                        }
+                        Err(error) => {
+                            End::Halted(format!("{reason}; recording the skipped entry also failed: {error}"))
+                        }
+                    });
+                }
+                Err(Stop::Park(reason)) => {
+                    if let Some(end) = self.park(reason, messages, checkpoints).await {
+                        return Some(end);
+                    }
+                }
+            }
+        }
+    }
+
+    /// Returns the entries of a batch, reading them from the log if they did not fit in the queue.
+    fn entries_of(&self, batch: Batch) -> Result<Vec<Committed>, String> {
+        let (mut next, last) = match batch {
+            Batch::Entries(entries) => return Ok(entries),
+            Batch::InLog(first, last) => (first, last),
+        };
+        let mut entries = Vec::new();
+        while next <= last {
+            let records = self
+                .log
+                .read(next, last.next(), APPEND_BYTES_MAX)
+                .map_err(|error| error.to_string())?;
+            if records.is_empty() {
+                return Err(format!("entry {next} is committed but is missing from the log"));
+            }
+            for record in records {
+                next = record.index.next();
+                entries.push(Committed::read(record).map_err(|error| error.to_string())?);
+            }
+        }
+        Ok(entries)
+    }
+
+    /// Waits until the local log is durable up to `last`. The node never applies an entry that it could lose in a
+    /// crash.
+    async fn wait_for_log(
+        &mut self,
+        last: Index,
+        messages: &mut mpsc::UnboundedReceiver<ApplierMessage>,
+        checkpoints: &mut Checkpoints,
+    ) -> Option<End> {
+        while self.flushed.get() < last {
+            if self.flushed.is_closed() {
+                return Some(End::Halted("the log could not be written".to_owned()));
+            }
+            let flushed = self.flushed.clone();
+            let message = {
+                let (reached, message) = (flushed.reach(last), messages.recv());
+                futures::pin_mut!(reached, message);
+                match futures::future::select(reached, message).await {
+                    futures::future::Either::Left(_) => continue,
+                    futures::future::Either::Right((message, _)) => message,
+                }
+            };
+            let end = match message {
+                Some(message) => self.handle_message(message, checkpoints).await,
+                None => Some(End::Stopped),
+            };
+            if end.is_some() {
+                return end;
+            }
+        }
+        None
+    }
+
+    /// Applies and removes entries from the front of `rest` while holding the write lock. If an entry fails, it stays
+    /// at the front.
+    fn apply_some(&mut self, rest: &mut Vec<Committed>) -> Result<(), Stop> {
+        let mut replies: Vec<(Responder, Applied)> = Vec::with_capacity(rest.len());
+        let mut applied = 0;
+        let shared = self.shared.clone();
+        let mut guard = shared.write();
+        let mut stopped = Ok(());
+        let mut begun = self.measures.clock.now();
+        for committed in rest.iter_mut() {
+            match self.apply_one(&mut guard, committed) {
+                Ok(reply) => {
+                    begun = self.measures.entry_applied(committed, begun, &reply);
+                    replies.push((std::mem::replace(&mut committed.responder, Responder::none()), reply));
+                    applied += 1;
+                }
+                Err(stop) => {
+                    stopped = Err(stop);
+                    break;
+                }
+            }
+        }
+        rest.drain(..applied);
+        self.measures.apply.batch.size(applied);
+        self.measures.apply.fuel.set(self.applications.total_fuel_spent());
+        self.published.publish_append_times(guard.machine.kafka());
+        // Flush before replying, so that a command's events are readable once it is acknowledged.
+        if let Err(error) = self.streams.flush() {
+            stopped = Err(Stop::Halt(error.to_string()));
+        }
+        let parked = match &stopped {
+            Err(Stop::Park(reason)) => Some(reason.clone()),
+            Ok(()) | Err(Stop::Halt(_) | Stop::Fault(_) | Stop::Diverged { .. }) => None,
+        };
+        let rehearsed = self.rehearsal.take_reports();
+        if !rehearsed.is_empty() {
+            self.published.queue_rehearsed(rehearsed);
+        }
+        for (change, why) in self.rehearsal.take_faults() {
+            let why = format!("it could not be rehearsed on this node: {why}");
+            self.published.mark_unfit(change, &why);
+        }
+        let machine = &guard.machine;
+        let facts = AppliedSummary {
+            applied: machine.applied(),
+            time: machine.time(),
+            digest: machine.digest(),
+            catalog: machine.catalog().clone(),
+            consumers: machine.consumers().clone(),
+            kafka: machine.kafka().clone(),
+            comparison: machine.comparison().clone(),
+            marked: machine.marked(),
+            timer_next: machine.timer_next(),
+            failed_at: Some(machine.applied().next())
+                .filter(|next| parked.is_some() && self.quarantine.is_quarantined(*next)),
+            parked,
+        };
+        drop(guard);
+        if !matches!(stopped, Err(Stop::Halt(_) | Stop::Fault(_) | Stop::Diverged { .. })) {
+            self.published.publish(facts);
+            for (responder, reply) in replies {
+                responder.send(|| reply);
+            }
+        }
+        stopped
+    }
+
+    fn apply_one(&mut self, shared: &mut SharedState, committed: &mut Committed) -> Result<Applied, Stop> {
+        let (index, term) = (committed.index, committed.term);
+        let machine = &mut shared.machine;
+        if index <= machine.applied() {
+            // After a restart from an older saved position, Raft delivers some entries again.
+            return Ok(Applied::Unknown(format!("entry {index} was already applied")));
+        }
+        if let CommittedPayload::Machine(payload) = &committed.what {
+            self.applied_bytes.fetch_add(payload.len() as u64, Ordering::Relaxed);
+        }
+        match &committed.what {
+            CommittedPayload::Blank => {
+                machine.apply_blank(index);
+                Ok(Applied::Nothing)
+            }
+            CommittedPayload::Members(membership) => {
+                let row = checkpoint::members_row(index, term, membership.clone());
+                let (voters, learners) = checkpoint::members_of(membership);
+                machine.apply_members(index, voters, learners);
+                self.members = row;
+                Ok(Applied::Nothing)
+            }
+            CommittedPayload::Machine(payload) => {
+                let payload = payload.clone();
+                let output = self.apply_machine(shared, index, &payload)?;
+                Ok(Applied::Output(output))
+            }
+        }
+    }
+
+    fn apply_machine(&mut self, shared: &mut SharedState, index: Index, payload: &[u8]) -> Result<Output, Stop> {
+        let mut txn = EntryTxn::new(&mut shared.state);
+        if shared.machine.catalog().has(machine::Feature::Topics) {
+            txn.split_batches();
+        }
+        let mut world = World {
+            txn: &mut txn,
+            applications: &mut self.applications,
+            converter: &mut self.converter,
+            rehearser: Some(&mut self.rehearsal),
+            level_max: self.level_max,
+        };
+        let machine = &mut shared.machine;
+        let output = match self.queue.skip_of(index) {
+            Some((by, skip)) => self
+                .quarantine
+                .skip(index, by, || machine.skip(index, payload, (by, &skip), self.level_max))?,
+            None => self
+                .quarantine
+                .guard(index, || machine.apply(index, payload, &mut world))?,
+        };
+        self.quarantine.mark_applied(index);
+        txn.append_events(shared.machine.time(), &mut self.streams)
+            .map_err(|error| Stop::Halt(error.to_string()))?;
+        self.streams.trim(shared.machine.stream_starts());
+        Ok(output)
+    }
+
+    /// Waits until the applied state changes or the retry interval expires. Handles a control message if one arrives
+    /// first.
+    async fn park(
+        &mut self,
+        reason: String,
+        messages: &mut mpsc::UnboundedReceiver<ApplierMessage>,
+        checkpoints: &mut Checkpoints,
+    ) -> Option<End> {
+        // Report each reason once, regardless of the number of retries.
+        if self.park_reason.as_ref() != Some(&reason) {
+            self.measures.parked(self.published.facts().applied, &reason);
+            self.park_reason = Some(reason);
+        }
+        let published = self.published.clone();
+        let seen = published.changed.get();
+        let woken = published.changed.until(|| published.changed.get() != seen);
+        let retry = self.environment.clone();
+        let waited = async move {
+            let sleep = retry.sleep(PARK_RETRY);
+            futures::pin_mut!(woken, sleep);
+            futures::future::select(woken, sleep).await;
+        };
+        futures::pin_mut!(waited);
+        let message = messages.recv();
+        futures::pin_mut!(message);
+        match futures::future::select(waited, message).await {
+            futures::future::Either::Left(_) => None,
+            futures::future::Either::Right((Some(message), _)) => self.handle_message(message, checkpoints).await,
+            futures::future::Either::Right((None, _)) => Some(End::Stopped),
+        }
+    }
+
+    async fn handle_message(&mut self, message: ApplierMessage, checkpoints: &mut Checkpoints) -> Option<End> {
+        match message {
+            ApplierMessage::Checkpointed(Ok(Done { written, plan })) => {
+                match plan {
+                    Some(plan) => self.serve_checkpoint_requests(checkpoints, plan, written.view()),
+                    // No entry has been applied yet, so there is no checkpoint to read.
+                    None => std::mem::take(&mut checkpoints.requests.in_progress).fail(),
+                }
+                let retired = self.shared.write().state.finish(written);
+                let removal = self.streams.remove_trimmed(&std::mem::take(&mut checkpoints.trimmed));
+                // Freeing a large checkpoint and deleting files are too slow for the apply thread.
+                self.environment.spawn_worker("retire", async move {
+                    drop(retired);
+                    checkpoint::remove(removal);
+                });
+                checkpoints.running = false;
+                checkpoints.last = self.environment.clock.now();
+            }
+            ApplierMessage::Checkpointed(Err(reason)) => return Some(End::Halted(reason)),
+            ApplierMessage::Snapshot(done) => checkpoints.requests.waiting.snapshots.push(done),
+            ApplierMessage::ListingReleased => {
+                let removal = self.streams.remove_postponed();
+                self.environment
+                    .spawn_worker("retire", async move { checkpoint::remove(removal) });
+            }
+            ApplierMessage::Scan(done) => checkpoints.requests.waiting.scans.push(done),
+            ApplierMessage::View(done) => checkpoints.requests.waiting.views.push(done),
+            ApplierMessage::Stop(done) => {
+                let end = match self.last_checkpoint(checkpoints) {
+                    Ok(()) => End::Stopped,
+                    Err(reason) => End::Halted(reason),
+                };
+                done.send(()).ok();
+                return Some(end);
+            }
+        }
+        // This also runs while parked, so that requests do not have to wait for the next entry.
+        self.checkpoint_if_due(checkpoints).err().map(End::Halted)
+    }
+
+    /// Serves the view, snapshot and scrub requests for a completed checkpoint on a worker thread.
+    fn serve_checkpoint_requests(&self, checkpoints: &mut Checkpoints, plan: Plan, view: Arc<dyn View>) {
+        let requested = std::mem::take(&mut checkpoints.requests.in_progress);
+        let (keeper, log) = (self.keeper.clone(), self.log.clone());
+        let backend = self.shared.read().state.backend();
+        let disk = self.environment.disk.clone();
+        let messages = checkpoints.sender.clone();
+        self.environment.spawn_worker("snapshot", async move {
+            // The requester may have stopped waiting.
+            for done in requested.views {
+                done.send(Ok((plan.index, view.clone()))).ok();
+            }
+            if !requested.snapshots.is_empty() {
+                let made = keeper.make(&plan, &*view);
+                for done in requested.snapshots {
+                    done.send(made.clone()).ok();
+                }
+            }
+            if !requested.scans.is_empty() {
+                let scanned = scan(&plan, &*view, &*backend, &log, &*disk);
+                for done in requested.scans {
+                    done.send(scanned.clone()).ok();
+                }
+            }
+            drop(plan);
+            // The applier may have stopped in the meantime.
+            messages.send(ApplierMessage::ListingReleased).ok();
+        });
+    }
+
+    fn checkpoint_if_due(&mut self, checkpoints: &mut Checkpoints) -> Result<(), String> {
+        if checkpoints.running {
+            return Ok(());
+        }
+        let bytes = self.shared.read().state.dirty_bytes();
+        self.measures.apply.dirty_bytes.set(bytes as u64);
+        let waited = self.environment.clock.now() - checkpoints.last;
+        let requested = !checkpoints.requests.waiting.is_empty();
+        let (bytes_max, applying_max) = self.checkpoint_after;
+        // Dirty bytes alone do not bound the replay time: a row that is overwritten repeatedly counts once, but all of
+        // its commands would be replayed.
+        let is_large = bytes >= bytes_max || checkpoints.applying >= applying_max;
+        let is_due = is_large || (bytes > 0 && waited >= CHECKPOINT_INTERVAL);
+        // A trim triggers a checkpoint. Its purpose is to free disk space, and no further writes may arrive for a long
+        // time.
+        if !requested && !is_due && !self.streams.has_new_trims() {
+            return Ok(());
+        }
+        let Some(job) = self.begin_checkpoint(requested)? else {
+            return Ok(());
+        };
+        if requested {
+            checkpoints.requests.in_progress = std::mem::take(&mut checkpoints.requests.waiting);
+        }
+        checkpoints.running = true;
+        checkpoints.applying = Duration::ZERO;
+        checkpoints.trimmed = self.streams.trimmed();
+        let (messages, measures) = (checkpoints.sender.clone(), self.measures.clone());
+        self.environment.spawn_worker("checkpoint", async move {
+            // If the applier has stopped in the meantime, the result is not needed.
+            let written = measures.checkpoint(|| job.write());
+            messages.send(ApplierMessage::Checkpointed(written)).ok();
+        });
+        Ok(())
+    }
+
+    fn begin_checkpoint(&mut self, planned: bool) -> Result<Option<checkpoint::Job>, String> {
+        self.record_level()?;
+        let applied = self.published.facts().applied;
+        let term = self.log.term_at(applied).filter(|_| planned);
+        checkpoint::begin(
+            &self.shared,
+            &mut self.streams,
+            self.members.as_ref(),
+            &mut self.sums,
+            term,
+        )
+    }
+
+    /// Records the cluster's level in the data directory. This must precede any data written at a new level, so that an
+    /// older binary detects that it cannot read the data.
+    fn record_level(&mut self) -> Result<(), String> {
+        let level = self.published.facts().catalog.cluster.level;
+        if level > self.level_recorded {
+            let condition = self.quarantine.lifecycle();
+            let noted = identity::raise(&*self.environment.disk, condition.data(), level);
+            noted.map_err(|error| error.to_string())?;
+            self.level_recorded = level;
+        }
+        Ok(())
+    }
+
+    /// Writes the final checkpoint synchronously. Blocking the apply thread is acceptable during shutdown.
+    fn last_checkpoint(&mut self, checkpoints: &Checkpoints) -> Result<(), String> {
+        if checkpoints.running {
+            info!("a checkpoint is in progress; later entries will be replayed from the log");
+            return Ok(());
+        }
+        match self.begin_checkpoint(false)? {
+            Some(job) => {
+                let done = self.measures.checkpoint(|| job.write())?;
+                drop(self.shared.write().state.finish(done.written));
+                let trimmed = self.streams.trimmed();
+                checkpoint::remove(self.streams.remove_trimmed(&trimmed));
+                Ok(())
+            }
+            None => Ok(()),
+        }
+    }
+}
+
+/// Reads and verifies all data on disk as of a checkpoint.
+fn scan(
+    plan: &Plan,
+    view: &dyn View,
+    backend: &dyn Backend,
+    log: &Log,
+    disk: &dyn Disk,
+) -> Result<Scanned, StorageProblem> {
+    let (_, sums) = checkpoint::check_rows(view)?;
+    backend.check_files()?;
+    plan.streams.check(disk)?;
+    log.check().map_err(|error| match error {
+        store::log::Error::Disk { .. } | store::log::Error::Format(store::format::Error::Disk { .. }) => {
+            StorageProblem::Failed(error.to_string())
+        }
+        store::log::Error::Format(_)
+        | store::log::Error::Damaged { .. }
+        | store::log::Error::Missing { .. }
+        | store::log::Error::Purged { .. }
+        | store::log::Error::Options(_) => StorageProblem::LogDamaged(error.to_string()),
+    })?;
+    Ok(Scanned {
+        index: plan.index,
+        rows: sums.rows,
+    })
+}
+
+struct Checkpoints {
+    running: bool,
+    last: Moment,
+    /// Time spent applying entries since the last checkpoint began.
+    applying: Duration,
+    /// The stream start offsets that the running checkpoint makes durable.
+    trimmed: Trimmed,
+    sender: mpsc::UnboundedSender<ApplierMessage>,
+    requests: CheckpointRequests,
+}
+
+/// Pending requests that need a checkpoint.
+#[derive(Default)]
+struct CheckpointRequests {
+    /// Requests for the next checkpoint.
+    waiting: RequestSet,
+    /// Requests for the checkpoint that is being written.
+    in_progress: RequestSet,
+}
+
+#[derive(Default)]
+struct RequestSet {
+    snapshots: Vec<oneshot::Sender<Result<Arc<Header>, StorageProblem>>>,
+    scans: Vec<oneshot::Sender<Result<Scanned, StorageProblem>>>,
+    views: Vec<oneshot::Sender<Result<RowsAsOf, StorageProblem>>>,
+}
+
+impl RequestSet {
+    fn fail(self) {
+        let nothing = || StorageProblem::Failed("this node has not applied any entries yet".to_owned());
+        // The requester may have stopped waiting.
+        for done in self.snapshots {
+            done.send(Err(nothing())).ok();
+        }
+        for done in self.scans {
+            done.send(Err(nothing())).ok();
+        }
+        for done in self.views {
+            done.send(Err(nothing())).ok();
+        }
+    }
+
+    fn is_empty(&self) -> bool {
+        self.snapshots.is_empty() && self.scans.is_empty() && self.views.is_empty()
+    }
+}

@@ -1,0 +1,289 @@
+//! The driver, a loop that batches client requests into entries and proposes them.
+//!
+//! Batching provides the throughput. All requests that arrived since the previous proposal go into one entry, and a new
+//! entry is proposed whenever fewer than `ENTRIES_IN_FLIGHT_MAX` are in flight.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use bytes::Bytes;
+use environment::Environment;
+use environment::channel::{mpsc, oneshot};
+use machine::log::codec::Codec;
+use machine::{Body, Decision, Entry, Output, PackedRequests, Reply, SubmitError, Term, limits as log_limits, pack};
+
+use super::applied_state::AppliedState;
+use crate::limits::{ENTRIES_IN_FLIGHT_MAX, ENTRY_PACK_BYTES, REQUESTS_WAITING_BYTES_MAX, REQUESTS_WAITING_MAX};
+use crate::members::clocks::Clocks;
+use crate::metrics::Metrics;
+use crate::raft::{Applied, Group, GroupError, Proposal};
+
+/// An input to the driver loop.
+pub enum Event {
+    /// Client requests to propose.
+    Submit(Submission),
+    /// A control entry to propose.
+    Propose(Box<Body>, oneshot::Sender<Result<Decision, SubmitError>>),
+    /// An in-flight entry has completed.
+    Settled,
+    /// The node is stopping.
+    Stop,
+}
+
+/// The term and fence count at which requests were accepted. The requests are proposed only if both are unchanged.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct LeaderTerm {
+    /// The term in which this node is the leader.
+    pub term: Term,
+    /// Number of fences so far ([`machine::Service::fences`]). Requests after a fence are void, so a request that was
+    /// accepted before a fence must not be proposed later.
+    pub fences: u64,
+}
+
+/// Requests that are proposed in the same entry, with the channel for their replies.
+pub struct Submission {
+    requests: PackedRequests,
+    leader_term: LeaderTerm,
+    replies: oneshot::Sender<Result<Vec<Reply>, SubmitError>>,
+    _permit: AdmissionPermit,
+}
+
+/// The receiver for the replies to one submission.
+pub type Replies = oneshot::Receiver<Result<Vec<Reply>, SubmitError>>;
+
+/// Admission control, which bounds the number and size of queued requests.
+#[derive(Clone, Default)]
+pub struct Admission(Arc<Waiting>);
+
+#[derive(Default)]
+struct Waiting {
+    requests: AtomicUsize,
+    bytes: AtomicUsize,
+}
+
+/// A reservation in the request queue, released when dropped.
+struct AdmissionPermit {
+    admission: Admission,
+    requests: usize,
+    bytes: usize,
+}
+
+impl Drop for AdmissionPermit {
+    fn drop(&mut self) {
+        self.admission.0.requests.fetch_sub(self.requests, Ordering::Relaxed);
+        self.admission.0.bytes.fetch_sub(self.bytes, Ordering::Relaxed);
+    }
+}
+
+impl Admission {
+    /// Returns the number of queued requests and their total size in bytes.
+    pub fn waiting(&self) -> (usize, usize) {
+        let waiting = &self.0;
+        (
+            waiting.requests.load(Ordering::Relaxed),
+            waiting.bytes.load(Ordering::Relaxed),
+        )
+    }
+
+    /// Admits requests, and returns their submission and the receiver for their replies.
+    ///
+    /// # Errors
+    /// Returns [`SubmitError::Overloaded`] if the queue is full.
+    pub fn admit(&self, packed: PackedRequests, reign: LeaderTerm) -> Result<(Submission, Replies), SubmitError> {
+        let (count, bytes) = (packed.count(), packed.bytes());
+        let requests = self.0.requests.fetch_add(count, Ordering::Relaxed) + count;
+        let total = self.0.bytes.fetch_add(bytes, Ordering::Relaxed) + bytes;
+        let permit = AdmissionPermit {
+            admission: self.clone(),
+            requests: count,
+            bytes,
+        };
+        if requests > REQUESTS_WAITING_MAX || total > REQUESTS_WAITING_BYTES_MAX {
+            let text =
+                format!("{requests} requests totaling {total} bytes are queued: send fewer at once, or try again");
+            return Err(SubmitError::Overloaded(text));
+        }
+        let (replies, wait) = oneshot::channel();
+        Ok((
+            Submission {
+                requests: packed,
+                leader_term: reign,
+                replies,
+                _permit: permit,
+            },
+            wait,
+        ))
+    }
+}
+
+/// Batches requests into entries and proposes them.
+pub struct Driver {
+    environment: Environment,
+    group: Group,
+    events: mpsc::UnboundedReceiver<Event>,
+    event_sender: mpsc::UnboundedSender<Event>,
+    waiting: Vec<Submission>,
+    in_flight: usize,
+    stopped: bool,
+    clocks: Clocks,
+    published: Arc<AppliedState>,
+    measures: Arc<Metrics>,
+}
+
+impl Driver {
+    /// Creates a driver for `group`.
+    pub fn new(
+        environment: Environment,
+        group: Group,
+        events: mpsc::UnboundedReceiver<Event>,
+        events_back: mpsc::UnboundedSender<Event>,
+        clocks: Clocks,
+        published: Arc<AppliedState>,
+        measures: Arc<Metrics>,
+    ) -> Driver {
+        Driver {
+            environment,
+            group,
+            events,
+            event_sender: events_back,
+            waiting: Vec::new(),
+            in_flight: 0,
+            stopped: false,
+            clocks,
+            published,
+            measures,
+        }
+    }
+
+    /// Runs the driver until the node stops.
+    pub async fn run(mut self) {
+        while let Some(event) = self.events.recv().await {
+            self.handle_event(event).await;
+            while self.waiting.len() < log_limits::ENTRY_COMMANDS_MAX
+                && let Ok(event) = self.events.try_recv()
+            {
+                self.handle_event(event).await;
+            }
+            if self.stopped {
+                return;
+            }
+            while self.in_flight < ENTRIES_IN_FLIGHT_MAX && !self.waiting.is_empty() {
+                self.propose_waiting().await;
+            }
+        }
+    }
+
+    async fn handle_event(&mut self, event: Event) {
+        match event {
+            Event::Submit(submission) => self.waiting.push(submission),
+            Event::Propose(body, decision) => self.propose_control(*body, decision).await,
+            Event::Settled => {
+                self.in_flight = self.in_flight.saturating_sub(1);
+                self.measures.driver.in_flight.set(self.in_flight as u64);
+            }
+            Event::Stop => self.stopped = true,
+        }
+    }
+
+    async fn propose_waiting(&mut self) {
+        let Some(leader_term) = self.waiting.first().map(|first| first.leader_term) else {
+            return;
+        };
+        let of_reign = self
+            .waiting
+            .iter()
+            .take_while(|submission| submission.leader_term == leader_term);
+        let count = how_many_fit(of_reign.map(|submission| (submission.requests.count(), submission.requests.bytes())));
+        let rest = self.waiting.split_off(count.min(self.waiting.len()));
+        let now = std::mem::replace(&mut self.waiting, rest);
+        let packed = self.measures.clock.now();
+        let payload = pack(
+            self.clocks.log_time(),
+            now.iter().map(|submission| &submission.requests),
+        );
+        let commands = now.iter().map(|submission| submission.requests.count()).sum();
+        self.measures.driver.entry_commands.size(commands);
+        let proposed = match self.published.catalog().cluster.service.fences == leader_term.fences {
+            true => self.group.propose_in(leader_term.term, payload.into()).await,
+            false => Err(GroupError::NotLeader),
+        };
+        match proposed {
+            Ok(proposal) => {
+                self.in_flight += 1;
+                self.measures.driver.in_flight.set(self.in_flight as u64);
+                let (group, settled, measures) = (self.group.clone(), self.event_sender.clone(), self.measures.clone());
+                self.environment.spawn("replies", async move {
+                    let waiting = now
+                        .into_iter()
+                        .map(|waiting| (waiting.requests.count(), waiting.replies));
+                    super::replies::deliver(proposal, waiting, &group, &measures, packed).await;
+                    settled.send(Event::Settled).ok();
+                });
+            }
+            Err(error) => {
+                let error = submit_error(error, &self.group);
+                for submission in now {
+                    submission.replies.send(Err(error.clone())).ok();
+                }
+            }
+        }
+    }
+
+    /// Proposes a control entry on its own, after all requests that were submitted before it.
+    async fn propose_control(&mut self, body: Body, decision: oneshot::Sender<Result<Decision, SubmitError>>) {
+        while !self.waiting.is_empty() {
+            self.propose_waiting().await;
+        }
+        let payload: Bytes = Entry {
+            time: self.clocks.log_time(),
+            body,
+        }
+        .to_bytes()
+        .into();
+        match self.group.propose(payload).await {
+            Ok(proposal) => {
+                let group = self.group.clone();
+                self.environment.spawn("decision", async move {
+                    let decided = decided(proposal, &group).await;
+                    decision.send(decided).ok();
+                });
+            }
+            Err(error) => drop(decision.send(Err(submit_error(error, &self.group)))),
+        }
+    }
+}
+
+/// Returns how many submissions fit in one entry, given the request count and size of each. The result is at least one.
+fn how_many_fit(sizes: impl Iterator<Item = (usize, usize)>) -> usize {
+    let (mut requests, mut bytes) = (0, 0);
+    let fitting = sizes.take_while(|(of_requests, of_bytes)| {
+        requests += of_requests;
+        bytes += of_bytes;
+        requests <= log_limits::ENTRY_COMMANDS_MAX && bytes <= ENTRY_PACK_BYTES
+    });
+    fitting.count().max(1)
+}
+
+async fn decided(proposal: Proposal, group: &Group) -> Result<Decision, SubmitError> {
+    match proposal.outcome().await.map(|(_, applied)| applied) {
+        Ok(Applied::Output(Output::Decision(decision))) => Ok(decision),
+        Ok(Applied::Output(Output::Replies(_) | Output::Void) | Applied::Nothing | Applied::Unknown(_)) => Err(
+            SubmitError::OutcomeUnknown("the control entry produced an unexpected kind of result".to_owned()),
+        ),
+        Err(error) => Err(submit_error(error, group)),
+    }
+}
+
+/// Converts a [`GroupError`] to a [`SubmitError`].
+pub fn submit_error(error: GroupError, group: &Group) -> SubmitError {
+    match error {
+        GroupError::NotLeader => SubmitError::NotLeader {
+            leader: group.other_leader(),
+        },
+        GroupError::Unknown(reason) => SubmitError::OutcomeUnknown(reason),
+        GroupError::Refused(reason) => SubmitError::Unavailable(reason),
+    }
+}
+
+#[cfg(test)]
+mod tests;

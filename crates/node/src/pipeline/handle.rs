@@ -1,0 +1,789 @@
+//! The node's implementation of [`Cluster`], which the client-facing servers call.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use environment::channel::{Mutex, mpsc, oneshot};
+use environment::timeout;
+use host::Registry;
+use machine::log::codec::Codec;
+use machine::{
+    ATOMIC_BATCH_BYTES_MAX, ATOMIC_BATCH_COMMANDS_MAX, BatchPage, Body, Catalog, ChangePage, ChangesRequest,
+    ClientStatePage, ClusterId, Commands, Consistency, Consumers, CopyId, CopyListing, Decision, Disks, Entry,
+    EventPage, FaultTolerance, Feature, Forwarding, Index, Level, MemberNote, MemberStatus, NodeId, NoteMember, Offset,
+    Overview, PackedRequests, Pending, PlanMembers, RaiseWithout, Read, ReadError, ReadResponse, Reads, RegisterNode,
+    Reply, Request, RequestWithCaller, Role, Scanned, SkipEntry, SnapshotListing, Status, StreamStatus, Streams,
+    SubmitError, Term, TimeMs, TimedReply, TimerBacklog, UNNAMED, kafka, limits as log_limits, refused,
+};
+use store::log::Log;
+use store::streams::StreamReader;
+
+use super::applied_state::AppliedState;
+use super::driver::{Admission, Event, LeaderTerm, Replies};
+use super::forwarded_batches;
+use super::progress::Progress;
+use super::reads::{ReadIndexBatcher, Readers};
+use crate::lifecycle::readiness;
+use crate::limits::{EXECUTOR_INTERVAL, LEVEL_CONFIRM_TIMEOUT, PEER_CALL_TIMEOUT};
+use crate::members::clocks::Clocks;
+use crate::members::drain;
+use crate::members::fitness::Fitness;
+use crate::members::followers::Followers;
+use crate::metrics::Metrics;
+use crate::peer::calls::{LeaderCalls, Proposed, outlook};
+use crate::peer::frames::Kind;
+use crate::raft::{Group, MemberView, is_alive};
+use crate::storage::copies::Copies;
+use crate::storage::disk_space::{DiskSpace, Purpose};
+use crate::storage::maintenance::Maintenance;
+use crate::storage::problems;
+use crate::storage::snapshots;
+use crate::storage::snapshots::{ChunkRequest, StorageProblem};
+
+/// Maximum time that an integrity check waits for all voters to report their digests.
+const COMPARISON_TIME_MAX: Duration = Duration::from_secs(3);
+
+/// The in-process interface to a running node.
+pub struct Handle {
+    /// This node's id.
+    pub node: NodeId,
+    /// The cluster's id.
+    pub cluster: ClusterId,
+    /// The Raft group.
+    pub group: Group,
+    /// The channel to the driver.
+    pub events: mpsc::UnboundedSender<Event>,
+    /// Bounds the request queue.
+    pub admission: Admission,
+    /// The applied state.
+    pub published: Arc<AppliedState>,
+    /// Wakes its waiters whenever the Raft group changes.
+    pub group_changed: Arc<Progress>,
+    /// The thread pool for reads.
+    pub readers: Readers,
+    /// The voters' clocks.
+    pub clocks: Clocks,
+    /// Obtains read indexes for linearizable reads.
+    pub freshness: ReadIndexBatcher,
+    /// A reader for all streams.
+    pub streams: StreamReader,
+    /// Set when the node is stopping, after which new requests are rejected.
+    pub stopping: AtomicBool,
+    /// Snapshots and scrubs.
+    pub upkeep: Maintenance,
+    /// Serves copies for offline replay.
+    pub copies: Copies,
+    /// The RPC client for the leader.
+    pub leader: LeaderCalls,
+    /// Free disk space.
+    pub disk_space: DiskSpace,
+    /// The node's metrics.
+    pub measures: Arc<Metrics>,
+    /// The local log.
+    pub log: Log,
+    /// Replication progress of the members, while this node is the leader.
+    pub followers: Followers,
+    /// Tracks whether this node is fit to lead.
+    pub fitness: Fitness,
+    /// The application versions that this node can run.
+    pub registry: Registry,
+    /// Held from the quorum check of a drain until it is applied, so that each drain counts the ones before it.
+    pub draining: Mutex<()>,
+}
+
+impl Handle {
+    /// Checks that this node can accept client requests. Returns the term and fence count for which that holds.
+    fn require_serving(&self) -> Result<LeaderTerm, SubmitError> {
+        let term = self.require_leading()?;
+        self.require_disk_space(Purpose::Normal)?;
+        let catalog = self.require_cluster()?;
+        let fences = catalog.cluster.service.fences;
+        match catalog.serves() {
+            true => Ok(LeaderTerm { term, fences }),
+            // Report this like a missing leader, so that the request is held until the takeover is decided.
+            false => Err(SubmitError::NotLeader { leader: None }),
+        }
+    }
+
+    fn require_disk_space(&self, purpose: Purpose) -> Result<(), SubmitError> {
+        self.disk_space.check(purpose).map_err(SubmitError::DiskFull)
+    }
+
+    fn require_leading(&self) -> Result<Term, SubmitError> {
+        if self.stopping.load(Ordering::Acquire) {
+            return Err(SubmitError::Unavailable("the node is stopping".to_owned()));
+        }
+        self.group.leader_term().ok_or_else(|| SubmitError::NotLeader {
+            leader: self.group.other_leader(),
+        })
+    }
+
+    /// Fails until the genesis entry is applied. A new cluster briefly has a leader but no first entry.
+    fn require_cluster(&self) -> Result<Arc<Catalog>, SubmitError> {
+        let catalog = self.published.catalog();
+        match catalog.cluster.level {
+            Level(0) => Err(SubmitError::NotLeader { leader: None }),
+            Level(_) => Ok(catalog),
+        }
+    }
+
+    /// Passes requests to the driver in order. After one request is rejected, all later requests are rejected too.
+    fn enqueue_in_order(&self, requests: Vec<Request>) -> Vec<Result<Replies, SubmitError>> {
+        let leader_term = self.require_serving();
+        let mut refused = leader_term.as_ref().err().cloned();
+        let leader_term = leader_term.unwrap_or_default();
+        let mut take = |request: Request| {
+            if let Some(error) = &refused {
+                return Err(error.clone());
+            }
+            let taken = self.enqueue_one(&request, leader_term);
+            refused = taken.as_ref().err().cloned();
+            taken
+        };
+        requests.into_iter().map(&mut take).collect()
+    }
+
+    fn enqueue_one(&self, request: &Request, leader_term: LeaderTerm) -> Result<Replies, SubmitError> {
+        self.enqueue_batch(std::slice::from_ref(request), leader_term)
+    }
+
+    fn enqueue_batch(&self, requests: &[Request], leader_term: LeaderTerm) -> Result<Replies, SubmitError> {
+        check_batch_size(requests)?;
+        let (submission, replies) = self.admission.admit(PackedRequests::from(requests), leader_term)?;
+        self.events.send(Event::Submit(submission)).map_err(|_| stopped())?;
+        self.fitness.count_accepted(requests.len());
+        Ok(replies)
+    }
+
+    async fn submit_here(&self, requests: &[Request]) -> Result<Vec<Reply>, SubmitError> {
+        let leader_term = self.require_serving()?;
+        await_replies(self.enqueue_batch(requests, leader_term)).await
+    }
+
+    async fn propose_drain(&self, node: NodeId, body: Body) -> Result<Decision, SubmitError> {
+        let _guard = self.draining.lock().await;
+        self.require_leading()?;
+        // A new leader may not have applied an earlier drain yet.
+        self.fresh()
+            .await
+            .map_err(|_| SubmitError::NotLeader { leader: None })?;
+        let catalog = self.published.catalog();
+        if catalog.has(Feature::Members)
+            && let Some(reason) = drain::refusal(&self.leader, &catalog, node).await
+        {
+            return Ok(refused("members_degrade", reason));
+        }
+        self.propose_here(body).await
+    }
+
+    async fn propose_here(&self, body: Body) -> Result<Decision, SubmitError> {
+        self.require_leading()?;
+        let bytes = body_bytes(&body);
+        self.require_disk_space(Purpose::of(&body, bytes))?;
+        if !matches!(body, Body::Genesis(_)) {
+            self.require_cluster()?;
+        }
+        let is_clients = body.is_client_request();
+        if is_clients {
+            self.require_serving()?;
+        }
+        if let Some(needed) = body.needs().filter(|needed| !self.published.catalog().has(*needed)) {
+            let reason = format!(
+                "the request requires level {}, but the cluster is at level {}: a node of an earlier release \
+                     could not apply it",
+                needed.level(),
+                self.published.catalog().cluster.level
+            );
+            return Ok(refused("level_too_low", reason));
+        }
+        // Apply rejects a level that the cluster already has, and no member parks at such an entry.
+        if let Body::RaiseLevel(level) | Body::RaiseWithout(RaiseWithout { level, .. }) = body.bare()
+            && *level > self.published.catalog().cluster.level
+            && let Some(reason) = self.level_blocker(*level, body.bare()).await
+        {
+            return Ok(refused("level_unknown_to_member", reason));
+        }
+        if let Body::RegisterNode(newcomer) = body.bare()
+            && let Some(reason) = self.name_conflict(newcomer)
+        {
+            return Ok(refused("node_invalid", reason));
+        }
+        if let Body::PlanMembers(plan) = body.bare()
+            && let Some(reason) = self.degrades(plan).await
+        {
+            return Ok(refused("members_degrade", reason));
+        }
+        if let Body::SkipEntry(skip) = body.bare()
+            && let Some(decided) = self.precheck_skip(skip)
+        {
+            return Ok(decided);
+        }
+        if bytes > log_limits::ENTRY_BYTES_MAX {
+            let text = format!(
+                "the entry would have {bytes} bytes, which exceeds the limit of {}",
+                log_limits::ENTRY_BYTES_MAX
+            );
+            return Err(SubmitError::TooLarge(text));
+        }
+        let (decision, decided) = oneshot::channel();
+        self.events
+            .send(Event::Propose(Box::new(body), decision))
+            .map_err(|_| stopped())?;
+        match decided.await.unwrap_or_else(|_| Err(unknown())) {
+            // The entry was ordered after a fence.
+            Ok(Decision::Refused {
+                code: "not_serving", ..
+            }) if is_clients => Err(SubmitError::NotLeader { leader: None }),
+            decided => decided,
+        }
+    }
+
+    /// Returns the reason why the level cannot be raised now, if there is one. Each member must be up and confirm that
+    /// it supports the level, because it may have been downgraded since it registered.
+    async fn level_blocker(&self, level: Level, body: &Body) -> Option<String> {
+        let empty = BTreeSet::new();
+        let without = match body {
+            Body::RaiseWithout(request) => &request.without,
+            _ => &empty,
+        };
+        let members = self.group.view().members;
+        if let Some(member) = members
+            .iter()
+            .find(|member| member.alive && without.contains(&member.node))
+        {
+            let node = self.published.catalog().node_name(member.node);
+            return Some(format!(
+                "{node} is running and would permanently stop applying entries: upgrade its binary, or stop it \
+                     before raising the level without it"
+            ));
+        }
+        let missing = || {
+            let (members, levels) = (self.group.view().members, self.leader.peers().levels());
+            let is_missing = |member: &MemberView| {
+                let is_asked = member.node != self.node && !without.contains(&member.node);
+                is_asked && !(member.alive && levels.get(&member.node) >= Some(&level))
+            };
+            members.into_iter().find(is_missing).map(|member| member.node)
+        };
+        let clock = &self.leader.environment().clock;
+        let deadline = clock.now() + LEVEL_CONFIRM_TIMEOUT;
+        // A member that has just started will report its level shortly.
+        while missing().is_some() && clock.now() < deadline {
+            self.leader.environment().sleep(EXECUTOR_INTERVAL).await;
+        }
+        let node = self.published.catalog().node_name(missing()?);
+        Some(format!(
+            "{node} has not confirmed that it supports level {level}: start it with this release; or, if it will \
+                 not return with an older release, raise the level without it (seachange level raise --without \
+                 {node})"
+        ))
+    }
+
+    /// Returns an error message if a running member already has the joining node's name. A member that has just stopped
+    /// still counts as running for a moment.
+    fn name_conflict(&self, newcomer: &RegisterNode) -> Option<String> {
+        let (catalog, members) = (self.published.catalog(), self.group.view().members);
+        let nodes = &catalog.cluster.nodes;
+        let is_known = nodes.values().any(|node| node.nonce == newcomer.nonce);
+        if is_known || newcomer.name == UNNAMED || !catalog.has(Feature::Members) {
+            return None;
+        }
+        let mut namesakes = nodes.iter().filter(|(_, node)| node.name == newcomer.name);
+        let (node, _) = namesakes.find(|(node, _)| is_alive(&members, self.node, **node))?;
+        Some(format!(
+            "{}, node {node}, is a running member: give the new node a different name (--name), or stop the \
+                 existing node first to replace it",
+            newcomer.name
+        ))
+    }
+
+    /// Returns the reason to reject a plan that would reduce fault tolerance at any of its steps.
+    async fn degrades(&self, plan: &PlanMembers) -> Option<String> {
+        let outlook = outlook(&self.group, &self.published.catalog(), Some(plan)).await;
+        outlook.degrades(plan)
+    }
+
+    async fn outlook_of_leader(&self, plan: Option<PlanMembers>) -> Result<FaultTolerance, SubmitError> {
+        if self.group.is_leader() {
+            return Ok(outlook(&self.group, &self.published.catalog(), plan.as_ref()).await);
+        }
+        let empty = SubmitError::NotLeader { leader: None };
+        let leader = self.group.other_leader().ok_or(empty)?;
+        if !self.published.catalog().has(Feature::Members) {
+            return Err(SubmitError::Unavailable(
+                "the leader's release may not support this request: send it directly to the leader, or raise the \
+                     level first"
+                    .to_owned(),
+            ));
+        }
+        let caller = self.leader.caller(leader);
+        let answer = caller.call(Kind::Outlook, plan.to_bytes(), PEER_CALL_TIMEOUT).await;
+        let answer = answer.map_err(|error| SubmitError::Unavailable(error.to_string()))?;
+        FaultTolerance::from_bytes(&answer).map_err(|error| SubmitError::Unavailable(error.to_string()))
+    }
+
+    /// Decides a skip request without an entry, if the entry was already skipped or must not be skipped.
+    fn precheck_skip(&self, skip: &SkipEntry) -> Option<Decision> {
+        if let Some(skipped) = self.published.catalog().skipped.get(&skip.entry) {
+            return Some(Decision::Done { index: skipped.by });
+        }
+        self.may_skip(skip).err().map(|reason| refused("skip_refused", reason))
+    }
+
+    /// Allows a skip only for an entry that this node fails to apply. The effect of an applied entry must never be
+    /// revoked.
+    fn may_skip(&self, skip: &SkipEntry) -> Result<(), String> {
+        skip.check_size()?;
+        let facts = self.published.facts();
+        let entry = skip.entry;
+        match facts.failed_at {
+            Some(at) if at == entry => Ok(()),
+            Some(at) => Err(format!("the leader fails at entry {at}, not at entry {entry}")),
+            None if facts.applied >= entry => Err(format!(
+                "the leader has applied entry {entry}: install the leader's binary on the nodes that fail at \
+                     this entry"
+            )),
+            None => Err(format!(
+                "the leader has not failed at entry {entry}: an entry can be skipped only after it has stopped \
+                     the leader twice, so that the leader is parked at it"
+            )),
+        }
+    }
+
+    async fn read_here(&self, read: Read, consistency: Consistency) -> Result<ReadResponse, ReadError> {
+        match consistency {
+            Consistency::Linearizable => drop(self.fresh().await?),
+            Consistency::Stale => {}
+        }
+        self.readers.read(read, consistency).await
+    }
+
+    /// Waits until this node has applied every command that was acknowledged before this call.
+    async fn fresh(&self) -> Result<Index, ReadError> {
+        let index = self.freshness.index().await?;
+        // Wait for this node's applier, because the Raft library's applied index does not reflect the state machine.
+        self.published.applied.reach(index).await;
+        match self.published.applied.get() < index {
+            true => Err(ReadError::Unavailable("the node is stopping".to_owned())),
+            false => Ok(index),
+        }
+    }
+
+    /// Starts a digest comparison and waits for the reports. The result appears in the status.
+    async fn compare(&self) {
+        // Without a leader, or with a leader of an earlier release, the previous comparison remains the latest.
+        let Ok(Proposed::Done(mark)) = self.leader.propose(self, Body::MarkDigest).await else {
+            return;
+        };
+        let reported = self.published.changed.until(|| {
+            let facts = self.published.facts();
+            let found = &facts.comparison.found;
+            facts.comparison.mark >= mark && facts.catalog.voters.iter().all(|voter| found.contains_key(voter))
+        });
+        // A voter that is down never reports, so the wait needs a timeout.
+        timeout(self.leader.environment(), COMPARISON_TIME_MAX, reported)
+            .await
+            .ok();
+    }
+
+    async fn snapshot_here(&self) -> Result<SnapshotListing, ReadError> {
+        let index = self.fresh().await?;
+        let header = self.upkeep.snapshot(index).await.map_err(ReadError::Unavailable)?;
+        let keeper = self.upkeep.keeper().clone();
+        let listing = self.upkeep.work("snapshot list", move || keeper.listing(&header));
+        listing.await.map_err(ReadError::Unavailable)
+    }
+
+    async fn read_snapshot_chunk(&self, index: Index, file: &str, from: u64) -> Result<bytes::Bytes, ReadError> {
+        let segment = snapshots::segment_of(file).ok_or_else(|| {
+            ReadError::UnknownSnapshot(format!(
+                "the snapshot has no file {file:?}: use a name from the snapshot's listing"
+            ))
+        })?;
+        let piece = ChunkRequest { index, segment, from };
+        let bytes = self.upkeep.read(piece).await.map_err(ReadError::UnknownSnapshot)?;
+        Ok(bytes.into())
+    }
+}
+
+/// Returns the size of a control entry for the size limit. For a module chunk, only the chunk's bytes are counted.
+fn body_bytes(body: &Body) -> usize {
+    match body {
+        Body::ModuleChunk(chunk) => chunk.bytes.len(),
+        other => machine::log::codec::Codec::to_bytes(&machine::Entry {
+            time: machine::TimeMs(0),
+            body: other.clone(),
+        })
+        .len(),
+    }
+}
+
+fn check_batch_size(requests: &[Request]) -> Result<(), SubmitError> {
+    let mut bytes = 0;
+    for request in requests {
+        request.check_size().map_err(SubmitError::TooLarge)?;
+        bytes += request.encoded_bytes_max();
+    }
+    if requests.len() > 1 && (requests.len() > ATOMIC_BATCH_COMMANDS_MAX || bytes > ATOMIC_BATCH_BYTES_MAX) {
+        return Err(SubmitError::TooLarge(format!(
+            "a batch of {} requests and {bytes} bytes is too large: the limits are {ATOMIC_BATCH_COMMANDS_MAX} \
+                 requests and {ATOMIC_BATCH_BYTES_MAX} bytes",
+            requests.len()
+        )));
+    }
+    Ok(())
+}
+
+fn stopped() -> SubmitError {
+    SubmitError::Unavailable("the node is stopping".to_owned())
+}
+
+async fn await_replies(taken: Result<Replies, SubmitError>) -> Result<Vec<Reply>, SubmitError> {
+    taken?.await.unwrap_or_else(|_| Err(unknown()))
+}
+
+/// Waits for the reply to a single request.
+async fn await_reply(taken: Result<Replies, SubmitError>) -> Result<Reply, SubmitError> {
+    await_replies(taken).await.and_then(only)
+}
+
+fn only(mut replies: Vec<Reply>) -> Result<Reply, SubmitError> {
+    replies.pop().ok_or_else(|| {
+        SubmitError::OutcomeUnknown("the entry was applied but produced no reply for the request".to_owned())
+    })
+}
+
+fn unknown() -> SubmitError {
+    SubmitError::OutcomeUnknown("the node stopped before the reply was known".to_owned())
+}
+
+impl Commands for Handle {
+    fn submit(&self, request: Request) -> Pending<'_, Result<Reply, SubmitError>> {
+        Box::pin(async move {
+            let submitted = self.submit_here(&[request]).await.and_then(only);
+            submitted.inspect_err(|error| self.measures.refused(error))
+        })
+    }
+
+    fn submit_batch<'a>(&'a self, requests: &'a [Request]) -> Pending<'a, Result<Vec<Reply>, SubmitError>> {
+        Box::pin(async {
+            let submitted = self.submit_here(requests).await;
+            submitted.inspect_err(|error| requests.iter().for_each(|_| self.measures.refused(error)))
+        })
+    }
+
+    fn submit_in_order(&self, requests: Vec<Request>) -> Vec<Pending<'_, Result<Reply, SubmitError>>> {
+        let measures = &*self.measures;
+        let answer = |taken| -> Pending<'_, _> {
+            Box::pin(async move {
+                let answered = await_reply(taken).await;
+                answered.inspect_err(|error| measures.refused(error))
+            })
+        };
+        self.enqueue_in_order(requests).into_iter().map(answer).collect()
+    }
+
+    fn propose(&self, body: Body) -> Pending<'_, Result<Decision, SubmitError>> {
+        match *body.bare() {
+            Body::NoteMember(NoteMember {
+                node,
+                what: MemberNote::Drained { is: true },
+            }) => Box::pin(self.propose_drain(node, body)),
+            _ => Box::pin(self.propose_here(body)),
+        }
+    }
+}
+
+impl Forwarding for Handle {
+    fn submit_to<'a>(&'a self, leader: NodeId, request: &'a Request) -> Pending<'a, Result<Reply, SubmitError>> {
+        Box::pin(
+            self.leader
+                .forward(leader, Kind::Submit, RequestWithCaller(request.clone()).to_bytes()),
+        )
+    }
+
+    fn submit_timed_to<'a>(
+        &'a self,
+        leader: NodeId,
+        request: &'a Request,
+    ) -> Pending<'a, Result<TimedReply, SubmitError>> {
+        Box::pin(
+            self.leader
+                .forward(leader, Kind::SubmitTimed, RequestWithCaller(request.clone()).to_bytes()),
+        )
+    }
+
+    fn submit_in_order_to(
+        &self,
+        leader: NodeId,
+        requests: Vec<Request>,
+    ) -> Vec<Pending<'_, Result<Reply, SubmitError>>> {
+        forwarded_batches::forward(&self.leader, leader, requests)
+    }
+
+    fn propose_to<'a>(&'a self, leader: NodeId, body: &'a Body) -> Pending<'a, Result<Decision, SubmitError>> {
+        let (time, body) = (TimeMs(0), body.clone());
+        Box::pin(
+            self.leader
+                .forward(leader, Kind::Control, Entry { time, body }.to_bytes()),
+        )
+    }
+}
+
+impl Reads for Handle {
+    fn read(&self, read: Read, consistency: Consistency) -> Pending<'_, Result<ReadResponse, ReadError>> {
+        Box::pin(self.read_here(read, consistency))
+    }
+
+    fn client_state(&self, behind: bytes::Bytes) -> Pending<'_, Result<ClientStatePage, ReadError>> {
+        Box::pin(self.readers.carried(behind))
+    }
+
+    fn read_index(&self) -> Pending<'_, Result<Index, ReadError>> {
+        Box::pin(self.freshness.index())
+    }
+
+    fn fresh(&self) -> Pending<'_, Result<Index, ReadError>> {
+        Box::pin(Handle::fresh(self))
+    }
+}
+
+impl Streams for Handle {
+    fn events(
+        &self,
+        stream: String,
+        from: Offset,
+        bytes_max: usize,
+        version: Option<u16>,
+    ) -> Pending<'_, Result<EventPage, ReadError>> {
+        Box::pin(self.readers.events(stream, from, bytes_max, version))
+    }
+
+    fn event_batches(
+        &self,
+        stream: String,
+        range: Range<Offset>,
+        bytes_max: usize,
+    ) -> Pending<'_, Result<BatchPage, ReadError>> {
+        Box::pin(self.readers.event_batches(stream, range, bytes_max))
+    }
+
+    fn changes(&self, wanted: ChangesRequest) -> Pending<'_, Result<ChangePage, ReadError>> {
+        Box::pin(self.readers.changes(wanted))
+    }
+
+    fn events_beyond(&self, stream: String, beyond: Offset) -> Pending<'_, ()> {
+        Box::pin(async move { self.streams.wait_beyond(&stream, beyond).await })
+    }
+
+    fn streams(&self) -> BTreeMap<String, StreamStatus> {
+        let catalog = self.published.catalog();
+        // Include declared streams that have no events yet.
+        let named = catalog.streams().map(|name| (name.to_owned(), StreamStatus::default()));
+        let mut streams: BTreeMap<String, StreamStatus> = named.collect();
+        let compacted = self.published.kafka().1.extents;
+        for name in catalog.topics.values().flat_map(kafka::Topic::streams) {
+            let status = compacted.get(&name).map(|extent| StreamStatus {
+                start: extent.start,
+                end: extent.end,
+                bytes: extent.bytes,
+                segments: 0,
+            });
+            streams.insert(name, status.unwrap_or_default());
+        }
+        let mut spans = self.streams.spans();
+        // Omit the partitions of deleted topics, which are empty.
+        spans.retain(|name, _| !kafka::is_partition(name) || streams.contains_key(name));
+        streams.extend(spans.into_iter().map(|(name, extent)| {
+            let status = StreamStatus {
+                start: extent.start,
+                end: extent.end,
+                bytes: extent.segments.iter().map(|segment| segment.bytes).sum(),
+                segments: extent.segments.len() as u64,
+            };
+            (name, status)
+        }));
+        streams
+    }
+
+    fn consumers(&self) -> Arc<Consumers> {
+        self.published.consumers()
+    }
+}
+
+impl Overview for Handle {
+    fn fault_tolerance(&self, plan: Option<PlanMembers>) -> Pending<'_, Result<FaultTolerance, SubmitError>> {
+        Box::pin(self.outlook_of_leader(plan))
+    }
+
+    fn status(&self) -> Status {
+        let view = self.group.view();
+        let facts = self.published.facts();
+        let members = view.members.iter().map(|member| {
+            let lacks = (view.role == Role::Leader).then(|| self.followers.lag(member, &self.log));
+            MemberStatus {
+                node: member.node,
+                voter: member.voter,
+                matched: member.matched,
+                lacks_bytes: lacks.map(|(bytes, _)| bytes),
+                caught_up_in_ms: lacks.and_then(|(_, time)| u64::try_from(time?.as_millis()).ok()),
+            }
+        });
+        let mut troubles = problems::of(&facts, &self.published.duplicates());
+        troubles.extend(self.published.service_fault(&facts.catalog));
+        Status {
+            node: self.node,
+            cluster: self.cluster,
+            role: view.role,
+            term: view.term,
+            leader: view.leader,
+            last: view.last,
+            committed: view.committed,
+            applied: facts.applied,
+            digest: facts.digest,
+            refuses: self.disk_space.shortage(),
+            clock_off_ms: self.measures.clock_skew_ms.get(),
+            level: facts.catalog.cluster.level,
+            members: members.collect(),
+            problems: troubles,
+            parked: facts.parked,
+            log_ahead_ms: self.measures.log_ahead_ms.get(),
+            elections: self.measures.raft.elections.recent_count(self.measures.clock.now()),
+        }
+    }
+
+    fn timer_backlog(&self) -> TimerBacklog {
+        let next = self.published.facts().timer_to_run();
+        let lag_ms = next.and_then(|next| self.clocks.lower_bound().0.checked_sub(next.0));
+        lag_ms.map_or_else(TimerBacklog::default, |lag_ms| TimerBacklog {
+            // The count may predate the oldest timer.
+            due: self.measures.timers_due.get().max(1),
+            lag_ms,
+        })
+    }
+
+    fn readiness(&self) -> Pending<'_, Result<(), String>> {
+        Box::pin(readiness::check(self))
+    }
+
+    fn catalog(&self) -> Arc<Catalog> {
+        self.published.catalog()
+    }
+
+    fn applied(&self, index: Index) -> Pending<'_, ()> {
+        Box::pin(self.published.applied.reach(index))
+    }
+
+    fn decided(&self) -> Pending<'_, ()> {
+        let is_decided = || !self.published.catalog().cluster.service.is_undecided();
+        Box::pin(self.published.changed.until(is_decided))
+    }
+
+    fn handed_over(&self) -> Pending<'_, ()> {
+        let is_gone = || self.published.catalog().cluster.service.successor().is_some();
+        Box::pin(self.published.changed.until(is_gone))
+    }
+
+    fn leader_known(&self, other_than: Option<NodeId>) -> Pending<'_, ()> {
+        Box::pin(self.group_changed.until(move || {
+            let leader = self.group.leader();
+            leader.is_some() && leader != other_than
+        }))
+    }
+}
+
+impl Disks for Handle {
+    fn snapshot(&self) -> Pending<'_, Result<SnapshotListing, ReadError>> {
+        Box::pin(self.snapshot_here())
+    }
+
+    fn snapshot_chunk(&self, index: Index, file: String, from: u64) -> Pending<'_, Result<bytes::Bytes, ReadError>> {
+        Box::pin(async move { self.read_snapshot_chunk(index, &file, from).await })
+    }
+
+    fn scan_disk(&self) -> Pending<'_, Result<Scanned, ReadError>> {
+        Box::pin(async move {
+            let scanned = self.upkeep.scan().await.map_err(|trouble| match trouble {
+                StorageProblem::Damaged(reason) | StorageProblem::LogDamaged(reason) => ReadError::Damaged(reason),
+                StorageProblem::Failed(reason) => ReadError::Unavailable(reason),
+            });
+            self.compare().await;
+            scanned
+        })
+    }
+}
+
+impl machine::Copies for Handle {
+    fn begin_copy(&self) -> Pending<'_, Result<CopyListing, ReadError>> {
+        Box::pin(async move { self.copies.begin(self.group.view().committed).await })
+    }
+
+    fn copy_snapshot(&self, copy: CopyId, index: Index, from: u64) -> Pending<'_, Result<bytes::Bytes, ReadError>> {
+        Box::pin(self.copies.piece(copy, index, from))
+    }
+
+    fn copy_entries(&self, copy: CopyId, from: Index) -> Pending<'_, Result<bytes::Bytes, ReadError>> {
+        Box::pin(self.copies.entries(copy, from))
+    }
+
+    fn end_copy(&self, copy: CopyId) {
+        self.copies.end(copy);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use machine::{Digest, ModuleChunk};
+
+    use super::*;
+
+    #[test]
+    fn request_size_limits_are_enforced() {
+        let request = |name: usize, payload: usize| Request {
+            caller: None,
+            claim: None,
+            application: "a".repeat(name),
+            command: "c".repeat(name),
+            version: 1,
+            payload: vec![0; payload].into(),
+        };
+        let (name, payload) = (log_limits::NAME_BYTES_MAX, log_limits::COMMAND_BYTES_MAX);
+        assert_eq!(check_batch_size(&[request(name, payload)]), Ok(()));
+        for past in [request(name + 1, 0), request(1, payload + 1)] {
+            assert!(matches!(check_batch_size(&[past]), Err(SubmitError::TooLarge(_))));
+        }
+        let many = |count: usize, payload: usize| vec![request(1, payload); count];
+        assert_eq!(check_batch_size(&many(ATOMIC_BATCH_COMMANDS_MAX, 1)), Ok(()));
+        for past in [
+            many(ATOMIC_BATCH_COMMANDS_MAX + 1, 1),
+            many(2, ATOMIC_BATCH_BYTES_MAX / 2),
+        ] {
+            assert!(matches!(check_batch_size(&past), Err(SubmitError::TooLarge(_))));
+        }
+    }
+
+    #[test]
+    fn control_entry_size_is_measured() {
+        for (bytes, fits) in [
+            (log_limits::ENTRY_BYTES_MAX, true),
+            (log_limits::ENTRY_BYTES_MAX + 1, false),
+        ] {
+            let chunk = Body::ModuleChunk(ModuleChunk {
+                module: Digest([0; 32]),
+                bytes_total: 1,
+                at: 0,
+                bytes: vec![0; bytes].into(),
+            });
+            assert_eq!(body_bytes(&chunk) <= log_limits::ENTRY_BYTES_MAX, fits);
+        }
+        let step = Body::ChangeStep(machine::ChangeStep {
+            change: machine::ChangeId(1),
+            step: machine::Step::Abort,
+            reason: "x".repeat(log_limits::ENTRY_BYTES_MAX),
+        });
+        assert!(body_bytes(&step) > log_limits::ENTRY_BYTES_MAX);
+    }
+}

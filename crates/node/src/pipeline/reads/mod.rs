@@ -1,0 +1,488 @@
+//! The read path. A linearizable read first obtains a read index. All reads then run on dedicated reader threads.
+
+mod changes;
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+
+use bytes::Bytes;
+use environment::channel::{mpsc, oneshot};
+use environment::{Environment, timeout};
+use host::{Host, Registry};
+use machine::{
+    Applications, BatchPage, Catalog, ChangePage, ChangesRequest, ClientStatePage, Consistency, Event, EventPage,
+    Fetched, Index, Offset, Read, ReadError, ReadResponse, ReadValue, Stop, TimeMs, TransformError, kafka,
+};
+use parking_lot::RwLock;
+use store::streams::StreamReader;
+use tracing::error;
+
+use super::applied_state::AppliedState;
+use super::applier::SharedState;
+use crate::lifecycle::status::Lifecycle;
+use crate::limits::{DOWNCAST_PAGE_FUEL, READERS, READS_WAITING_MAX};
+use crate::members::clocks::Clocks;
+
+/// The longest that a linearizable read waits for log time to reach the expiry of a row. If the log does not advance, as on a full disk,
+/// the read then treats the row as expired.
+const EXPIRY_WAIT: Duration = Duration::from_millis(500);
+
+/// The result of a read at a given time.
+struct Attempt {
+    /// The applied index.
+    index: Index,
+    value: Result<ReadValue, ReadError>,
+    /// See [`machine::Machine::read_at`].
+    is_ahead_of_log: bool,
+}
+
+type ReplySender<T> = oneshot::Sender<Result<T, ReadError>>;
+
+enum Job {
+    Read(Read, TimeMs, ReplySender<Attempt>),
+    Events(EventsRequest, ReplySender<EventPage>),
+    Batches(String, Range<Offset>, usize, ReplySender<BatchPage>),
+    Fetch(String, Offset, usize, ReplySender<Fetched>),
+    Changes(ChangesRequest, ReplySender<ChangePage>),
+    Carried(Bytes, ReplySender<ClientStatePage>),
+}
+
+/// The parameters of a read from a stream.
+#[derive(Clone)]
+struct EventsRequest {
+    stream: String,
+    from: Offset,
+    bytes_max: usize,
+    /// The version to which events of later versions are downcast.
+    version: Option<u16>,
+}
+
+/// The pool of threads that serve reads.
+#[derive(Clone)]
+pub struct Readers {
+    queues: Arc<Vec<mpsc::Sender<Job>>>,
+    next: Arc<AtomicUsize>,
+    published: Arc<AppliedState>,
+    environment: Environment,
+    clocks: Clocks,
+}
+
+impl Readers {
+    /// Starts the reader threads.
+    pub fn start(
+        environment: &Environment,
+        shared: &Arc<RwLock<SharedState>>,
+        registry: &Registry,
+        streams: &StreamReader,
+        lifecycle: &Lifecycle,
+        published: &Arc<AppliedState>,
+        clocks: &Clocks,
+    ) -> Readers {
+        let queues = (0..READERS)
+            .map(|_| {
+                let (queue, jobs) = mpsc::channel(READS_WAITING_MAX / READERS);
+                let reader = Reader {
+                    shared: shared.clone(),
+                    applications: registry.host(),
+                    converter: registry.host(),
+                    streams: streams.clone(),
+                    lifecycle: lifecycle.clone(),
+                };
+                environment.spawn_worker("reader", reader.run(jobs));
+                queue
+            })
+            .collect();
+        Readers {
+            queues: Arc::new(queues),
+            next: Arc::default(),
+            published: published.clone(),
+            environment: environment.clone(),
+            clocks: clocks.clone(),
+        }
+    }
+
+    /// Serves a read from the currently applied state.
+    ///
+    /// Log time advances only with entries, so rows are also hidden once the voters' clocks have passed their expiry. A
+    /// linearizable read of such a row waits for the log to decide, because a command that renews the row may be in
+    /// flight.
+    ///
+    /// # Errors
+    /// See [`ReadError`].
+    pub async fn read(&self, read: Read, consistency: Consistency) -> Result<ReadResponse, ReadError> {
+        let has_expiring = !self.published.catalog().expiring.is_empty();
+        let now = if has_expiring {
+            self.clocks.lower_bound()
+        } else {
+            TimeMs(0)
+        };
+        let mut deadline = None;
+        loop {
+            let attempt = self
+                .dispatch_with_code(|reply| Job::Read(read.clone(), now, reply))
+                .await?;
+            let index = attempt.index;
+            if attempt.is_ahead_of_log && consistency == Consistency::Linearizable {
+                let time = self.environment.clock.now();
+                let deadline = *deadline.get_or_insert(time + EXPIRY_WAIT);
+                let next_entry = self.published.applied.reach(index.next());
+                if time < deadline
+                    && timeout(&self.environment, deadline - time, next_entry).await.is_ok()
+                    && !self.published.applied.is_closed()
+                {
+                    continue;
+                }
+            }
+            return attempt.value.map(|value| ReadResponse { index, value });
+        }
+    }
+
+    /// Reads events from a stream. If `version` is given, events of later versions are downcast to it.
+    ///
+    /// # Errors
+    /// See [`ReadError`].
+    pub async fn events(
+        &self,
+        stream: String,
+        from: Offset,
+        bytes_max: usize,
+        version: Option<u16>,
+    ) -> Result<EventPage, ReadError> {
+        let wanted = EventsRequest {
+            stream,
+            from,
+            bytes_max,
+            version,
+        };
+        match version {
+            Some(_) => {
+                self.dispatch_with_code(|reply| Job::Events(wanted.clone(), reply))
+                    .await
+            }
+            None => self.dispatch(|reply| Job::Events(wanted, reply)).await,
+        }
+    }
+
+    /// Reads events from a stream as encoded record batches.
+    ///
+    /// # Errors
+    /// See [`ReadError`].
+    pub async fn event_batches(
+        &self,
+        stream: String,
+        range: Range<Offset>,
+        bytes_max: usize,
+    ) -> Result<BatchPage, ReadError> {
+        self.dispatch(|reply| Job::Batches(stream, range, bytes_max, reply))
+            .await
+    }
+
+    /// Reads records from a stream for a Kafka fetch request.
+    ///
+    /// # Errors
+    /// See [`ReadError`].
+    pub async fn fetch(&self, stream: String, from: Offset, bytes_max: usize) -> Result<Fetched, ReadError> {
+        self.dispatch(|reply| Job::Fetch(stream, from, bytes_max, reply)).await
+    }
+
+    /// Reads changes from a table's feed, which must be enabled.
+    ///
+    /// # Errors
+    /// See [`ReadError`].
+    pub async fn changes(&self, wanted: ChangesRequest) -> Result<ChangePage, ReadError> {
+        self.dispatch_with_code(|reply| Job::Changes(wanted.clone(), reply))
+            .await
+    }
+
+    /// Reads a page of the client state, such as sessions and consumers, that a takeover copies in addition to rows and
+    /// events.
+    ///
+    /// # Errors
+    /// See [`ReadError`].
+    pub async fn carried(&self, after: Bytes) -> Result<ClientStatePage, ReadError> {
+        self.dispatch(|reply| Job::Carried(after, reply)).await
+    }
+
+    /// Runs a read that may call application code. After a restart or a snapshot installation, that code may still be
+    /// compiling. The read then waits for it and retries once.
+    async fn dispatch_with_code<T>(&self, job: impl Fn(ReplySender<T>) -> Job) -> Result<T, ReadError> {
+        match self.dispatch(&job).await {
+            Err(ReadError::Unavailable(_)) => {}
+            reply => return reply,
+        }
+        self.published.prepared.reach(self.published.applied.get()).await;
+        self.dispatch(&job).await
+    }
+
+    async fn dispatch<T>(&self, job: impl FnOnce(ReplySender<T>) -> Job) -> Result<T, ReadError> {
+        let (reply, wait) = oneshot::channel();
+        let turn = self.next.fetch_add(1, Ordering::Relaxed) % self.queues.len();
+        let stopping = || ReadError::Unavailable("the node is stopping".to_owned());
+        self.queues[turn].send(job(reply)).await.map_err(|_| stopping())?;
+        wait.await.unwrap_or_else(|_| Err(stopping()))
+    }
+}
+
+struct Reader {
+    shared: Arc<RwLock<SharedState>>,
+    applications: Host,
+    converter: Host,
+    streams: StreamReader,
+    lifecycle: Lifecycle,
+}
+
+impl Reader {
+    async fn run(mut self, mut jobs: mpsc::Receiver<Job>) {
+        while let Some(job) = jobs.recv().await {
+            // The requester may have stopped waiting, so send errors are ignored.
+            match job {
+                Job::Read(read, now, reply) => drop(reply.send(self.catch_panic(|reader| reader.read(&read, now)))),
+                Job::Events(_, reply) if reply.is_closed() => {}
+                Job::Events(wanted, reply) => drop(reply.send(self.catch_panic(|reader| reader.events(&wanted)))),
+                Job::Carried(after, reply) => drop(reply.send(self.catch_panic(|reader| reader.carried(&after)))),
+                Job::Changes(wanted, reply) => drop(reply.send(self.catch_panic(|reader| reader.changes(&wanted)))),
+                Job::Fetch(stream, from, bytes_max, reply) => {
+                    drop(reply.send(self.catch_panic(|reader| reader.fetch(&stream, from, bytes_max))))
+                }
+                Job::Batches(stream, range, bytes_max, reply) => {
+                    drop(reply.send(self.catch_panic(|reader| reader.batches(&stream, range, bytes_max))));
+                }
+            }
+        }
+    }
+
+    /// Runs a read and converts a panic into an error, so that the thread can continue with other reads.
+    fn catch_panic<T>(&mut self, read: impl FnOnce(&mut Reader) -> Result<T, ReadError>) -> Result<T, ReadError> {
+        Stop::catch_panic(|| Ok(read(self))).unwrap_or_else(|stop| {
+            self.applications.end_entry();
+            self.converter.end_entry();
+            let reason = stop.reason();
+            error!(reason, "internal error during a read");
+            Err(ReadError::Unavailable(format!(
+                "internal error during the read: {reason}"
+            )))
+        })
+    }
+
+    fn read(&mut self, read: &Read, now: TimeMs) -> Result<Attempt, ReadError> {
+        let shared = self.shared.read();
+        let (value, is_ahead_of_log) =
+            shared
+                .machine
+                .read_at(now, read, &shared.state, &mut self.applications, &mut self.converter);
+        // The caller retries these once the node has compiled its modules.
+        if let Err(error @ ReadError::Unavailable(_)) = value {
+            return Err(error);
+        }
+        Ok(Attempt {
+            index: shared.machine.applied(),
+            value,
+            is_ahead_of_log,
+        })
+    }
+
+    fn carried(&mut self, after: &[u8]) -> Result<ClientStatePage, ReadError> {
+        let shared = self.shared.read();
+        let carried = shared.machine.export_client_state(after, &shared.state);
+        let (rows, more) = carried.map_err(|error| ReadError::Unavailable(error.to_string()))?;
+        let time = shared.machine.time();
+        let predecessors = shared.machine.catalog().cluster.service.predecessors.clone();
+        Ok(ClientStatePage {
+            rows,
+            more,
+            time,
+            predecessors,
+        })
+    }
+
+    fn events(&mut self, wanted: &EventsRequest) -> Result<EventPage, ReadError> {
+        let stream = &wanted.stream;
+        require_events(stream)?;
+        match self.map_stream_result(stream, self.streams.read(stream, wanted.from, wanted.bytes_max))? {
+            Some(page) => match wanted.version {
+                Some(version) => self.downcast_page(stream, page, version, wanted.bytes_max),
+                None => Ok(page),
+            },
+            None => Ok(EventPage {
+                events: Vec::new(),
+                start: Offset(0),
+                end: Offset(0),
+            }),
+        }
+    }
+
+    /// Downcasts the page's events to `version`. The page is cut off at the first event that cannot be converted, and
+    /// an error is returned only if that is its first event.
+    fn downcast_page(
+        &mut self,
+        stream: &str,
+        mut page: EventPage,
+        version: u16,
+        bytes_max: usize,
+    ) -> Result<EventPage, ReadError> {
+        if page.events.iter().all(|event| event.version <= version) {
+            return Ok(page);
+        }
+        let catalog = self.shared.read().machine.catalog().clone();
+        let spent_before = self.applications.total_fuel_spent();
+        let (mut bytes, mut end) = (0, Ok(page.events.len()));
+        for (position, event) in page.events.iter_mut().enumerate() {
+            // Limit the fuel and the output size, because other reads wait for this thread and a program can expand a
+            // small input greatly.
+            let spent = self.applications.total_fuel_spent().saturating_sub(spent_before);
+            if bytes >= bytes_max || spent >= DOWNCAST_PAGE_FUEL {
+                end = Ok(position);
+                break;
+            }
+            if event.version > version {
+                match self.downcast_event(&catalog, stream, event, version) {
+                    Ok(value) => (event.value, event.version) = (value, version),
+                    Err(error) => {
+                        end = if position == 0 { Err(error) } else { Ok(position) };
+                        break;
+                    }
+                }
+            }
+            bytes += event.value.len();
+        }
+        self.applications.end_entry();
+        page.events.truncate(end?);
+        Ok(page)
+    }
+
+    /// Returns the value of an event, downcast to `version`.
+    fn downcast_event(
+        &mut self,
+        catalog: &Catalog,
+        stream: &str,
+        event: &Event,
+        version: u16,
+    ) -> Result<Bytes, ReadError> {
+        let unserved = |why: String| ReadError::EventVersionUnserved {
+            stream: stream.to_owned(),
+            offset: event.offset,
+            version,
+            why,
+        };
+        let Some(chain) = catalog.downcast_chain(stream, event.version, version) else {
+            return Err(unserved(format!(
+                "it was emitted in version {}, and no activated version of the application has a downcast from \
+                     that version: deploy a version whose manifest has one, or request version {}",
+                event.version, event.version
+            )));
+        };
+        let value = &event.value;
+        let mut downcast = chain.convert(value, &mut self.applications);
+        if let Err(TransformError::Failed(_)) = downcast {
+            // Retry on a fresh instance, because earlier calls may have used up this instance's resources.
+            self.applications.end_entry();
+            downcast = chain.convert(value, &mut self.applications);
+        }
+        downcast.map_err(|error| match error {
+            TransformError::Failed(why) => unserved(why.to_string()),
+            // This failure is local to this node and temporary.
+            TransformError::Stop(stop) => ReadError::Unavailable(stop.reason().to_owned()),
+        })
+    }
+
+    fn batches(&self, stream: &str, range: Range<Offset>, bytes_max: usize) -> Result<BatchPage, ReadError> {
+        require_events(stream)?;
+        let next = range.start;
+        match self.map_stream_result(stream, self.streams.read_batches(stream, range, bytes_max))? {
+            Some(page) => Ok(page),
+            None => Ok(BatchPage {
+                batches: Bytes::new(),
+                next,
+                start: Offset(0),
+                end: Offset(0),
+            }),
+        }
+    }
+
+    fn fetch(&self, stream: &str, from: Offset, bytes_max: usize) -> Result<Fetched, ReadError> {
+        if self.streams.end(stream).is_none() {
+            let records = kafka::records(&self.shared.read().state, stream, from, bytes_max);
+            return records
+                .map(Fetched::Records)
+                .map_err(|error| ReadError::Unavailable(error.to_string()));
+        }
+        let read = self.streams.read_whole(stream, from, bytes_max);
+        Ok(Fetched::Batches(
+            self.map_stream_result(stream, read.map(Some))?.unwrap_or_default(),
+        ))
+    }
+
+    /// Maps the result of a stream read to a [`ReadError`]. Returns `None` for a stream that a manifest declares but
+    /// that has no events yet.
+    fn map_stream_result<T>(
+        &self,
+        stream: &str,
+        read: Result<Option<T>, store::streams::Error>,
+    ) -> Result<Option<T>, ReadError> {
+        match read {
+            Ok(None) if !self.shared.read().machine.catalog().has_stream(stream) => {
+                Err(ReadError::UnknownStream(stream.to_owned()))
+            }
+            Ok(page) => Ok(page),
+            Err(store::streams::Error::Trimmed { stream, start }) => Err(ReadError::EventsTrimmed { stream, start }),
+            Err(error) => {
+                if let store::streams::Error::Damaged { .. } = error {
+                    self.lifecycle.damaged(&error.to_string());
+                }
+                Err(ReadError::Unavailable(error.to_string()))
+            }
+        }
+    }
+}
+
+/// Rejects partitions of plain topics. Producers' batches cannot be decoded as events, and the error would be mistaken
+/// for corruption.
+fn require_events(stream: &str) -> Result<(), ReadError> {
+    match kafka::is_partition(stream) {
+        true => Err(ReadError::Partition(stream.to_owned())),
+        false => Ok(()),
+    }
+}
+
+/// Obtains read indexes from the leader, with one request for all reads that are waiting.
+#[derive(Clone)]
+pub struct ReadIndexBatcher {
+    requests: mpsc::UnboundedSender<oneshot::Sender<Result<Index, ReadError>>>,
+}
+
+impl ReadIndexBatcher {
+    /// Starts the task that calls `ask`, with one call in flight at a time.
+    pub fn start<F>(environment: &Environment, ask: impl Fn() -> F + Send + Sync + 'static) -> ReadIndexBatcher
+    where
+        F: Future<Output = Result<Index, ReadError>> + Send,
+    {
+        let (questions, mut waiting) = mpsc::unbounded_channel::<oneshot::Sender<_>>();
+        environment.spawn("read index", async move {
+            while let Some(first) = waiting.recv().await {
+                // A read that arrives after the request has started must wait for the next request.
+                let mut round = vec![first];
+                while let Ok(next) = waiting.try_recv() {
+                    round.push(next);
+                }
+                let reply = ask().await;
+                for reader in round {
+                    reader.send(reply.clone()).ok();
+                }
+            }
+        });
+        ReadIndexBatcher { requests: questions }
+    }
+
+    /// Returns the index that a linearizable read starting now must wait for.
+    ///
+    /// # Errors
+    /// [`ReadError::Unconfirmed`].
+    pub async fn index(&self) -> Result<Index, ReadError> {
+        let (reply, wait) = oneshot::channel();
+        let stopping = || ReadError::Unavailable("the node is stopping".to_owned());
+        self.requests.send(reply).map_err(|_| stopping())?;
+        wait.await.unwrap_or_else(|_| Err(stopping()))
+    }
+}

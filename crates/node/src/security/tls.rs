@@ -1,0 +1,71 @@
+//! Applies the cluster's TLS settings to this node's connections, and reports whether the node is ready for planned
+//! settings.
+
+use environment::Moment;
+use machine::{Body, ChangeId, Digest, Index, NodeReady, Readiness, Security, Stage};
+use tracing::warn;
+
+use crate::limits::SECURITY_REPORT_INTERVAL;
+use crate::tasks::TaskContext;
+
+pub async fn run(context: TaskContext) {
+    let mut seen = Index::default();
+    let mut last_report: Option<(ChangeId, Moment)> = None;
+    let mut enforced = Security::default();
+    // The stored settings must not wait for the first entry.
+    enforce(&context, &context.published.catalog().cluster.security, &mut enforced);
+    while context.wait_for_change(&mut seen).await {
+        let catalog = context.published.catalog();
+        enforce(&context, &catalog.cluster.security, &mut enforced);
+        let Some((id, change, securing)) = catalog.security_change() else {
+            continue;
+        };
+        let is_asked = matches!(change.stage, Stage::Preparing | Stage::Ready);
+        let now = context.environment.clock.now();
+        // Rate-limit the reports, because readiness can change each time a client connects or disconnects.
+        let is_early = last_report.is_some_and(|(last, at)| last == id && now - at < SECURITY_REPORT_INTERVAL);
+        if !is_asked || is_early {
+            continue;
+        }
+        let obstacle = context.environment.network.stands_against(&as_network(&securing.after));
+        let readiness = match obstacle {
+            None => Readiness::Ready {
+                instrumented: Digest([0; 32]),
+            },
+            Some(reason) => Readiness::Failed { reason },
+        };
+        if change.readiness.get(&context.node) == Some(&readiness) {
+            continue;
+        }
+        last_report = Some((id, now));
+        let report = NodeReady {
+            node: context.node,
+            change: id,
+            readiness,
+        };
+        if let Err(error) = context.leader.propose(&*context.cluster, Body::NodeReady(report)).await {
+            warn!(%error, "cannot report readiness for the TLS change yet");
+        }
+    }
+}
+
+/// Applies the cluster's settings to this node's connections. Warns once per change if the node cannot comply, as when a restored
+/// cluster is started without a certificate.
+fn enforce(context: &TaskContext, security: &Security, previous: &mut Security) {
+    let (network, settings) = (&context.environment.network, as_network(security));
+    network.secure(&settings);
+    if security != previous {
+        previous.clone_from(security);
+        if let Some(reason) = network.stands_against(&settings) {
+            warn!(reason, "this node does not comply with the cluster's TLS settings");
+        }
+    }
+}
+
+fn as_network(security: &Security) -> environment::Security {
+    environment::Security {
+        only_secured: security.tls_only,
+        trusted: security.trusted.values().map(|der| der.to_vec()).collect(),
+        distrusted: security.distrusted.iter().map(|digest| digest.0).collect(),
+    }
+}

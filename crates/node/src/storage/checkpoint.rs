@@ -1,0 +1,314 @@
+//! Checkpoints. The tables, the state machine's internal rows and the membership become durable atomically, after the
+//! streams are synced.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use machine::log::codec::{Codec, Error, Reader};
+use machine::{
+    CheckpointMeta, EventView, GroupId, Index, NODE_TABLE, NodeId, Row, RowSums, SYSTEM_TABLE, Shape, StateDigest,
+    StateError, StateRead, StateTxn, TableId, Term,
+};
+use parking_lot::RwLock;
+use store::log::Record;
+use store::state::{Checkpoint, State, View, Written};
+use store::streams::{Listing, Removal, Streams, SyncJob};
+use tracing::warn;
+
+use super::snapshots::StorageProblem;
+use crate::pipeline::applier::SharedState;
+use crate::raft::{self, Membership};
+
+/// Key of the membership row. Node-local rows are not part of the state machine or of any digest.
+const MEMBERS_KEY: &[u8] = b"members";
+/// Key of the checksum of the state machine's internal rows, which the digest does not cover.
+const SUMS_KEY: &[u8] = b"sums";
+
+/// The log record of the entry that last set the membership.
+#[derive(Debug, Clone)]
+pub struct MembersRow(pub Record);
+
+impl MembersRow {
+    /// Encodes the row for storage and transmission.
+    pub fn to_bytes(&self) -> Vec<u8> {
+        let record = &self.0;
+        let mut document = Vec::new();
+        record.index.encode(&mut document);
+        record.term.encode(&mut document);
+        record.kind.encode(&mut document);
+        record.payload.encode(&mut document);
+        document
+    }
+
+    /// Decodes a row that [`MembersRow::to_bytes`] encoded.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub fn from_bytes(bytes: &[u8]) -> Result<MembersRow, Error> {
+        let mut reader = Reader::new(bytes);
+        let (index, term, kind) = (
+            Codec::decode(&mut reader)?,
+            Codec::decode(&mut reader)?,
+            Codec::decode(&mut reader)?,
+        );
+        let payload = Bytes::copy_from_slice(reader.bytes()?);
+        Ok(MembersRow(Record {
+            index,
+            term,
+            kind,
+            group: GroupId::FIRST,
+            payload,
+        }))
+    }
+}
+
+/// Builds the membership row for the entry at `index`.
+pub fn members_row(index: Index, term: Term, membership: Membership) -> Option<MembersRow> {
+    raft::members_record(index, term, membership).map(MembersRow)
+}
+
+/// Returns the voters and the learners.
+pub fn members_of(membership: &Membership) -> (BTreeSet<NodeId>, BTreeSet<NodeId>) {
+    raft::members(membership)
+}
+
+/// Loads the membership as of the last checkpoint.
+///
+/// # Errors
+/// Fails on an I/O error, or if the row cannot be decoded.
+pub fn load_members(state: &dyn StateRead) -> Result<Option<MembersRow>, StateError> {
+    let Some(row) = state.get(NODE_TABLE, MEMBERS_KEY)? else {
+        return Ok(None);
+    };
+    let unreadable = |error: Error| StateError::Damaged(format!("cannot decode the membership row: {error}"));
+    MembersRow::from_bytes(&row.document).map(Some).map_err(unreadable)
+}
+
+/// Loads the checksum of the state machine's internal rows as of the last checkpoint.
+///
+/// # Errors
+/// Fails on an I/O error.
+pub fn load_sums(state: &dyn StateRead) -> Result<RowSums, StateError> {
+    let mut sums = RowSums::default();
+    match stored_sum(state)? {
+        Some(system) => sums.system = system,
+        // Older binaries did not store the checksum, so compute it.
+        None => state.scan(SYSTEM_TABLE, &[], None, false, &mut |key, row| {
+            sums.add(SYSTEM_TABLE, key, row);
+            true
+        })?,
+    }
+    Ok(sums)
+}
+
+fn stored_sum(rows: &dyn StateRead) -> Result<Option<u128>, StateError> {
+    let row = rows.get(NODE_TABLE, SUMS_KEY)?;
+    row.map(|row| u128::from_bytes(&row.document))
+        .transpose()
+        .map_err(|error| StateError::Damaged(format!("cannot decode the checksum row: {error}")))
+}
+
+/// Returns the node-local rows to write together with the rows of a snapshot.
+pub fn node_rows(members: &[u8], sums: &RowSums) -> Vec<(TableId, Bytes, Option<Row>)> {
+    let row = |document: Vec<u8>| {
+        Some(Row {
+            shape: Shape(0),
+            document: document.into(),
+        })
+    };
+    let mut rows = vec![(NODE_TABLE, Bytes::from_static(SUMS_KEY), row(sums.system.to_bytes()))];
+    if !members.is_empty() {
+        rows.push((NODE_TABLE, Bytes::from_static(MEMBERS_KEY), row(members.to_vec())));
+    }
+    rows
+}
+
+/// Reads every row and verifies the digest and the internal checksum.
+///
+/// # Errors
+/// See [`StorageProblem`].
+pub fn check_rows(view: &dyn View) -> Result<(Option<CheckpointMeta>, RowSums), StorageProblem> {
+    let standing = CheckpointMeta::of(view)?;
+    let mut sums = RowSums::default();
+    let add = &mut |table, key: &[u8], row: &Row| {
+        sums.add(table, key, row);
+        true
+    };
+    view.rows(add)?;
+    let digest = standing.as_ref().map(|standing| standing.digest).unwrap_or_default();
+    let applied = standing.as_ref().map(|standing| standing.applied).unwrap_or_default();
+    if sums.digested != digest.rows {
+        return Err(StorageProblem::Damaged(format!(
+            "the state's rows at entry {applied} have checksum {:032x}, expected {:032x}",
+            sums.digested, digest.rows
+        )));
+    }
+    check_system(view, &sums)?;
+    Ok((standing, sums))
+}
+
+/// Compares the checksum of the state machine's internal rows with the stored checksum.
+///
+/// # Errors
+/// See [`StorageProblem`].
+pub fn check_system(view: &dyn View, sums: &RowSums) -> Result<(), StorageProblem> {
+    match stored_sum(view)? {
+        Some(stored) if stored != sums.system => Err(StorageProblem::Damaged(format!(
+            "the state machine's internal rows have checksum {:032x}, expected {stored:032x}",
+            sums.system
+        ))),
+        Some(_) | None => Ok(()),
+    }
+}
+
+/// The data, other than rows, that is needed to create a snapshot from a checkpoint.
+pub struct Plan {
+    /// Index of the last entry applied before the checkpoint.
+    pub index: Index,
+    /// Term of that entry.
+    pub term: Term,
+    /// The digest at that index.
+    pub digest: StateDigest,
+    /// The encoded membership at that index.
+    pub members: Bytes,
+    /// The stream segments at that index.
+    pub streams: Listing,
+}
+
+/// A pending checkpoint write, to be run on a worker thread.
+pub struct Job {
+    streams: SyncJob,
+    state: Checkpoint,
+    plan: Option<Plan>,
+}
+
+/// A checkpoint that has become durable.
+pub struct Done {
+    /// Proof that the state was written.
+    pub written: Written,
+    /// The snapshot metadata, if it was requested.
+    pub plan: Option<Plan>,
+}
+
+impl Job {
+    /// Writes the checkpoint. Streams are synced first, so that the offsets in the state never exceed the durable
+    /// events.
+    ///
+    /// # Errors
+    /// Fails on an I/O error, after which the node must stop.
+    pub fn write(self) -> Result<Done, String> {
+        self.streams.run().map_err(|error| error.to_string())?;
+        let written = self.state.write().map_err(|error| error.to_string())?;
+        Ok(Done {
+            written,
+            plan: self.plan,
+        })
+    }
+}
+
+/// Freezes the current state for a checkpoint. Returns `None` if a checkpoint is already in progress. If `planned` is
+/// the term of the last applied entry, the job includes a [`Plan`] for a snapshot.
+///
+/// # Errors
+/// Fails on an I/O error, after which the node must stop.
+pub fn begin(
+    shared: &Arc<RwLock<SharedState>>,
+    streams: &mut Streams,
+    members: Option<&MembersRow>,
+    sums: &mut RowSums,
+    planned: Option<Term>,
+) -> Result<Option<Job>, String> {
+    let mut shared = shared.write();
+    let SharedState { machine, state } = &mut *shared;
+    if state.is_freezing() {
+        return Ok(None);
+    }
+    let mut rows = Rows {
+        state,
+        sums,
+        failed: None,
+    };
+    machine.save(&mut rows);
+    if let Some(error) = rows.failed {
+        return Err(error.to_string());
+    }
+    let members = members.map(MembersRow::to_bytes).unwrap_or_default();
+    for (table, key, row) in node_rows(&members, sums) {
+        if let Some(row) = row {
+            state.put(table, &key, row);
+        }
+    }
+    let plan = planned.map(|term| Plan {
+        index: machine.applied(),
+        term,
+        digest: machine.digest(),
+        members: members.into(),
+        streams: streams.listing(),
+    });
+    Ok(state.freeze().map(|state| Job {
+        streams: streams.begin_sync(),
+        state,
+        plan,
+    }))
+}
+
+/// Deletes stream files that the durable checkpoint no longer needs. A failure is only logged, because the files are
+/// also deleted at the next startup.
+pub fn remove(removal: Removal) {
+    if let Err(error) = removal.run() {
+        warn!(%error, "cannot delete the files of trimmed events; they still use disk space");
+    }
+}
+
+/// A transaction for saving the state machine's internal rows. It maintains their checksum and does not support events.
+struct Rows<'a> {
+    state: &'a mut State,
+    sums: &'a mut RowSums,
+    failed: Option<StateError>,
+}
+
+impl Rows<'_> {
+    /// Subtracts the existing row from the checksum before the row is replaced or deleted.
+    fn subtract_existing(&mut self, table: TableId, key: &[u8]) {
+        match self.state.get(table, key) {
+            Ok(Some(before)) => self.sums.remove(table, key, &before),
+            Ok(None) => {}
+            Err(error) => self.failed = Some(error),
+        }
+    }
+}
+
+impl StateRead for Rows<'_> {
+    fn get(&self, table: TableId, key: &[u8]) -> Result<Option<Row>, StateError> {
+        self.state.get(table, key)
+    }
+
+    fn scan(
+        &self,
+        table: TableId,
+        start: &[u8],
+        end: Option<&[u8]>,
+        reverse: bool,
+        visit: &mut dyn FnMut(&[u8], &Row) -> bool,
+    ) -> Result<(), StateError> {
+        self.state.scan(table, start, end, reverse, visit)
+    }
+}
+
+impl StateTxn for Rows<'_> {
+    fn put(&mut self, table: TableId, key: &[u8], row: Row) {
+        self.subtract_existing(table, key);
+        self.sums.add(table, key, &row);
+        self.state.put(table, key, row);
+    }
+
+    fn delete(&mut self, table: TableId, key: &[u8]) {
+        self.subtract_existing(table, key);
+        self.state.delete(table, key);
+    }
+
+    fn emit(&mut self, _stream: &str, _event: EventView<'_>) {
+        debug_assert!(false, "saving the state machine's internal rows must not emit events");
+    }
+}

@@ -1,0 +1,36 @@
+//! Periodically proposes a mark, an entry at which the members compare their digests.
+
+use std::time::Duration;
+
+use environment::Moment;
+use machine::Body;
+
+use crate::limits::COMPARE_RETRY;
+use crate::tasks::duties::{Due, Duty, LeaderView};
+use crate::tasks::scan_interval;
+
+pub(crate) struct Marks {
+    interval: Duration,
+    last: Moment,
+}
+
+impl Marks {
+    pub fn new(interval: Duration, now: Moment) -> Marks {
+        Marks { interval, last: now }
+    }
+}
+
+impl Duty for Marks {
+    fn next(&mut self, view: &LeaderView<'_>) -> Option<Due> {
+        let interval = scan_interval(view.catalog(), self.interval);
+        let due = match view.facts.differing().is_empty() {
+            true => interval,
+            false => interval.min(COMPARE_RETRY),
+        };
+        if view.now < self.last + due {
+            return None;
+        }
+        self.last = view.now;
+        Some(Due::new(Body::MarkDigest, "starting a digest comparison"))
+    }
+}

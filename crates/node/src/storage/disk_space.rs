@@ -1,0 +1,213 @@
+//! Free disk space. A node that fills its disk fails in the middle of an operation. It therefore rejects writes while
+//! it still has enough space for the work that it has accepted, and resumes when space is freed. Entries that free
+//! space or end a change are accepted for longer, so that a change that a full disk has blocked can still be reverted.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use machine::log::codec::Codec;
+use machine::{Body, Entry};
+use tracing::{info, warn};
+
+use crate::limits::{DISK_START_BYTES_MIN, RESERVE_ENTRY_BYTES_MAX};
+
+/// The purpose of an entry, which determines whether it is accepted when disk space is low.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Purpose {
+    /// The entry frees space, ends a change, or reports a node's findings. It may use the reserve.
+    MayUseReserve,
+    /// Any other entry.
+    Normal,
+}
+
+impl Purpose {
+    /// Classifies an entry of `bytes` bytes. A large entry may never use the reserve.
+    pub fn of(body: &Body, bytes: usize) -> Purpose {
+        if bytes > RESERVE_ENTRY_BYTES_MAX {
+            return Purpose::Normal;
+        }
+        match body.may_use_reserve() {
+            true => Purpose::MayUseReserve,
+            false => Purpose::Normal,
+        }
+    }
+
+    /// Classifies an encoded entry.
+    pub fn in_log(payload: &[u8]) -> Purpose {
+        match Entry::from_bytes(payload) {
+            Ok(entry) => Purpose::of(&entry.body, payload.len()),
+            // An entry that this binary cannot decode cannot be assumed to free space.
+            Err(_) => Purpose::Normal,
+        }
+    }
+}
+
+/// A node's free disk space and its reserve. Clones share the same state.
+#[derive(Clone)]
+pub struct DiskSpace(Arc<Shared>);
+
+struct Shared {
+    reserve: u64,
+    free: AtomicU64,
+}
+
+impl DiskSpace {
+    /// Creates a tracker with a reserve of `reserve` bytes. Space is assumed to be available until the first
+    /// measurement.
+    pub fn new(reserve: u64) -> DiskSpace {
+        DiskSpace(Arc::new(Shared {
+            reserve,
+            free: AtomicU64::new(u64::MAX),
+        }))
+    }
+
+    /// Records the free space, and logs when it crosses the reserve.
+    pub fn record(&self, free: u64) {
+        let before = self.0.free.swap(free, Ordering::Relaxed);
+        let reserve = self.0.reserve;
+        if before >= reserve && free < reserve {
+            warn!(
+                free,
+                reserve, "the disk is almost full: rejecting writes until space is available"
+            );
+        }
+        if before < reserve && free >= reserve {
+            info!(free, reserve, "disk space is available again: accepting writes");
+        }
+    }
+
+    /// Returns whether the free space is below the reserve.
+    pub fn is_low(&self) -> bool {
+        self.free() < self.0.reserve
+    }
+
+    /// Returns the reason why this node would reject writes as the leader, if there is one.
+    pub fn shortage(&self) -> Option<String> {
+        let (free, reserve) = (self.free(), self.0.reserve);
+        (free < reserve).then(|| {
+            format!(
+                "{free} bytes are free on its disk, and {reserve} are reserved: free some disk space, and it resumes \
+                 automatically"
+            )
+        })
+    }
+
+    /// Checks whether the leader may accept a new entry.
+    ///
+    /// # Errors
+    /// Returns a message for the client, with advice.
+    pub fn check(&self, purpose: Purpose) -> Result<(), String> {
+        let (free, reserve) = (self.free(), self.0.reserve);
+        match purpose {
+            Purpose::Normal if free < reserve => Err(format!(
+                "{free} bytes are free on the leader's disk, and {reserve} are reserved: free some disk space, \
+                     and writes resume automatically; until then you can still abort or revert a change, or trim a \
+                     stream"
+            )),
+            Purpose::MayUseReserve if free < self.hard_minimum() => Err(format!(
+                "{free} bytes are free on the leader's disk, but even a request that frees space or ends a \
+                     change needs {}: delete other files on that disk, or enlarge it",
+                self.hard_minimum()
+            )),
+            Purpose::Normal | Purpose::MayUseReserve => Ok(()),
+        }
+    }
+
+    /// Returns whether a follower may store entries that the leader has accepted. Its thresholds are half of the
+    /// leader's, so that a follower with the same free space does not fail first. `purpose` is called only if it
+    /// affects the result.
+    pub fn can_replicate(&self, purpose: impl FnOnce() -> Purpose) -> bool {
+        let free = self.free();
+        free >= self.0.reserve / 2 || free >= self.hard_minimum() / 2 && purpose() == Purpose::MayUseReserve
+    }
+
+    fn free(&self) -> u64 {
+        self.0.free.load(Ordering::Relaxed)
+    }
+
+    /// Returns the part of the reserve that no entry may use. With less space, the node could not write its next
+    /// checkpoint.
+    fn hard_minimum(&self) -> u64 {
+        DISK_START_BYTES_MIN.min(self.0.reserve / 4)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use machine::{ChangeId, ChangeStep, TimeMs};
+
+    use machine::Step;
+
+    use super::*;
+
+    fn step(step: Step, reason_bytes: usize) -> Body {
+        Body::ChangeStep(ChangeStep {
+            change: ChangeId(1),
+            step,
+            reason: "x".repeat(reason_bytes),
+        })
+    }
+
+    fn in_log(body: Body) -> Purpose {
+        Purpose::in_log(&Entry { time: TimeMs(1), body }.to_bytes())
+    }
+
+    #[test]
+    fn writes_are_rejected_below_reserve() {
+        let plenty = DiskSpace::new(0);
+        plenty.record(0);
+        assert_eq!(plenty.check(Purpose::Normal), Ok(()));
+        let never = DiskSpace::new(1000);
+        assert_eq!(
+            never.check(Purpose::Normal),
+            Ok(()),
+            "the free space has not been measured yet"
+        );
+        never.record(499);
+        assert!(
+            never
+                .check(Purpose::Normal)
+                .is_err_and(|text| text.contains("make room"))
+        );
+        assert!(never.shortage().is_some_and(|text| text.contains("make room")));
+        assert_eq!(plenty.shortage(), None);
+        assert!(!never.can_replicate(|| Purpose::Normal));
+    }
+
+    #[test]
+    fn reserve_is_usable_down_to_hard_minimum() {
+        let room = DiskSpace::new(1000);
+        for (free, leader, follower) in [
+            (250, true, true),
+            (249, false, true),
+            (125, false, true),
+            (124, false, false),
+        ] {
+            room.record(free);
+            assert_eq!(room.check(Purpose::MayUseReserve).is_ok(), leader, "{free}");
+            assert_eq!(room.can_replicate(|| Purpose::MayUseReserve), follower, "{free}");
+        }
+        assert!(
+            room.check(Purpose::MayUseReserve)
+                .is_err_and(|text| text.contains("needs 250"))
+        );
+        let large = DiskSpace::new(u64::MAX);
+        large.record(DISK_START_BYTES_MIN);
+        assert_eq!(large.check(Purpose::MayUseReserve), Ok(()));
+    }
+
+    #[test]
+    fn ending_a_change_may_use_reserve() {
+        for ends in [Step::Abort, Step::Revert, Step::Finalize, Step::Confirm] {
+            assert_eq!(in_log(step(ends, 10)), Purpose::MayUseReserve, "{ends:?}");
+            assert_eq!(in_log(step(ends, RESERVE_ENTRY_BYTES_MAX)), Purpose::Normal, "{ends:?}");
+        }
+        assert_eq!(in_log(step(Step::Switch, 0)), Purpose::Normal);
+        assert_eq!(in_log(Body::OpenSession), Purpose::Normal);
+        assert_eq!(
+            Purpose::in_log(&[0xff]),
+            Purpose::Normal,
+            "an entry that cannot be decoded"
+        );
+    }
+}

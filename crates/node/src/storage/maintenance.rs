@@ -1,0 +1,304 @@
+//! Background maintenance of a node: creating snapshots, running integrity scans, and fetching snapshots from other
+//! nodes.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use environment::Environment;
+use environment::channel::{mpsc, oneshot};
+use environment::measure::Counter;
+use machine::{ClusterId, Index, LEVEL_MAX, NodeId, Scanned, Stop};
+use store::snapshot::Header;
+use tracing::{info, warn};
+
+use super::repair::{Source, sync_incoming};
+use super::retained::ReplayRetention;
+use super::snapshots::{ChunkRequest, SnapshotStore, StorageProblem};
+use crate::lifecycle::status::Lifecycle;
+use crate::limits::REBUILD_RETRY;
+use crate::peer::calls::Offer;
+use crate::peer::frames::{self, Hello};
+use crate::pipeline::applied_state::AppliedState;
+use crate::pipeline::applier::{ApplierMessage, RowsAsOf};
+
+/// A handle for requesting snapshots and scans, and for fetching snapshots from other nodes. Clones share the same
+/// state.
+#[derive(Clone)]
+pub struct Maintenance(Arc<Shared>);
+
+struct Shared {
+    environment: Environment,
+    cluster: ClusterId,
+    node: NodeId,
+    keeper: SnapshotStore,
+    retained: ReplayRetention,
+    condition: Lifecycle,
+    published: Arc<AppliedState>,
+    orders: mpsc::UnboundedSender<ApplierMessage>,
+    fetching: AtomicBool,
+    counts: MaintenanceCounts,
+}
+
+/// Counters of maintenance work since the node started.
+#[derive(Debug, Default)]
+pub struct MaintenanceCounts {
+    /// Snapshots created.
+    pub snapshots: Counter,
+    /// Scans that found no problem.
+    pub scans: Counter,
+    /// Scans that failed.
+    pub scans_failed: Counter,
+}
+
+impl Maintenance {
+    pub fn new(
+        environment: Environment,
+        identity: (ClusterId, NodeId),
+        retained: ReplayRetention,
+        condition: Lifecycle,
+        published: Arc<AppliedState>,
+        orders: mpsc::UnboundedSender<ApplierMessage>,
+    ) -> Maintenance {
+        Maintenance(Arc::new(Shared {
+            environment,
+            cluster: identity.0,
+            node: identity.1,
+            keeper: retained.keeper().clone(),
+            retained,
+            condition,
+            published,
+            orders,
+            fetching: AtomicBool::new(false),
+            counts: MaintenanceCounts::default(),
+        }))
+    }
+
+    /// Returns this node's snapshot store.
+    pub fn keeper(&self) -> &SnapshotStore {
+        &self.0.keeper
+    }
+
+    pub(crate) fn counts(&self) -> &MaintenanceCounts {
+        &self.0.counts
+    }
+
+    /// Returns this node's lifecycle state.
+    pub fn condition(&self) -> &Lifecycle {
+        &self.0.condition
+    }
+
+    /// Returns the newest snapshot if it is intact and its index is `at_least` or later. Otherwise, creates a new
+    /// snapshot.
+    ///
+    /// # Errors
+    /// Returns a message if the snapshot cannot be created.
+    pub async fn snapshot(&self, at_least: Index) -> Result<Arc<Header>, String> {
+        if let Some(newest) = self.0.keeper.newest().filter(|header| header.index >= at_least) {
+            let (keeper, header) = (self.0.keeper.clone(), newest.clone());
+            if self
+                .work("snapshot look", move || Ok(keeper.is_complete(&header)))
+                .await?
+            {
+                return Ok(newest);
+            }
+        }
+        self.make().await
+    }
+
+    /// Returns the maximum number of bytes that a download of the snapshot transfers.
+    pub async fn bytes_of(&self, header: &Arc<Header>) -> u64 {
+        let (keeper, header) = (self.0.keeper.clone(), header.clone());
+        let listing = self.work("snapshot look", move || keeper.listing(&header)).await;
+        // The size is informational. A read error surfaces when the snapshot is read.
+        listing.map_or(0, |listing| listing.files.iter().map(|file| file.bytes).sum())
+    }
+
+    /// Creates a snapshot now.
+    ///
+    /// # Errors
+    /// Returns a message if the snapshot cannot be created.
+    pub async fn make(&self) -> Result<Arc<Header>, String> {
+        // Update retention first, because the new snapshot causes older ones to be deleted.
+        self.update_replay_retention().await;
+        let (done, wait) = oneshot::channel();
+        self.0
+            .orders
+            .send(ApplierMessage::Snapshot(done))
+            .map_err(|_| stopping())?;
+        let made = self.report_corruption(wait.await).map_err(|error| error.to_string());
+        if made.is_ok() {
+            // A change may have switched before the snapshot was created, and the log is purged only now.
+            self.update_replay_retention().await;
+        }
+        made.inspect(|_| self.0.counts.snapshots.increment())
+    }
+
+    /// Recomputes which data is retained for replay. A failure is only logged, because it must not prevent a snapshot.
+    async fn update_replay_retention(&self) {
+        let retained = self.0.retained.clone();
+        if !retained.is_enabled() {
+            return;
+        }
+        let catalog = self.0.published.catalog();
+        if let Err(error) = self.work("retain look", move || retained.update(&catalog)).await {
+            warn!(error, "cannot determine which data to retain for replay");
+        }
+    }
+
+    /// Releases all data retained for replay, to free disk space. Returns whether any data was retained.
+    pub async fn release_replay_data(&self) -> bool {
+        let retained = self.0.retained.clone();
+        let holds = retained.is_retaining();
+        if holds && let Err(error) = self.work("retain none", move || retained.release_all()).await {
+            warn!(error, "cannot release the data retained for replay");
+        }
+        holds
+    }
+
+    /// Returns a view of the rows at the next checkpoint, with the checkpoint's index.
+    ///
+    /// # Errors
+    /// Returns a message if the view cannot be created.
+    pub async fn view(&self) -> Result<RowsAsOf, String> {
+        let (done, wait) = oneshot::channel();
+        self.0.orders.send(ApplierMessage::View(done)).map_err(|_| stopping())?;
+        self.report_corruption(wait.await).map_err(|error| error.to_string())
+    }
+
+    /// Reads and verifies all data on disk.
+    ///
+    /// # Errors
+    /// See [`StorageProblem`]. Corruption also stops the node.
+    pub async fn scan(&self) -> Result<Scanned, StorageProblem> {
+        let scanned = self.scan_all().await;
+        match &scanned {
+            Ok(_) => self.0.counts.scans.increment(),
+            Err(_) => self.0.counts.scans_failed.increment(),
+        }
+        scanned
+    }
+
+    async fn scan_all(&self) -> Result<Scanned, StorageProblem> {
+        let (done, wait) = oneshot::channel();
+        let unsent = |_| StorageProblem::Failed(stopping());
+        self.0.orders.send(ApplierMessage::Scan(done)).map_err(unsent)?;
+        let scanned = self.report_corruption(wait.await)?;
+        // Snapshots are checked last, because a corrupt snapshot only needs to be recreated.
+        if let Err(error) = self.check_snapshots().await {
+            warn!(error, "the newest snapshot is damaged: creating a new one");
+            self.make().await.map_err(StorageProblem::Failed)?;
+            self.check_snapshots().await.map_err(StorageProblem::Failed)?;
+        }
+        Ok(scanned)
+    }
+
+    fn report_corruption<T>(
+        &self,
+        result: Result<Result<T, StorageProblem>, oneshot::error::RecvError>,
+    ) -> Result<T, StorageProblem> {
+        let result = result.unwrap_or_else(|_| Err(StorageProblem::Failed(stopping())));
+        if let Err(error) = &result {
+            match error {
+                StorageProblem::Damaged(reason) => self.0.condition.damaged(reason),
+                StorageProblem::LogDamaged(reason) => self.0.condition.log_damaged(reason),
+                StorageProblem::Failed(_) => {}
+            }
+        }
+        result
+    }
+
+    async fn check_snapshots(&self) -> Result<(), String> {
+        let keeper = self.0.keeper.clone();
+        self.work("snapshot check", move || {
+            keeper.check().map_err(|error| error.to_string())
+        })
+        .await
+    }
+
+    /// Reads one chunk of a snapshot.
+    ///
+    /// # Errors
+    /// Returns a message for the requesting peer.
+    pub async fn read(&self, piece: ChunkRequest) -> Result<Vec<u8>, String> {
+        let keeper = self.0.keeper.clone();
+        self.work("snapshot read", move || keeper.read(&piece)).await
+    }
+
+    /// Runs blocking work on a separate thread. A panic is converted to an error.
+    ///
+    /// # Errors
+    /// Returns the work's error, or reports that the node is stopping.
+    pub async fn work<T: Send + 'static>(
+        &self,
+        name: &'static str,
+        work: impl FnOnce() -> Result<T, String> + Send + 'static,
+    ) -> Result<T, String> {
+        let (done, wait) = oneshot::channel();
+        self.0.environment.spawn_worker(name, async move {
+            let worked = Stop::catch_panic(|| Ok(work()));
+            // The caller may have stopped waiting.
+            done.send(worked.unwrap_or_else(|stop| Err(stop.reason().to_owned())))
+                .ok();
+        });
+        wait.await.unwrap_or_else(|_| Err(stopping()))
+    }
+
+    /// Handles the leader's offer of a snapshot, which is sent when the leader has purged entries that this node needs.
+    /// Starts a download unless one is in progress. Returns this node's applied index.
+    pub fn offered(&self, offer: Offer) -> Index {
+        let applied = self.0.published.facts().applied;
+        if applied < offer.index && !self.0.fetching.swap(true, Ordering::AcqRel) {
+            let upkeep = self.clone();
+            self.0.environment.spawn_worker("snapshot fetch", async move {
+                upkeep.fetch(offer).await;
+            });
+        }
+        applied
+    }
+
+    async fn fetch(&self, offer: Offer) {
+        let shared = &*self.0;
+        info!(applied = %shared.published.facts().applied, offered = %offer.index, "this node needs entries that the leader has purged: fetching a snapshot");
+        let hello = hello(shared.cluster, shared.node);
+        let fetched = async {
+            let mut source = Source::connect(&shared.environment, &offer.from, &hello).await?;
+            let header = source.bundle(shared.condition.data(), offer.index).await?;
+            sync_incoming(&*shared.environment.disk, shared.condition.data())?;
+            Ok::<_, String>(header)
+        };
+        match fetched.await {
+            // The leader may have had the entries after all, in which case the node has caught up from the log.
+            Ok(header) if header.index <= shared.published.facts().applied => {
+                info!(index = %header.index, "the fetched snapshot is no longer needed");
+                shared.fetching.store(false, Ordering::Release);
+            }
+            Ok(header) => shared.condition.install(header.index),
+            Err(error) => {
+                warn!(error, "a snapshot could not be fetched: the leader will offer it again");
+                // The cause of the failure is likely to persist, and the leader repeats its offer five times per
+                // second.
+                shared.environment.sleep(REBUILD_RETRY).await;
+                shared.fetching.store(false, Ordering::Release);
+            }
+        }
+    }
+}
+
+/// The error message for a request that was interrupted because the node stopped.
+pub const STOPPING: &str = "the node is stopping";
+
+fn stopping() -> String {
+    STOPPING.to_owned()
+}
+
+/// Returns the handshake message that this node sends to its peers.
+pub fn hello(cluster: ClusterId, node: NodeId) -> Hello {
+    Hello {
+        version_min: frames::VERSION_MIN,
+        version_max: frames::VERSION_MAX,
+        cluster,
+        node,
+        level_max: LEVEL_MAX,
+        peer_address: String::new(),
+    }
+}

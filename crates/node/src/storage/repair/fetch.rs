@@ -1,0 +1,212 @@
+//! Downloads a snapshot from another node over a dedicated connection.
+
+use std::path::Path;
+use std::time::Duration;
+
+use bytes::Bytes;
+use environment::{Disk, Environment, Stream, timeout};
+use machine::log::codec::Codec;
+use machine::{Index, NodeId, Term};
+use store::snapshot::{Header, SegmentExtent};
+use store::{durable, streams};
+use tracing::info;
+
+use super::bundle::{Bundle, INCOMING};
+use crate::limits::{
+    DISK_START_BYTES_MIN, PEER_CALL_TIMEOUT, SNAPSHOT_CHUNK_BYTES, SNAPSHOT_CHUNK_TIMEOUT, SNAPSHOT_MAKE_TIMEOUT,
+};
+use crate::peer::frames::{self, Frame, Hello, Kind};
+use crate::storage::snapshots::ChunkRequest;
+
+/// A connection to a node from which a snapshot can be downloaded.
+pub struct Source {
+    environment: Environment,
+    address: String,
+    stream: Box<dyn Stream>,
+}
+
+/// The end of the leader's log.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Front {
+    /// The leader's id.
+    pub leader: NodeId,
+    /// The leader's term.
+    pub term: Term,
+    /// The last index in the leader's log.
+    pub last: Index,
+}
+machine::record!(Front { leader, term, last });
+
+impl Source {
+    /// Connects to the node at `address`.
+    ///
+    /// # Errors
+    /// Returns a message that describes the failure.
+    pub async fn connect(environment: &Environment, address: &str, hello: &Hello) -> Result<Source, String> {
+        let connected = crate::peer::connect(environment, address, hello).await;
+        let (stream, _) = connected.map_err(|error| format!("{address}: {error}"))?;
+        Ok(Source {
+            environment: environment.clone(),
+            address: address.to_owned(),
+            stream,
+        })
+    }
+
+    async fn call(&mut self, kind: Kind, body: Vec<u8>, limit: Duration) -> Result<Bytes, String> {
+        let environment = self.environment.clone();
+        let stream = &mut self.stream;
+        let exchange = async {
+            let frame = Frame {
+                kind,
+                id: 0,
+                body: body.into(),
+            };
+            frames::write(stream, &frame).await?;
+            frames::read(stream).await
+        };
+        let answered = timeout(&environment, limit, exchange).await;
+        let response = answered
+            .map_err(|_| format!("{} did not respond within {} s", self.address, limit.as_secs()))?
+            .map_err(|error| format!("{}: {error}", self.address))?;
+        match response {
+            Some(frame) if frame.kind == Kind::Answer => Ok(frame.body),
+            Some(frame) => Err(format!("{}: {}", self.address, String::from_utf8_lossy(&frame.body))),
+            None => Err(format!("{} closed the connection", self.address)),
+        }
+    }
+
+    /// Returns the end of the other node's log, if that node is the leader.
+    ///
+    /// # Errors
+    /// Fails if the call fails, most often because the node is not the leader.
+    pub async fn front(&mut self) -> Result<Front, String> {
+        let response = self.call(Kind::Front, Vec::new(), PEER_CALL_TIMEOUT).await?;
+        Front::from_bytes(&response).map_err(|error| format!("{}: {error}", self.address))
+    }
+
+    /// Returns the peer address of the leader that the other node knows.
+    ///
+    /// # Errors
+    /// Fails if the call fails, most often because the node knows no leader.
+    pub async fn leader_address(&mut self) -> Result<String, String> {
+        let response = self.call(Kind::WhoLeads, Vec::new(), PEER_CALL_TIMEOUT).await?;
+        String::from_bytes(&response).map_err(|error| format!("{}: {error}", self.address))
+    }
+
+    /// Downloads a snapshot at index `at_least` or later into the incoming directory of `data`, with the segments that
+    /// `data` lacks. Stops if the download would leave too little disk space for the node. It blocks on disk I/O, so
+    /// run it on a worker thread.
+    ///
+    /// # Errors
+    /// Returns a message that describes the failure. The partial download is deleted, and the next attempt starts over.
+    pub async fn bundle(&mut self, data: &Path, at_least: Index) -> Result<Header, String> {
+        let fetched = self.fetch(data, at_least).await;
+        if fetched.is_err() {
+            // The partial download may have filled the disk. If it cannot be deleted now, the next attempt deletes it.
+            self.environment.disk.remove_dir_all(&data.join(INCOMING)).ok();
+        }
+        fetched
+    }
+
+    async fn fetch(&mut self, data: &Path, at_least: Index) -> Result<Header, String> {
+        let environment = self.environment.clone();
+        let disk = &*environment.disk;
+        let response = self
+            .call(Kind::SnapshotHeader, at_least.to_bytes(), SNAPSHOT_MAKE_TIMEOUT)
+            .await?;
+        let header = Header::from_bytes(&response).map_err(|error| format!("{}: {error}", self.address))?;
+        if header.index < at_least {
+            return Err(format!(
+                "{} has reached only entry {}, but entry {at_least} is needed",
+                self.address, header.index
+            ));
+        }
+        let incoming = data.join(INCOMING);
+        let text = |error: std::io::Error| format!("{}: {error}", incoming.display());
+        if disk.exists(&incoming).map_err(text)? {
+            disk.remove_dir_all(&incoming).map_err(text)?;
+        }
+        disk.create_dir_all(&incoming).map_err(text)?;
+        let bundle = Bundle::at(&incoming);
+        let missing =
+            streams::missing(disk, &data.join("streams"), &header.streams).map_err(|error| error.to_string())?;
+        info!(
+            from = self.address,
+            index = %header.index,
+            segments = missing.len(),
+            "fetching a snapshot"
+        );
+        self.file(&bundle.snapshot, header.index, None, None).await?;
+        for (stream, segment) in missing {
+            let path = streams::segment_path(&bundle.streams, &stream, segment.base);
+            if let Some(parent) = path.parent() {
+                disk.create_dir_all(parent).map_err(text)?;
+            }
+            self.file(&path, header.index, Some((stream, segment.base)), Some(&segment))
+                .await?;
+            if !streams::holds(disk, &path, &segment).map_err(|error| error.to_string())? {
+                return Err(format!(
+                    "{} sent a segment that does not match the snapshot",
+                    self.address
+                ));
+            }
+        }
+        Ok(header)
+    }
+
+    /// Downloads one file. For a segment, only the length that the snapshot specifies is downloaded.
+    async fn file(
+        &mut self,
+        path: &Path,
+        index: Index,
+        of: Option<(String, machine::Offset)>,
+        segment: Option<&SegmentExtent>,
+    ) -> Result<(), String> {
+        let disk = self.environment.disk.clone();
+        let text = |error: std::io::Error| format!("{}: {error}", path.display());
+        let file = disk.create_new(path).map_err(text)?;
+        let bytes_max = segment.map_or(u64::MAX, |segment| segment.bytes);
+        let mut from = 0;
+        while from < bytes_max {
+            let chunk = ChunkRequest {
+                index,
+                segment: of.clone(),
+                from,
+            };
+            let bytes = self
+                .call(Kind::SnapshotRead, chunk.to_bytes(), SNAPSHOT_CHUNK_TIMEOUT)
+                .await?;
+            if bytes.is_empty() {
+                break;
+            }
+            let wanted = usize::try_from(bytes_max - from).unwrap_or(usize::MAX).min(bytes.len());
+            check_disk_space(&*disk, path)?;
+            file.write_all_at(&bytes[..wanted], from).map_err(text)?;
+            from += wanted as u64;
+        }
+        file.sync_data().map_err(text)
+    }
+}
+
+/// Fails if another chunk would leave too little disk space for the running node's own writes.
+fn check_disk_space(disk: &dyn Disk, path: &Path) -> Result<(), String> {
+    let directory = path.parent().unwrap_or(path);
+    match disk.free_bytes(directory) {
+        Ok(free) if free < DISK_START_BYTES_MIN + SNAPSHOT_CHUNK_BYTES as u64 => Err(format!(
+            "{}: only {free} bytes are free on the disk, which is not enough for a snapshot",
+            path.display()
+        )),
+        // If the query fails, continue. The writes will report a full disk themselves.
+        Ok(_) | Err(_) => Ok(()),
+    }
+}
+
+/// Syncs the directory entries of the downloaded files. Call this before recording that they are to be installed.
+///
+/// # Errors
+/// Fails on an I/O error.
+pub fn sync_incoming(disk: &dyn Disk, data: &Path) -> Result<(), String> {
+    let incoming = data.join(INCOMING);
+    let synced = durable::sync_tree(disk, &incoming).and_then(|()| disk.sync_dir(data));
+    synced.map_err(|error| format!("{}: {error}", incoming.display()))
+}

@@ -1,0 +1,220 @@
+//! Replaces the contents of a data directory with a snapshot.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use environment::Environment;
+use environment::channel::oneshot;
+use machine::{GroupId, Index, Level, Row, TableId, Term};
+use store::format::identity;
+use store::log::{self, Identity, Log, LogOptions, Vote};
+use store::snapshot::{Header, Reader, Snapshots};
+use store::state::{Backend, Error as StateError};
+use store::streams;
+use tracing::info;
+
+use super::bundle::{Bundle, INCOMING};
+use crate::lifecycle::status::{Lifecycle, rebuild_remedy};
+use crate::limits::INSTALL_BATCH_BYTES;
+use crate::storage::checkpoint::node_rows;
+
+/// The handling of the existing log when a snapshot is installed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum LogHandling {
+    /// Keep the entries after the snapshot, if they continue from it.
+    Keep,
+    /// Discard the whole log, which cannot be trusted. The vote is for the current leader, so that the node votes for
+    /// no other node in that term.
+    Discard(Vote),
+}
+
+/// A function that opens the state backend in a directory.
+pub type OpenBackend = dyn Fn(&std::path::Path) -> Result<Arc<dyn Backend>, StateError> + Send + Sync;
+
+/// The dependencies of a snapshot installation.
+pub struct RepairContext<'a> {
+    /// Clock, tasks and I/O.
+    pub environment: &'a Environment,
+    /// Access to the node's local metadata.
+    pub lifecycle: &'a Lifecycle,
+    /// The cluster and node that own the directory.
+    pub identity: Identity,
+    /// Storage options for the log.
+    pub log: LogOptions,
+    /// Opens the state backend.
+    pub backend: &'a OpenBackend,
+}
+
+impl RepairContext<'_> {
+    /// Opens the log.
+    ///
+    /// # Errors
+    /// Returns an error message, which includes advice for the operator if the log is corrupt.
+    pub fn open_log(&self) -> Result<log::Opened, String> {
+        let data = self.lifecycle.data();
+        let opened = Log::open(self.environment, &data.join("log"), self.identity, self.log);
+        opened.map_err(|error| match error {
+            log::Error::Damaged { .. }
+            | log::Error::Missing { .. }
+            | log::Error::Format(store::format::Error::Unreadable { .. }) => {
+                format!("{error}; {}", rebuild_remedy(data))
+            }
+            log::Error::Format(_) | log::Error::Purged { .. } | log::Error::Disk { .. } | log::Error::Options(_) => {
+                error.to_string()
+            }
+        })
+    }
+}
+
+/// Replaces the state and the streams with the snapshot in `bundle`, and makes the log continue after it. On success,
+/// the pending repair is cleared. The call blocks, and is safe to repeat after a crash.
+///
+/// # Errors
+/// Returns a message that describes the failure. A failure does not make the existing data any less reliable.
+pub async fn install(context: &RepairContext<'_>, bundle: &Bundle, handling: LogHandling) -> Result<Header, String> {
+    let (disk, data) = (&*context.environment.disk, context.lifecycle.data());
+    let reader = Reader::open(disk, &bundle.snapshot).map_err(|error| error.to_string())?;
+    let header = reader.header().clone();
+    if header.cluster != context.identity.cluster {
+        return Err(format!(
+            "the snapshot belongs to cluster {:016x}, but this node belongs to cluster {:016x}",
+            header.cluster.0, context.identity.cluster.0
+        ));
+    }
+    if header.group != GroupId::FIRST {
+        return Err(format!("the snapshot belongs to unknown group {}", header.group));
+    }
+    if let LogHandling::Keep = handling {
+        // Check before changing anything. An older snapshot would leave a gap before entries that this node has
+        // acknowledged.
+        let purged = purged(context).await?;
+        if header.index < purged {
+            return Err(format!(
+                "the snapshot is at entry {}, but the log starts after entry {purged}",
+                header.index
+            ));
+        }
+    }
+    let before = context.lifecycle.notes().generation;
+    let generation = before + 1;
+    let level = load_state(context, reader, generation)?;
+    // Record the level first, so that an older binary does not mistake the new state for corruption.
+    identity::raise(disk, data, level).map_err(|error| error.to_string())?;
+    let snapshots = Snapshots::open(context.environment.disk.clone(), &data.join("snapshots"));
+    let snapshots = snapshots.map_err(|error| error.to_string())?;
+    place_streams(context, &snapshots, bundle, &header)?;
+    continue_log(context, header.index, header.term, handling).await?;
+    context.lifecycle.update_notes(|notes| {
+        notes.generation = generation;
+        notes.repair = None;
+    })?;
+    // Move the snapshot last, because a restart before this point needs the bundle to be intact.
+    if bundle.snapshot != snapshots.path(header.index) {
+        let adopted = snapshots.adopt(&bundle.snapshot, header.index);
+        adopted.map_err(|error| error.to_string())?;
+    }
+    // The old files are no longer needed. If they cannot be deleted, they only waste disk space.
+    disk.remove_dir_all(&context.lifecycle.state_directory(before)).ok();
+    disk.remove_dir_all(&data.join(INCOMING)).ok();
+    info!(index = %header.index, "installed a snapshot");
+    Ok(header)
+}
+
+/// Writes the snapshot's rows to a new state generation, and returns the snapshot's level.
+fn load_state(context: &RepairContext<'_>, reader: Reader, generation: u64) -> Result<Level, String> {
+    let disk = &*context.environment.disk;
+    let directory = context.lifecycle.state_directory(generation);
+    if disk.exists(&directory).map_err(|error| error.to_string())? {
+        disk.remove_dir_all(&directory).map_err(|error| error.to_string())?;
+    }
+    let members = reader.header().members.clone();
+    let backend = (context.backend)(&directory).map_err(|error| error.to_string())?;
+    let mut batch: Vec<(TableId, Bytes, Option<Row>)> = Vec::new();
+    let (mut bytes, mut level) = (0, Level(1));
+    let sums = reader
+        .rows(|table, key, row| {
+            level = machine::level_in(table, &key, &row).unwrap_or(level);
+            bytes += key.len() + row.document.len();
+            batch.push((table, key, Some(row)));
+            if bytes < INSTALL_BATCH_BYTES {
+                return Ok(());
+            }
+            bytes = 0;
+            backend
+                .write(std::mem::take(&mut batch))
+                .map_err(store::snapshot::Error::from)
+        })
+        .map_err(|error| error.to_string())?;
+    batch.extend(node_rows(&members, &sums));
+    backend.write(batch).map_err(|error| error.to_string())?;
+    Ok(level)
+}
+
+/// Replaces the streams with those of the snapshot, keeping the segments that are already in place.
+fn place_streams(
+    context: &RepairContext<'_>,
+    snapshots: &Snapshots,
+    bundle: &Bundle,
+    header: &Header,
+) -> Result<(), String> {
+    // This node's own snapshot was made after the segments that it lists were synced.
+    let (own, _) = snapshots.newest().map_err(|error| error.to_string())?;
+    let synced = own.map(|own| own.streams).unwrap_or_default();
+    let (disk, directory) = (&*context.environment.disk, context.lifecycle.data().join("streams"));
+    streams::place(disk, &directory, &header.streams, &bundle.streams, &synced).map_err(|error| error.to_string())
+}
+
+/// Returns the index up to which the local log has been purged.
+///
+/// # Errors
+/// Fails if the log cannot be read.
+pub async fn purged(context: &RepairContext<'_>) -> Result<Index, String> {
+    let opened = context.open_log()?;
+    let purged = opened.log.purged().map(|(index, _)| index).unwrap_or_default();
+    opened.log.shutdown().await;
+    Ok(purged)
+}
+
+/// Adjusts the log so that it continues after the snapshot.
+async fn continue_log(
+    context: &RepairContext<'_>,
+    index: Index,
+    term: Term,
+    handling: LogHandling,
+) -> Result<(), String> {
+    if let LogHandling::Discard(_) = handling {
+        let directory = context.lifecycle.data().join("log");
+        log::discard_records(&*context.environment.disk, &directory, context.identity)
+            .map_err(|error| error.to_string())?;
+    }
+    let log = context.open_log()?.log;
+    if log.term_at(index) != Some(term) {
+        // Either the log is shorter than the snapshot, or its entries from that index on were never committed. Earlier
+        // entries were acknowledged, so they are removed only by the purge, which records that the snapshot covers
+        // them.
+        if log.last().is_some_and(|(last, _)| last >= index) {
+            wait_for(|done| log.truncate_after(index.0.checked_sub(1).map(Index), done)).await?;
+        }
+        wait_for(|done| log.purge_through(index, term, done)).await?;
+    }
+    if let LogHandling::Discard(vote) = handling
+        && log.read_vote().is_none_or(|known| known.term < vote.term)
+    {
+        log.save_vote(vote).map_err(|error| error.to_string())?;
+    }
+    log.shutdown().await;
+    Ok(())
+}
+
+/// Submits a log operation and waits for it to complete.
+///
+/// # Errors
+/// Fails on an I/O error, or if the log has stopped.
+pub async fn wait_for(submit: impl FnOnce(log::Flushed)) -> Result<(), String> {
+    let (done, waiting) = oneshot::channel();
+    submit(Box::new(move |result| drop(done.send(result))));
+    match waiting.await {
+        Ok(result) => result.map_err(|error| error.to_string()),
+        Err(_) => Err("the log has stopped".to_owned()),
+    }
+}

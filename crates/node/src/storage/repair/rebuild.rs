@@ -1,0 +1,186 @@
+//! Rebuilds a node's damaged data.
+
+use std::collections::BTreeMap;
+
+use machine::{Index, NodeId};
+use store::log::Vote;
+use store::snapshot;
+use store::streams;
+use tracing::{info, warn};
+
+use super::bundle::{Bundle, INCOMING};
+use super::fetch::{Front, Source, sync_incoming};
+use super::install::{LogHandling, RepairContext, install, purged};
+use crate::limits::REBUILD_RETRY;
+use crate::peer::frames::Hello;
+use crate::storage::snapshots::SnapshotStore;
+
+/// Rebuilds the state and the streams, and also the log if `all` is set. Uses this node's own snapshot and log if they
+/// are sufficient. Otherwise, retries the other members until one of them provides a snapshot. This call blocks.
+///
+/// # Errors
+/// Fails if no other member is known, on an I/O error, or if the log must be kept but cannot be read.
+pub async fn rebuild(context: &RepairContext<'_>, hello: &Hello, reason: &str, all: bool) -> Result<(), String> {
+    warn!(reason, "rebuilding this node's data");
+    if !all && from_local_data(context).await? {
+        return Ok(());
+    }
+    let mut peers = context.lifecycle.notes().peers;
+    peers.remove(&context.identity.node);
+    if peers.is_empty() {
+        return Err(format!(
+            "this node's data is damaged ({reason}), its own snapshot and log are not sufficient to rebuild it, \
+                 and it knows no other member: restore a backup into a new directory (seachange restore --from \
+                 DIRECTORY --data NEW)"
+        ));
+    }
+    let mut logged = String::new();
+    loop {
+        // A retained log must continue from the snapshot. A snapshot from before the start of the log would leave a
+        // gap.
+        let log_purged_to = match all {
+            false => Some(purged(context).await?),
+            true => None,
+        };
+        let why = match from_peers(context, hello, &peers, log_purged_to).await {
+            Ok(()) => return Ok(()),
+            Err(why) => why,
+        };
+        if why != logged {
+            warn!(why, "no other member can provide a snapshot yet; retrying");
+            logged = why;
+        }
+        context.environment.sleep(REBUILD_RETRY).await;
+    }
+}
+
+/// Rebuilds from the newest local snapshot and the log after it, or from the complete log. Returns false if neither is
+/// possible.
+async fn from_local_data(context: &RepairContext<'_>) -> Result<bool, String> {
+    let (disk, data) = (&context.environment.disk, context.lifecycle.data());
+    let purged = purged(context).await?;
+    let keeper =
+        SnapshotStore::open(disk.clone(), data, context.identity.cluster).map_err(|error| error.to_string())?;
+    if let Some(header) = keeper.newest().filter(|header| header.index >= purged) {
+        let sound = keeper.directory().check(header.index);
+        let missing = streams::missing(&**disk, &data.join("streams"), &header.streams);
+        match (sound, missing) {
+            (Ok(()), Ok(missing)) if missing.is_empty() => {
+                info!(index = %header.index, "rebuilding from this node's own snapshot and log");
+                let bundle = Bundle {
+                    snapshot: keeper.directory().path(header.index),
+                    streams: data.join(INCOMING),
+                };
+                install(context, &bundle, LogHandling::Keep).await?;
+                return Ok(true);
+            }
+            // An I/O error does not mean that the files are corrupt.
+            (Err(error @ snapshot::Error::Disk { .. }), _) => return Err(error.to_string()),
+            (_, Err(error @ streams::Error::Disk { .. })) => return Err(error.to_string()),
+            (Ok(()), Ok(missing)) => warn!(
+                segments = missing.len(),
+                "some of this node's stream segments are damaged"
+            ),
+            (Err(error), _) => warn!(%error, "this node's own snapshot cannot be used"),
+            (_, Err(error)) => warn!(%error, "this node's own streams cannot be read"),
+        }
+    }
+    if purged > Index(0) {
+        return Ok(false);
+    }
+    info!("rebuilding from this node's whole log");
+    let text = |error: std::io::Error| error.to_string();
+    let streams = data.join("streams");
+    if disk.exists(&streams).map_err(text)? {
+        disk.remove_dir_all(&streams).map_err(text)?;
+    }
+    let before = context.lifecycle.notes().generation;
+    let fresh = context.lifecycle.state_directory(before + 1);
+    if disk.exists(&fresh).map_err(text)? {
+        disk.remove_dir_all(&fresh).map_err(text)?;
+    }
+    // A partly installed state must not reappear after the local metadata refers to its directory.
+    disk.sync_dir(data).map_err(text)?;
+    context.lifecycle.update_notes(|notes| {
+        notes.generation = before + 1;
+        notes.repair = None;
+    })?;
+    disk.remove_dir_all(&context.lifecycle.state_directory(before)).ok();
+    Ok(true)
+}
+
+/// Rebuilds from another member's snapshot. If a purge index is given, the log after that index is kept. Otherwise the
+/// log is discarded.
+async fn from_peers(
+    context: &RepairContext<'_>,
+    hello: &Hello,
+    peers: &BTreeMap<NodeId, String>,
+    log_purged_to: Option<Index>,
+) -> Result<(), String> {
+    let (handling, at_least) = match log_purged_to {
+        Some(purged) => (LogHandling::Keep, purged.max(Index(1))),
+        None => {
+            let front = front(context, hello, peers).await?;
+            // This node may have acknowledged any entry up to the leader's last. It must not vote until it has those
+            // entries again.
+            let from = context.lifecycle.votes_from().unwrap_or_default().max(front.last);
+            context.lifecycle.update_notes(|notes| notes.votes_from = Some(from))?;
+            let vote = Vote {
+                term: front.term,
+                node: Some(front.leader),
+                committed: true,
+            };
+            (LogHandling::Discard(vote), Index(1))
+        }
+    };
+    let mut why = Vec::new();
+    for address in peers.values() {
+        match from_peer(context, hello, address, handling, at_least).await {
+            Ok(()) => return Ok(()),
+            Err(error) => why.push(error),
+        }
+    }
+    Err(why.join("; "))
+}
+
+async fn from_peer(
+    context: &RepairContext<'_>,
+    hello: &Hello,
+    address: &str,
+    handling: LogHandling,
+    at_least: Index,
+) -> Result<(), String> {
+    let mut source = Source::connect(context.environment, address, hello).await?;
+    source.bundle(context.lifecycle.data(), at_least).await?;
+    sync_incoming(&*context.environment.disk, context.lifecycle.data())?;
+    let bundle = Bundle::at(&context.lifecycle.data().join(INCOMING));
+    install(context, &bundle, handling).await.map(drop)
+}
+
+/// Returns the end of the leader's log. Follows the peers' leader hints, because the leader may have joined after this
+/// node last saved the members' addresses.
+async fn front(context: &RepairContext<'_>, hello: &Hello, peers: &BTreeMap<NodeId, String>) -> Result<Front, String> {
+    let mut addresses: Vec<String> = peers.values().cloned().collect();
+    let mut why = Vec::new();
+    let mut at = 0;
+    while let Some(address) = addresses.get(at).cloned() {
+        at += 1;
+        let attempt = async {
+            let mut source = Source::connect(context.environment, &address, hello).await?;
+            match source.front().await {
+                Ok(front) => Ok(Ok(front)),
+                Err(error) => Ok(Err((error, source.leader_address().await))),
+            }
+        };
+        match attempt.await {
+            Ok(Ok(front)) => return Ok(front),
+            Ok(Err((error, leader))) => {
+                why.push(error);
+                let further = leader.ok().filter(|leader| !addresses.contains(leader));
+                addresses.extend(further);
+            }
+            Err(error) => why.push(error),
+        }
+    }
+    Err(format!("no leader responded: {}", why.join("; ")))
+}

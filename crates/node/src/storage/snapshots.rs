@@ -1,0 +1,500 @@
+//! This node's snapshots. They are created from checkpoints, retained for lagging nodes, and read in chunks.
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use environment::Disk;
+use machine::log::codec::{Codec, Reader};
+use machine::{ClusterId, GroupId, Index, Offset, SnapshotFile, SnapshotListing, StateError};
+use parking_lot::Mutex;
+use store::format;
+use store::snapshot::{self, Error, Header, SNAPSHOT_FILE, STREAMS_DIRECTORY, Snapshots};
+use store::state::{self, View};
+use store::streams::{self, KnownDigests};
+use tracing::{info, warn};
+
+use super::checkpoint;
+use super::checkpoint::Plan;
+use crate::limits::{SNAPSHOT_CHUNK_BYTES, SNAPSHOTS_IN_USE_MAX, SNAPSHOTS_KEPT};
+
+/// An error from creating a snapshot or verifying the data on disk.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum StorageProblem {
+    /// The state or the streams on this node's disk are corrupt.
+    #[error("{0}")]
+    Damaged(String),
+    /// The log is corrupt.
+    #[error("{0}")]
+    LogDamaged(String),
+    /// The operation failed for another, possibly temporary, reason.
+    #[error("{0}")]
+    Failed(String),
+}
+
+impl From<state::Error> for StorageProblem {
+    fn from(error: state::Error) -> StorageProblem {
+        match &error {
+            state::Error::Damaged { .. } => StorageProblem::Damaged(error.to_string()),
+            state::Error::Format(_) | state::Error::Store { .. } => StorageProblem::Failed(error.to_string()),
+        }
+    }
+}
+
+impl From<StateError> for StorageProblem {
+    fn from(error: StateError) -> StorageProblem {
+        match &error {
+            StateError::Damaged(_) => StorageProblem::Damaged(error.to_string()),
+            StateError::Failed(_) => StorageProblem::Failed(error.to_string()),
+        }
+    }
+}
+
+impl From<Error> for StorageProblem {
+    fn from(error: Error) -> StorageProblem {
+        match &error {
+            Error::Rows { .. } | Error::State(state::Error::Damaged { .. }) => {
+                StorageProblem::Damaged(error.to_string())
+            }
+            // A corrupt snapshot can be recreated, and does not imply that the state is corrupt.
+            Error::Format(_) | Error::Damaged { .. } | Error::State(_) | Error::Disk { .. } => {
+                StorageProblem::Failed(error.to_string())
+            }
+        }
+    }
+}
+
+impl From<streams::Error> for StorageProblem {
+    fn from(error: streams::Error) -> StorageProblem {
+        match &error {
+            streams::Error::Disk { .. }
+            | streams::Error::Trimmed { .. }
+            | streams::Error::Format(format::Error::Disk { .. } | format::Error::Newer { .. }) => {
+                StorageProblem::Failed(error.to_string())
+            }
+            streams::Error::Format(_)
+            | streams::Error::Damaged { .. }
+            | streams::Error::Short { .. }
+            | streams::Error::Name(_)
+            | streams::Error::Order { .. } => StorageProblem::Damaged(error.to_string()),
+        }
+    }
+}
+
+/// A request for a chunk of a snapshot.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ChunkRequest {
+    /// Index of the snapshot.
+    pub index: Index,
+    /// The stream name and base offset of a segment, or `None` for the snapshot file itself.
+    pub segment: Option<(String, Offset)>,
+    /// Byte offset at which the chunk starts.
+    pub from: u64,
+}
+machine::record!(ChunkRequest { index, segment, from });
+
+/// This node's snapshots. Clones share the same state.
+#[derive(Clone)]
+pub struct SnapshotStore(Arc<Shared>);
+
+struct Shared {
+    disk: Arc<dyn Disk>,
+    cluster: ClusterId,
+    streams: PathBuf,
+    snapshots: Snapshots,
+    newest: Mutex<Option<Arc<Header>>>,
+    digests: Mutex<KnownDigests>,
+    /// Snapshots that were read since the last one was created. They are retained, because a download can take longer
+    /// than the snapshot interval.
+    read: Mutex<BTreeSet<Index>>,
+    /// A snapshot that is retained regardless of its age.
+    pinned: Mutex<Option<Index>>,
+    /// Held while a snapshot is created or all are verified. Two snapshots at the same index would be written to the
+    /// same file.
+    making: Mutex<()>,
+    made_bytes: AtomicU64,
+}
+
+impl SnapshotStore {
+    /// Opens the snapshots in `data/snapshots`. This call blocks.
+    ///
+    /// # Errors
+    /// Fails on an I/O error.
+    pub fn open(disk: Arc<dyn Disk>, data: &std::path::Path, cluster: ClusterId) -> Result<SnapshotStore, Error> {
+        let snapshots = Snapshots::open(disk.clone(), &data.join("snapshots"))?;
+        let (newest, problem) = snapshots.newest()?;
+        for error in problem {
+            warn!(%error, "a snapshot is unusable and will be recreated");
+        }
+        // The size only paces the next snapshot, so a failure to read it is not an error.
+        let file = newest.as_ref().map(|header| disk.open(&snapshots.path(header.index)));
+        let made_bytes = file.and_then(|file| file.ok()?.len().ok()).unwrap_or(0);
+        Ok(SnapshotStore(Arc::new(Shared {
+            disk,
+            cluster,
+            streams: data.join("streams"),
+            snapshots,
+            newest: Mutex::new(newest.map(Arc::new)),
+            digests: Mutex::default(),
+            read: Mutex::default(),
+            pinned: Mutex::default(),
+            making: Mutex::default(),
+            made_bytes: AtomicU64::new(made_bytes),
+        })))
+    }
+
+    /// Returns the header of the newest snapshot.
+    pub fn newest(&self) -> Option<Arc<Header>> {
+        self.0.newest.lock().clone()
+    }
+
+    /// Returns the snapshot directory.
+    pub fn directory(&self) -> &Snapshots {
+        &self.0.snapshots
+    }
+
+    /// Returns the header and file size of every readable snapshot, oldest first. This call blocks.
+    ///
+    /// # Errors
+    /// Fails on an I/O error.
+    pub fn all(&self) -> Result<Vec<(Header, u64)>, String> {
+        let shared = &*self.0;
+        let mut all = Vec::new();
+        for index in shared.snapshots.list().map_err(|error| error.to_string())? {
+            let path = shared.snapshots.path(index);
+            let opened = snapshot::Reader::open(&*shared.disk, &path);
+            let bytes = shared.disk.open(&path).and_then(|file| file.len());
+            match (opened, bytes) {
+                (Ok(reader), Ok(bytes)) => all.push((reader.header().clone(), bytes)),
+                // The snapshot may have been deleted concurrently.
+                _ if !shared.disk.exists(&path).map_err(|error| error.to_string())? => {}
+                (Err(error @ Error::Disk { .. }), _) => return Err(error.to_string()),
+                (Ok(_), Err(error)) => return Err(format!("{}: {error}", path.display())),
+                // Omit a corrupt snapshot.
+                (Err(_), _) => {}
+            }
+        }
+        Ok(all)
+    }
+
+    /// Returns the size in bytes of the newest snapshot file, or 0 without a snapshot.
+    pub fn made_bytes(&self) -> u64 {
+        self.0.made_bytes.load(Ordering::Relaxed)
+    }
+
+    /// Returns whether all segments that a snapshot refers to still exist. Trimming may have deleted some of them. This
+    /// call blocks.
+    pub fn is_complete(&self, header: &Header) -> bool {
+        header.streams.iter().all(|(stream, extent)| {
+            let here = |base| {
+                let path = streams::segment_path(&self.0.streams, stream, base);
+                self.0.disk.exists(&path).unwrap_or(false)
+            };
+            extent.segments.iter().all(|segment| here(segment.base))
+        })
+    }
+
+    /// Creates a snapshot from a checkpoint, and verifies every row while doing so. This call blocks.
+    ///
+    /// # Errors
+    /// See [`StorageProblem`].
+    pub fn make(&self, plan: &Plan, view: &dyn View) -> Result<Arc<Header>, StorageProblem> {
+        let _guard = self.0.making.lock();
+        let shared = &*self.0;
+        let streams = plan.streams.extents(&*shared.disk, &mut shared.digests.lock())?;
+        let header = Header {
+            cluster: shared.cluster,
+            index: plan.index,
+            term: plan.term,
+            digest: plan.digest,
+            members: plan.members.clone(),
+            streams,
+            group: GroupId::FIRST,
+        };
+        let path = shared.snapshots.path_unfinished(plan.index);
+        let written = self.write(&path, &header, view);
+        if written.is_err() {
+            // Delete the partial file. If that fails, it is deleted at the next startup.
+            shared.disk.remove_file(&path).ok();
+        }
+        let sums = written?;
+        info!(index = %plan.index, rows = sums.rows, "created a snapshot");
+        let header = Arc::new(header);
+        *shared.newest.lock() = Some(header.clone());
+        self.retire()?;
+        Ok(header)
+    }
+
+    fn write(
+        &self,
+        path: &std::path::Path,
+        header: &Header,
+        view: &dyn View,
+    ) -> Result<machine::RowSums, StorageProblem> {
+        let shared = &*self.0;
+        if shared.disk.exists(path).map_err(failed)? {
+            shared.disk.remove_file(path).map_err(failed)?;
+        }
+        let sums = snapshot::write(&*shared.disk, path, header, view)?;
+        checkpoint::check_system(view, &sums)?;
+        let bytes = shared.disk.open(path).and_then(|file| file.len()).map_err(failed)?;
+        shared.made_bytes.store(bytes, Ordering::Relaxed);
+        shared.snapshots.finish(header.index)?;
+        Ok(sums)
+    }
+
+    fn retire(&self) -> Result<(), Error> {
+        let pinned = self.0.pinned.lock();
+        let all = self.0.snapshots.list()?;
+        let read = std::mem::take(&mut *self.0.read.lock());
+        let old = all
+            .iter()
+            .rev()
+            .skip(SNAPSHOTS_KEPT)
+            .filter(|index| Some(**index) != *pinned);
+        let (in_use, unused): (Vec<&Index>, Vec<&Index>) = old.partition(|index| read.contains(*index));
+        for index in in_use.into_iter().skip(SNAPSHOTS_IN_USE_MAX).chain(unused) {
+            self.0.snapshots.remove(*index)?;
+        }
+        Ok(())
+    }
+
+    /// Pins the snapshot at the given index, so that it is retained regardless of its age. The previously pinned
+    /// snapshot is deleted unless it is retained for another reason. This call blocks.
+    ///
+    /// # Errors
+    /// Fails on an I/O error.
+    pub fn pin(&self, pinned: Option<Index>) -> Result<(), Error> {
+        let mut current = self.0.pinned.lock();
+        let before = std::mem::replace(&mut *current, pinned);
+        let Some(before) = before.filter(|before| Some(*before) != pinned) else {
+            return Ok(());
+        };
+        match self.0.read.lock().contains(&before) {
+            true => Ok(()),
+            false => self.drop_old(before),
+        }
+    }
+
+    /// Deletes the snapshot at `index`, even if it is being read, unless it is one of the newest. This call blocks.
+    ///
+    /// # Errors
+    /// Fails on an I/O error.
+    pub fn drop_old(&self, index: Index) -> Result<(), Error> {
+        let all = self.0.snapshots.list()?;
+        match all.iter().rev().skip(SNAPSHOTS_KEPT).any(|old| *old == index) {
+            true => self.0.snapshots.remove(index),
+            false => Ok(()),
+        }
+    }
+
+    /// Verifies every snapshot, and deletes corrupt ones other than the newest. This call blocks.
+    ///
+    /// # Errors
+    /// Fails if the newest snapshot is corrupt, or on an I/O error.
+    pub fn check(&self) -> Result<(), Error> {
+        // The lock prevents snapshots from being created or retired during the check.
+        let _guard = self.0.making.lock();
+        let newest = self.newest().map(|header| header.index);
+        let mut problem = Ok(());
+        for index in self.0.snapshots.list()? {
+            match self.0.snapshots.check(index) {
+                Ok(()) => {}
+                // A formerly pinned snapshot can be deleted at any time.
+                Err(_) if !self.0.disk.exists(&self.0.snapshots.path(index)).unwrap_or(true) => {}
+                // An I/O error does not mean that the snapshot is corrupt.
+                Err(error @ Error::Disk { .. }) => return Err(error),
+                Err(error) if Some(index) == newest => problem = Err(error),
+                Err(error) => {
+                    warn!(%error, "an older snapshot is damaged and was removed");
+                    self.0.snapshots.remove(index)?;
+                }
+            }
+        }
+        problem
+    }
+
+    /// Deletes the snapshots after `applied`. They exist if the state was rebuilt from an earlier point, and the node
+    /// will reach their indexes again.
+    ///
+    /// # Errors
+    /// Fails on an I/O error.
+    pub fn forget_after(&self, applied: Index) -> Result<(), Error> {
+        for index in self.0.snapshots.list()? {
+            if index > applied {
+                self.0.snapshots.remove(index)?;
+            }
+        }
+        let (newest, _) = self.0.snapshots.newest()?;
+        *self.0.newest.lock() = newest.map(Arc::new);
+        Ok(())
+    }
+
+    /// Lists the files of a snapshot. This call blocks.
+    ///
+    /// # Errors
+    /// Fails on an I/O error.
+    pub fn listing(&self, header: &Header) -> Result<SnapshotListing, String> {
+        let path = self.0.snapshots.path(header.index);
+        let file = self.0.disk.open(&path).and_then(|file| file.len());
+        let bytes = file.map_err(|error| format!("{}: {error}", path.display()))?;
+        let mut files = vec![SnapshotFile {
+            name: SNAPSHOT_FILE.to_owned(),
+            bytes,
+        }];
+        for (stream, extent) in &header.streams {
+            let names = extent.segments.iter().map(|segment| SnapshotFile {
+                name: segment_name(stream, segment.base),
+                bytes: segment.bytes,
+            });
+            files.extend(names);
+        }
+        Ok(SnapshotListing {
+            cluster: header.cluster,
+            index: header.index,
+            digest: header.digest,
+            files,
+        })
+    }
+
+    /// Reads a chunk of at most [`SNAPSHOT_CHUNK_BYTES`]. The result is empty at the end of the file. This call blocks.
+    ///
+    /// # Errors
+    /// Returns a message for the requester.
+    pub fn read(&self, request: &ChunkRequest) -> Result<Vec<u8>, String> {
+        let path = match &request.segment {
+            None => self.0.snapshots.path(request.index),
+            Some((stream, base)) => {
+                // The name becomes part of a path, so accept only streams that are in the snapshot.
+                let known = self.newest().is_some_and(|header| header.streams.contains_key(stream));
+                if !known {
+                    return Err(format!(
+                        "the snapshot at entry {} has no stream {stream:?}",
+                        request.index
+                    ));
+                }
+                streams::segment_path(&self.0.streams, stream, *base)
+            }
+        };
+        let text = |error: std::io::Error| format!("{}: {error}", path.display());
+        let file = self.0.disk.open(&path).map_err(text)?;
+        let mut bytes = vec![0; SNAPSHOT_CHUNK_BYTES];
+        let read = file.read_at(&mut bytes, request.from).map_err(text)?;
+        bytes.truncate(read);
+        if request.segment.is_none() {
+            self.0.read.lock().insert(request.index);
+        }
+        Ok(bytes)
+    }
+}
+
+/// Returns the name of a segment in a snapshot's file listing.
+fn segment_name(stream: &str, base: Offset) -> String {
+    format!("{STREAMS_DIRECTORY}/{stream}/{:020}.segment", base.0)
+}
+
+/// Parses a name from a snapshot's file listing. Returns `Some(None)` for the snapshot file itself, and `None` for an
+/// invalid name.
+pub fn segment_of(name: &str) -> Option<Option<(String, Offset)>> {
+    if name == SNAPSHOT_FILE {
+        return Some(None);
+    }
+    let (stream, file) = name
+        .strip_prefix(STREAMS_DIRECTORY)?
+        .strip_prefix('/')?
+        .split_once('/')?;
+    let base = file.strip_suffix(".segment")?.parse().ok().map(Offset)?;
+    (segment_name(stream, base) == name).then(|| Some((stream.to_owned(), base)))
+}
+
+fn failed(error: std::io::Error) -> StorageProblem {
+    StorageProblem::Failed(error.to_string())
+}
+
+/// Decodes a peer's chunk request.
+///
+/// # Errors
+/// Returns a message for the peer.
+pub fn decode_chunk_request(body: &[u8]) -> Result<ChunkRequest, String> {
+    let mut reader = Reader::new(body);
+    ChunkRequest::decode(&mut reader).map_err(|error| error.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn snapshots_being_read_are_retained_within_limit() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let disk = environment::real::environment().disk;
+        let keeper = SnapshotStore::open(disk, directory.path(), ClusterId(1)).expect("it opens");
+        let last = (SNAPSHOTS_IN_USE_MAX + SNAPSHOTS_KEPT + 2) as u64;
+        let left_of = |read: &[u64]| {
+            for index in 1..=last {
+                std::fs::write(keeper.directory().path(Index(index)), b"rows").expect("it can be written");
+            }
+            for index in read {
+                let request = ChunkRequest {
+                    index: Index(*index),
+                    segment: None,
+                    from: 0,
+                };
+                assert_eq!(keeper.read(&request).expect("it can be read"), b"rows");
+            }
+            keeper.retire().expect("no I/O error");
+            let left = keeper.directory().list().expect("no I/O error");
+            let old = left.into_iter().map(|index| index.0);
+            old.filter(|index| *index <= last - SNAPSHOTS_KEPT as u64)
+                .collect::<Vec<_>>()
+        };
+        let at_the_limit: Vec<u64> = (1..=SNAPSHOTS_IN_USE_MAX as u64).collect();
+        assert_eq!(left_of(&at_the_limit), at_the_limit);
+        let past_it: Vec<u64> = (1..=SNAPSHOTS_IN_USE_MAX as u64 + 1).collect();
+        assert_eq!(left_of(&past_it), past_it[1..], "the oldest snapshot is deleted");
+        assert!(left_of(&[]).is_empty(), "the snapshots are no longer being read");
+    }
+
+    #[tokio::test]
+    async fn pinned_snapshot_is_retained_until_replaced() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let disk = environment::real::environment().disk;
+        let keeper = SnapshotStore::open(disk, directory.path(), ClusterId(1)).expect("it opens");
+        let left = || {
+            let left = keeper.directory().list().expect("no I/O error");
+            left.into_iter().map(|index| index.0).collect::<Vec<_>>()
+        };
+        for index in 1..=6 {
+            std::fs::write(keeper.directory().path(Index(index)), b"rows").expect("it can be written");
+        }
+        keeper.pin(Some(Index(2))).expect("no I/O error");
+        keeper.retire().expect("no I/O error");
+        assert_eq!(left(), [2, 5, 6]);
+        keeper.pin(Some(Index(5))).expect("no I/O error");
+        assert_eq!(left(), [5, 6]);
+        keeper.pin(None).expect("no I/O error");
+        assert_eq!(left(), [5, 6], "it is one of the newest");
+    }
+
+    #[test]
+    fn only_canonical_file_names_are_accepted() {
+        let name = segment_name("ledger.transfers", Offset(12));
+        assert_eq!(name, "streams/ledger.transfers/00000000000000000012.segment");
+        assert_eq!(
+            segment_of(&name),
+            Some(Some(("ledger.transfers".to_owned(), Offset(12))))
+        );
+        assert_eq!(segment_of("snapshot"), Some(None));
+        for problem in [
+            "",
+            "streams",
+            "streams/a/12.segment",
+            "streams/a/../00000000000000000012.segment",
+            "../identity",
+            "streams//00000000000000000012.segments",
+        ] {
+            assert_eq!(segment_of(problem), None, "{problem:?}");
+        }
+    }
+}

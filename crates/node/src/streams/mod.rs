@@ -1,0 +1,3 @@
+//! Stream retention.
+
+pub(crate) mod retention;

@@ -1,0 +1,137 @@
+//! The leader proposes the entries that run due timers and delete expired rows.
+//!
+//! One entry runs only a few timers, so a backlog is processed in bursts of entries that commit together. One burst is in flight at a
+//! time, and commands are applied between two bursts. The size of a burst follows the measured apply time: it grows for cheap timers,
+//! and shrinks to one entry for expensive ones.
+
+pub(crate) mod backlog;
+
+use std::time::Duration;
+
+use futures::future::join_all;
+use machine::{Body, Decision, Index, RunTimers, TimeMs, limits};
+use tracing::{debug, warn};
+
+use crate::limits::EXECUTOR_INTERVAL;
+use crate::tasks::TaskContext;
+
+/// Entries of the largest burst, which runs as many timers as an entry can hold commands.
+const BURST_ENTRIES_MAX: u32 = (limits::ENTRY_COMMANDS_MAX / limits::TIMERS_OF_ENTRY_MAX) as u32;
+/// Apply time that a burst may always use. A command waits about this long for a burst.
+const BURST_TIME: Duration = Duration::from_millis(10);
+/// Pause once there is no backlog. It batches timers that become due one by one, and throttles a timer that keeps scheduling itself.
+const BATCH_INTERVAL: Duration = Duration::from_millis(20);
+
+pub(crate) async fn run(context: TaskContext) {
+    let (mut seen, mut entries, mut last_error) = (Index::default(), 1, String::new());
+    loop {
+        let now = context.clocks.log_time();
+        let next = context.published.facts().timer_to_run();
+        let Some(due) = next.filter(|next| *next <= now) else {
+            // A command may schedule an earlier timer in the meantime.
+            let until_next = next.map_or(EXECUTOR_INTERVAL, |next| Duration::from_millis(next.0 - now.0));
+            if !context
+                .wait_for_change_within(until_next.min(EXECUTOR_INTERVAL), &mut seen)
+                .await
+            {
+                return;
+            }
+            continue;
+        };
+        let pause = match propose(&context, due, entries).await {
+            Ok(burst) => {
+                let has_backlog = context.published.facts().timer_to_run().is_some_and(|next| next < now);
+                debug!(entries, has_backlog, "ran due timers");
+                entries = burst.next_size(has_backlog);
+                last_error.clear();
+                if has_backlog {
+                    continue;
+                }
+                BATCH_INTERVAL
+            }
+            Err(error) => {
+                if error != last_error {
+                    warn!(error, "could not run due timers; the leader will retry");
+                }
+                (entries, last_error) = (1, error);
+                EXECUTOR_INTERVAL
+            }
+        };
+        if !context.pause(pause).await {
+            return;
+        }
+    }
+}
+
+/// Proposes a burst, and waits until it is applied.
+async fn propose(context: &TaskContext, due: TimeMs, entries: u32) -> Result<Burst, String> {
+    let start = context.environment.clock.now();
+    let proposals = (0..entries).map(|_| context.cluster.propose(Body::RunTimers(RunTimers { due })));
+    let mut applying = Duration::ZERO;
+    for decision in join_all(proposals).await {
+        match decision.map_err(|error| error.to_string())? {
+            Decision::Done { index } => {
+                let times = context.measures.entries.times(index);
+                let span = times.apply_begun.zip(times.applied);
+                applying += span.map_or(Duration::ZERO, |(begun, ended)| ended - begun);
+            }
+            Decision::Refused { reason, .. } => return Err(reason),
+            other => return Err(format!("unexpected decision {other:?}")),
+        }
+    }
+    Ok(Burst {
+        entries,
+        applying,
+        elapsed: context.environment.clock.now() - start,
+    })
+}
+
+/// Measurements of an applied burst.
+struct Burst {
+    entries: u32,
+    /// The time spent applying its entries.
+    applying: Duration,
+    /// The time from proposing it until its last entry was applied.
+    elapsed: Duration,
+}
+
+impl Burst {
+    /// Returns the number of entries for the next burst.
+    ///
+    /// A burst may use [`BURST_TIME`], or as long as the last one waited for replication and for other entries. Timers therefore keep up
+    /// on a slow network or a saturated node, and at most double the latency of commands there.
+    fn next_size(&self, has_backlog: bool) -> u32 {
+        let budget = BURST_TIME.max(self.elapsed.saturating_sub(self.applying));
+        let per_entry = (self.applying / self.entries).as_nanos().max(1);
+        let affordable = u32::try_from(budget.as_nanos() / per_entry).unwrap_or(u32::MAX);
+        let wanted = if has_backlog {
+            self.entries * 2
+        } else {
+            self.entries / 2
+        };
+        wanted.min(affordable).clamp(1, BURST_ENTRIES_MAX)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn burst_size_follows_apply_time() {
+        let next = |entries, applying_ms, elapsed_ms, has_backlog| {
+            let burst = Burst {
+                entries,
+                applying: Duration::from_millis(applying_ms),
+                elapsed: Duration::from_millis(elapsed_ms),
+            };
+            burst.next_size(has_backlog)
+        };
+        assert_eq!(next(4, 2, 3, true), 8);
+        assert_eq!(next(BURST_ENTRIES_MAX, 0, 0, true), BURST_ENTRIES_MAX);
+        assert_eq!(next(16, 32, 33, true), 5, "commands wait for 10 ms");
+        assert_eq!(next(16, 32, 82, true), 25, "replication or commands took 50 ms");
+        assert_eq!(next(16, 8000, 8001, true), 1, "expensive timers still make progress");
+        assert_eq!((next(8, 1, 2, false), next(1, 1, 2, false)), (4, 1));
+    }
+}

@@ -1,0 +1,121 @@
+//! Raises the level automatically, some time after the last member starts to support the next level.
+
+use std::collections::BTreeSet;
+
+use environment::Moment;
+use machine::{Body, Level, next_level};
+use tracing::info;
+
+use super::{Due, Duty, LeaderView};
+use crate::limits::RAISE_LEVEL_AFTER;
+
+/// The next level, and the time at which it became possible. Each level has its own waiting period, because the members
+/// may have learned it later than the previous one.
+#[derive(Default)]
+pub(crate) struct Levels(Option<(Level, Moment)>);
+
+impl Duty for Levels {
+    fn next(&mut self, view: &LeaderView<'_>) -> Option<Due> {
+        let next = next_level(view.catalog(), &BTreeSet::new(), view.facts.time);
+        // Every member must be alive and report the level itself, because it may have been downgraded since it
+        // registered.
+        let is_known = |level: Level| {
+            let mut others = view.members.iter().filter(|member| member.node != view.node);
+            others.all(|member| member.alive && view.levels.get(&member.node) >= Some(&level))
+        };
+        let Some(next) = next.filter(|next| next.blockers.is_empty() && is_known(next.level)) else {
+            self.0 = None;
+            return None;
+        };
+        self.0.take_if(|(level, _)| *level != next.level);
+        if self.0.is_none() {
+            let minutes = RAISE_LEVEL_AFTER.as_secs() / 60;
+            info!(level = %next.level, minutes, "every member supports the next level; it will be enabled automatically unless the level is held");
+        }
+        let (_, since) = *self.0.get_or_insert((next.level, view.now));
+        let is_due = view.now - since >= RAISE_LEVEL_AFTER;
+        is_due.then(|| {
+            Due::new(
+                Body::RaiseLevel(next.level),
+                format!("raising the level to {}", next.level),
+            )
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::{BTreeMap, BTreeSet};
+    use std::time::Duration;
+
+    use machine::{Catalog, Node, NodeId, TimeMs};
+
+    use super::*;
+    use crate::pipeline::applied_state::AppliedSummary;
+    use crate::raft::MemberView;
+
+    /// Returns what is due at `now` in a cluster of two nodes at `level`. The leader knows level 3. The other node has
+    /// registered the level `registered`, and its running binary reports `reported`.
+    fn due_at(levels: &mut Levels, level: u16, (registered, reported): (u16, u16), now: Duration) -> Option<Body> {
+        let knows = |level: u16| Node {
+            nonce: 1,
+            name: "a".into(),
+            peer_address: String::new(),
+            http_address: String::new(),
+            level_max: Level(level),
+            binary: String::new(),
+        };
+        let catalog = Catalog {
+            cluster: machine::ClusterCatalog {
+                level: Level(level),
+                nodes: [(NodeId(1), knows(3)), (NodeId(2), knows(registered))].into(),
+                ..machine::ClusterCatalog::default()
+            },
+            voters: [NodeId(1), NodeId(2)].into(),
+            ..Catalog::default()
+        };
+        let member = |node: u64| MemberView {
+            node: NodeId(node),
+            voter: true,
+            matched: None,
+            alive: true,
+        };
+        let facts = AppliedSummary {
+            catalog: catalog.into(),
+            ..AppliedSummary::default()
+        };
+        let view = LeaderView {
+            facts: &facts,
+            members: &[member(1), member(2)],
+            caught_up: &BTreeSet::new(),
+            levels: &BTreeMap::from([(NodeId(2), Level(reported))]),
+            node: NodeId(1),
+            now: Moment::default() + now,
+            log_time: TimeMs(0),
+        };
+        levels.next(&view).map(|due| due.body)
+    }
+
+    #[test]
+    fn each_level_has_its_own_waiting_period() {
+        let mut levels = Levels::default();
+        let (period, raise) = (RAISE_LEVEL_AFTER, |level| Some(Body::RaiseLevel(Level(level))));
+        assert_eq!(due_at(&mut levels, 1, (2, 2), Duration::ZERO), None);
+        // The other node is upgraded just before level 2 is due.
+        assert_eq!(due_at(&mut levels, 1, (3, 3), period), raise(2));
+        assert_eq!(due_at(&mut levels, 2, (3, 3), period), None);
+        assert_eq!(due_at(&mut levels, 2, (3, 3), period * 2), raise(3));
+    }
+
+    #[test]
+    fn level_rises_after_sustained_support() {
+        let mut levels = Levels::default();
+        let mut due = |registered, reported, now| due_at(&mut levels, 1, (registered, reported), now);
+        let nearly = RAISE_LEVEL_AFTER - Duration::from_millis(1);
+        assert_eq!(due(1, 1, Duration::ZERO), None, "node 2 does not support level 2");
+        assert_eq!(due(2, 2, nearly), None);
+        assert_eq!(due(2, 2, nearly + nearly), None);
+        assert_eq!(due(2, 2, nearly + RAISE_LEVEL_AFTER), Some(Body::RaiseLevel(Level(2))));
+        assert_eq!(due(2, 1, nearly + RAISE_LEVEL_AFTER), None, "node 2 was downgraded");
+    }
+}

@@ -1,0 +1,124 @@
+//! Authentication of client commands, with a token or a client certificate.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use credentials::{Files, Keeper, Plaintext, SecureNetwork};
+use environment::Environment;
+
+use super::exit::CliError;
+use crate::server::config::home;
+
+/// The environment variable that contains a token. It is used if no token file is given.
+const TOKEN: &str = "SEACHANGE_TOKEN";
+/// Maximum size of a token file.
+const TOKEN_FILE_BYTES_MAX: u64 = 64 << 10;
+
+/// Flags of every client command.
+#[derive(Debug, Clone, Default, clap::Args)]
+#[command(next_help_heading = "Credentials")]
+pub struct Credentials {
+    /// CA certificate for verifying the nodes; enables TLS
+    #[arg(long = "ca", env = "SEACHANGE_CA", global = true, value_name = "FILE", value_parser = home::path(), hide_short_help = true)]
+    pub authorities: Option<PathBuf>,
+    /// Client certificate to authenticate with
+    #[arg(long, env = "SEACHANGE_CERTIFICATE", global = true, value_name = "FILE", value_parser = home::path(), hide_short_help = true)]
+    pub certificate: Option<PathBuf>,
+    /// Private key of the certificate [default: the certificate's path with the extension .key]
+    #[arg(long = "certificate-key", env = "SEACHANGE_CERTIFICATE_KEY", global = true, value_name = "FILE", value_parser = home::path(), hide_short_help = true)]
+    pub private_key: Option<PathBuf>,
+    /// File that contains a token to authenticate with; alternatively, set SEACHANGE_TOKEN to the token
+    #[arg(long, env = "SEACHANGE_TOKEN_FILE", global = true, value_name = "FILE", value_parser = home::path(), hide_short_help = true)]
+    pub token_file: Option<PathBuf>,
+    /// Whether to ignore `SEACHANGE_TOKEN`, because it is meant for another cluster or identity.
+    #[arg(skip)]
+    pub without_variable: bool,
+}
+
+impl Credentials {
+    /// Returns an environment whose network authenticates with these credentials.
+    ///
+    /// # Errors
+    /// A credential file is unreadable or invalid.
+    pub fn apply_to(&self, environment: Environment) -> anyhow::Result<Environment> {
+        let (tls, token) = (self.load_tls(&environment)?, self.token()?);
+        if tls.is_none() && token.is_none() {
+            return Ok(environment);
+        }
+        Ok(SecureNetwork::around(environment, tls, Plaintext::Refused, token))
+    }
+
+    /// Loads the TLS configuration, if any TLS files are given.
+    ///
+    /// # Errors
+    /// A file is unreadable or invalid.
+    pub fn load_tls(&self, environment: &Environment) -> Result<Option<Arc<Keeper>>, CliError> {
+        let files = files(&self.authorities, &self.certificate, &self.private_key);
+        files.are_named().then(|| open(environment, files)).transpose()
+    }
+
+    /// Returns the token, if one is configured.
+    ///
+    /// # Errors
+    /// The token is unreadable or malformed.
+    pub fn token(&self) -> Result<Option<Arc<str>>, CliError> {
+        let text = match &self.token_file {
+            Some(path) => read_token(path)?,
+            None if self.without_variable => String::new(),
+            None => std::env::var(TOKEN).unwrap_or_default(),
+        };
+        let token = text.trim_start_matches('\u{feff}').trim();
+        let is_header = token.bytes().all(|byte| byte.is_ascii_graphic());
+        match (token.is_empty(), is_header) {
+            (true, _) => Ok(None),
+            (false, true) => Ok(Some(token.into())),
+            (false, false) => Err(CliError::usage(
+                "invalid token: a token must be a single word of printable ASCII characters",
+                "Specify a file that contains only the token.",
+            )),
+        }
+    }
+}
+
+/// Returns the TLS file paths. The key defaults to the certificate's path with the extension `.key`.
+#[must_use]
+pub fn files(authorities: &Option<PathBuf>, certificate: &Option<PathBuf>, key: &Option<PathBuf>) -> Files {
+    let beside = || {
+        certificate
+            .as_ref()
+            .map(|certificate| certificate.with_extension("key"))
+    };
+    Files {
+        authorities: authorities.clone(),
+        certificate: certificate.clone(),
+        key: key.clone().or_else(beside),
+    }
+}
+
+fn open(environment: &Environment, files: Files) -> Result<Arc<Keeper>, CliError> {
+    Keeper::open(environment, files).map_err(|error| {
+        CliError::usage(
+            error.to_string(),
+            "`seachange cert show FILE` shows the contents of a certificate file.",
+        )
+    })
+}
+
+fn read_token(path: &Path) -> Result<String, CliError> {
+    let unreadable = |reason: String| {
+        let what = format!("cannot read the token file {}: {reason}", path.display());
+        CliError::usage(what, "")
+    };
+    let metadata = std::fs::metadata(path).map_err(|error| unreadable(error.to_string()))?;
+    if metadata.len() > TOKEN_FILE_BYTES_MAX {
+        return Err(unreadable(format!(
+            "it has {} bytes, which is too large for a token",
+            metadata.len()
+        )));
+    }
+    let text = credentials::read_text(path).map_err(|error| CliError::usage(error.to_string(), ""))?;
+    match text.trim().is_empty() {
+        true => Err(unreadable("it is empty".to_owned())),
+        false => Ok(text),
+    }
+}

@@ -1,0 +1,13 @@
+//! Output, exit codes and cluster connections that all commands share.
+
+pub(crate) mod confirmation;
+pub mod connection;
+pub mod contexts;
+pub mod credentials;
+pub(crate) mod durable_file;
+pub mod exit;
+pub mod interrupt;
+pub mod output;
+pub mod quantity;
+pub mod secret_file;
+pub mod style;

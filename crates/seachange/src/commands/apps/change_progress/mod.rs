@@ -1,0 +1,352 @@
+//! Follows the progress of a change. Prints its events as lines and, on a terminal, shows a live status panel.
+
+mod panel;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use client::Admin;
+use client::wire::{Blocker, ChangeRecord, RehearsalRecord, Stage, VerifiedRecord};
+use environment::{Environment, Moment, TimedOut, timeout};
+
+use crate::cli::connection::{explain, reason};
+use crate::cli::exit::{CliError, Exit};
+use crate::cli::output;
+use crate::cli::output::Panel;
+use crate::cli::style::paint_error;
+
+/// Time without progress after which a change's blockers are shown. Most blockers clear sooner.
+const BLOCKER_DELAY: Duration = Duration::from_secs(1);
+/// The minimum time between two lines about the same blocker, if the output is not a terminal.
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Follows a change, and prints each of its events once.
+#[derive(Debug)]
+pub struct Watch {
+    environment: Environment,
+    shown: OutputMode,
+    give_up_when_stuck: bool,
+    /// Whether the change is known to exist, because a record of it was received or its plan was acknowledged.
+    is_known: bool,
+    events_shown: usize,
+    blockers_shown: ShownBlockers,
+    panel: Panel,
+}
+
+/// The last line printed for each blocker, and its time.
+#[derive(Debug, Default)]
+struct ShownBlockers(BTreeMap<(Option<u64>, String), (String, Moment)>);
+
+impl ShownBlockers {
+    /// Returns whether to print a blocker: it is new, or its numbers have changed and [`PROGRESS_INTERVAL`] has passed.
+    fn admit(&mut self, node: Option<u64>, text: &str, now: Moment) -> bool {
+        let key = (node, without_digits(text));
+        let last = self.0.get(&key);
+        let is_due = last.is_none_or(|(shown, at)| shown != text && now - *at >= PROGRESS_INTERVAL);
+        if is_due {
+            self.0.insert(key, (text.to_owned(), now));
+        }
+        is_due
+    }
+}
+
+/// The output mode.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum OutputMode {
+    /// No output.
+    Nothing,
+    /// Human-readable lines.
+    Lines,
+    /// One JSON object per record.
+    Json,
+}
+
+impl OutputMode {
+    /// Returns `Json` if `json` is set, and `Lines` otherwise.
+    #[must_use]
+    pub fn json_if(json: bool) -> OutputMode {
+        if json { OutputMode::Json } else { OutputMode::Lines }
+    }
+}
+
+impl Watch {
+    /// Creates a watch that has not printed anything yet.
+    #[must_use]
+    pub fn new(shown: OutputMode, environment: &Environment) -> Watch {
+        Watch {
+            environment: environment.clone(),
+            shown,
+            give_up_when_stuck: false,
+            is_known: false,
+            events_shown: 0,
+            blockers_shown: ShownBlockers::default(),
+            panel: Panel::new(shown != OutputMode::Lines),
+        }
+    }
+
+    /// Makes the watch fail instead of waiting if the change needs intervention, for example because a node cannot run
+    /// the new version.
+    #[must_use]
+    pub fn give_up_when_stuck(mut self) -> Watch {
+        self.give_up_when_stuck = true;
+        self
+    }
+
+    /// Marks the change as known to exist, because its plan was just acknowledged.
+    #[must_use]
+    pub fn of_planned(mut self) -> Watch {
+        self.is_known = true;
+        self
+    }
+
+    /// Follows the change until `done` returns true for a record, and returns that record.
+    ///
+    /// # Errors
+    /// The change ended without satisfying `done`, it is stuck (see [`Watch::give_up_when_stuck`]), or the cluster did
+    /// not respond.
+    pub async fn until(
+        mut self,
+        admin: &Admin,
+        change: u64,
+        done: impl Fn(&ChangeRecord) -> bool,
+    ) -> anyhow::Result<ChangeRecord> {
+        let mut records = admin.watch_change(change);
+        loop {
+            let next = match timeout(&self.environment, BLOCKER_DELAY, records.next()).await {
+                Ok(next) => next.map_err(|error| self.stopped(change, error))?,
+                Err(TimedOut) => {
+                    let now = admin.change(change).await;
+                    let now = now.map_err(|error| self.stopped(change, error))?;
+                    if let Some(stuck) = stuck(&now).filter(|_| self.give_up_when_stuck) {
+                        return Err(stuck.into());
+                    }
+                    if self.panel.is_visible() {
+                        self.draw(&now);
+                        continue;
+                    }
+                    self.show_blockers(&now)?;
+                    // A rehearsal's progress does not always produce a record, so keep polling.
+                    if self.shown == OutputMode::Lines && now.rehearsal.is_some() && now.switch_index.is_none() {
+                        continue;
+                    }
+                    records.next().await.map_err(|error| self.stopped(change, error))?
+                }
+            };
+            let Some(record) = next else { break };
+            self.is_known = true;
+            self.show(&record)?;
+            if done(&record) {
+                return Ok(record);
+            }
+            if record.stage.is_final() {
+                return Err(ended(&record).into());
+            }
+        }
+        let what = format!("the node stopped reporting the progress of change {change}");
+        Err(CliError::failed(
+            what,
+            format!("To resume watching, run: seachange change watch {change}"),
+        )
+        .into())
+    }
+
+    fn stopped(&self, change: u64, error: client::Error) -> CliError {
+        match self.is_known {
+            true => contact_lost(change, error),
+            false => explain(error),
+        }
+    }
+
+    fn show(&mut self, record: &ChangeRecord) -> anyhow::Result<()> {
+        match self.shown {
+            OutputMode::Nothing => {}
+            OutputMode::Json => output::json(record)?,
+            OutputMode::Lines => {
+                for event in record.history.iter().skip(self.events_shown) {
+                    self.panel
+                        .above(format!("{:>8}  {}", event.index, output::one_line(&event.what)))?;
+                }
+                self.events_shown = record.history.len();
+                self.draw(record);
+                // A rehearsal produces records continuously, so its blockers would never be shown after a timeout.
+                if record.rehearsal.is_some() && !self.panel.is_visible() {
+                    self.show_blockers(record)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn draw(&self, record: &ChangeRecord) {
+        let now_ms = self.environment.clock.wall_ms();
+        self.panel
+            .show(output::joined(&panel::lines(record, now_ms, paint_error)));
+    }
+
+    fn show_blockers(&mut self, record: &ChangeRecord) -> anyhow::Result<()> {
+        if self.shown != OutputMode::Lines {
+            return Ok(());
+        }
+        for blocker in &record.blockers {
+            if self
+                .blockers_shown
+                .admit(blocker.node, &blocker.what, self.environment.clock.now())
+            {
+                output::line(format!("   waits  {}", output::one_line(&blocker.what)))?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Returns the error for losing contact while following a change. The change is already in the log, so it continues.
+#[must_use]
+pub fn contact_lost(change: u64, error: client::Error) -> CliError {
+    let cause = reason(&error);
+    let stopped = explain(error);
+    match stopped.exit {
+        Exit::Unreachable | Exit::OutcomeUnknown => {
+            let what = format!(
+                "change {change} is planned, and continues as long as a majority of the voters is running, but \
+                     its progress is currently unknown: {cause}"
+            );
+            CliError::new(
+                Exit::OutcomeUnknown,
+                what,
+                format!("To check it, run: seachange change watch {change}"),
+            )
+        }
+        Exit::Done | Exit::Failed | Exit::Usage | Exit::Warnings | Exit::Blocked => stopped,
+    }
+}
+
+/// Returns an error if the change cannot switch without intervention: its rehearsal failed, stored rows are
+/// incompatible, or a node cannot run the new version. The last case usually means that the module is faulty.
+fn stuck(record: &ChangeRecord) -> Option<CliError> {
+    let before_switch = matches!(record.stage, Stage::Preparing | Stage::Ready);
+    if let Some(stuck) = record
+        .rehearsal
+        .as_ref()
+        .and_then(|rehearsal| rehearsal_error(record, rehearsal))
+    {
+        return before_switch.then_some(stuck);
+    }
+    if let Some(rows) = record
+        .verified
+        .iter()
+        .find(|rows| rows.failed > 0 && !rows.approved && before_switch)
+    {
+        return Some(lossy(record, rows));
+    }
+    let unfit = |blocker: &&Blocker| before_switch && blocker.code == "unfit_rows";
+    if let Some(blocker) = record.blockers.iter().find(unfit) {
+        let id = record.id;
+        let remedy = format!(
+            "The change continues once these rows are fixed: seachange change watch {id}    To abort: seachange \
+                 change abort {id}"
+        );
+        return Some(
+            CliError::failed(format!("change {id} is blocked: {}", blocker.what), remedy).with_code("change_stuck"),
+        );
+    }
+    let node = record.readiness.iter().find(|node| before_switch && !node.ready)?;
+    let reason = node.reason.as_deref()?;
+    let what = format!(
+        "change {} is blocked, because {} cannot run version {} of {}: {reason}",
+        record.id, node.name, record.to, record.application
+    );
+    let remedy = format!(
+        "If the module is faulty, abort: seachange change abort {id}    If the node is faulty, fix it, and \
+             follow the change with: seachange change watch {id}",
+        id = record.id
+    );
+    Some(CliError::failed(what, remedy).with_code("change_stuck"))
+}
+
+/// Returns the error for rows that failed verification, which requires a decision by the operator.
+fn lossy(record: &ChangeRecord, rows: &VerifiedRecord) -> CliError {
+    let id = record.id;
+    let what = format!(
+        "change {id} is blocked, because {} of {} stored rows did not survive conversion to the new shape and \
+             back{}",
+        rows.failed,
+        rows.rows,
+        rows.samples
+            .first()
+            .map_or_else(String::new, |row| format!("; the first is {}: {}", row.key, row.why))
+    );
+    let remedy = format!(
+        "Inspect: seachange change show {id}    Accept: seachange change approve {id}    Reject: seachange \
+             change abort {id}"
+    );
+    CliError::failed(what, remedy).with_code("change_stuck")
+}
+
+/// Returns an error if the rehearsal found nondeterminism, a trap, or more differences than allowed.
+fn rehearsal_error(record: &ChangeRecord, rehearsal: &RehearsalRecord) -> Option<CliError> {
+    let max = rehearsal.asked.differences_max.unwrap_or(0);
+    let id = record.id;
+    if rehearsal.unlike {
+        let what = format!(
+            "change {id} cannot switch: two nodes got different results for the same commands, so version {} is \
+                 not deterministic",
+            record.to
+        );
+        let remedy = format!("To abort, run: seachange change abort {id}");
+        return Some(CliError::failed(what, remedy).with_code("change_stuck"));
+    }
+    if rehearsal.approved || rehearsal.passed || (rehearsal.differed <= max && rehearsal.trapped == 0) {
+        return None;
+    }
+    let failed = match rehearsal.trapped {
+        0 => String::new(),
+        failed => format!(", and on {failed} of them only the new version failed"),
+    };
+    let what = format!(
+        "change {id} is blocked, because {} of {} commands had different results in its rehearsal{failed}{}",
+        rehearsal.differed,
+        rehearsal.commands,
+        rehearsal
+            .samples
+            .first()
+            .map_or_else(String::new, |sample| format!("; the first difference: {}", sample.what))
+    );
+    let remedy = format!(
+        "Inspect: seachange change show {id}    Accept: seachange change approve {id}    Reject: seachange \
+             change abort {id}"
+    );
+    Some(CliError::failed(what, remedy).with_code("change_stuck"))
+}
+
+/// Strips digits, so that a blocker is recognized as the same one when only its duration or counts change.
+fn without_digits(text: &str) -> String {
+    text.replace(|c: char| c.is_ascii_digit(), "")
+}
+
+fn ended(record: &ChangeRecord) -> CliError {
+    let last = record.history.last().map_or("", |event| event.what.as_str());
+    let what = format!("change {} is {}: {last}", record.id, record.stage);
+    let remedy = match record.stage {
+        Stage::Aborted => "The switch did not happen. Fix the reported problem, and plan the change again.",
+        Stage::Reverted => "The previous version is active again.",
+        Stage::Finalized | Stage::Preparing | Stage::Ready | Stage::Switched => "",
+    };
+    CliError::failed(what, remedy)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn progress_lines_are_rate_limited() {
+        let mut shown = ShownBlockers::default();
+        let mut admit = |text, seconds| shown.admit(None, text, Moment(Duration::from_secs(seconds)));
+        assert!(admit("0 of 400 commands", 0));
+        assert!(!admit("60 of 400 commands", 4));
+        assert!(admit("a different blocker", 4));
+        assert!(admit("75 of 400 commands", 5));
+        assert!(!admit("90 of 400 commands", 6));
+        assert!(!admit("75 of 400 commands", 60), "there is no progress");
+    }
+}

@@ -1,0 +1,305 @@
+//! `seachange app dev`: rebuilds an application whenever its sources change, and deploys it to a local node.
+
+use std::collections::BTreeMap;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
+
+use client::Admin;
+use client::wire::{ChangeRecord, ExtendedManifest, Stage};
+use environment::Environment;
+use machine::Digest;
+
+use super::change_progress::{OutputMode, Watch};
+use super::package::{Package, PlanOptions};
+use crate::cli::connection::{ClusterFlags, explain};
+use crate::cli::exit::{CliError, Exit};
+use crate::cli::output;
+
+/// Flags of `app dev`.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+\
+Example:
+  seachange app dev ./counter
+
+Each build permanently replaces the previous one as the application's next version. The version in the manifest only sets the first
+number. Data is preserved. This works only with nodes on this machine; use `seachange app upgrade` for other clusters.")]
+pub struct Arguments {
+    /// Directory that contains manifest.toml and the sources
+    #[arg(default_value = ".")]
+    pub directory: PathBuf,
+    /// Build command, run by the shell in that directory [default: cargo, if there is a Cargo.toml]
+    #[arg(long, value_name = "COMMAND")]
+    pub build: Option<String>,
+    /// Exit after the first build is active
+    #[arg(long)]
+    pub once: bool,
+    #[command(flatten)]
+    pub cluster: ClusterFlags,
+}
+
+const CARGO: &str = "cargo build --release --target wasm32-unknown-unknown";
+
+/// The interval at which the sources are polled for changes.
+const POLL_INTERVAL: Duration = Duration::from_millis(300);
+
+/// Directories that contain no sources. Names that begin with a dot are ignored too.
+const IGNORED_DIRECTORIES: [&str; 2] = ["target", "node_modules"];
+
+/// The delay before a retry when no node is reachable.
+const RETRY_DELAY: Duration = Duration::from_secs(2);
+
+/// The size above which a file is not read, and is compared by its modification time and size instead.
+const READ_BYTES_MAX: u64 = 16 << 20;
+
+/// The source files, by path.
+type Sources = BTreeMap<PathBuf, Source>;
+
+/// The fingerprint of a source file.
+#[derive(Debug, Clone, Copy)]
+struct Source {
+    /// The modification time in seconds and nanoseconds, and the size.
+    written: (i64, i64, u64),
+    /// The digest of the contents.
+    content: Digest,
+}
+
+impl PartialEq for Source {
+    fn eq(&self, other: &Source) -> bool {
+        self.content == other.content
+    }
+}
+
+impl Arguments {
+    /// Builds and deploys in a loop until the process is stopped.
+    ///
+    /// # Errors
+    /// Fails if the node is not on this machine. With `--once`, also fails if the build or deployment fails.
+    pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
+        self.require_local()?;
+        let admin = self.cluster.admin(&environment)?;
+        let (mut seen, mut deployed, mut last_error) = (Sources::new(), None, String::new());
+        loop {
+            let now = sources(&self.directory, &seen);
+            if now == seen {
+                environment.sleep(POLL_INTERVAL).await;
+                continue;
+            }
+            let done = self.build_and_deploy(&admin, &environment, &mut deployed).await;
+            if self.once {
+                return done;
+            }
+            // Remember the state from before the build, so that files saved during the build trigger another one.
+            seen = now;
+            self.ignore_build_outputs(&mut seen);
+            let Err(error) = done else {
+                last_error.clear();
+                continue;
+            };
+            let text = format!("{error:#}");
+            if text != last_error {
+                output::progress(&text);
+            }
+            last_error = text;
+            if error
+                .downcast_ref::<CliError>()
+                .is_some_and(|stopped| stopped.exit == Exit::Unreachable)
+            {
+                seen.clear();
+                environment.sleep(RETRY_DELAY).await;
+            }
+        }
+    }
+
+    /// Marks the build's own outputs in the source directory as seen, so that they do not trigger another build.
+    fn ignore_build_outputs(&self, seen: &mut Sources) {
+        let manifest = std::fs::read_to_string(self.directory.join("manifest.toml"));
+        let manifest = manifest.ok().and_then(|text| ExtendedManifest::from_toml(&text).ok());
+        let module = manifest.and_then(|extended| extended.manifest.module);
+        if self.command().is_none() {
+            return;
+        }
+        let now = sources(&self.directory, seen);
+        for built in module.iter().map(String::as_str).chain(["Cargo.lock"]) {
+            let path = self.directory.join(built);
+            match now.get(&path) {
+                Some(source) => drop(seen.insert(path, *source)),
+                None => drop(seen.remove(&path)),
+            }
+        }
+    }
+
+    fn require_local(&self) -> anyhow::Result<()> {
+        let is_local = |address: &String| {
+            let host = address.rsplit_once(':').map_or(address.as_str(), |(host, _)| host);
+            let ip = host.trim_matches(['[', ']']).parse::<std::net::IpAddr>();
+            host == "localhost" || ip.is_ok_and(|ip| ip.is_loopback())
+        };
+        match self.cluster.at.iter().find(|address| !is_local(address)) {
+            None => Ok(()),
+            Some(address) => {
+                let what = format!(
+                    "{address} is not on this machine, and each build would permanently replace the version that \
+                         runs there"
+                );
+                Err(CliError::usage(what, "Use seachange app upgrade, which can be reverted.").into())
+            }
+        }
+    }
+
+    /// Builds the application, and deploys it unless it is identical to the package that was deployed last.
+    async fn build_and_deploy(
+        &self,
+        admin: &Admin,
+        environment: &Environment,
+        deployed: &mut Option<Package>,
+    ) -> anyhow::Result<()> {
+        self.build()?;
+        let mut package = Package::read(&self.directory, false)?;
+        let built = package.clone();
+        if deployed.as_ref() == Some(&built) {
+            return Ok(());
+        }
+        let name = package.manifest.application.clone();
+        let list = admin.apps().await.map_err(explain)?;
+        if let Some(app) = list.apps.iter().find(|app| app.name == name) {
+            let highest = app.history.iter().map(|switch| switch.version).max().unwrap_or(0);
+            package.manifest.version = package.manifest.version.max(highest + 1);
+            if let Some(change) = app.change {
+                finish(admin, change).await?;
+            }
+        }
+        let options = PlanOptions {
+            allow_breaking: Some("seachange app dev".to_owned()),
+            ..PlanOptions::FINALIZE
+        };
+        let change = package.plan(admin, &options).await?;
+        let watch = Watch::new(OutputMode::json_if(self.cluster.json), environment)
+            .of_planned()
+            .give_up_when_stuck();
+        let is_done = |change: &ChangeRecord| change.stage == Stage::Finalized;
+        watch.until(admin, change, is_done).await?;
+        *deployed = Some(built);
+        match self.cluster.json {
+            true => Ok(()),
+            false => output::line(format!(
+                "{name} now runs this build, as version {}",
+                package.manifest.version
+            )),
+        }
+    }
+
+    /// Returns the build command, or `None` if the application needs no build.
+    fn command(&self) -> Option<String> {
+        let cargo = || self.directory.join("Cargo.toml").is_file().then(|| CARGO.to_owned());
+        self.build.clone().or_else(cargo)
+    }
+
+    fn build(&self) -> anyhow::Result<()> {
+        let Some(build) = self.command() else {
+            return Ok(());
+        };
+        let ended = Command::new("sh")
+            .args(["-c", &build])
+            .current_dir(&self.directory)
+            .status();
+        let ended = ended.map_err(|error| CliError::failed(format!("cannot run {build:?}: {error}"), ""))?;
+        match ended.success() {
+            true => Ok(()),
+            false => Err(CliError::failed(
+                format!("{build:?} failed: {ended}"),
+                "Fix the error and save the file to rebuild.",
+            )
+            .into()),
+        }
+    }
+}
+
+/// Aborts or finalizes an open change, which would block the next one.
+async fn finish(admin: &Admin, change: u64) -> anyhow::Result<()> {
+    let record = admin.change(change).await.map_err(explain)?;
+    let reason = Some("seachange app dev".to_owned());
+    let ended = match record.stage {
+        Stage::Preparing | Stage::Ready => admin.abort(change, reason).await,
+        Stage::Switched => admin.finalize(change, reason).await,
+        Stage::Finalized | Stage::Aborted | Stage::Reverted => return Ok(()),
+    };
+    ended.map_err(explain)?;
+    Ok(())
+}
+
+impl Source {
+    fn read(path: &Path, written: (i64, i64, u64)) -> Source {
+        let content = match written.2 <= READ_BYTES_MAX {
+            true => std::fs::read(path).unwrap_or_default(),
+            false => format!("{written:?}").into_bytes(),
+        };
+        let content = Digest::of(&content);
+        Source { written, content }
+    }
+}
+
+/// Scans a directory for source files. Files that are unmodified since `known` are not read again.
+fn sources(directory: &Path, known: &Sources) -> Sources {
+    let mut found = Sources::new();
+    let mut left = vec![directory.to_owned()];
+    while let Some(directory) = left.pop() {
+        // A directory that cannot be read is skipped until the next scan.
+        for entry in std::fs::read_dir(directory).into_iter().flatten().flatten() {
+            let name = entry.file_name();
+            let name = name.to_string_lossy();
+            let Ok(metadata) = entry.metadata() else { continue };
+            if name.starts_with('.') || IGNORED_DIRECTORIES.contains(&&*name) {
+                continue;
+            }
+            match metadata.is_dir() {
+                true => left.push(entry.path()),
+                false => {
+                    let path = entry.path();
+                    let written = (metadata.mtime(), metadata.mtime_nsec(), metadata.size());
+                    let same = known.get(&path).filter(|source| source.written == written);
+                    let source = same.copied().unwrap_or_else(|| Source::read(&path, written));
+                    found.insert(path, source);
+                }
+            }
+        }
+    }
+    found
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn build_outputs_are_not_sources() {
+        let directory = tempfile::tempdir().unwrap();
+        let write = |path: &str| {
+            let path = directory.path().join(path);
+            std::fs::create_dir_all(path.parent().unwrap()).unwrap();
+            std::fs::write(path, "x").unwrap();
+        };
+        for path in [
+            "manifest.toml",
+            "src/lib.rs",
+            "target/a.wasm",
+            ".git/HEAD",
+            ".lib.rs.swp",
+        ] {
+            write(path);
+        }
+        let known = sources(directory.path(), &Sources::new());
+        let found: Vec<&PathBuf> = known.keys().collect();
+        let expected = ["manifest.toml", "src/lib.rs"].map(|path| directory.path().join(path));
+        assert_eq!(found, expected.iter().collect::<Vec<_>>());
+        // Saving a file without changing it is not a change, but new contents are.
+        let path = directory.path().join("src/lib.rs");
+        std::fs::remove_file(&path).unwrap();
+        write("src/lib.rs");
+        assert_eq!(sources(directory.path(), &known), known);
+        std::fs::write(path, "longer").unwrap();
+        assert_ne!(sources(directory.path(), &known), known);
+    }
+}

@@ -1,0 +1,269 @@
+//! `seachange app install` and `app upgrade`: upload the module, plan the change, and wait until the version is active.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use client::Admin;
+use client::wire::{ChangeRecord, Stage};
+use environment::Environment;
+
+use super::already_deployed;
+use super::already_deployed::AlreadyDeployed;
+use super::change_progress::{OutputMode, Watch};
+use super::dry_run;
+use super::package::{Package, PackagedCode, PlanOptions};
+use super::rehearsal::RehearsalFlags;
+use super::trial;
+use crate::cli::connection::{ClusterFlags, explain};
+use crate::cli::exit::{CliError, Exit};
+use crate::cli::output;
+
+/// Flags of `app install`.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Example:
+  seachange app install apps/ledger-1")]
+pub struct InstallArguments {
+    /// Directory that contains manifest.toml and the module that it names
+    pub directory: PathBuf,
+    /// Use code that is linked into the nodes' binary; the directory then contains only the manifest
+    #[arg(long)]
+    pub native: bool,
+    /// Show the checks, the steps and how to undo them, without changing anything (exit code 5: warnings, 6: would be
+    /// rejected)
+    #[arg(long)]
+    pub dry_run: bool,
+    #[command(flatten)]
+    pub cluster: ClusterFlags,
+}
+
+/// Flags of `app upgrade`.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Example:
+  seachange app upgrade ledger apps/ledger-2 --rehearse 2s --confirm-within 1h")]
+pub struct UpgradeArguments {
+    /// Name of the application
+    pub app: String,
+    /// Directory that contains the next version's manifest.toml and the module that it names
+    pub directory: PathBuf,
+    /// Use code that is linked into the nodes' binary; the directory then contains only the manifest
+    #[arg(long)]
+    pub native: bool,
+    /// Finalize as soon as the new version is active, so that the upgrade cannot be reverted
+    #[arg(long, visible_alias = "no-way-back")]
+    pub finalize: bool,
+    /// Revert automatically unless `change confirm` or `change finalize` is run within this time after the switch, such
+    /// as 90s, 10m or 2h
+    #[arg(long, value_name = "TIME", value_parser = humantime::parse_duration, conflicts_with = "finalize")]
+    pub confirm_within: Option<Duration>,
+    /// Do not revert automatically when the new version traps on a command and the old one does not
+    #[arg(long, conflicts_with = "finalize")]
+    pub stay_on_trap: bool,
+    /// Revert automatically if the new version refuses more than N commands that the old one would have applied
+    #[arg(long, value_name = "N", conflicts_with = "finalize")]
+    pub refusals_max: Option<u64>,
+    /// Allow dropping commands that clients may still send, for the given reason; they are rejected after the switch
+    #[arg(long, value_name = "REASON")]
+    pub allow_breaking: Option<String>,
+    /// First convert every stored row to the new shape and back on non-leader nodes, and switch only if all rows
+    /// succeed
+    #[arg(long)]
+    pub verify_data: bool,
+    #[command(flatten)]
+    pub rehearsal: RehearsalFlags,
+    /// Abort the upgrade after the rehearsal instead of switching (exit code 5: some commands had different results)
+    #[arg(long, requires = "rehearse")]
+    pub only_rehearse: bool,
+    /// Show the checks, the steps and how to undo them, without changing anything (exit code 5: warnings, 6: would be
+    /// rejected)
+    #[arg(long)]
+    pub dry_run: bool,
+    #[command(flatten)]
+    pub cluster: ClusterFlags,
+}
+
+impl InstallArguments {
+    /// Installs the application.
+    ///
+    /// # Errors
+    /// Fails if the package is invalid, or if the cluster rejects the request or does not respond.
+    pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
+        let package = Package::read(&self.directory, self.native)?;
+        let admin = self.cluster.admin(&environment)?;
+        let name = package.manifest.application.clone();
+        let list = admin.apps().await.map_err(explain)?;
+        if let Some(app) = list.apps.iter().find(|app| app.name == name) {
+            if let Some(again) = already_deployed::find(&admin, app, &package).await? {
+                return resume_existing(again, &admin, &package, false, &self.cluster, &environment).await;
+            }
+            if let Some(version) = app.in_force {
+                return Err(already_installed_error(version, &package, &self.directory).into());
+            }
+        }
+        let options = PlanOptions::default();
+        if self.dry_run {
+            return dry_run::run(&admin, &package, &options, &self.cluster, &environment).await;
+        }
+        let change = run(&admin, &package, &options, &self.cluster, &environment).await?;
+        conclude(&change, &self.cluster, &environment)
+    }
+}
+
+impl UpgradeArguments {
+    /// Upgrades the application.
+    ///
+    /// # Errors
+    /// Fails if the package is invalid, or if the cluster rejects the request or does not respond.
+    pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
+        let package = Package::read(&self.directory, self.native)?;
+        if package.manifest.application != self.app {
+            let what = format!(
+                "{} contains a version of {}, not of {}",
+                self.directory.display(),
+                package.manifest.application,
+                self.app
+            );
+            return Err(CliError::usage(what, "Specify a directory that belongs to this application.").into());
+        }
+        let admin = self.cluster.admin(&environment)?;
+        let list = admin.apps().await.map_err(explain)?;
+        let app = list.apps.iter().find(|app| app.name == self.app);
+        if let Some(app) = app
+            && let Some(again) = already_deployed::find(&admin, app, &package).await?
+        {
+            return resume_existing(again, &admin, &package, self.finalize, &self.cluster, &environment).await;
+        }
+        if app.and_then(|app| app.in_force).is_none() {
+            let remedy = format!("To install it: seachange app install {}", self.directory.display());
+            return Err(CliError::new(Exit::Blocked, format!("{} is not installed", self.app), remedy).into());
+        }
+        let options = PlanOptions {
+            finalize: self.finalize,
+            confirm_within: self.confirm_within,
+            stay_on_trap: self.stay_on_trap,
+            refusals_max: self.refusals_max,
+            allow_breaking: self.allow_breaking,
+            rehearse: self.rehearsal.into_request(),
+            verify_data: self.verify_data,
+        };
+        if self.dry_run {
+            return dry_run::run(&admin, &package, &options, &self.cluster, &environment).await;
+        }
+        if self.only_rehearse {
+            return trial::run(&admin, &package, options, &self.cluster, &environment).await;
+        }
+        let change = run(&admin, &package, &options, &self.cluster, &environment).await?;
+        conclude(&change, &self.cluster, &environment)
+    }
+}
+
+/// Handles a version that was already submitted, without planning it again. If its change is still in progress, waits
+/// for it.
+async fn resume_existing(
+    again: AlreadyDeployed,
+    admin: &Admin,
+    package: &Package,
+    finalize: bool,
+    flags: &ClusterFlags,
+    environment: &Environment,
+) -> anyhow::Result<()> {
+    let change = match again {
+        AlreadyDeployed::Active(Some(change)) => {
+            if flags.json {
+                output::json(&change)?;
+            }
+            *change
+        }
+        AlreadyDeployed::Active(None) => {
+            let (name, version) = (&package.manifest.application, package.manifest.version);
+            return match flags.json {
+                true => output::json(&serde_json::json!({ "application": name, "version": version, "in_force": true })),
+                false => output::line(format!(
+                    "{name} version {version} is already active: there is nothing to do"
+                )),
+            };
+        }
+        AlreadyDeployed::InProgress(id) => {
+            if !flags.json {
+                output::line(format!("change {id} to this version is already in progress"))?;
+            }
+            let watch = Watch::new(OutputMode::json_if(flags.json), environment)
+                .of_planned()
+                .give_up_when_stuck();
+            watch
+                .until(admin, id, |change| is_done(change, finalize && change.finalize))
+                .await?
+        }
+    };
+    conclude(&change, flags, environment)
+}
+
+/// Returns the error for installing an application that already has an active version.
+fn already_installed_error(in_force: u32, package: &Package, directory: &Path) -> CliError {
+    let (name, version) = (&package.manifest.application, package.manifest.version);
+    let what = format!("{name} is already installed, at version {in_force}");
+    let upgrade = format!("seachange app upgrade {name} {}", directory.display());
+    let remedy = match version > in_force {
+        true => format!("To upgrade it: {upgrade}"),
+        false => format!(
+            "This is a different build with version {version}. To upgrade to it, set its manifest's version \
+                 above {in_force}, then run: {upgrade}"
+        ),
+    };
+    CliError::new(Exit::Blocked, what, remedy)
+}
+
+async fn run(
+    admin: &Admin,
+    package: &Package,
+    options: &PlanOptions,
+    flags: &ClusterFlags,
+    environment: &Environment,
+) -> anyhow::Result<ChangeRecord> {
+    dry_run::require(admin, package, options, environment).await?;
+    if let PackagedCode::Module(module) = &package.code
+        && !flags.json
+    {
+        let bytes = output::grouped(module.len() as u64);
+        output::line(format!("uploading the module, {bytes} bytes"))?;
+    }
+    let id = package.plan(admin, options).await?;
+    let watch = Watch::new(OutputMode::json_if(flags.json), environment)
+        .of_planned()
+        .give_up_when_stuck();
+    watch.until(admin, id, |change| is_done(change, options.finalize)).await
+}
+
+/// Returns whether the new version is active and, if `finalize` is set, the change is finalized.
+fn is_done(change: &ChangeRecord, finalize: bool) -> bool {
+    match change.stage {
+        Stage::Switched => !finalize,
+        Stage::Finalized => true,
+        Stage::Preparing | Stage::Ready | Stage::Aborted | Stage::Reverted => false,
+    }
+}
+
+fn conclude(change: &ChangeRecord, flags: &ClusterFlags, environment: &Environment) -> anyhow::Result<()> {
+    if flags.json {
+        return Ok(());
+    }
+    let at = change
+        .switch_index
+        .map_or_else(String::new, |index| format!(", since index {index}"));
+    output::line(format!("{} version {} is active{at}", change.application, change.to))?;
+    if change.stage == Stage::Switched && change.from.is_some() {
+        let id = change.id;
+        output::line(format!(
+            "to revert: seachange change revert {id}    to make permanent: seachange change finalize {id}"
+        ))?;
+        if let Some(by) = change.confirm_by_ms {
+            let left = output::time_left(by, environment.clock.wall_ms());
+            output::line(format!(
+                "the upgrade will be reverted automatically in {left}, unless you confirm it: seachange change \
+                     confirm {id}"
+            ))?;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,76 @@
+//! `seachange app`: creates, installs, upgrades and shows applications.
+
+mod already_deployed;
+pub mod change;
+pub mod change_progress;
+mod clients;
+mod convert;
+mod dev;
+mod dry_run;
+mod install;
+mod new;
+pub mod package;
+mod rehearsal;
+mod remove;
+mod sdk_sources;
+mod show;
+mod test;
+mod timer_versions;
+mod timers;
+mod trial;
+pub(super) mod warnings;
+
+use environment::Environment;
+
+/// The subcommands of `app`.
+#[derive(Debug, clap::Subcommand)]
+pub enum Command {
+    /// Create a new application project that is ready to build
+    New(new::Arguments),
+    /// Generate a typed client for an application in Python, TypeScript or Rust
+    Client(clients::Arguments),
+    /// Rebuild an application whenever its sources change, and deploy it to a local node
+    Dev(dev::Arguments),
+    /// Install the first version of an application
+    Install(install::InstallArguments),
+    /// Upgrade an application to its next version without downtime
+    Upgrade(install::UpgradeArguments),
+    /// Run recorded commands against a version and report the differences; needs no cluster
+    Test(test::TestArguments),
+    /// Show the progress of converting rows to the newest shape, and set its rate
+    Convert(convert::ConvertArguments),
+    /// List, retry or cancel the failed timers of an application
+    #[command(subcommand, after_help = "Example:\n  seachange app timers failed ledger")]
+    Timers(timers::Command),
+    /// Remove an application from service, but keep its data
+    Remove(remove::RemoveArguments),
+    /// Delete the data of a removed application, or of a table that the active version no longer declares
+    Purge(remove::PurgeArguments),
+    /// Show one application: versions, tables, streams, history
+    Show(show::ShowArguments),
+    /// List the applications
+    List(show::ListArguments),
+}
+
+impl Command {
+    /// Runs the subcommand.
+    ///
+    /// # Errors
+    /// Fails if the cluster rejects the request or does not respond.
+    pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
+        match self {
+            Command::New(arguments) => arguments.run(),
+            Command::Client(arguments) => arguments.run(environment).await,
+            Command::Dev(arguments) => arguments.run(environment).await,
+            Command::Install(arguments) => arguments.run(environment).await,
+            Command::Upgrade(arguments) => arguments.run(environment).await,
+            Command::Test(arguments) => arguments.run(&environment),
+            Command::Convert(arguments) => arguments.run(environment).await,
+            Command::Timers(command) => command.run(environment).await,
+            Command::Remove(arguments) => arguments.run(environment).await,
+            Command::Purge(arguments) => arguments.run(environment).await,
+            Command::Show(arguments) => arguments.run(environment).await,
+            Command::List(arguments) => arguments.run(environment).await,
+        }
+    }
+}

@@ -1,0 +1,155 @@
+//! `seachange app new`: creates a new application project.
+
+use std::path::{Path, PathBuf};
+
+use anyhow::Context;
+use machine::apps::manifest::is_name;
+
+use super::sdk_sources;
+use crate::cli::exit::CliError;
+use crate::cli::output;
+
+/// Flags of `app new`.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Example:
+  seachange app new counters")]
+pub struct Arguments {
+    /// Name of the application, and of the directory that is created
+    pub name: String,
+    /// Parent directory of the new project
+    #[arg(long, default_value = ".", value_name = "DIRECTORY")]
+    pub within: PathBuf,
+    /// Directory of the SDK's sources [default: a copy of the bundled sources, written into the project]
+    #[arg(long, value_name = "DIRECTORY")]
+    pub sdk: Option<PathBuf>,
+}
+
+/// The project's files. Templates that Cargo or Git would interpret in this repository are stored under other names.
+const FILES: [(&str, &str); 5] = [
+    (
+        "Cargo.toml",
+        include_str!("../../../templates/application/Cargo.toml.template"),
+    ),
+    (
+        ".gitignore",
+        include_str!("../../../templates/application/gitignore.template"),
+    ),
+    (
+        "manifest.toml",
+        include_str!("../../../templates/application/manifest.toml"),
+    ),
+    ("README.md", include_str!("../../../templates/application/README.md")),
+    ("src/lib.rs", include_str!("../../../templates/application/src/lib.rs")),
+];
+
+/// The project subdirectory to which the SDK's sources are written.
+const SDK_DIRECTORY: &str = "sdk";
+
+impl Arguments {
+    /// Creates the project.
+    ///
+    /// # Errors
+    /// Fails if the name is invalid or the directory already exists.
+    pub fn run(self) -> anyhow::Result<()> {
+        if !is_name(&self.name) {
+            let what = format!("an application cannot be named {:?}", self.name);
+            return Err(CliError::usage(what, "Use 1 to 64 of a-z 0-9 - _, starting with a letter.").into());
+        }
+        let directory = self.within.join(&self.name);
+        if directory.exists() {
+            let what = format!("{} already exists", directory.display());
+            return Err(
+                CliError::failed(what, "Choose another name, or another parent directory with --within.").into(),
+            );
+        }
+        let sdk = match &self.sdk {
+            Some(sdk) => sdk.canonicalize().map_err(|error| {
+                let what = format!("cannot find the SDK in {}: {error}", sdk.display());
+                CliError::failed(what, "Omit --sdk to use the bundled sources.")
+            })?,
+            None => {
+                let sources = sdk_sources::files()?;
+                write(&directory.join(SDK_DIRECTORY), &sources)?;
+                PathBuf::from(SDK_DIRECTORY)
+            }
+        };
+        write(&directory, &skeleton(&self.name, &sdk))?;
+        output::line(format!(
+            "{} is ready: src/lib.rs has the code, manifest.toml declares its commands and tables, and README.md \
+                 explains how to build and run it",
+            directory.display()
+        ))
+    }
+}
+
+fn write(directory: &Path, files: &[(&str, String)]) -> anyhow::Result<()> {
+    for (path, text) in files {
+        let path = directory.join(path);
+        if let Some(parent) = path.parent() {
+            std::fs::create_dir_all(parent).with_context(|| format!("cannot create {}", parent.display()))?;
+        }
+        std::fs::write(&path, text).with_context(|| format!("cannot write {}", path.display()))?;
+    }
+    Ok(())
+}
+
+fn skeleton(name: &str, sdk: &Path) -> Vec<(&'static str, String)> {
+    let fill = |text: &str| {
+        text.replace("{{name}}", name)
+            .replace("{{crate}}", &name.replace('-', "_"))
+            .replace("{{sdk}}", &toml::Value::from(sdk.display().to_string()).to_string())
+    };
+    FILES.iter().map(|(path, text)| (*path, fill(text))).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use client::wire::Manifest;
+
+    #[test]
+    fn skeleton_is_filled_in_with_valid_manifest() {
+        let files = skeleton("my-counters", Path::new("sdk"));
+        for (path, text) in &files {
+            assert!(!text.contains("{{"), "{path}: {text}");
+        }
+        let text = |wanted: &str| {
+            files
+                .iter()
+                .find(|(path, _)| *path == wanted)
+                .map(|(_, text)| text.as_str())
+                .unwrap()
+        };
+        let manifest = Manifest::from_toml(text("manifest.toml")).unwrap();
+        assert_eq!(manifest.application, "my-counters");
+        assert!(manifest.module.unwrap().ends_with("/my_counters.wasm"));
+        let cargo: toml::Table = text("Cargo.toml").parse().unwrap();
+        assert_eq!(cargo["dependencies"]["sdk"]["path"].as_str(), Some("sdk"));
+    }
+
+    #[test]
+    fn sdk_path_is_a_toml_string() {
+        let path = "a\"b\\c'\u{200b}\n";
+        let cargo: toml::Table = skeleton("counters", Path::new(path))[0].1.parse().unwrap();
+        assert_eq!(cargo["dependencies"]["sdk"]["path"].as_str(), Some(path));
+    }
+
+    #[test]
+    fn existing_directory_is_not_overwritten() {
+        let directory = tempfile::tempdir().unwrap();
+        let new = |name: &str| {
+            let arguments = Arguments {
+                name: name.into(),
+                within: directory.path().to_path_buf(),
+                sdk: None,
+            };
+            arguments.run()
+        };
+        new("counters").unwrap();
+        assert!(directory.path().join("counters/src/lib.rs").exists());
+        assert!(directory.path().join("counters/sdk/Cargo.toml").exists());
+        assert!(new("counters").unwrap_err().to_string().contains("exists already"));
+        assert!(new("Counters").is_err());
+    }
+}

@@ -1,0 +1,371 @@
+//! Application packages: a version's manifest and code.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::Context;
+use client::Admin;
+use client::wire::{
+    Code as ErrorCode, CodeSource, ExtendedManifest, ExtendedPlanRequest, Manifest, PlanRequest, RehearsalRequest,
+    Stage,
+};
+use host::Registry;
+use machine::{Code, Contract, Digest, TRANSFORM};
+use node::replay::Candidate;
+
+use super::change_progress::contact_lost;
+use crate::cli::connection::{explain, explain_plan};
+use crate::cli::exit::CliError;
+
+/// One version of an application, as supplied by its author: a manifest and its code.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Package {
+    /// The version's commands, tables and streams.
+    pub manifest: Manifest,
+    /// The version's code.
+    pub code: PackagedCode,
+    /// Commands that the manifest marks as `internal`.
+    pub internal_commands: BTreeSet<String>,
+}
+
+/// The code of a [`Package`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum PackagedCode {
+    /// The bytes of a WASM module.
+    Module(Vec<u8>),
+    /// Code that is linked into the server binary.
+    Native,
+}
+
+/// Options for planning an installation or upgrade.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct PlanOptions {
+    /// Finalize the change as soon as the version is active, so that it cannot be reverted.
+    pub finalize: bool,
+    /// Revert the change unless it is confirmed within this time after the switch.
+    pub confirm_within: Option<Duration>,
+    /// Do not revert the change if the new version traps.
+    pub stay_on_trap: bool,
+    /// Revert the change if the new version refuses more than this many commands that the previous version would have
+    /// applied.
+    pub refusals_max: Option<u64>,
+    /// Allow the version to drop commands that clients may still send. The value is the reason.
+    pub allow_breaking: Option<String>,
+    /// Rehearse the version on live commands before the switch.
+    pub rehearse: Option<RehearsalRequest>,
+    /// Verify before the switch that every stored row converts to the new shape and back.
+    pub verify_data: bool,
+}
+
+impl PlanOptions {
+    /// Options that finalize the change as soon as the version is active.
+    pub const FINALIZE: PlanOptions = PlanOptions {
+        finalize: true,
+        confirm_within: None,
+        stay_on_trap: false,
+        refusals_max: None,
+        allow_breaking: None,
+        rehearse: None,
+        verify_data: false,
+    };
+}
+
+/// Maximum size of a module, as enforced by the cluster. A larger file is rejected without being read.
+const MODULE_BYTES_MAX: u64 = machine::limits::MODULE_BYTES_MAX as u64;
+
+/// Maximum size of one schema. It equals the limit for a whole contract.
+const SCHEMA_BYTES_MAX: u64 = machine::limits::CONTRACT_BYTES_MAX as u64;
+
+impl Package {
+    /// Returns a package without internal commands.
+    #[must_use]
+    pub fn new(manifest: Manifest, code: PackagedCode) -> Package {
+        Package::extended(manifest.into(), code)
+    }
+
+    /// Returns a package with the internal commands that the manifest declares.
+    #[must_use]
+    pub fn extended(manifest: ExtendedManifest, code: PackagedCode) -> Package {
+        Package {
+            manifest: manifest.manifest,
+            code,
+            internal_commands: manifest.internal_commands,
+        }
+    }
+
+    /// Returns the contract that the manifest declares.
+    ///
+    /// # Errors
+    /// The manifest contains an invalid declaration.
+    pub fn contract(&self) -> anyhow::Result<Contract> {
+        let contract = edge::read_contract(&self.manifest).map_err(|reason| {
+            let remedy = "Correct the manifest. docs/reference/manifest.md describes its fields.";
+            CliError::failed(
+                format!("invalid manifest of {}: {reason}", self.manifest.application),
+                remedy,
+            )
+        })?;
+        Ok(Contract {
+            internal: self.internal_commands.clone(),
+            ..contract.unwrap_or_default()
+        })
+    }
+
+    /// Converts the package into a candidate version that can run without a cluster.
+    ///
+    /// # Errors
+    /// See [`Package::contract`].
+    pub fn into_candidate(self) -> anyhow::Result<Candidate> {
+        let contract = self.contract()?;
+        let (code, module) = match self.code {
+            PackagedCode::Module(module) => {
+                let meter = Registry::new(Vec::new()).meter();
+                let digest = Digest::of(&module);
+                (Code::Wasm { module: digest, meter }, Some(module))
+            }
+            PackagedCode::Native => (Code::Native, None),
+        };
+        Ok(Candidate {
+            contract,
+            manifest: edge::read_manifest(self.manifest),
+            code,
+            module,
+        })
+    }
+
+    /// Reads a package from a directory that contains `manifest.toml` and, unless `native` is set, the module that it
+    /// names.
+    ///
+    /// # Errors
+    /// A file is missing or invalid. The error includes a remedy.
+    pub fn read(directory: &Path, native: bool) -> anyhow::Result<Package> {
+        let path = directory.join("manifest.toml");
+        let text = std::fs::read_to_string(&path).map_err(|error| {
+            let remedy = match error.kind() {
+                std::io::ErrorKind::InvalidData => "The file is in another encoding, such as UTF-16. Save it as UTF-8.",
+                std::io::ErrorKind::NotFound | std::io::ErrorKind::NotADirectory => {
+                    "Specify the directory that contains manifest.toml and the module."
+                }
+                _ => "",
+            };
+            CliError::failed(format!("cannot read {}: {error}", path.display()), remedy)
+        })?;
+        // Some editors write a byte order mark at the start of a UTF-8 file.
+        let text = text.strip_prefix('\u{feff}').unwrap_or(&text);
+        let mut extended = ExtendedManifest::from_toml(text).map_err(|error| {
+            let remedy = "docs/reference/manifest.md describes the fields of a manifest.";
+            CliError::failed(format!("{}: {error}", path.display()), remedy)
+        })?;
+        let manifest = &mut extended.manifest;
+        for schema in manifest.commands.iter_mut().flat_map(|command| &mut command.schemas) {
+            if let Some(file) = schema.file.take() {
+                if !schema.schema.is_null() {
+                    let remedy = "Remove one of them.";
+                    let what = format!("{}: a schema has both `file` and `schema`", path.display());
+                    return Err(CliError::failed(what, remedy).into());
+                }
+                schema.schema = read_schema(&directory.join(file))?;
+            }
+        }
+        if native {
+            return Ok(Package::extended(extended, PackagedCode::Native));
+        }
+        let Some(name) = &manifest.module else {
+            let remedy = "Add a line such as module = \"NAME.wasm\", with a path relative to the manifest. If the code is \
+                 linked into the server binary, pass --native.";
+            return Err(CliError::failed(format!("{} does not specify a module", path.display()), remedy).into());
+        };
+        let code = PackagedCode::Module(read_module(&directory.join(name))?);
+        Ok(Package::extended(extended, code))
+    }
+
+    /// Creates a package from a manifest and module that are embedded in the binary.
+    ///
+    /// # Errors
+    /// The manifest is invalid.
+    pub fn embedded(manifest: &str, module: &[u8]) -> anyhow::Result<Package> {
+        let manifest = ExtendedManifest::from_toml(manifest).context("invalid embedded manifest")?;
+        Ok(Package::extended(manifest, PackagedCode::Module(module.to_vec())))
+    }
+
+    /// Uploads the module, and plans the change to this version. Returns the change's id.
+    ///
+    /// # Errors
+    /// The cluster rejected the request or did not respond.
+    pub async fn plan(&self, admin: &Admin, options: &PlanOptions) -> anyhow::Result<u64> {
+        if self.contract()?.programs().next().is_some() {
+            install_transform(admin).await?;
+        }
+        if let PackagedCode::Module(module) = &self.code {
+            admin.upload_module(module.clone()).await.map_err(explain_plan)?;
+        }
+        let planned = admin
+            .plan_extended(&self.request(options))
+            .await
+            .map_err(explain_plan)?;
+        Ok(planned.change)
+    }
+
+    /// Builds the request that plans a change to this version. The module must be uploaded separately.
+    #[must_use]
+    pub fn request(&self, options: &PlanOptions) -> ExtendedPlanRequest {
+        let code = match &self.code {
+            PackagedCode::Module(module) => CodeSource::module(machine::Digest::of(module).to_string()),
+            PackagedCode::Native => CodeSource::Native,
+        };
+        let PlanOptions {
+            finalize,
+            confirm_within,
+            stay_on_trap,
+            refusals_max,
+            allow_breaking,
+            rehearse,
+            verify_data,
+        } = options;
+        let plan = PlanRequest {
+            manifest: self.manifest.clone(),
+            code,
+            finalize: *finalize,
+            confirm_within_ms: confirm_within.map(|within| u64::try_from(within.as_millis()).unwrap_or(u64::MAX)),
+            revert_on_trap: stay_on_trap.then_some(false),
+            refusals_max: *refusals_max,
+            allow_breaking: allow_breaking.clone(),
+            rehearse: rehearse.clone(),
+            verify_data: *verify_data,
+        };
+        ExtendedPlanRequest::new(plan, self.internal_commands.clone())
+    }
+}
+
+/// Returns the manifest and module of the `documents` application: first the frozen ones of level 2, then the current ones.
+///
+/// # Errors
+/// An embedded manifest is invalid.
+pub fn documents() -> anyhow::Result<[(Manifest, bytes::Bytes); 2]> {
+    let level_2 = (
+        Manifest::from_toml(include_str!("../../../../../apps/documents/level-2/manifest.toml"))?,
+        bytes::Bytes::from_static(include_bytes!("../../../../../apps/documents/level-2/documents.wasm")),
+    );
+    let current = (
+        documents_manifest()?.manifest,
+        bytes::Bytes::from_static(include_bytes!("../../../../../apps/documents/documents.wasm")),
+    );
+    Ok([level_2, current])
+}
+
+/// Returns the current manifest of the `documents` application, with its internal commands.
+pub(crate) fn documents_manifest() -> anyhow::Result<ExtendedManifest> {
+    Ok(ExtendedManifest::from_toml(include_str!(
+        "../../../../../apps/documents/manifest.toml"
+    ))?)
+}
+
+/// Installs or upgrades the built-in application that runs the transform programs of manifests, unless it is up to
+/// date. The programs of versions that are already active keep using the version that they were planned with.
+pub(crate) async fn install_transform(admin: &Admin) -> anyhow::Result<()> {
+    let known = match admin.app(TRANSFORM).await {
+        Ok(app) => app.in_force >= Some(host::transform::VERSION.0),
+        Err(error) if error.code() == ErrorCode::UnknownApplication => false,
+        Err(error) => return Err(explain(error).into()),
+    };
+    if known {
+        return Ok(());
+    }
+    let transform = Package::embedded(
+        include_str!("../../../../../apps/transform/manifest.toml"),
+        host::transform::MODULE,
+    )?;
+    // The future is boxed because `plan` and this function are mutually recursive.
+    let change = Box::pin(transform.plan(admin, &PlanOptions::FINALIZE)).await?;
+    let mut watch = admin.watch_change(change);
+    while let Some(record) = watch.next().await.map_err(|error| contact_lost(change, error))? {
+        match record.stage {
+            Stage::Finalized => return Ok(()),
+            Stage::Aborted | Stage::Reverted => break,
+            Stage::Preparing | Stage::Ready | Stage::Switched => {}
+        }
+    }
+    let what =
+        format!("change {change}, which installs application {TRANSFORM}, was aborted or reverted by another client");
+    Err(CliError::failed(
+        what,
+        "This application is needed to run the manifest's programs. Try again.",
+    )
+    .into())
+}
+
+fn read_schema(path: &Path) -> anyhow::Result<serde_json::Value> {
+    let cannot = |reason: String| {
+        let remedy = "Each entry under a command's `schemas` must name a JSON Schema file, with a path relative to the \
+             manifest.";
+        CliError::failed(format!("cannot read the schema {}: {reason}", path.display()), remedy)
+    };
+    let bytes = std::fs::metadata(path)
+        .map_err(|error| cannot(error.to_string()))?
+        .len();
+    if bytes > SCHEMA_BYTES_MAX {
+        return Err(cannot(format!(
+            "its size of {bytes} bytes exceeds the limit of {SCHEMA_BYTES_MAX}"
+        ))
+        .into());
+    }
+    let text = std::fs::read(path).map_err(|error| cannot(error.to_string()))?;
+    let schema = json::parse(&text).map_err(|error| cannot(error.to_string()))?;
+    Ok(schema)
+}
+
+fn read_module(path: &Path) -> anyhow::Result<Vec<u8>> {
+    let cannot = |error: std::io::Error| {
+        let remedy = "Build the module first. See docs/guides/writing-applications.md.";
+        CliError::failed(format!("cannot read the module {}: {error}", path.display()), remedy)
+    };
+    let bytes = std::fs::metadata(path).map_err(cannot)?.len();
+    if bytes > MODULE_BYTES_MAX {
+        let what = format!(
+            "the module {} has {bytes} bytes, which exceeds the limit of {MODULE_BYTES_MAX}",
+            path.display()
+        );
+        return Err(CliError::failed(what, "Build it with --release and strip its debug information.").into());
+    }
+    let module = std::fs::read(path).map_err(cannot)?;
+    if !module.starts_with(b"\0asm") {
+        let what = format!(
+            "{} is not a WASM module (it does not begin with \\0asm)",
+            path.display()
+        );
+        return Err(CliError::failed(what, "Build the application for wasm32-unknown-unknown.").into());
+    }
+    Ok(module)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn refused(files: &[(&str, &[u8])]) -> String {
+        let directory = tempfile::tempdir().unwrap();
+        for (name, bytes) in files {
+            std::fs::write(directory.path().join(name), bytes).unwrap();
+        }
+        Package::read(directory.path(), false).unwrap_err().to_string()
+    }
+
+    #[test]
+    fn invalid_package_errors_name_the_cause() {
+        let manifest: &[u8] = b"application = \"a\"\nversion = 1\nmodule = \"a.wasm\"";
+        assert!(refused(&[]).contains("manifest.toml"));
+        assert!(refused(&[("manifest.toml", b"application = 1")]).contains("manifest"));
+        assert!(refused(&[("manifest.toml", b"application = \"a\"\nversion = 1")]).contains("names no module"));
+        assert!(refused(&[("manifest.toml", b"\xff\xfea\0")]).contains("UTF-16"));
+        assert!(refused(&[]).contains("Name the directory"));
+        assert!(refused(&[("manifest.toml", manifest)]).contains("a.wasm"));
+        assert!(refused(&[("manifest.toml", manifest), ("a.wasm", b"#!/bin/sh")]).contains("no WASM module"));
+        let schema =
+            b"application = \"a\"\nversion = 1\n[[commands]]\nname = \"a\"\n[[commands.schemas]]\nfile = \"a.json\"";
+        assert!(refused(&[("manifest.toml", schema)]).contains("a.json"));
+        assert!(refused(&[("manifest.toml", schema), ("a.json", b"{")]).contains("a.json"));
+        let long = vec![b' '; SCHEMA_BYTES_MAX as usize + 1];
+        assert!(refused(&[("manifest.toml", schema), ("a.json", &long)]).contains("are the most"));
+    }
+}

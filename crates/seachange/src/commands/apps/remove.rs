@@ -1,0 +1,121 @@
+//! `seachange app remove` and `app purge`: take an application out of service, and delete its data or that of a dropped
+//! table.
+
+use environment::Environment;
+use serde_json::value::to_raw_value;
+
+use crate::cli::connection::{ClusterFlags, explain};
+use crate::cli::exit::CliError;
+use crate::cli::{confirmation, output};
+
+/// Flags of `app remove`.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Example:
+  seachange app remove flights --reason 'moved to another cluster'")]
+pub struct RemoveArguments {
+    /// Name of the application
+    pub app: String,
+    /// Reason for the removal, which is recorded
+    #[arg(long)]
+    pub reason: Option<String>,
+    /// Do not ask for confirmation on a terminal
+    #[arg(long)]
+    pub yes: bool,
+    #[command(flatten)]
+    pub cluster: ClusterFlags,
+}
+
+/// Flags of `app purge`.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Examples:
+  seachange app purge flights --for-good
+  seachange app purge flights --table delays --for-good")]
+pub struct PurgeArguments {
+    /// Name of the application; it must have been removed, unless --table is given
+    pub app: String,
+    /// Delete only this table's rows; the active version must not declare the table
+    #[arg(long, value_name = "TABLE")]
+    pub table: Option<String>,
+    /// Confirm that the data is to be deleted permanently
+    #[arg(long)]
+    pub for_good: bool,
+    #[command(flatten)]
+    pub cluster: ClusterFlags,
+}
+
+impl RemoveArguments {
+    /// Removes the application.
+    ///
+    /// # Errors
+    /// Fails if the user does not confirm, or if the cluster rejects the request or does not respond.
+    pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
+        let question = format!(
+            "{} will stop serving requests, and its data is kept. Remove it?",
+            self.app
+        );
+        if !self.yes && !confirmation::ask(&question)? {
+            return Err(CliError::failed("nothing was removed", "")
+                .with_code("not_confirmed")
+                .into());
+        }
+        let admin = self.cluster.admin(&environment)?;
+        let removed = admin.remove_app(&self.app, self.reason).await.map_err(explain)?;
+        if self.cluster.json {
+            return output::json(&removed);
+        }
+        let (app, index) = (&self.app, removed.index);
+        output::line(format!("{app} is out of service since index {index}; its data is kept"))?;
+        output::line(format!(
+            "to restore: seachange app install DIRECTORY    to delete the data: seachange app purge {app} \
+                 --for-good"
+        ))
+    }
+}
+
+impl PurgeArguments {
+    /// Deletes the data in batches until none is left.
+    ///
+    /// # Errors
+    /// Fails without `--for-good`, or if the cluster rejects the request or does not respond.
+    pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
+        if !self.for_good {
+            let what = match &self.table {
+                Some(table) => format!("a purge permanently deletes all rows of table {table} of {}", self.app),
+                None => format!(
+                    "a purge permanently deletes all rows, events and consumers of {}",
+                    self.app
+                ),
+            };
+            return Err(CliError::usage(what, "To confirm, add --for-good.").into());
+        }
+        let admin = self.cluster.admin(&environment)?;
+        let mut steps = 0_u64;
+        loop {
+            steps += 1;
+            let (purged, gone) = match &self.table {
+                Some(table) => {
+                    let purged = admin.purge_table(&self.app, table).await.map_err(explain)?;
+                    (to_raw_value(&purged)?, purged.gone)
+                }
+                None => {
+                    let purged = admin.purge_app(&self.app).await.map_err(explain)?;
+                    (to_raw_value(&purged)?, purged.gone)
+                }
+            };
+            if !gone {
+                continue;
+            }
+            if self.cluster.json {
+                return output::json(&purged);
+            }
+            let what = match &self.table {
+                Some(table) => format!("table {table} of {}", self.app),
+                None => self.app.clone(),
+            };
+            let plural = if steps == 1 { "" } else { "s" };
+            return output::line(format!("{what} was purged in {} step{plural}", output::grouped(steps)));
+        }
+    }
+}

@@ -1,0 +1,73 @@
+//! Warns before an installation or upgrade if a module's timers may run with the wrong payload version.
+
+use client::Admin;
+use client::wire::{Check, CommandSpec, Manifest, Verdict};
+use machine::{Feature, TIMER_VERSION_PREFIX, TIMERS};
+
+use crate::cli::connection::explain;
+
+/// The name of the check in a dry run.
+pub(super) const CHECK: &str = "timer_versions";
+
+/// Returns the warning, if there is one.
+pub(super) async fn check(admin: &Admin, manifest: &Manifest, module: &[u8]) -> anyhow::Result<Option<Check>> {
+    if manifest.commands.iter().all(|command| command.versions == [1]) || !contains(module, TIMERS) {
+        return Ok(None);
+    }
+    let level = admin.status().await.map_err(explain)?.level;
+    Ok(warning(manifest, module, level).map(|what| Check {
+        name: CHECK.to_owned(),
+        verdict: Verdict::Warning,
+        what,
+    }))
+}
+
+fn contains(module: &[u8], text: &str) -> bool {
+    module.windows(text.len()).any(|window| window == text.as_bytes())
+}
+
+fn warning(manifest: &Manifest, module: &[u8], level: u16) -> Option<String> {
+    let names = |is_affected: fn(&&CommandSpec) -> bool| {
+        let commands = manifest.commands.iter().filter(is_affected);
+        commands
+            .map(|command| command.name.as_str())
+            .collect::<Vec<_>>()
+            .join(", ")
+    };
+    let required = Feature::TimerVersions.level().0;
+    let (commands, reason) = if level < required {
+        let reason = format!(
+            "the cluster is below level {required}. Raise the level, or schedule them with an explicit version"
+        );
+        (names(|command| command.versions != [1]), reason)
+    } else if contains(module, TIMER_VERSION_PREFIX) {
+        return None;
+    } else {
+        let reason = "the manifest lists several versions and the module was not built with the current SDK. Rebuild \
+                      it, list only one version, or add `version` to each timer";
+        (names(|command| command.versions.len() > 1), reason.to_owned())
+    };
+    (!commands.is_empty())
+        .then(|| format!("timers for {commands} that name no payload version will run as version 1, because {reason}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ambiguous_timer_versions_are_reported() {
+        let (old, new) = (TIMERS, TIMER_VERSION_PREFIX);
+        for (versions, module, level, warns) in [
+            ("[1, 2]", old, 3, true),
+            ("[1, 2]", new, 3, false),
+            ("[2]", old, 3, false),
+            ("[2]", new, 2, true),
+            ("[1]", old, 2, false),
+        ] {
+            let text = format!("application = 'a'\nversion = 1\ncommands = [{{ name = 'b', versions = {versions} }}]");
+            let warning = warning(&Manifest::from_toml(&text).unwrap(), module.as_bytes(), level);
+            assert_eq!(warning.is_some(), warns, "{versions} {module} {level}");
+        }
+    }
+}

@@ -1,0 +1,177 @@
+//! `seachange app timers`: lists, retries and cancels failed timers.
+
+use std::collections::BTreeSet;
+
+use client::Admin;
+use client::wire::{ApplicationUsage, Code, TimerKeys, TimersParameters};
+use environment::Environment;
+use machine::TimerAction;
+use machine::limits::TIMER_RETRY_BATCH_MAX;
+
+use crate::cli::connection::{ClusterFlags, explain};
+use crate::cli::exit::CliError;
+use crate::cli::output;
+
+/// Subcommands of `app timers`.
+#[derive(Debug, clap::Subcommand)]
+pub enum Command {
+    /// List the timers whose command failed, with their payloads and the time of the next retry
+    #[command(after_help = "Example:\n  seachange app timers failed ledger")]
+    Failed(ListArguments),
+    /// Retry failed timers now
+    #[command(after_help = "Example:\n  seachange app timers retry ledger dunning/ada")]
+    Retry(Selection),
+    /// Delete failed timers permanently
+    #[command(after_help = "Example:\n  seachange app timers cancel ledger dunning/ada")]
+    Cancel(Selection),
+}
+
+/// Arguments of `app timers failed`.
+#[derive(Debug, clap::Args)]
+pub struct ListArguments {
+    /// Name of the application
+    pub app: String,
+    #[command(flatten)]
+    pub cluster: ClusterFlags,
+}
+
+/// Arguments of `app timers retry` and `app timers cancel`.
+#[derive(Debug, clap::Args)]
+pub struct Selection {
+    /// Name of the application
+    pub app: String,
+    /// The key of the failed timer
+    #[arg(required_unless_present = "all", conflicts_with = "all")]
+    pub key: Option<String>,
+    /// Select all failed timers of the application
+    #[arg(long)]
+    pub all: bool,
+    #[command(flatten)]
+    pub cluster: ClusterFlags,
+}
+
+impl Command {
+    /// Runs the subcommand.
+    ///
+    /// # Errors
+    /// Fails if the cluster rejects the request or does not respond.
+    pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
+        match self {
+            Command::Failed(arguments) => arguments.run(&environment).await,
+            Command::Retry(selection) => selection.run(TimerAction::Retry, &environment).await,
+            Command::Cancel(selection) => selection.run(TimerAction::Cancel, &environment).await,
+        }
+    }
+}
+
+impl ListArguments {
+    async fn run(self, environment: &Environment) -> anyhow::Result<()> {
+        let admin = self.cluster.admin(environment)?;
+        let mut parameters = TimersParameters::default();
+        loop {
+            let page = admin.failed_timers(&self.app, &parameters).await.map_err(explain)?;
+            for row in &page.rows {
+                if self.cluster.json {
+                    output::json(row)?;
+                } else {
+                    output::line(format!("{}\t{}", output::text(&row.key), output::text(&row.document)))?;
+                }
+            }
+            if page.next.is_none() {
+                return Ok(());
+            }
+            parameters.cursor = page.next;
+        }
+    }
+}
+
+impl Selection {
+    async fn run(self, action: TimerAction, environment: &Environment) -> anyhow::Result<()> {
+        let admin = self.cluster.admin(environment)?;
+        let count = match &self.key {
+            Some(key) => {
+                if let Err(error) = self.send(&admin, action, &TimerKeys::new([key])).await {
+                    return Err(self.explain_failure(&admin, error).await.into());
+                }
+                1
+            }
+            None => self.send_all(&admin, action).await.map_err(explain)?,
+        };
+        if self.cluster.json {
+            let result = serde_json::json!({"application": self.app, "action": action.name(), "timers": count});
+            return output::json(&result);
+        }
+        let done = match action {
+            TimerAction::Retry => "scheduled for an immediate retry",
+            TimerAction::Cancel => "cancelled",
+        };
+        output::line(format!("failed timers of {} {done}: {count}", self.app))
+    }
+
+    /// Explains an error. `not_found` suggests a newer node only if this node cannot list failed timers either.
+    async fn explain_failure(&self, admin: &Admin, error: client::Error) -> CliError {
+        let parameters = TimersParameters {
+            limit: Some(1),
+            ..TimersParameters::default()
+        };
+        let is_unknown_key =
+            error.code() == Code::NotFound && admin.failed_timers(&self.app, &parameters).await.is_ok();
+        let mut stopped = explain(error);
+        if is_unknown_key {
+            stopped.remedy.clear();
+        }
+        stopped
+    }
+
+    /// Applies the action to every failed timer, one page at a time, and returns their number.
+    async fn send_all(&self, admin: &Admin, action: TimerAction) -> Result<usize, client::Error> {
+        let mut parameters = TimersParameters {
+            limit: Some(TIMER_RETRY_BATCH_MAX),
+            ..TimersParameters::default()
+        };
+        let mut count = 0;
+        loop {
+            let page = admin.failed_timers(&self.app, &parameters).await?;
+            if !page.rows.is_empty() {
+                let keys = TimerKeys::new(page.rows.iter().map(|row| &row.key));
+                match self.send(admin, action, &keys).await {
+                    Ok(()) => count += page.rows.len(),
+                    // These timers have succeeded or been replaced since they were listed.
+                    Err(error) if error.code() == Code::NotFound => {}
+                    Err(error) => return Err(error),
+                }
+            }
+            if page.next.is_none() {
+                return Ok(count);
+            }
+            parameters.cursor = page.next;
+        }
+    }
+
+    async fn send(&self, admin: &Admin, action: TimerAction, keys: &TimerKeys) -> Result<(), client::Error> {
+        match action {
+            TimerAction::Retry => admin.retry_timers(&self.app, keys).await.map(drop),
+            TimerAction::Cancel => admin.cancel_timers(&self.app, keys).await.map(drop),
+        }
+    }
+}
+
+/// Returns the section of `app show --usage` that counts pending timers, or an empty string if there are none.
+pub(super) fn describe_pending(usage: &ApplicationUsage) -> String {
+    if usage.timers.is_empty() {
+        return String::new();
+    }
+    let bound = if usage.timers_truncated { "at least " } else { "" };
+    let mut rows = vec![["command", "version", "pending timers"].map(str::to_owned).to_vec()];
+    for timers in &usage.timers {
+        let pending = format!("{bound}{}", output::grouped(timers.pending));
+        rows.push(vec![timers.command.clone(), timers.version.to_string(), pending]);
+    }
+    format!("\n\n{}", output::columns(&rows))
+}
+
+/// Returns the commands that only timers can run in one version of an application.
+pub(super) async fn internal_commands(admin: &Admin, app: &str, version: u32) -> anyhow::Result<BTreeSet<String>> {
+    let mut all = admin.internal_commands(app).await.map_err(explain)?;
+    Ok(all.versions.remove(&version).unwrap_or_default())
+}

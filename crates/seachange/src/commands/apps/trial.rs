@@ -1,0 +1,72 @@
+//! `seachange app upgrade --only-rehearse`: rehearses a version on live commands without ever activating it.
+
+use client::Admin;
+use client::wire::{ChangeRecord, RehearsalRequest};
+use environment::Environment;
+use machine::RehearsalPlan;
+
+use super::change::describe_rehearsal;
+use super::change_progress::{OutputMode, Watch};
+use super::package::{Package, PlanOptions};
+use crate::cli::connection::{ClusterFlags, explain};
+use crate::cli::exit::{CliError, Exit};
+use crate::cli::interrupt::unless_interrupted;
+use crate::cli::output;
+
+/// Rehearses a version, prints the results, and aborts the upgrade.
+///
+/// # Errors
+/// Fails if the cluster rejects the request or does not respond, or if some commands had different results.
+pub(super) async fn run(
+    admin: &Admin,
+    package: &Package,
+    options: PlanOptions,
+    flags: &ClusterFlags,
+    environment: &Environment,
+) -> anyhow::Result<()> {
+    let requested = options.rehearse.clone().unwrap_or_default();
+    let endless = RehearsalRequest {
+        commands: Some(RehearsalPlan::ENDLESS.saturating_add(requested.commands.unwrap_or_default())),
+        ..requested.clone()
+    };
+    let options = PlanOptions {
+        rehearse: Some(endless),
+        ..options
+    };
+    let id = package.plan(admin, &options).await?;
+    let is_enough = |change: &ChangeRecord| {
+        change.rehearsal.as_ref().is_some_and(|seen| {
+            seen.commands >= requested.commands.unwrap_or_default()
+                && seen.lasted_ms >= requested.for_ms.unwrap_or_default()
+        })
+    };
+    let shown = if flags.json {
+        OutputMode::Nothing
+    } else {
+        OutputMode::Lines
+    };
+    let watch = Watch::new(shown, environment).of_planned();
+    let seen = unless_interrupted(watch.until(admin, id, is_enough)).await;
+    let reason = Some("it was only to be rehearsed".to_owned());
+    let aborted = admin.abort(id, reason).await;
+    let change = seen?;
+    aborted.map_err(explain)?;
+    let Some(rehearsal) = &change.rehearsal else {
+        return Err(CliError::failed(format!("change {id} was not rehearsed"), "").into());
+    };
+    match flags.json {
+        true => output::json(rehearsal)?,
+        false => describe_rehearsal(rehearsal).iter().try_for_each(output::line)?,
+    }
+    match rehearsal.differed {
+        0 => Ok(()),
+        differed => {
+            let what = format!(
+                "{} commands had different results; the version was not activated",
+                output::grouped(differed)
+            );
+            let remedy = "Declare intended differences with --expect-difference.";
+            Err(CliError::new(Exit::Warnings, what, remedy).into())
+        }
+    }
+}

@@ -1,0 +1,184 @@
+//! `seachange level`: shows and controls the level, which is the set of features that the cluster enables once all its
+//! binaries support them.
+
+use client::wire::{LevelInfo, RaiseRequest};
+use environment::Environment;
+
+use crate::cli::connection::{ClusterFlags, explain};
+use crate::cli::output;
+
+/// The subcommands of `level`.
+#[derive(Debug, clap::Subcommand)]
+pub enum Command {
+    /// Show the level, the highest level that each node supports, and what blocks the next level
+    #[command(after_help = "Example:\n  seachange level show")]
+    Show(Arguments),
+    /// Raise the level by one, permanently: binaries that do not support the new level can no longer start
+    #[command(after_help = RAISE_HELP)]
+    Raise(RaiseArguments),
+    /// Hold the current level, so that every node can be rolled back to its old binary
+    #[command(after_help = "Example:\n  seachange level hold")]
+    Hold(Arguments),
+    /// Release the hold; the level then rises automatically ten minutes after the last node is upgraded
+    #[command(after_help = "Example:\n  seachange level release")]
+    Release(Arguments),
+}
+
+const RAISE_HELP: &str = "\
+Examples:
+  seachange level raise --dry-run
+  seachange level raise --without c";
+
+/// Flags of `level show`, `hold` and `release`.
+#[derive(Debug, clap::Args)]
+pub struct Arguments {
+    #[command(flatten)]
+    pub cluster: ClusterFlags,
+}
+
+/// Flags of `level raise`.
+#[derive(Debug, clap::Args)]
+pub struct RaiseArguments {
+    /// Check whether the level can be raised, without raising it
+    #[arg(long)]
+    pub dry_run: bool,
+    /// Proceed without a member that is down, which will need a newer binary when it returns; can be repeated
+    #[arg(long, value_name = "NODE")]
+    pub without: Vec<String>,
+    #[command(flatten)]
+    pub cluster: ClusterFlags,
+}
+
+impl Command {
+    /// Runs the subcommand.
+    ///
+    /// # Errors
+    /// Fails if the cluster rejects the request or does not respond.
+    pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
+        match self {
+            Command::Show(arguments) => show(&arguments.cluster, &environment).await,
+            Command::Raise(arguments) => raise(arguments, &environment).await,
+            Command::Hold(Arguments { cluster }) => {
+                let decided = cluster.admin(&environment)?.hold_level().await.map_err(explain)?;
+                match cluster.json {
+                    true => output::json(&decided),
+                    false => output::line(format!(
+                        "level {} is held: release it with seachange level release",
+                        decided.level
+                    )),
+                }
+            }
+            Command::Release(Arguments { cluster }) => {
+                let decided = cluster.admin(&environment)?.release_level().await.map_err(explain)?;
+                match cluster.json {
+                    true => output::json(&decided),
+                    false => output::line("the level is no longer held"),
+                }
+            }
+        }
+    }
+}
+
+async fn show(cluster: &ClusterFlags, environment: &Environment) -> anyhow::Result<()> {
+    let level = cluster.admin(environment)?.level().await.map_err(explain)?;
+    match cluster.json {
+        true => output::json(&level),
+        false => output::line(describe(&level)),
+    }
+}
+
+async fn raise(arguments: RaiseArguments, environment: &Environment) -> anyhow::Result<()> {
+    let RaiseArguments {
+        dry_run,
+        without,
+        cluster,
+    } = arguments;
+    let request = RaiseRequest { without, dry_run };
+    let admin = cluster.admin(environment)?;
+    let decided = admin.raise_level(&request).await.map_err(explain)?;
+    match (cluster.json, dry_run) {
+        (true, _) => output::json(&decided),
+        (false, true) => output::line(format!(
+            "level {} would apply from the next entry on, and binaries that do not support it could no longer \
+                 start; nothing was done",
+            decided.level
+        )),
+        (false, false) => {
+            let (level, index) = (decided.level, output::grouped(decided.index));
+            output::line(format!("level {level} was enabled by entry {index}"))?;
+            // The raise has succeeded, so a failure to look up the next level is not an error.
+            match admin.level().await.ok().and_then(|info| info.next) {
+                Some(next) if next.blockers.is_empty() => output::line(format!(
+                    "Level {} is also available. It is enabled in ten minutes, unless you run `seachange level hold`. \
+                     To enable it now, run `seachange level raise` again.",
+                    next.level
+                )),
+                Some(_) | None => Ok(()),
+            }
+        }
+    }
+}
+
+fn describe(info: &LevelInfo) -> String {
+    let mut lines = vec![format!("level {}", info.level)];
+    let raised = info.raised.iter().map(|raised| {
+        let index = output::grouped(raised.index);
+        format!("  raised from {} to {} by entry {index}", raised.from, raised.to)
+    });
+    lines.extend(raised);
+    let heading = ["node", "binary", "supports levels up to"].map(str::to_owned).to_vec();
+    let nodes = info
+        .nodes
+        .iter()
+        .map(|node| vec![node.name.clone(), node.binary.clone(), node.knows.to_string()]);
+    let rows: Vec<Vec<String>> = std::iter::once(heading).chain(nodes).collect();
+    let table = output::columns(&rows);
+    lines.push(String::new());
+    lines.extend(table.lines().map(str::to_owned));
+    lines.push(String::new());
+    match &info.next {
+        None => lines.push("No member supports a higher level.".to_owned()),
+        Some(next) if next.blockers.is_empty() => lines.push(format!(
+            "Level {} is available: seachange level raise. It is enabled automatically ten minutes after it \
+                 became available.",
+            next.level
+        )),
+        Some(next) => {
+            lines.push(format!("Level {} is blocked:", next.level));
+            lines.extend(next.blockers.iter().map(|blocker| format!("- {}", blocker.what)));
+        }
+    }
+    if !info.faults.is_empty() {
+        lines.push(format!("Until then, at level {}:", info.level));
+        lines.extend(info.faults.iter().map(|fault| format!("- {fault}")));
+    }
+    output::joined(&lines)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn description_lists_next_level_blockers() {
+        let info = json!({
+            "index": 9, "level": 1, "faults": ["it forgets tables"],
+            "nodes": [{"node": 1, "name": "a", "binary": "0.1.0", "knows": 1}],
+            "next": {"level": 2, "blockers": [{"node": 1, "name": "a", "since_ms": 0, "what": "a knows levels up to 1"}]}
+        });
+        let text = describe(&serde_json::from_value(info).unwrap());
+        expect_test::expect![[r#"
+            level 1
+
+            node  binary  knows levels up to
+            a     0.1.0   1
+
+            Level 2 waits:
+            - a knows levels up to 1
+            Until then, at level 1:
+            - it forgets tables"#]]
+        .assert_eq(&text);
+    }
+}

@@ -1,0 +1,131 @@
+//! `seachange settings`: manages cluster-wide settings.
+
+use client::wire::SettingRecord;
+use environment::Environment;
+use machine::Setting;
+
+use crate::cli::connection::{ClusterFlags, explain};
+use crate::cli::exit::CliError;
+use crate::cli::{output, quantity};
+
+/// Commands of `settings`.
+#[derive(Debug, clap::Subcommand)]
+pub enum Command {
+    /// List the cluster-wide settings and their values
+    #[command(after_help = "Example:\n  seachange settings list")]
+    List(ListArguments),
+    /// Set a value for all nodes, overriding their flags
+    #[command(
+        after_help = "Examples:\n  seachange settings set stream-retain-hours 30d\n  seachange settings set snapshot-log-bytes 1GiB"
+    )]
+    Set(SetArguments),
+    /// Clear a cluster-wide value, so that each node uses its own flag again
+    #[command(after_help = "Example:\n  seachange settings unset stream-retain-hours")]
+    Unset(UnsetArguments),
+}
+
+/// Flags of `settings list`.
+#[derive(Debug, clap::Args)]
+pub struct ListArguments {
+    #[command(flatten)]
+    pub cluster: ClusterFlags,
+}
+
+/// Flags of `settings set`.
+#[derive(Debug, clap::Args)]
+pub struct SetArguments {
+    /// Name of the setting
+    pub name: String,
+    /// A number, optionally with a unit as for the corresponding flag: 256MiB, 10m
+    pub value: String,
+    #[command(flatten)]
+    pub cluster: ClusterFlags,
+}
+
+/// Flags of `settings unset`.
+#[derive(Debug, clap::Args)]
+pub struct UnsetArguments {
+    /// Name of the setting
+    pub name: String,
+    #[command(flatten)]
+    pub cluster: ClusterFlags,
+}
+
+impl Command {
+    /// Runs the command.
+    ///
+    /// # Errors
+    /// The cluster rejected the request or did not respond.
+    pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
+        match self {
+            Command::List(ListArguments { cluster }) => list(&cluster, &environment).await,
+            Command::Set(SetArguments { name, value, cluster }) => {
+                let name = canonical_name(&name)?;
+                let value = parse_value(name, &value).map_err(|reason| CliError::usage(reason, ""))?;
+                change(&cluster, &environment, name, Some(value)).await
+            }
+            Command::Unset(UnsetArguments { name, cluster }) => {
+                change(&cluster, &environment, canonical_name(&name)?, None).await
+            }
+        }
+    }
+}
+
+/// Returns the canonical name of a setting. Also accepts underscores, as in the configuration file.
+fn canonical_name(name: &str) -> Result<&'static str, CliError> {
+    let setting = Setting::named(&name.replace('_', "-"));
+    setting.map(Setting::name).ok_or_else(|| {
+        let names = Setting::ALL.map(Setting::name).join(", ");
+        CliError::usage(
+            format!("{name:?} is not a cluster-wide setting"),
+            format!("The cluster-wide settings are: {names}."),
+        )
+    })
+}
+
+/// Parses a value in the unit that ends the setting's name, like the flag of the same name.
+fn parse_value(name: &str, value: &str) -> Result<u64, String> {
+    match name.rsplit('-').next() {
+        Some("bytes") => quantity::bytes(value),
+        Some("hours") => quantity::hours(value),
+        Some("seconds") => quantity::seconds(value),
+        Some(_) | None => value.parse().map_err(|_| format!("{value:?} is not a number")),
+    }
+}
+
+async fn list(cluster: &ClusterFlags, environment: &Environment) -> anyhow::Result<()> {
+    let list = cluster.admin(environment)?.settings().await.map_err(explain)?;
+    if cluster.json {
+        return output::json(&list);
+    }
+    let heading = ["setting", "cluster-wide value"].map(str::to_owned).to_vec();
+    let row = |setting: &SettingRecord| {
+        let unset = match Setting::named(&setting.name) {
+            Some(Setting::RollingSince) => "no rolling restart in progress",
+            Some(Setting::PrincipalRequests | Setting::PrincipalConnections | Setting::PrincipalBytes) => "no limit",
+            Some(Setting::TopicAutoPartitions) => "no topic is created on first use",
+            Some(_) | None => "set by each node's flag",
+        };
+        let value = setting
+            .value
+            .map_or_else(|| unset.to_owned(), |value| value.to_string());
+        vec![setting.name.clone(), value]
+    };
+    let rows: Vec<_> = std::iter::once(heading).chain(list.settings.iter().map(row)).collect();
+    output::line(output::columns(&rows))
+}
+
+async fn change(
+    cluster: &ClusterFlags,
+    environment: &Environment,
+    name: &str,
+    value: Option<u64>,
+) -> anyhow::Result<()> {
+    let admin = cluster.admin(environment)?;
+    let changed = admin.change_setting(name, value).await.map_err(explain)?;
+    match (cluster.json, value) {
+        (true, _) => output::json(&changed),
+        (false, Some(value)) => output::line(format!("{name} is {value} on every node")),
+        (false, None) => output::line(format!("{name} is now set by each node's flag")),
+    }
+}

@@ -1,0 +1,370 @@
+//! Sends the commands of a file, with many in flight at once, each with its own idempotency key.
+//!
+//! If the run ends early, it waits for the commands in flight. The remaining lines can be sent later without skipping
+//! or repeating a command.
+
+use std::path::Path;
+use std::sync::atomic::Ordering;
+
+use bytes::Bytes;
+use client::wire::frames::Claim;
+use client::wire::{ApplicationInfo, Code};
+use client::{Claimed, Client};
+use environment::{Environment, Moment};
+use futures::stream::FuturesUnordered;
+use futures::{FutureExt, StreamExt};
+
+use super::Arguments;
+use super::dispatch::{Dispatch, Next, Remainder};
+use super::reading::{self, Batch, Reading};
+use super::report::Report;
+use super::selection::Selection;
+use crate::cli::connection::{explain, reason};
+use crate::cli::exit::{CliError, Exit};
+use crate::cli::interrupt::Interrupts;
+use crate::cli::output;
+use crate::cli::output::Progress;
+use crate::commands::data::payloads::{ReadOptions, Types, Unreadable};
+
+/// Time for which the cluster retains an idle session, and with it the outcome of each line.
+const SESSION_MINUTES: u64 = machine::limits::SESSION_IDLE_MS_MAX / 60_000;
+
+/// The result of sending one line.
+struct Line {
+    number: u64,
+    payload: Bytes,
+    result: Result<Claimed, client::Error>,
+}
+
+/// The reason why a run ended before the end of the file.
+enum End {
+    Interrupted,
+    Unreadable(Unreadable),
+    /// No node responded, or a session could not be opened.
+    Lost(CliError),
+    Failed(CliError),
+}
+
+/// An event in the send loop.
+enum Event {
+    Interrupted,
+    Completed(Line),
+    /// The next batch, or `None` at the end of the file.
+    Read(Option<Batch>),
+}
+
+struct Run<'a> {
+    arguments: &'a Arguments,
+    client: Client,
+    dispatch: Dispatch,
+    report: Report,
+    /// The first reason to end the run early.
+    end: Option<End>,
+    /// Whether the whole file has been read.
+    is_read: bool,
+}
+
+pub(super) async fn send(arguments: &Arguments, path: &Path, environment: &Environment) -> anyhow::Result<()> {
+    let mut interrupts = Interrupts::listen()?;
+    let selection = match &arguments.lines {
+        Some(lines) => lines.clone(),
+        None => Selection::from_line(arguments.from_line.max(1)),
+    };
+    let mut reading = futures::select_biased! {
+        () = interrupts.next().fuse() => {
+            return Err(CliError::failed("interrupted before anything was sent", "").with_code("interrupted").into());
+        }
+        reading = begin(arguments, path, selection.clone(), environment).fuse() => reading?,
+    };
+    if !arguments.cluster.json && reading.format != "NDJSON" {
+        output::progress(format!("reading {} as {}", display_name(path), reading.format));
+    }
+    let mut run = Run {
+        arguments,
+        client: arguments.cluster.client(environment)?,
+        dispatch: Dispatch::new(selection, arguments.session, arguments.in_flight.into()),
+        report: Report::new(arguments.rejects.as_deref())?,
+        end: None,
+        is_read: false,
+    };
+    run.report.summary.format = std::mem::take(&mut reading.format);
+    let started = environment.clock.now();
+    run.send_all(&mut reading, &mut interrupts, (environment, started))
+        .await;
+    run.conclude(path, environment.clock.now() - started)
+}
+
+async fn begin(
+    arguments: &Arguments,
+    path: &Path,
+    selection: Selection,
+    environment: &Environment,
+) -> anyhow::Result<Reading> {
+    let file = reading::open(path)?;
+    let expected = ReadOptions {
+        format: arguments.format,
+        text: arguments.text.iter().map(|column| column.trim().to_owned()).collect(),
+        types: types(arguments, environment).await?,
+    };
+    let reading = reading::begin(file, expected, selection, environment).await;
+    reading.map_err(|unreadable| {
+        let what = format!(
+            "cannot read {}, and nothing was sent: {}",
+            display_name(path),
+            unreadable.what
+        );
+        CliError::failed(what, unreadable.remedy).with_code("unreadable").into()
+    })
+}
+
+/// Returns the display name of an input path.
+fn display_name(path: &Path) -> String {
+    match path == Path::new("-") {
+        true => "standard input".to_owned(),
+        false => path.display().to_string(),
+    }
+}
+
+/// Returns the payload's field types from the command's schema, if it has one. An unknown command is detected when the
+/// first line is sent.
+async fn types(arguments: &Arguments, environment: &Environment) -> anyhow::Result<Types> {
+    let admin = arguments.cluster.admin(environment)?;
+    let app: ApplicationInfo = match admin.app(&arguments.app).await {
+        Ok(app) => app,
+        Err(error) => {
+            let stopped = explain(error);
+            return match stopped.exit {
+                Exit::Unreachable => Err(stopped.into()),
+                _ => Ok(Types::default()),
+            };
+        }
+    };
+    let active = app
+        .versions
+        .iter()
+        .find(|version| Some(version.manifest.version) == app.in_force);
+    let mut commands = active.iter().flat_map(|version| &version.manifest.commands);
+    let command = commands.find(|command| command.name == arguments.command);
+    let mut schemas = command.iter().flat_map(|command| &command.schemas);
+    let schema = schemas.find(|schema| schema.version == arguments.payload_version);
+    Ok(schema.map_or_else(Types::default, |schema| Types::of_schema(&schema.schema)))
+}
+
+impl Run<'_> {
+    async fn send_all(&mut self, reading: &mut Reading, interrupts: &mut Interrupts, clock: (&Environment, Moment)) {
+        let (environment, started) = clock;
+        let progress = Progress::new(reading.bytes_total, self.arguments.cluster.json);
+        let mut in_flight = FuturesUnordered::new();
+        loop {
+            if self.dispatch.wants_session() {
+                let client = self.client.clone();
+                futures::select_biased! {
+                    () = interrupts.next().fuse() => self.stop(End::Interrupted),
+                    opened = client.open_session().fuse() => match opened {
+                        Ok(session) => self.dispatch.opened(session),
+                        Err(error) => self.stop(End::Lost(explain(error))),
+                    },
+                }
+            }
+            while let Some(next) = self.dispatch.next() {
+                self.report.summary.sent += 1;
+                match next {
+                    Next::Send(key, payload) => {
+                        in_flight.push(submit(self.client.clone(), self.arguments, key, payload));
+                    }
+                    Next::Reject(line, reason_text) => {
+                        let written = self.report.failed(line, ("unreadable", reason_text), None);
+                        self.stop_on_write_error(written);
+                    }
+                }
+            }
+            let wants_lines = !self.is_read && self.dispatch.wants_lines();
+            if in_flight.is_empty() && !wants_lines && !self.dispatch.wants_session() {
+                break;
+            }
+            let read = async {
+                match wants_lines {
+                    true => reading.batches.recv().await,
+                    false => futures::future::pending().await,
+                }
+            };
+            let event = futures::select_biased! {
+                () = interrupts.next().fuse() => Event::Interrupted,
+                line = in_flight.select_next_some() => Event::Completed(line),
+                batch = read.fuse() => Event::Read(batch),
+            };
+            match event {
+                Event::Interrupted if self.end.is_some() => break,
+                Event::Interrupted => self.interrupted(in_flight.len()),
+                Event::Completed(line) => self.handle_result(line),
+                Event::Read(None) => self.is_read = true,
+                Event::Read(Some(Batch::Payloads(payloads))) => self.dispatch.offer(payloads),
+                Event::Read(Some(Batch::Unreadable(unreadable))) => self.stop(End::Unreadable(unreadable)),
+            }
+            let bytes = reading.bytes.load(Ordering::Relaxed);
+            progress.show(bytes, || {
+                self.report.summary.progress(environment.clock.now() - started)
+            });
+        }
+        self.dispatch.abandon();
+        progress.clear();
+    }
+
+    fn interrupted(&mut self, in_flight: usize) {
+        self.stop(End::Interrupted);
+        if in_flight > 0 && !self.arguments.cluster.json {
+            output::progress(format!(
+                "waiting for the replies to {in_flight} commands; interrupt again to exit without knowing their \
+                     outcomes"
+            ));
+        }
+    }
+
+    fn stop(&mut self, end: End) {
+        self.dispatch.stop();
+        self.end.get_or_insert(end);
+    }
+
+    fn stop_on_write_error(&mut self, written: std::io::Result<()>) {
+        if let Err(error) = written {
+            let what = format!("cannot write the rejects file: {error}");
+            self.stop(End::Failed(CliError::failed(what, "")));
+        }
+    }
+
+    fn handle_result(&mut self, line: Line) {
+        let Line {
+            number,
+            payload,
+            result,
+        } = line;
+        let written = match result {
+            Ok(Claimed::Answered(reply)) => {
+                self.dispatch.complete(number);
+                self.report.replied(number, &reply, &payload)
+            }
+            Ok(Claimed::SessionExpired { in_doubt }) => {
+                match self.dispatch.expired(number, payload.clone(), in_doubt) {
+                    true => self.report.outcome_unknown(number, &payload),
+                    false => {
+                        self.report.summary.sent -= 1;
+                        Ok(())
+                    }
+                }
+            }
+            Err(error) => return self.handle_error(number, &payload, error),
+        };
+        self.stop_on_write_error(written);
+    }
+
+    fn handle_error(&mut self, number: u64, payload: &Bytes, error: client::Error) {
+        let affects_all_lines = matches!(
+            error.code(),
+            Code::UnknownApplication
+                | Code::UnknownCommand
+                | Code::UnknownCommandVersion
+                | Code::PermissionDenied
+                | Code::Unauthenticated
+        );
+        let reason_text = reason(&error);
+        let stopped = explain(error);
+        match stopped.exit {
+            Exit::OutcomeUnknown => {
+                self.report.summary.unknown += 1;
+                self.dispatch.lost(number, true);
+                self.stop(End::Lost(CliError {
+                    what: reason_text,
+                    ..stopped
+                }));
+            }
+            Exit::Unreachable => {
+                self.report.summary.failed += 1;
+                self.dispatch.lost(number, false);
+                self.stop(End::Lost(CliError {
+                    what: reason_text,
+                    ..stopped
+                }));
+            }
+            Exit::Failed if affects_all_lines => {
+                self.report.summary.failed += 1;
+                self.dispatch.lost(number, false);
+                self.stop(End::Failed(stopped));
+            }
+            Exit::Done | Exit::Failed | Exit::Usage | Exit::Warnings | Exit::Blocked => {
+                self.dispatch.complete(number);
+                let written = self.report.failed(number, (stopped.code, stopped.what), Some(payload));
+                self.stop_on_write_error(written);
+            }
+        }
+    }
+
+    fn conclude(mut self, path: &Path, elapsed: std::time::Duration) -> anyhow::Result<()> {
+        let rest = self.dispatch.remainder(self.is_read);
+        self.report.summary.retried = self.client.counts().retries;
+        self.report.summary.go_on = rest.as_ref().map(Remainder::flags);
+        self.report.show(elapsed, self.arguments.cluster.json)?;
+        let summary = &self.report.summary;
+        let resume_hint = rest.as_ref().map_or_else(String::new, resume_instructions);
+        let stopped = match self.end {
+            Some(End::Interrupted) if rest.is_some() => {
+                CliError::failed("interrupted", resume_hint).with_code("interrupted")
+            }
+            Some(End::Unreadable(unreadable)) => {
+                let what = format!("cannot read the rest of {}: {}", display_name(path), unreadable.what);
+                CliError::failed(what, join_remedies(unreadable.remedy, resume_hint)).with_code("unreadable")
+            }
+            Some(End::Lost(stopped)) => {
+                let in_doubt = rest.as_ref().is_some_and(|rest| rest.session.is_some());
+                let (exit, remedy) = match in_doubt {
+                    true => (Exit::OutcomeUnknown, resume_hint),
+                    false => (Exit::Unreachable, join_remedies(stopped.remedy, resume_hint)),
+                };
+                CliError::new(exit, format!("no node responded: {}", stopped.what), remedy)
+            }
+            Some(End::Failed(stopped)) => CliError {
+                remedy: join_remedies(stopped.remedy, resume_hint),
+                ..stopped
+            },
+            Some(End::Interrupted) | None if summary.unknown > 0 => {
+                let what = format!("the outcome of {} commands is unknown", summary.unknown);
+                let remedy = format!(
+                    "Check which of the listed lines were applied, and send the others with --lines. {resume_hint}"
+                );
+                CliError::new(Exit::OutcomeUnknown, what, remedy.trim_end())
+            }
+            Some(End::Interrupted) | None if summary.refused + summary.failed > 0 => {
+                let what = format!("{} commands were not applied", summary.refused + summary.failed);
+                CliError::failed(what, "")
+            }
+            Some(End::Interrupted) | None => return Ok(()),
+        };
+        Err(stopped.into())
+    }
+}
+
+/// Joins a remedy and the instructions for resuming, each on its own line.
+fn join_remedies(remedy: String, resume_hint: String) -> String {
+    let parts = [remedy, resume_hint].into_iter().filter(|part| !part.is_empty());
+    parts.collect::<Vec<_>>().join("\n  ")
+}
+
+fn resume_instructions(rest: &Remainder) -> String {
+    let flags = rest.flags();
+    match rest.session {
+        None => format!("To resume, repeat the command with {flags}"),
+        Some(_) => format!(
+            "Some of the commands that were sent may have been applied. Within {SESSION_MINUTES} minutes, repeat \
+                 the command with {flags}: no line will be skipped or applied twice"
+        ),
+    }
+}
+
+async fn submit(client: Client, arguments: &Arguments, key: Claim, payload: Bytes) -> Line {
+    let (app, command, version) = (&arguments.app, &arguments.command, arguments.payload_version);
+    let result = client.submit_claimed(key, app, command, version, payload.clone()).await;
+    Line {
+        number: key.sequence,
+        payload,
+        result,
+    }
+}

@@ -1,0 +1,152 @@
+//! `seachange send`: sends one command, or a file of commands.
+
+mod blobs;
+mod dispatch;
+mod file;
+mod reading;
+mod report;
+mod selection;
+mod trace;
+
+use std::fs::File;
+use std::io::Read;
+use std::path::{Path, PathBuf};
+
+use client::wire::limits::COMMAND_BYTES_MAX;
+use client::wire::{CommandOutcome, CommandReply};
+use environment::Environment;
+
+use super::payloads::Format;
+use crate::cli::connection::{ClusterFlags, explain};
+use crate::cli::exit::CliError;
+use crate::cli::output;
+use crate::server::config::home;
+use blobs::BlobArgument;
+use selection::Selection;
+
+/// Flags of `send`.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Example:
+  seachange send ledger open '{\"id\":\"ada\",\"owner\":\"Ada Lovelace\",\"balance\":1050}'
+  seachange send flights flight --file flights.ndjson --rejects rejects.ndjson
+
+The file can be NDJSON, a JSON array, or CSV or TSV with a header, optionally compressed with gzip or zstd. Commands are sent in
+file order. After Ctrl-C, or if no node responds, the flags for resuming are printed. Resuming with them skips no line and applies
+no line twice.")]
+pub struct Arguments {
+    /// Application name
+    pub app: String,
+    /// Command name
+    pub command: String,
+    /// Command payload, in the format that the application expects
+    #[arg(required_unless_present_any = ["file", "bytes", "blob"], conflicts_with_all = ["file", "bytes"])]
+    pub payload: Option<String>,
+    /// Send the contents of this file, unmodified, as the payload; - reads standard input
+    #[arg(long, value_name = "FILE", value_parser = home::path(), conflicts_with_all = ["file", "trace"])]
+    pub bytes: Option<PathBuf>,
+    /// Upload a file of up to 16 MiB before the command, and put a reference to it in this payload field; may be
+    /// repeated
+    #[arg(long, value_name = "FIELD=FILE", conflicts_with_all = ["file", "bytes", "trace"])]
+    pub blob: Vec<BlobArgument>,
+    /// File of payloads; - reads standard input
+    #[arg(long, value_name = "FILE", value_parser = home::path())]
+    pub file: Option<PathBuf>,
+    /// Format of the file, if it cannot be detected from the content
+    #[arg(long, requires = "file")]
+    pub format: Option<Format>,
+    /// CSV or TSV columns to keep as strings, even if they look like numbers
+    #[arg(long, requires = "file", value_name = "COLUMN[,…]", value_delimiter = ',')]
+    pub text: Vec<String>,
+    /// Append each line that was not applied to this file, as JSON with the reason
+    #[arg(long, requires = "file", value_name = "FILE.ndjson", value_parser = home::path())]
+    pub rejects: Option<PathBuf>,
+    /// Start at this line of the file, or this element of a JSON array, counting from 1
+    #[arg(long, default_value_t = 1, requires = "file", value_name = "LINE")]
+    pub from_line: u64,
+    /// Send only these lines, for example 3-5,7,9-
+    #[arg(long, requires = "file", conflicts_with = "from_line", value_name = "LINES")]
+    pub lines: Option<Selection>,
+    /// Resume the session printed by an earlier run that ended before it received all replies
+    #[arg(long, requires = "lines", value_name = "SESSION")]
+    pub session: Option<u64>,
+    /// Maximum number of commands from the file in flight at once
+    #[arg(long, default_value_t = 256, requires = "file", value_name = "N", value_parser = clap::value_parser!(u16).range(1..=1024))]
+    pub in_flight: u16,
+    /// Show the processing stages of the command and the duration of each
+    #[arg(long, conflicts_with = "file")]
+    pub trace: bool,
+    /// Version of the payload
+    #[arg(long, default_value_t = 1)]
+    pub payload_version: u16,
+    #[command(flatten)]
+    pub cluster: ClusterFlags,
+}
+
+impl Arguments {
+    /// Sends the commands, and prints the reply or a summary.
+    ///
+    /// # Errors
+    /// A command was refused or failed, or an outcome is unknown.
+    pub async fn run(mut self, environment: Environment) -> anyhow::Result<()> {
+        match self.file.take() {
+            Some(path) => file::send(&self, &path, &environment).await,
+            None if self.trace => trace::send(&self, &environment).await,
+            None => self.send_one(&environment).await,
+        }
+    }
+
+    async fn send_one(self, environment: &Environment) -> anyhow::Result<()> {
+        let client = self.cluster.client(environment)?;
+        let payload = match &self.bytes {
+            Some(path) => read_bytes(path, COMMAND_BYTES_MAX)?,
+            None if !self.blob.is_empty() => {
+                let admin = self.cluster.admin(environment)?;
+                let payload = self.payload.as_deref().unwrap_or("{}");
+                blobs::attach(&admin, &self.app, payload, &self.blob)
+                    .await?
+                    .into_bytes()
+            }
+            None => self.payload.unwrap_or_default().into_bytes(),
+        };
+        let sent = client.submit(&self.app, &self.command, self.payload_version, payload);
+        let reply = sent.await.map_err(explain)?;
+        if self.cluster.json {
+            output::json(&reply)?;
+        } else if reply.outcome == CommandOutcome::Applied && !reply.reply.is_empty() {
+            output::line(output::whole_text(&reply.reply))?;
+        }
+        match reply.outcome {
+            CommandOutcome::Applied => Ok(()),
+            CommandOutcome::Refused => Err(refused(&self.app, &reply).into()),
+        }
+    }
+}
+
+/// Reads a whole file, or standard input for `-`. Fails if it is larger than `bytes_max`.
+fn read_bytes(path: &Path, bytes_max: usize) -> anyhow::Result<Vec<u8>> {
+    let cannot = |reason: String| {
+        CliError::failed(
+            format!("cannot send {}: {reason}; nothing was done", path.display()),
+            "",
+        )
+    };
+    let file: Box<dyn Read> = match path.as_os_str() == "-" {
+        true => Box::new(std::io::stdin()),
+        false => Box::new(File::open(path).map_err(|error| cannot(error.to_string()))?),
+    };
+    let mut bytes = Vec::new();
+    let read = file.take(bytes_max as u64 + 1).read_to_end(&mut bytes);
+    match read.map_err(|error| cannot(error.to_string()))? {
+        count if count > bytes_max => {
+            let reason = format!("it exceeds the limit of {bytes_max} bytes");
+            Err(cannot(reason).into())
+        }
+        _ => Ok(bytes),
+    }
+}
+
+fn refused(app: &str, reply: &CommandReply) -> CliError {
+    let reason = output::text(&reply.reply);
+    CliError::failed(format!("{app} refused the command, nothing was changed: {reason}"), "").with_code("refused")
+}

@@ -1,0 +1,157 @@
+//! Reads the input file on a dedicated thread, because standard input can block indefinitely.
+
+use std::fs::File;
+use std::io::{Read, Seek, SeekFrom};
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use environment::Environment;
+use environment::channel::{mpsc, oneshot};
+
+use super::selection::Selection;
+use crate::cli::exit::CliError;
+use crate::commands::data::payloads::{Payload, Payloads, ReadOptions, Unreadable};
+
+/// Number of bytes that are validated before the first command is sent, so that an unreadable file is rejected as a
+/// whole. Sending them takes much longer than validating them.
+const CHECKED_BYTES: u64 = 64 << 20;
+/// Maximum number of payloads in one batch. `BATCH_BYTES` limits their total size.
+const BATCH: usize = 64;
+const BATCH_BYTES: usize = 256 << 10;
+/// Maximum number of batches queued for sending.
+const BATCHES_WAITING: usize = 4;
+
+/// A message from the reader thread.
+pub(super) enum Batch {
+    Payloads(Vec<Payload>),
+    Unreadable(Unreadable),
+}
+
+/// A file that is being read.
+pub(super) struct Reading {
+    /// Closed at the end of the file.
+    pub(super) batches: mpsc::Receiver<Batch>,
+    /// The detected format of the file.
+    pub(super) format: String,
+    /// Size of the file, if known. `bytes` counts the bytes read so far.
+    pub(super) bytes_total: Option<u64>,
+    pub(super) bytes: Arc<AtomicU64>,
+}
+
+/// A reader that counts the bytes read.
+struct CountingReader<R>(R, Arc<AtomicU64>);
+
+impl<R: Read> Read for CountingReader<R> {
+    fn read(&mut self, out: &mut [u8]) -> std::io::Result<usize> {
+        let count = self.0.read(out)?;
+        self.1.fetch_add(count as u64, Ordering::Relaxed);
+        Ok(count)
+    }
+}
+
+/// Opens the file and returns it with its size. The file is `None` for standard input. The size is `None` for pipes and
+/// devices.
+pub(super) fn open(path: &Path) -> Result<(Option<File>, Option<u64>), CliError> {
+    if path == Path::new("-") {
+        return Ok((None, None));
+    }
+    let unreadable = |error| CliError::failed(format!("cannot read {}: {error}", path.display()), "");
+    let file = File::open(path).map_err(unreadable)?;
+    let metadata = file.metadata().map_err(unreadable)?;
+    if metadata.is_dir() {
+        return Err(unreadable(std::io::ErrorKind::IsADirectory.into()));
+    }
+    let bytes_total = metadata.is_file().then_some(metadata.len());
+    Ok((Some(file), bytes_total))
+}
+
+/// Starts the thread that reads the selected lines.
+pub(super) async fn begin(
+    (file, bytes_total): (Option<File>, Option<u64>),
+    expected: ReadOptions,
+    selection: Selection,
+    environment: &Environment,
+) -> Result<Reading, Unreadable> {
+    let bytes = Arc::<AtomicU64>::default();
+    let (opened, was_opened) = oneshot::channel();
+    let (batches, receiver) = mpsc::channel(BATCHES_WAITING);
+    let counted = bytes.clone();
+    environment.spawn_worker("payloads", async move {
+        let batch_max = if bytes_total.is_some() { BATCH } else { 1 };
+        let checked = match (&file, bytes_total) {
+            (Some(file), Some(_)) => check(file, &expected),
+            (Some(_) | None, _) => Ok(()),
+        };
+        let source: Box<dyn Read + Send> = match file {
+            Some(file) => Box::new(CountingReader(file, counted)),
+            None => Box::new(CountingReader(std::io::stdin(), counted)),
+        };
+        match checked.and_then(|()| Payloads::open(source, &expected)) {
+            Ok(payloads) => {
+                // The receiver is gone if the command has already ended.
+                let _ = opened.send(Ok(payloads.description().to_owned()));
+                read(payloads, &selection, batch_max, &batches).await;
+            }
+            Err(unreadable) => {
+                let _ = opened.send(Err(unreadable));
+            }
+        }
+    });
+    let taken_for = was_opened.await.unwrap_or_else(|_| {
+        Err(Unreadable {
+            what: "the reader thread exited unexpectedly".into(),
+            remedy: String::new(),
+        })
+    })?;
+    Ok(Reading {
+        batches: receiver,
+        format: taken_for,
+        bytes_total,
+        bytes,
+    })
+}
+
+/// Validates the first `CHECKED_BYTES` of the file, and then rewinds it.
+fn check(mut file: &File, expected: &ReadOptions) -> Result<(), Unreadable> {
+    let mut payloads = Payloads::open(Box::new(file.try_clone()?), expected)?;
+    while payloads.text_bytes() < CHECKED_BYTES && payloads.next_payload()?.is_some() {}
+    file.seek(SeekFrom::Start(0))?;
+    Ok(())
+}
+
+async fn read(mut payloads: Payloads, selection: &Selection, batch_max: usize, to: &mpsc::Sender<Batch>) {
+    loop {
+        let mut batch = Vec::new();
+        let mut bytes = 0;
+        let mut ended = None;
+        while batch.len() < batch_max && bytes < BATCH_BYTES {
+            match payloads.next_payload() {
+                Ok(Some(payload)) if selection.contains(payload.position) => {
+                    bytes += payload.content.as_ref().map_or(0, Vec::len);
+                    batch.push(payload);
+                }
+                Ok(Some(_)) => {}
+                Ok(None) => {
+                    ended = Some(Ok(()));
+                    break;
+                }
+                Err(unreadable) => {
+                    ended = Some(Err(unreadable));
+                    break;
+                }
+            }
+        }
+        if !batch.is_empty() && to.send(Batch::Payloads(batch)).await.is_err() {
+            return;
+        }
+        match ended {
+            None => {}
+            Some(Ok(())) => return,
+            Some(Err(unreadable)) => {
+                let _ = to.send(Batch::Unreadable(unreadable)).await;
+                return;
+            }
+        }
+    }
+}

@@ -1,0 +1,247 @@
+//! The results of sending a file: counts, the lines that were not applied, and how to resume.
+
+use std::fs::File;
+use std::io::{BufWriter, Write};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use bytes::Bytes;
+use client::wire::{CommandOutcome, CommandReply};
+use serde::Serialize;
+use serde_json::value::RawValue;
+
+use crate::cli::exit::CliError;
+use crate::cli::output;
+
+/// Maximum number of line errors that are listed individually. The rest are only counted.
+const LISTED_MAX: usize = 10;
+
+/// Totals for one run.
+#[derive(Debug, Default, Serialize)]
+pub(super) struct Summary {
+    pub(super) sent: u64,
+    pub(super) applied: u64,
+    pub(super) refused: u64,
+    pub(super) failed: u64,
+    pub(super) unknown: u64,
+    /// Number of automatic retries by the client.
+    pub(super) retried: u64,
+    pub(super) seconds: f64,
+    pub(super) per_second: f64,
+    /// Log indexes of the first and the last command that received a reply.
+    first_index: Option<u64>,
+    last_index: Option<u64>,
+    /// The detected format of the file.
+    pub(super) format: String,
+    /// The flags that make a later run send the remaining lines.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) go_on: Option<String>,
+}
+
+/// An error for one line.
+#[derive(Debug, Serialize)]
+struct LineError {
+    line: u64,
+    code: &'static str,
+    detail: String,
+}
+
+/// A record in the rejects file.
+#[derive(Serialize)]
+struct Reject<'a> {
+    #[serde(flatten)]
+    wrong: &'a LineError,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    payload: Option<Box<RawValue>>,
+    /// A payload that is not JSON.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    payload_text: Option<String>,
+}
+
+pub(super) struct Report {
+    pub(super) summary: Summary,
+    errors: Vec<LineError>,
+    error_count: u64,
+    rejects: Option<(BufWriter<File>, PathBuf)>,
+}
+
+impl Report {
+    /// Creates a report. If `rejects` is given, opens that file for appending.
+    pub(super) fn new(rejects: Option<&Path>) -> Result<Report, CliError> {
+        let open = |path: &Path| {
+            let file = File::options().append(true).create(true).open(path);
+            file.map(|file| (BufWriter::new(file), path.to_owned()))
+                .map_err(|error| CliError::failed(format!("cannot write {}: {error}", path.display()), ""))
+        };
+        Ok(Report {
+            summary: Summary::default(),
+            errors: Vec::new(),
+            error_count: 0,
+            rejects: rejects.map(open).transpose()?,
+        })
+    }
+
+    /// Records the application's reply to a line.
+    pub(super) fn replied(&mut self, line: u64, reply: &CommandReply, payload: &Bytes) -> std::io::Result<()> {
+        let summary = &mut self.summary;
+        summary.first_index = Some(summary.first_index.map_or(reply.index, |index| index.min(reply.index)));
+        summary.last_index = summary.last_index.max(Some(reply.index));
+        match reply.outcome {
+            CommandOutcome::Applied => {
+                summary.applied += 1;
+                Ok(())
+            }
+            CommandOutcome::Refused => {
+                summary.refused += 1;
+                let reason = format!("refused: {}", output::text(&reply.reply));
+                self.record_error(line, "refused", reason, Some(payload))
+            }
+        }
+    }
+
+    /// Records a line that was definitely not applied, and that a retry would not fix.
+    pub(super) fn failed(
+        &mut self,
+        line: u64,
+        (code, detail): (&'static str, String),
+        payload: Option<&Bytes>,
+    ) -> std::io::Result<()> {
+        self.summary.failed += 1;
+        self.record_error(line, code, detail, payload)
+    }
+
+    /// Records a line that may have been applied, but whose outcome can no longer be determined.
+    pub(super) fn outcome_unknown(&mut self, line: u64, payload: &Bytes) -> std::io::Result<()> {
+        self.summary.unknown += 1;
+        let detail = "the session has expired, so it is no longer possible to tell whether the command was applied";
+        self.record_error(line, "outcome_unknown", detail.to_owned(), Some(payload))
+    }
+
+    fn record_error(
+        &mut self,
+        line: u64,
+        code: &'static str,
+        detail: String,
+        payload: Option<&Bytes>,
+    ) -> std::io::Result<()> {
+        let wrong = LineError { line, code, detail };
+        if let Some((rejects, _)) = &mut self.rejects {
+            let json = payload.and_then(|payload| serde_json::from_slice(payload).ok());
+            let text = payload.filter(|_| json.is_none());
+            let reject = Reject {
+                wrong: &wrong,
+                payload: json,
+                payload_text: text.map(|payload| String::from_utf8_lossy(payload).into_owned()),
+            };
+            serde_json::to_writer(&mut *rejects, &reject)?;
+            rejects.write_all(b"\n")?;
+        }
+        self.error_count += 1;
+        if self.errors.len() < LISTED_MAX {
+            self.errors.push(wrong);
+        }
+        Ok(())
+    }
+
+    /// Prints the errors and the summary at the end of the run, and syncs the rejects file.
+    pub(super) fn show(&mut self, elapsed: Duration, json: bool) -> anyhow::Result<()> {
+        let summary = &mut self.summary;
+        let done = summary.applied + summary.refused;
+        summary.seconds = (elapsed.as_secs_f64() * 1000.0).round() / 1000.0;
+        #[allow(clippy::cast_precision_loss)] // The rate is only for display.
+        {
+            summary.per_second = rate(done, elapsed) as f64;
+        }
+        for wrong in &self.errors {
+            let text = format!("line {}: {}", wrong.line, wrong.detail);
+            output::progress(if json { serde_json::to_string(wrong)? } else { text });
+        }
+        let others = self.error_count - self.errors.len() as u64;
+        if others > 0 && !json {
+            let all = match self.rejects {
+                Some(_) => "",
+                None => ": use --rejects FILE to record them all",
+            };
+            output::progress(format!("and {} more lines{all}", output::grouped(others)));
+        }
+        if let Some((rejects, path)) = &mut self.rejects {
+            rejects.flush()?;
+            crate::cli::durable_file::sync(rejects.get_ref(), path)?;
+        }
+        match json {
+            true => output::json(&self.summary),
+            false => output::line(self.summary.text(elapsed)),
+        }
+    }
+}
+
+impl Summary {
+    pub(super) fn progress(&self, elapsed: Duration) -> String {
+        let done = self.applied + self.refused;
+        format!(
+            "{} done, {} per second",
+            output::grouped(done),
+            output::grouped(rate(done, elapsed))
+        )
+    }
+
+    fn text(&self, elapsed: Duration) -> String {
+        let counts = [
+            ("applied", self.applied),
+            ("refused", self.refused),
+            ("failed", self.failed),
+            ("of unknown outcome", self.unknown),
+        ];
+        let counts = counts.iter().filter(|(name, count)| *count > 0 || *name == "applied");
+        let counts = counts.map(|(name, count)| format!("{} {name}", output::grouped(*count)));
+        let mut text = format!(
+            "{} sent: {} in {:.1} s, {} per second",
+            output::grouped(self.sent),
+            counts.collect::<Vec<_>>().join(", "),
+            elapsed.as_secs_f64(),
+            output::grouped(rate(self.applied + self.refused, elapsed))
+        );
+        if self.retried > 0 {
+            let retried = output::grouped(self.retried);
+            text.push_str(&format!("; {retried} automatic retries"));
+        }
+        text
+    }
+}
+
+fn rate(count: u64, elapsed: Duration) -> u64 {
+    let us = elapsed.as_micros().max(1);
+    u64::try_from(u128::from(count) * 1_000_000 / us).unwrap_or(u64::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rate_is_per_second() {
+        assert_eq!(rate(500, Duration::from_millis(250)), 2000);
+        assert_eq!(rate(0, Duration::ZERO), 0);
+    }
+
+    #[test]
+    fn all_rejects_are_written_with_reason_and_payload() {
+        let place = tempfile::tempdir().unwrap();
+        let path = place.path().join("rejects.ndjson");
+        let mut report = Report::new(Some(&path)).unwrap();
+        for line in 1..=20 {
+            let payload = Bytes::from_static(if line == 1 { b"no json" } else { b"{\"a\": 1}" });
+            report
+                .failed(line, ("malformed", "because".into()), Some(&payload))
+                .unwrap();
+        }
+        assert_eq!((report.errors.len(), report.error_count), (LISTED_MAX, 20));
+        report.rejects.take().unwrap().0.flush().unwrap();
+        let written = std::fs::read_to_string(&path).unwrap();
+        assert_eq!(written.lines().count(), 20);
+        let mut lines = written.lines();
+        let first = r#"{"line":1,"code":"malformed","detail":"because","payload_text":"no json"}"#;
+        let second = r#"{"line":2,"code":"malformed","detail":"because","payload":{"a": 1}}"#;
+        assert_eq!([lines.next(), lines.next()], [Some(first), Some(second)]);
+    }
+}

@@ -1,0 +1,3 @@
+//! Commands for Kafka topics.
+
+pub mod topic;

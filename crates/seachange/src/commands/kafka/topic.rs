@@ -1,0 +1,119 @@
+//! `seachange topic`: manages plain Kafka topics.
+
+use client::wire::{TopicChanged, TopicRequest};
+use environment::Environment;
+
+use crate::cli::connection::{ClusterFlags, explain};
+use crate::cli::output;
+
+/// Commands of `topic`.
+#[derive(Debug, clap::Subcommand)]
+pub enum Command {
+    /// List plain topics; application streams are also topics, and are shown by `stream list`
+    #[command(after_help = "Example:\n  seachange topic list")]
+    List(ClusterFlags),
+    /// Create a topic; records are retained for seven days unless retention.ms is set
+    #[command(after_help = "Example:\n  seachange topic create orders --partitions 6 --config cleanup.policy=compact")]
+    Create(ConfigureArguments),
+    /// Add partitions to a topic, or change its configuration
+    #[command(after_help = "Example:\n  seachange topic alter orders --config retention.ms=-1")]
+    Alter(ConfigureArguments),
+    /// Permanently delete a topic with its records and committed offsets
+    #[command(after_help = "Example:\n  seachange topic delete orders")]
+    Delete(TopicArguments),
+}
+
+/// Arguments that identify a topic.
+#[derive(Debug, clap::Args)]
+pub struct TopicArguments {
+    /// Topic name
+    pub topic: String,
+    #[command(flatten)]
+    pub cluster: ClusterFlags,
+}
+
+/// Flags of `topic create` and `topic alter`.
+#[derive(Debug, clap::Args)]
+pub struct ConfigureArguments {
+    /// Number of partitions [default: 1 for a new topic, otherwise unchanged]
+    #[arg(long, value_name = "COUNT")]
+    pub partitions: Option<u32>,
+    /// Set a Kafka topic config; an empty value restores the default
+    #[arg(long, value_name = "NAME=VALUE", value_parser = config)]
+    pub config: Vec<(String, String)>,
+    #[command(flatten)]
+    pub named: TopicArguments,
+}
+
+fn config(text: &str) -> Result<(String, String), &'static str> {
+    let (name, value) = text
+        .split_once('=')
+        .ok_or("expected NAME=VALUE, such as retention.ms=86400000")?;
+    Ok((name.trim().to_owned(), value.trim().to_owned()))
+}
+
+impl ConfigureArguments {
+    fn request(&self) -> TopicRequest {
+        TopicRequest {
+            partitions: self.partitions,
+            configs: self.config.iter().cloned().collect(),
+        }
+    }
+}
+
+impl TopicArguments {
+    fn print_result(&self, done: &str, changed: Result<TopicChanged, client::Error>) -> anyhow::Result<()> {
+        let changed = changed.map_err(explain)?;
+        match self.cluster.json {
+            true => output::json(&changed),
+            false => output::line(format!("topic {} was {done} at index {}", self.topic, changed.index)),
+        }
+    }
+}
+
+impl Command {
+    /// Runs the command.
+    ///
+    /// # Errors
+    /// The cluster rejected the request or did not respond.
+    pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
+        let admin = |named: &TopicArguments| named.cluster.admin(&environment);
+        match &self {
+            Command::List(cluster) => list(cluster, &environment).await,
+            Command::Create(arguments @ ConfigureArguments { named, .. }) => named.print_result(
+                "created",
+                admin(named)?.create_topic(&named.topic, &arguments.request()).await,
+            ),
+            Command::Alter(arguments @ ConfigureArguments { named, .. }) => named.print_result(
+                "changed",
+                admin(named)?.alter_topic(&named.topic, &arguments.request()).await,
+            ),
+            Command::Delete(named) => named.print_result("deleted", admin(named)?.delete_topic(&named.topic).await),
+        }
+    }
+}
+
+async fn list(cluster: &ClusterFlags, environment: &Environment) -> anyhow::Result<()> {
+    let topics = cluster.admin(environment)?.topics().await.map_err(explain)?.topics;
+    if cluster.json {
+        return topics.iter().try_for_each(output::json);
+    }
+    if topics.is_empty() {
+        return output::line("There are no plain topics. Create one with: seachange topic create NAME");
+    }
+    let mut rows = vec![["topic", "partitions", "bytes", "configs"].map(str::to_owned).to_vec()];
+    rows.extend(topics.into_iter().map(|topic| {
+        let configs: Vec<String> = topic
+            .configs
+            .iter()
+            .map(|(name, value)| format!("{name}={value}"))
+            .collect();
+        vec![
+            topic.name,
+            topic.partitions.len().to_string(),
+            output::grouped(topic.bytes),
+            configs.join(" "),
+        ]
+    }));
+    output::line(output::columns(&rows))
+}

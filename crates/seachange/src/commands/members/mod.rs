@@ -1,0 +1,497 @@
+//! `seachange members`: shows and changes the cluster's members, voters and leader.
+
+mod fault_tolerance;
+pub mod recover;
+pub mod roll;
+
+use std::time::Duration;
+
+use client::Admin;
+use client::wire::{AnyChange, Member, MemberList, MemberRequest, MembersRequest, Stage};
+use environment::Environment;
+
+use crate::cli::connection::{ClusterFlags, explain};
+use crate::cli::exit::CliError;
+use crate::cli::output;
+
+/// The poll interval while waiting for a membership change.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// The number of polls before the command stops waiting. A new member may need longer to catch up.
+const POLLS_MAX: u32 = 100;
+
+/// The subcommands of `members`.
+#[derive(Debug, clap::Subcommand)]
+pub enum Command {
+    /// List the members
+    #[command(after_help = "Example:\n  seachange members list")]
+    List(ListArguments),
+    /// Print the command that starts a new member, and wait until it is a voter
+    #[command(after_help = "Example:\n  seachange members add d")]
+    Add(AddArguments),
+    /// Remove a member permanently; it may be offline
+    #[command(after_help = "Example:\n  seachange members remove c")]
+    Remove(MemberArguments),
+    /// Replace a member with one that has already joined
+    #[command(after_help = "Example:\n  seachange members replace c d")]
+    Replace(ReplaceArguments),
+    /// Promote a learner to voter
+    #[command(after_help = "Example:\n  seachange members promote d")]
+    Promote(MemberArguments),
+    /// Demote a voter to learner
+    #[command(after_help = "Example:\n  seachange members demote d")]
+    Demote(MemberArguments),
+    /// Specify the complete set of voters; all differences are applied in one change
+    #[command(after_help = "Example:\n  seachange members set d,e,f")]
+    Set(SetArguments),
+    /// Transfer leadership to a member
+    #[command(after_help = "Example:\n  seachange members lead b")]
+    Lead(LeadArguments),
+    /// Prepare a member to be stopped: move leadership away and fail /readyz until it restarts. Rejected if the quorum
+    /// needs it
+    #[command(after_help = "Example:\n  seachange members drain b")]
+    Drain(DrainArguments),
+}
+
+/// Flags of `members list`.
+#[derive(Debug, clap::Args)]
+pub struct ListArguments {
+    #[command(flatten)]
+    pub cluster: ClusterFlags,
+}
+
+/// Flags of `members add`.
+#[derive(Debug, clap::Args)]
+pub struct AddArguments {
+    /// Name of the new member
+    pub name: String,
+    #[command(flatten)]
+    pub flags: ChangeFlags,
+}
+
+/// The flags that all membership changes share.
+#[derive(Debug, clap::Args)]
+pub struct ChangeFlags {
+    /// Show how many members may fail before, during and after the change, without making it
+    #[arg(long)]
+    pub dry_run: bool,
+    /// Allow a change that lowers fault tolerance during or after it
+    #[arg(long)]
+    pub allow_degraded: bool,
+    /// Use a single-step change instead of joint consensus; requires adding or removing exactly one voter
+    #[arg(long, conflicts_with = "join_first")]
+    pub one_step: bool,
+    /// Make new members voters immediately, which lowers fault tolerance until they catch up. NAME=HOST:PORT then
+    /// specifies a member that has not started yet, with its peer address
+    #[arg(long)]
+    pub join_first: bool,
+    /// Reason to record in the change's history
+    #[arg(long)]
+    pub reason: Option<String>,
+    #[command(flatten)]
+    pub cluster: ClusterFlags,
+}
+
+/// Flags of `members remove`, `promote` and `demote`.
+#[derive(Debug, clap::Args)]
+pub struct MemberArguments {
+    /// Name or id of the member
+    pub member: String,
+    #[command(flatten)]
+    pub flags: ChangeFlags,
+}
+
+/// Flags of `members replace`.
+#[derive(Debug, clap::Args)]
+pub struct ReplaceArguments {
+    /// Name or id of the member to remove
+    pub old: String,
+    /// Name or id of the new member; start it with --join first
+    pub new: Option<String>,
+    #[command(flatten)]
+    pub flags: ChangeFlags,
+}
+
+/// Flags of `members set`.
+#[derive(Debug, clap::Args)]
+pub struct SetArguments {
+    /// Comma-separated names or ids
+    #[arg(value_delimiter = ',', required = true)]
+    pub members: Vec<String>,
+    #[command(flatten)]
+    pub flags: ChangeFlags,
+}
+
+/// Flags of `members lead`.
+#[derive(Debug, clap::Args)]
+pub struct LeadArguments {
+    /// Name or id of the member
+    pub member: String,
+    #[command(flatten)]
+    pub cluster: ClusterFlags,
+}
+
+/// Flags of `members drain`.
+#[derive(Debug, clap::Args)]
+pub struct DrainArguments {
+    /// Name or id of the member
+    pub member: String,
+    /// Cancel the drain
+    #[arg(long)]
+    pub end: bool,
+    #[command(flatten)]
+    pub cluster: ClusterFlags,
+}
+
+impl Command {
+    /// Runs the subcommand.
+    ///
+    /// # Errors
+    /// Fails if the cluster rejects the request or does not respond.
+    pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
+        match self {
+            Command::List(ListArguments { cluster }) => list(&cluster, &environment).await,
+            Command::Add(AddArguments { name, flags }) if flags.join_first => {
+                if address_of(&name).is_none() {
+                    let remedy = format!("Specify its peer address: {name}=HOST:PORT.");
+                    return Err(CliError::usage(format!("{name:?} has no address"), remedy).into());
+                }
+                let with = |members: Vec<Member>| {
+                    let mut voters = ids(members.iter().filter(|member| member.voter));
+                    voters.push(name);
+                    Ok(voters_request(voters))
+                };
+                change(flags, &environment, with).await
+            }
+            Command::Add(AddArguments { name, flags }) => {
+                if flags.dry_run || flags.one_step || address_of(&name).is_some() {
+                    let remedy = "Start the node, and it becomes a voter once it has caught up. To make it a voter before \
+                         that, use --join-first with NAME=HOST:PORT.";
+                    return Err(CliError::usage(
+                        "--dry-run, --one-step and NAME=HOST:PORT require --join-first when adding a member",
+                        remedy,
+                    )
+                    .into());
+                }
+                add(&name, &flags.cluster, &environment).await
+            }
+            Command::Remove(MemberArguments { member, flags }) => {
+                change(flags, &environment, |members| remove(&members, &member)).await
+            }
+            Command::Replace(ReplaceArguments { old, new, flags }) => {
+                let new = new.ok_or_else(|| missing_replacement(&old))?;
+                change(flags, &environment, |members| replace(&members, &old, &new)).await
+            }
+            Command::Promote(MemberArguments { member, flags }) => {
+                let with = |members: Vec<Member>| {
+                    let mut voters = ids(members.iter().filter(|member| member.voter));
+                    voters.push(find_member(&members, &member)?.node.to_string());
+                    Ok(voters_request(voters))
+                };
+                change(flags, &environment, with).await
+            }
+            Command::Demote(MemberArguments { member, flags }) => {
+                let without = |members: Vec<Member>| {
+                    let demoted = find_member(&members, &member)?.node;
+                    let left = members.iter().filter(|member| member.voter && member.node != demoted);
+                    Ok(MembersRequest {
+                        demote: vec![demoted.to_string()],
+                        ..voters_request(ids(left))
+                    })
+                };
+                change(flags, &environment, without).await
+            }
+            Command::Set(SetArguments { members, flags }) => {
+                change(flags, &environment, |_| Ok(voters_request(members))).await
+            }
+            Command::Lead(LeadArguments { member, cluster }) => lead(&member, &cluster, &environment).await,
+            Command::Drain(DrainArguments { member, end, cluster }) => {
+                drain(&member, !end, &cluster, &environment).await
+            }
+        }
+    }
+}
+
+fn voters_request(voters: Vec<String>) -> MembersRequest {
+    MembersRequest {
+        voters,
+        ..MembersRequest::default()
+    }
+}
+
+fn ids<'m>(members: impl Iterator<Item = &'m Member>) -> Vec<String> {
+    members.map(|member| member.node.to_string()).collect()
+}
+
+/// Returns the member with this name or id.
+fn find_member<'m>(members: &'m [Member], name: &str) -> Result<&'m Member, CliError> {
+    let is_meant = |member: &&Member| member.name == name || member.node.to_string() == name;
+    let found: Vec<&Member> = members.iter().filter(is_meant).collect();
+    let remedy = "seachange members list shows names and ids";
+    match found[..] {
+        [one] => Ok(one),
+        [] => Err(CliError::failed(format!("no member is named {name:?}"), remedy)),
+        _ => Err(CliError::failed(
+            format!("{} members are named {name:?}: specify the id", found.len()),
+            remedy,
+        )),
+    }
+}
+
+fn remove(members: &[Member], name: &str) -> Result<MembersRequest, CliError> {
+    let gone = find_member(members, name)?;
+    let left = members.iter().filter(|member| member.voter && member.node != gone.node);
+    Ok(MembersRequest {
+        remove: (!gone.voter).then(|| gone.node.to_string()).into_iter().collect(),
+        ..voters_request(ids(left))
+    })
+}
+
+fn replace(members: &[Member], old: &str, new: &str) -> Result<MembersRequest, CliError> {
+    let gone = find_member(members, old)?.node;
+    let left = members.iter().filter(|member| member.voter && member.node != gone);
+    let mut voters = ids(left);
+    voters.push(match address_of(new) {
+        Some(_) => new.to_owned(),
+        None => match find_member(members, new)? {
+            incoming if incoming.voter => {
+                let remedy = format!("To only remove the old voter, run: seachange members remove {old}.");
+                return Err(CliError::failed(format!("{new} is already a voter"), remedy));
+            }
+            incoming => incoming.node.to_string(),
+        },
+    });
+    Ok(voters_request(voters))
+}
+
+/// Parses `NAME=HOST:PORT`, which specifies a member that has not started yet.
+fn address_of(voter: &str) -> Option<(&str, &str)> {
+    voter.rsplit_once('=')
+}
+
+fn missing_replacement(old: &str) -> CliError {
+    CliError::usage(
+        format!("no replacement for {old:?} was specified"),
+        format!(
+            "If {old} is lost, start a node with its name in an empty directory: seachange serve --name {old} \
+                 --join HOST:PORT; it replaces the old member automatically. Otherwise, start a node with another \
+                 name, and specify that name here."
+        ),
+    )
+}
+
+async fn list(cluster: &ClusterFlags, environment: &Environment) -> anyhow::Result<()> {
+    let admin = cluster.admin(environment)?.here();
+    let list = members_from_leader(&admin).await?;
+    if cluster.json {
+        return output::json(&list);
+    }
+    let heading = ["id", "name", "votes", "zone", "http", "peer", ""]
+        .map(str::to_owned)
+        .to_vec();
+    let row = |member: &Member| {
+        let votes = match (member.voter, member.learner) {
+            (true, _) => "yes",
+            (false, true) => "no",
+            (false, false) => "not yet",
+        };
+        vec![
+            member.node.to_string(),
+            member.name.clone(),
+            votes.to_owned(),
+            member.zone.clone(),
+            member.http_address.clone(),
+            member.peer_address.clone(),
+            remark(member),
+        ]
+    };
+    let rows: Vec<_> = std::iter::once(heading).chain(list.members.iter().map(row)).collect();
+    output::line(output::columns(&rows))
+}
+
+fn remark(member: &Member) -> String {
+    let lacks = member.lacks_bytes.filter(|_| !member.voter);
+    let lacks = lacks.map(|bytes| {
+        let soon = member.caught_up_in_seconds.filter(|seconds| *seconds > 0);
+        let soon = soon.map_or_else(String::new, |seconds| format!(", about {seconds} s"));
+        format!("behind by {}{soon}", super::cluster::diagnosis::bytes(bytes as f64))
+    });
+    let is = [(member.leader, "leader"), (member.drained, "drained")];
+    let is = is.into_iter().filter(|(is, _)| *is).map(|(_, what)| what.to_owned());
+    is.chain(lacks).collect::<Vec<_>>().join(", ")
+}
+
+/// Returns the leader's member list if the leader is reachable, because only the leader knows the others' replication
+/// progress.
+async fn members_from_leader(admin: &Admin) -> anyhow::Result<MemberList> {
+    let list = admin.members().await.map_err(explain)?;
+    let Some(leader) = list.members.iter().find(|member| member.leader) else {
+        return Ok(list);
+    };
+    Ok(admin.at(&leader.http_address)?.members().await.unwrap_or(list))
+}
+
+async fn add(name: &str, cluster: &ClusterFlags, environment: &Environment) -> anyhow::Result<()> {
+    let admin = cluster.admin(environment)?.here();
+    let list = admin.members().await.map_err(explain)?;
+    let is_voter = |list: &MemberList| list.members.iter().any(|member| member.name == name && member.voter);
+    if is_voter(&list) {
+        let remedy =
+            format!("If it is lost, start it in an empty directory: seachange serve --name {name} --join HOST:PORT");
+        return Err(CliError::failed(format!("a member named {name:?} is already a voter"), remedy).into());
+    }
+    if let Some(learner) = list.members.iter().find(|member| member.name == name && member.learner) {
+        let what = format!("{name}, node {}, is a learner", learner.node);
+        return Err(CliError::failed(what, format!("To make it a voter: seachange members promote {name}.")).into());
+    }
+    let to_join = list
+        .members
+        .iter()
+        .find(|member| member.leader)
+        .or(list.members.first());
+    if let Some(member) = to_join.filter(|_| !list.members.iter().any(|member| member.name == name)) {
+        let peer = &member.peer_address;
+        output::line(format!(
+            "on the new machine run: seachange serve --name {name} --join {peer}\nwaiting until it is a voter"
+        ))?;
+    }
+    while !is_voter(&admin.members().await.map_err(explain)?) {
+        environment.sleep(POLL_INTERVAL).await;
+    }
+    output::line(format!("{name} is a voter"))
+}
+
+async fn lead(name: &str, cluster: &ClusterFlags, environment: &Environment) -> anyhow::Result<()> {
+    let admin = cluster.admin(environment)?.here();
+    let lead = MemberRequest {
+        lead: Some(true),
+        ..MemberRequest::default()
+    };
+    admin.note_member(name, &lead).await.map_err(explain)?;
+    for _ in 0..POLLS_MAX {
+        let list = admin.members().await.map_err(explain)?;
+        if find_member(&list.members, name)?.leader {
+            return output::line(format!("{name} is the leader"));
+        }
+        environment.sleep(POLL_INTERVAL).await;
+    }
+    let what = format!("{name} did not become the leader");
+    Err(CliError::failed(
+        what,
+        "Check with seachange status that it is running and has caught up.",
+    )
+    .into())
+}
+
+async fn drain(name: &str, is: bool, cluster: &ClusterFlags, environment: &Environment) -> anyhow::Result<()> {
+    let admin = cluster.admin(environment)?.here();
+    let set_drained = async |is: bool| {
+        let request = MemberRequest {
+            drained: Some(is),
+            ..MemberRequest::default()
+        };
+        admin.note_member(name, &request).await.map_err(explain)
+    };
+    if !is {
+        set_drained(false).await?;
+        return output::line(format!("{name} is no longer drained"));
+    }
+    let before = admin.members().await.map_err(explain)?.members;
+    set_drained(true).await?;
+    for _ in 0..POLLS_MAX {
+        let list = admin.members().await.map_err(explain)?;
+        if list.leader.is_some() && !find_member(&list.members, name)?.leader {
+            return output::line(drained_message(name, &before));
+        }
+        environment.sleep(POLL_INTERVAL).await;
+    }
+    set_drained(false).await?;
+    let what = format!("cannot drain {name}: no other voter took over as leader, so the drain was cancelled");
+    Err(CliError::failed(what, "Run seachange status to check the other voters.").into())
+}
+
+/// Promises that the member can be stopped only if the leader's release has checked the quorum.
+fn drained_message(name: &str, members: &[Member]) -> String {
+    let leader = members.iter().find(|member| member.leader);
+    if leader.is_none_or(|leader| leader.binary.starts_with("0.2.")) {
+        return format!(
+            "{name} is drained, but the leader may not have checked that a majority remains without it. Run seachange status before \
+             you stop it"
+        );
+    }
+    format!("{name} can be stopped; it serves again after it restarts")
+}
+
+async fn change(
+    flags: ChangeFlags,
+    environment: &Environment,
+    plan: impl FnOnce(Vec<Member>) -> Result<MembersRequest, CliError>,
+) -> anyhow::Result<()> {
+    let cluster = &flags.cluster;
+    let admin = cluster.admin(environment)?.here();
+    let members = admin.members().await.map_err(explain)?.members;
+    let before = ids(members.iter().filter(|member| member.voter));
+    let request = MembersRequest {
+        before: Some(before),
+        allow_degraded: flags.allow_degraded,
+        one_step: flags.one_step,
+        join_first: flags.join_first,
+        reason: flags.reason,
+        ..plan(members.clone())?
+    };
+    if flags.dry_run {
+        let outlook = admin.members_outlook(&request).await.map_err(explain)?;
+        return fault_tolerance::show(&outlook, cluster.json);
+    }
+    let id = admin.change_members(&request).await.map_err(explain)?.change;
+    // Poll a member that remains, because a removed member never learns that the change has ended.
+    let stays = |member: &&Member| {
+        request
+            .voters
+            .iter()
+            .any(|name| *name == member.name || *name == member.node.to_string())
+    };
+    let admin = match members.iter().find(stays) {
+        Some(member) => admin.at(&member.http_address)?,
+        None => admin,
+    };
+    let change = wait_for_change(&admin, environment, id).await?;
+    if change.stage == Stage::Aborted {
+        let what = format!("change {id}, {}, was aborted: nothing has changed", change.subject);
+        return Err(CliError::failed(what, format!("seachange change show {id} shows why.")).into());
+    }
+    if cluster.json {
+        return output::json(&change);
+    }
+    let suffix = match change.stage.is_final() {
+        true => String::new(),
+        false => format!("; it continues in the background: seachange change show {id}"),
+    };
+    output::line(format!("change {id}: {}, {}{suffix}", change.subject, change.stage))?;
+    let known = members.iter().find(|member| member.leader).or(members.first());
+    for (name, address) in request.voters.iter().filter_map(|voter| address_of(voter)) {
+        let join = known.map_or("HOST:PORT", |member| &member.peer_address);
+        output::line(format!(
+            "{name} is a voter, and counts as failed until it has caught up: seachange serve --name {name} \
+                 --peer {address} --join {join}"
+        ))?;
+    }
+    Ok(())
+}
+
+/// Waits for a change to end, and returns it. After a timeout, returns its current state.
+async fn wait_for_change(admin: &Admin, environment: &Environment, id: u64) -> anyhow::Result<AnyChange> {
+    let mut polls = 0;
+    loop {
+        let changes = admin.all_changes().await.map_err(explain)?.changes;
+        let found = changes.into_iter().find(|change| change.id == id);
+        if let Some(change) = found.filter(|change| change.stage.is_final() || polls >= POLLS_MAX) {
+            return Ok(change);
+        }
+        anyhow::ensure!(
+            polls <= POLLS_MAX,
+            "change {id} was not found: see seachange change list"
+        );
+        polls += 1;
+        environment.sleep(POLL_INTERVAL).await;
+    }
+}

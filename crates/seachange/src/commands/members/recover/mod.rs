@@ -1,0 +1,134 @@
+//! `seachange recover`: restarts a cluster from a surviving member after it has permanently lost a majority of its
+//! voters.
+
+mod plan;
+mod survivor;
+pub(crate) mod warnings;
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use anyhow::Context;
+use environment::Environment;
+use store::state::{Backend, Error as BackendError, FjallBackend, FjallOptions};
+
+use crate::cli::exit::CliError;
+use crate::cli::output;
+use crate::server::config::home;
+pub use plan::Plan;
+pub use survivor::Survivor;
+
+/// The subcommands of `recover`.
+#[derive(Debug, clap::Subcommand)]
+pub enum Command {
+    /// Print the state of a surviving member, which must be stopped
+    #[command(after_help = "Example:\n  seachange recover collect --data ./a > a.json")]
+    Collect(CollectArguments),
+    /// Choose the survivor to recover from, and show what may be lost
+    #[command(after_help = "\
+\
+Example:
+  seachange recover plan a.json --destroyed b --destroyed c > plan.json
+
+Pass the output of `recover collect` for every survivor, and name every other voter as destroyed. Destroyed members must never run again,
+or must be permanently isolated: if a majority of them still runs elsewhere, it keeps accepting commands.")]
+    Plan(PlanArguments),
+    /// Apply a plan to the survivor's data directory; then start the survivor
+    #[command(after_help = "Example:\n  seachange recover apply plan.json --data ./a")]
+    Apply(ApplyArguments),
+}
+
+/// Flags of `recover collect`.
+#[derive(Debug, clap::Args)]
+pub struct CollectArguments {
+    /// Data directory of the survivor
+    #[arg(long, value_name = "DIRECTORY", value_parser = home::path())]
+    pub data: PathBuf,
+}
+
+/// Flags of `recover plan`.
+#[derive(Debug, clap::Args)]
+pub struct PlanArguments {
+    /// Output of `recover collect`, one file for each survivor
+    #[arg(required = true, value_name = "FILE", value_parser = home::path())]
+    pub survivors: Vec<PathBuf>,
+    /// Name or id of a member that is permanently lost and will never run again
+    #[arg(long, value_name = "MEMBER")]
+    pub destroyed: Vec<String>,
+    /// Reason for the recovery, which is recorded
+    #[arg(long, default_value = "")]
+    pub reason: String,
+}
+
+/// Flags of `recover apply`.
+#[derive(Debug, clap::Args)]
+pub struct ApplyArguments {
+    /// Output of `recover plan`
+    #[arg(value_name = "FILE", value_parser = home::path())]
+    pub plan: PathBuf,
+    /// Data directory of the survivor that the plan names, which must be stopped
+    #[arg(long, value_name = "DIRECTORY", value_parser = home::path())]
+    pub data: PathBuf,
+}
+
+impl Command {
+    /// Runs the subcommand.
+    ///
+    /// # Errors
+    /// Fails if a file cannot be read, no valid plan exists, or the data directory no longer matches the plan.
+    pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
+        match self {
+            Command::Collect(CollectArguments { data }) => {
+                let survivor = node::collect(&environment, backend, &data).await;
+                let survivor = survivor.map_err(|error| CliError::failed(format!("cannot collect: {error}"), ""))?;
+                output::json(&Survivor::from(survivor))
+            }
+            Command::Plan(PlanArguments {
+                survivors,
+                destroyed,
+                reason,
+            }) => {
+                let survivors: Vec<Survivor> = survivors.iter().map(|path| read(path)).collect::<Result<_, _>>()?;
+                let plan = Plan::of(&survivors, &destroyed, reason)?;
+                output::progress(plan.text());
+                output::json(&plan)
+            }
+            Command::Apply(ApplyArguments { plan, data }) => {
+                let plan: Plan = read(&plan)?;
+                let (last, how) = plan.to_recovery()?;
+                let recovery = node::recover(&environment, backend, &data, last, how).await;
+                let node::Recovery { index, level } =
+                    recovery.map_err(|error| CliError::failed(format!("nothing was done: {error}"), ""))?;
+                if let Some(warning) = warnings::reused_ids(level).filter(|_| plan.may_lose) {
+                    output::progress(warning);
+                }
+                output::line(format!(
+                    "{} is the only voter from entry {index} on. Start it: seachange serve --data {}\nThen start \
+                         the other survivors unchanged, and a new node for each lost member: seachange serve --join \
+                         HOST:PORT",
+                    plan.survivor.name,
+                    data.display()
+                ))
+            }
+        }
+    }
+}
+
+/// Opens the state store of a stopped node.
+///
+/// # Errors
+/// Returns any error of the store.
+pub(crate) fn backend(directory: &Path) -> Result<Arc<dyn Backend>, BackendError> {
+    let backend = FjallBackend::open(directory, FjallOptions::default())?;
+    Ok(Arc::new(backend) as Arc<dyn Backend>)
+}
+
+fn read<T: serde::de::DeserializeOwned>(path: &Path) -> anyhow::Result<T> {
+    let text = std::fs::read_to_string(path).with_context(|| format!("cannot read {}", path.display()))?;
+    let text = text.strip_prefix('\u{feff}').unwrap_or(&text);
+    let invalid = |error: serde_json::Error| {
+        let remedy = "Use files that were written by `recover collect` and `recover plan`.";
+        CliError::failed(format!("{} is invalid: {error}", path.display()), remedy)
+    };
+    Ok(serde_json::from_str(text).map_err(invalid)?)
+}

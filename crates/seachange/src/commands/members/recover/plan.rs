@@ -1,0 +1,246 @@
+use std::collections::{BTreeMap, BTreeSet};
+
+use machine::{ClusterId, Index, NodeId, Recover, Term};
+use serde::{Deserialize, Serialize};
+
+use super::survivor::Survivor;
+use super::warnings;
+use crate::cli::exit::CliError;
+use crate::cli::output;
+
+/// A recovery plan, as `recover plan` writes it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Plan {
+    /// The member from whose log the cluster continues.
+    pub survivor: Survivor,
+    /// The names of the permanently lost members, by id.
+    pub destroyed: BTreeMap<u64, String>,
+    /// The last entry that any survivor knew to be committed.
+    pub committed: u64,
+    /// Whether commands may have been acknowledged that no survivor has.
+    pub may_lose: bool,
+    /// The operator's reason for the recovery.
+    pub reason: String,
+}
+
+/// A cluster's id, with the index and term of the last entry in a member's log.
+pub type LogEnd = (ClusterId, (Index, Term));
+
+impl Plan {
+    /// Plans a recovery from the survivor whose last entry has the highest term and, among those, the highest index.
+    ///
+    /// # Errors
+    /// Fails if the survivors belong to different clusters or form a quorum, or if a member is listed as neither a
+    /// survivor nor destroyed.
+    pub fn of(survivors: &[Survivor], destroyed: &[String], reason: String) -> Result<Plan, CliError> {
+        let refused = |what: String, remedy: &str| CliError::failed(what, remedy);
+        let best = survivors
+            .iter()
+            .max_by_key(|survivor| (survivor.last_term, survivor.last, survivor.node));
+        let best = best.ok_or_else(|| refused("no survivor was specified".to_owned(), ""))?;
+        if let Some(other) = survivors.iter().find(|survivor| survivor.cluster != best.cluster) {
+            let what = format!(
+                "{} belongs to cluster {}, but {} belongs to cluster {}",
+                best.name, best.cluster, other.name, other.cluster
+            );
+            return Err(refused(what, "Specify survivors of a single cluster."));
+        }
+        let known = survivors.iter().flat_map(|survivor| survivor.names.clone());
+        let names: BTreeMap<u64, String> = known.collect();
+        let dead = resolve_members(&names, destroyed)?;
+        let alive: BTreeSet<u64> = survivors.iter().map(|survivor| survivor.node).collect();
+        if let Some(node) = alive.iter().find(|node| dead.contains_key(node)) {
+            return Err(refused(
+                format!("node {node} cannot be both destroyed and a survivor"),
+                "",
+            ));
+        }
+        let is_majority = |nodes: &BTreeSet<u64>, voters: &BTreeSet<u64>| (voters & nodes).len() * 2 > voters.len();
+        if best.voters.iter().all(|voters| is_majority(&alive, voters)) {
+            let what = "a majority of the voters has survived, so no recovery is needed".to_owned();
+            return Err(refused(
+                what,
+                "Start them, and remove the lost members with seachange members remove.",
+            ));
+        }
+        // Learners must be accounted for too, because one may have more entries than the other survivors.
+        let is_unaccounted = |(node, _): &(&u64, &String)| !alive.contains(node) && !dead.contains_key(node);
+        if let Some((node, name)) = names.iter().find(is_unaccounted) {
+            return Err(refused(
+                format!("{name} (node {node}) is a member, but is listed as neither a survivor nor destroyed"),
+                "Run recover collect on it, or list it with --destroyed if it will never run again.",
+            ));
+        }
+        // Every committed entry is stored on a majority. If the lost members alone are not a majority, some survivor
+        // therefore has it.
+        let lost: BTreeSet<u64> = dead.keys().copied().collect();
+        Ok(Plan {
+            survivor: best.clone(),
+            committed: survivors.iter().map(|survivor| survivor.committed).max().unwrap_or(0),
+            may_lose: best.voters.iter().any(|voters| is_majority(&lost, voters)),
+            destroyed: dead,
+            reason,
+        })
+    }
+
+    /// Describes the plan's consequences for the operator.
+    pub fn text(&self) -> String {
+        let Survivor { name, last, .. } = &self.survivor;
+        let gone: Vec<&str> = self.destroyed.values().map(String::as_str).collect();
+        let lost = match self.may_lose {
+            true => format!(
+                "commands acknowledged after entry {} may be lost\n{}",
+                output::grouped(*last),
+                warnings::lost_entries(*last)
+            ),
+            false => "no acknowledged commands are lost".to_owned(),
+        };
+        let kept = match last.saturating_sub(self.committed) {
+            0 => String::new(),
+            kept => format!(
+                "\nthe plan keeps {} entries that may never have been acknowledged: {} to {}",
+                output::grouped(kept),
+                output::grouped(self.committed + 1),
+                output::grouped(*last)
+            ),
+        };
+        format!(
+            "the cluster continues from the log of {name}, without {}\n{lost}{kept}\nif a majority of those \
+                 members still runs anywhere, it keeps accepting commands: make sure that they are destroyed or \
+                 permanently isolated",
+            gone.join(" and ")
+        )
+    }
+
+    /// Returns the cluster and last entry that the survivor's data directory must have, and the recovery entry to
+    /// write.
+    ///
+    /// # Errors
+    /// Fails if the plan is inconsistent.
+    pub fn to_recovery(&self) -> Result<(LogEnd, Recover), CliError> {
+        if self.destroyed.contains_key(&self.survivor.node) {
+            return Err(CliError::failed(
+                "the plan names its survivor as destroyed",
+                "Create the plan again.",
+            ));
+        }
+        let (index, term) = (Index(self.survivor.last), Term(self.survivor.last_term));
+        let cluster = u64::from_str_radix(&self.survivor.cluster, 16).map_err(|_| {
+            CliError::failed(
+                format!("{:?} is not a valid cluster id", self.survivor.cluster),
+                "Create the plan again.",
+            )
+        })?;
+        let how = Recover {
+            survivor: NodeId(self.survivor.node),
+            dead: self.destroyed.keys().copied().map(NodeId).collect(),
+            held: index,
+            committed: Index(self.committed),
+            reason: self.reason.clone(),
+        };
+        Ok(((ClusterId(cluster), (index, term)), how))
+    }
+}
+
+/// Resolves member names or ids to a map from id to name.
+fn resolve_members(names: &BTreeMap<u64, String>, members: &[String]) -> Result<BTreeMap<u64, String>, CliError> {
+    let find = |named: &String| {
+        let is_meant = |(node, name): &(&u64, &String)| *name == named || node.to_string() == *named;
+        let found: Vec<(&u64, &String)> = names.iter().filter(is_meant).collect();
+        match found[..] {
+            [(node, name)] => Ok((*node, name.clone())),
+            [] => Err(CliError::failed(
+                format!("no member is named {named:?}"),
+                "Specify the names or ids of members.",
+            )),
+            _ => {
+                let ids: Vec<String> = found.iter().map(|(node, _)| node.to_string()).collect();
+                Err(CliError::failed(
+                    format!("members {} have the name {named:?}", ids.join(" and ")),
+                    "One may have replaced another recently. Give the id of each destroyed member with --destroyed.",
+                ))
+            }
+        }
+    };
+    members.iter().map(find).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn survivor(node: u64, last: (u64, u64), voters: u64) -> Survivor {
+        Survivor {
+            cluster: "1".into(),
+            node,
+            name: format!("n{node}"),
+            epoch: 1,
+            last: last.0,
+            last_term: last.1,
+            committed: 90,
+            applied: 80,
+            digest: String::new(),
+            voters: vec![(1..=voters).collect()],
+            names: (1..=voters).map(|node| (node, format!("n{node}"))).collect(),
+        }
+    }
+
+    fn plan(survivors: &[Survivor], destroyed: &[&str]) -> Result<Plan, String> {
+        let destroyed: Vec<String> = destroyed.iter().map(|name| (*name).to_owned()).collect();
+        Plan::of(survivors, &destroyed, String::new()).map_err(|stopped| stopped.what)
+    }
+
+    #[test]
+    fn term_takes_precedence_over_index() {
+        let (old, new) = (survivor(1, (200, 3), 5), survivor(2, (100, 4), 5));
+        let plan = plan(&[old, new], &["n3", "4", "n5"]).unwrap();
+        assert_eq!((plan.survivor.node, plan.may_lose), (2, true));
+        assert_eq!(plan.destroyed.keys().copied().collect::<Vec<_>>(), [3, 4, 5]);
+        assert!(
+            plan.text()
+                .contains("10 entries that may never have been acknowledged: 91 to 100"),
+            "{}",
+            plan.text()
+        );
+        assert_eq!(plan.to_recovery().unwrap().0, (ClusterId(1), (Index(100), Term(4))));
+    }
+
+    #[test]
+    fn ambiguous_name_lists_the_ids() {
+        let mut survivor = [survivor(1, (100, 4), 3)];
+        survivor[0].names.insert(4, "n3".to_owned());
+        let error = plan(&survivor, &["n2", "n3"]).unwrap_err();
+        assert!(error.contains("3 and 4"), "{error}");
+        assert!(plan(&survivor, &["n2", "3", "4"]).is_ok());
+    }
+
+    #[test]
+    fn lossy_plan_warns_about_revocations() {
+        let lossy = plan(&[survivor(1, (100, 4), 3)], &["n2", "n3"]).unwrap();
+        assert!(lossy.text().contains("token revocations"), "{}", lossy.text());
+        let lossless = plan(&[survivor(1, (100, 4), 2)], &["n2"]).unwrap();
+        assert!(!lossless.text().contains("warning"), "{}", lossless.text());
+    }
+
+    #[test]
+    fn losing_exactly_half_loses_no_commands() {
+        let survivors = [survivor(1, (100, 4), 4), survivor(2, (90, 4), 4)];
+        assert!(!plan(&survivors, &["n3", "n4"]).unwrap().may_lose);
+    }
+
+    #[test]
+    fn unnecessary_or_incomplete_plan_is_rejected() {
+        let one = || survivor(1, (100, 4), 3);
+        let refused = |survivors: &[Survivor], destroyed: &[&str]| plan(survivors, destroyed).unwrap_err();
+        assert!(refused(&[one(), survivor(2, (100, 4), 3)], &["n3"]).contains("a majority of the voters is there"));
+        assert!(refused(&[one()], &["n3"]).contains("n2 (node 2) is a member"));
+        assert!(refused(&[one()], &["n1", "n2", "n3"]).contains("cannot be destroyed and a survivor"));
+        assert!(refused(&[one()], &["x"]).contains("no member is called \"x\""));
+        let other = Survivor {
+            cluster: "2".into(),
+            ..survivor(2, (1, 1), 3)
+        };
+        assert!(refused(&[one(), other], &["n3"]).contains("of cluster 2"));
+    }
+}

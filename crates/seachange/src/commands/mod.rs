@@ -1,0 +1,507 @@
+//! The CLI's subcommands, one per file.
+
+pub mod apps;
+pub mod bench;
+pub mod cluster;
+pub mod completions;
+pub mod context;
+pub mod data;
+pub mod demo;
+mod gateway;
+pub mod kafka;
+pub mod members;
+pub mod migration;
+pub mod security;
+pub mod serve;
+pub mod storage;
+pub mod streams;
+pub mod tables;
+
+use std::ffi::OsString;
+
+use clap::builder::Resettable;
+use clap::{ColorChoice, CommandFactory, FromArgMatches, ValueEnum};
+use environment::Environment;
+
+use crate::cli::contexts;
+use crate::cli::contexts::Context;
+use crate::cli::credentials::Credentials;
+use crate::cli::exit::{CliError, Exit};
+use crate::cli::output;
+use crate::cli::style::ColorWhen;
+use apps::change;
+use cluster::doctor;
+use cluster::level;
+use cluster::settings;
+use cluster::status;
+use data::query;
+use data::send;
+use kafka::topic;
+use members::recover;
+use members::roll;
+use security::access;
+use security::audit;
+use security::cert;
+use security::role;
+use security::tls;
+use security::token;
+use storage::backup;
+use storage::entry;
+use storage::rebuild;
+use storage::replay;
+use storage::restore;
+use storage::verify;
+use streams::consumer;
+use streams::stream;
+use streams::tail;
+use tables::get;
+use tables::scan;
+use tables::watch;
+
+/// Seachange runs deterministic applications on a replicated log, and lets you change everything without downtime.
+#[derive(Debug, clap::Parser)]
+#[command(name = "seachange", version, about, after_help = AFTER_HELP, max_term_width = 110)]
+pub struct Arguments {
+    /// The subcommand to run.
+    #[command(subcommand)]
+    pub command: Command,
+    #[command(flatten)]
+    pub credentials: Credentials,
+    /// Use a cluster that was saved with `context add` [default: the one selected with `context use`]
+    #[arg(
+        long,
+        env = "SEACHANGE_CONTEXT",
+        global = true,
+        value_name = "NAME",
+        hide_short_help = true
+    )]
+    pub context: Option<String>,
+    /// When to use colored output; NO_COLOR is also respected
+    #[arg(long, global = true, value_enum, default_value_t, value_name = "WHEN")]
+    pub color: ColorWhen,
+}
+
+const AFTER_HELP: &str = "\
+\
+Example:
+  seachange demo --seconds 10
+
+Exit codes: 0 success; 1 rejected or failed; 2 invalid command line; 3 no node could be reached;
+4 outcome unknown: the operation may have been applied; 5 a dry run has warnings; 6 an installation or upgrade is or would be rejected.
+With --json, an error is one JSON object on standard error, with code, exit, detail and, if there is one, remedy.";
+
+/// The top-level subcommands.
+#[derive(Debug, clap::Subcommand)]
+pub enum Command {
+    /// Run a node: standalone by default, or as a member of a cluster with --join
+    Serve(Box<serve::Arguments>),
+    /// Run a demo: three nodes, with an upgrade and a leader failure under load
+    Demo(demo::Arguments),
+    /// Benchmark a cluster
+    #[command(subcommand, after_help = "Example:\n  seachange bench write --seconds 5")]
+    Bench(bench::Command),
+    /// Show the status and health of the cluster
+    Status(status::Arguments),
+    /// Diagnose which node is slow, and whether the cause is its disk, apply or network
+    Doctor(doctor::Arguments),
+    /// Send commands to an application
+    Send(send::Arguments),
+    /// Read one document
+    Get(get::Arguments),
+    /// Read documents in key order
+    Scan(scan::Arguments),
+    /// Run a query of an application
+    Query(query::Arguments),
+    /// Follow a table: print its rows, and then every change
+    Watch(watch::Arguments),
+    /// Read the events of a stream
+    Tail(tail::Arguments),
+    /// Back up a running cluster as of one log index
+    Backup(backup::Arguments),
+    /// Create the first node of a new cluster from a backup
+    Restore(restore::Arguments),
+    /// Recover a cluster from a surviving member after a permanent loss of quorum
+    #[command(
+        subcommand,
+        after_help = "Example:\n  seachange recover collect --data ./a > a.json\n  seachange recover plan a.json --destroyed b --destroyed c > plan.json\n  seachange recover apply plan.json --data ./a"
+    )]
+    Recover(recover::Command),
+    /// Make a node read and verify all data on its disk
+    Verify(verify::Arguments),
+    /// Make a stopped node rebuild its data from the other members at its next start
+    Rebuild(rebuild::Arguments),
+    /// Replay a log in memory, from a running node or a directory, to verify its digests, inspect past state, or try
+    /// another version
+    Replay(replay::Arguments),
+    /// Show and trim streams
+    #[command(subcommand, after_help = "Example:\n  seachange stream list")]
+    Stream(stream::Command),
+    /// Create, list, change and delete Kafka topics
+    #[command(subcommand, after_help = "Example:\n  seachange topic list")]
+    Topic(topic::Command),
+    /// Show the named consumers of streams, and change their offsets
+    #[command(subcommand, after_help = "Example:\n  seachange consumer list")]
+    Consumer(consumer::Command),
+    /// Create, install, upgrade and show applications
+    #[command(subcommand, after_help = "Example:\n  seachange app list")]
+    App(apps::Command),
+    /// Show and control cluster changes, such as upgrades
+    #[command(subcommand, after_help = "Example:\n  seachange change list")]
+    Change(change::Command),
+    /// List and skip log entries that crash the server
+    #[command(subcommand, after_help = "Example:\n  seachange entry skipped")]
+    Entry(entry::Command),
+    /// Show, raise and hold the level: the features that the cluster enables once every binary supports them
+    #[command(subcommand, after_help = "Example:\n  seachange level show")]
+    Level(level::Command),
+    /// List, remove and replace members
+    #[command(subcommand, after_help = "Example:\n  seachange members list")]
+    Members(members::Command),
+    /// Migrate data from a running cluster
+    #[command(subcommand, after_help = "Example:\n  seachange migrate show")]
+    Migrate(migration::Command),
+    /// Create and inspect certificates for nodes and clients
+    #[command(subcommand, after_help = "Example:\n  seachange cert create-ca")]
+    Cert(cert::Command),
+    /// Require TLS and rotate the certificate authority without downtime
+    #[command(subcommand, after_help = "Example:\n  seachange tls show")]
+    Tls(tls::Command),
+    /// Show your identity, create the first administrator, and require credentials
+    #[command(subcommand, after_help = "Example:\n  seachange access show")]
+    Access(access::Command),
+    /// Manage roles and their permissions
+    #[command(subcommand, after_help = "Example:\n  seachange role list")]
+    Role(role::Command),
+    /// Create, list and revoke authentication tokens
+    #[command(subcommand, after_help = "Example:\n  seachange token list")]
+    Token(token::Command),
+    /// Save cluster addresses and credentials as named contexts
+    #[command(subcommand, after_help = "Example:\n  seachange context list")]
+    Context(context::Command),
+    /// Show the audit log of requests and their outcomes
+    Audit(audit::Arguments),
+    /// Run a proxy that forwards requests to whichever cluster is serving, as one stable address for several clusters
+    Gateway(gateway::Arguments),
+    /// List and change cluster-wide settings
+    #[command(subcommand, after_help = "Example:\n  seachange settings list")]
+    Settings(settings::Command),
+    /// Restart the nodes one at a time without downtime, to apply a new binary or new settings
+    Roll(roll::Arguments),
+    /// Generate shell completions
+    Completions(completions::Arguments),
+}
+
+impl Arguments {
+    /// Runs the selected subcommand.
+    ///
+    /// # Errors
+    /// Returns the subcommand's error; see [`crate::cli::exit`].
+    pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
+        // Data directories, backups and recordings contain user data, so their files are private. Application sources
+        // keep the default permissions.
+        if !matches!(self.command, Command::App(_) | Command::Completions(_)) {
+            environment::real::write_privately();
+        }
+        let environment = match &self.command {
+            // These commands set up their own credentials, or make no connections.
+            Command::Serve(_)
+            | Command::Gateway(_)
+            | Command::Demo(_)
+            | Command::Bench(_)
+            | Command::Migrate(_)
+            | Command::Cert(_)
+            | Command::Context(_) => environment,
+            _ => self.credentials.apply_to(environment)?,
+        };
+        match self.command {
+            Command::Serve(arguments) => arguments.run(environment).await,
+            Command::Demo(arguments) => arguments.run(environment).await,
+            Command::Bench(command) => command.run(&self.credentials, environment).await,
+            Command::Status(arguments) => arguments.run(environment).await,
+            Command::Doctor(arguments) => arguments.run(environment).await,
+            Command::Send(arguments) => arguments.run(environment).await,
+            Command::Get(arguments) => arguments.run(environment).await,
+            Command::Scan(arguments) => arguments.run(environment).await,
+            Command::Query(arguments) => arguments.run(environment).await,
+            Command::Watch(arguments) => arguments.run(environment).await,
+            Command::Tail(arguments) => arguments.run(environment).await,
+            Command::Backup(arguments) => arguments.run(environment).await,
+            Command::Restore(arguments) => arguments.run(environment).await,
+            Command::Recover(command) => command.run(environment).await,
+            Command::Verify(arguments) => arguments.run(environment).await,
+            Command::Rebuild(arguments) => arguments.run(environment).await,
+            Command::Replay(arguments) => arguments.run(environment).await,
+            Command::Stream(command) => command.run(environment).await,
+            Command::Consumer(command) => command.run(environment).await,
+            Command::App(command) => command.run(environment).await,
+            Command::Change(command) => command.run(environment).await,
+            Command::Entry(command) => command.run(environment).await,
+            Command::Level(command) => command.run(environment).await,
+            Command::Members(command) => command.run(environment).await,
+            Command::Migrate(command) => command.run(&self.credentials, environment).await,
+            Command::Cert(command) => command.run(&environment),
+            Command::Context(command) => command.run(&self.credentials),
+            Command::Tls(command) => command.run(environment).await,
+            Command::Access(command) => command.run(environment).await,
+            Command::Role(command) => command.run(environment).await,
+            Command::Topic(command) => command.run(environment).await,
+            Command::Token(command) => command.run(environment).await,
+            Command::Audit(arguments) => arguments.run(environment).await,
+            Command::Gateway(arguments) => arguments.run(&self.credentials, environment).await,
+            Command::Settings(command) => command.run(environment).await,
+            Command::Roll(arguments) => arguments.run(environment).await,
+            Command::Completions(arguments) => arguments.run(),
+        }
+    }
+}
+
+/// The output options. They are read before the command line is parsed, so that they also apply to parse errors.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct OutputOptions {
+    /// Whether `--json` appears in the arguments.
+    pub json: bool,
+    /// The value of `--color`.
+    pub color: ColorWhen,
+}
+
+impl OutputOptions {
+    /// Scans the raw arguments, of which the first is the program name.
+    #[must_use]
+    pub fn from_args(words: &[OsString]) -> OutputOptions {
+        let mut options = OutputOptions::default();
+        let mut words = words.iter().skip(1).map(|word| word.to_string_lossy());
+        while let Some(word) = words.next() {
+            match word.as_ref() {
+                "--" => break,
+                "--json" => options.json = true,
+                "--color" => options.color = color(words.next().as_deref().unwrap_or_default()),
+                word => {
+                    if let Some(when) = word.strip_prefix("--color=") {
+                        options.color = color(when);
+                    }
+                }
+            }
+        }
+        options
+    }
+}
+
+/// Parses a `--color` value. An invalid value gives the default here, and the real parser rejects it later.
+fn color(word: &str) -> ColorWhen {
+    ColorWhen::from_str(word, false).unwrap_or_default()
+}
+
+/// Parses the raw arguments, of which the first is the program name. Prints any help text or parse error.
+///
+/// # Errors
+/// Returns the exit status if there is no command to run.
+pub fn parse(words: &[OsString], options: OutputOptions) -> Result<Arguments, Exit> {
+    let (arguments, asks_for_tls) = parse_in_context(words, options)?;
+    if asks_for_tls && arguments.credentials.authorities.is_none() {
+        let stopped = CliError::usage(
+            "an address begins with https://, but no trusted certificate authority is specified; nothing was sent",
+            "Specify its certificate with --ca. For a public certificate authority, use the system's bundle, \
+                 such as /etc/ssl/certs/ca-certificates.crt.",
+        );
+        output::error(&stopped.into(), options.json);
+        return Err(Exit::Usage);
+    }
+    Ok(arguments)
+}
+
+/// Returns whether the address of a node that this process connects to begins with `https://`.
+fn names_https(matches: &clap::ArgMatches) -> bool {
+    let given = ["at", "to"]
+        .into_iter()
+        .filter_map(|flag| matches.try_get_raw(flag).ok()?);
+    given
+        .flatten()
+        .any(|address| address.as_encoded_bytes().trim_ascii().starts_with(b"https://"))
+        || matches.subcommand().is_some_and(|(_, matches)| names_https(matches))
+}
+
+/// Returns the parsed arguments, and whether they [use an https address](names_https).
+fn parse_in_context(words: &[OsString], options: OutputOptions) -> Result<(Arguments, bool), Exit> {
+    let choice = match options.color {
+        ColorWhen::Auto => ColorChoice::Auto,
+        ColorWhen::Always => ColorChoice::Always,
+        ColorWhen::Never => ColorChoice::Never,
+    };
+    let command = without_empty_variables(Arguments::command().color(choice));
+    let try_parse = |command: clap::Command| -> Result<(Arguments, bool), clap::Error> {
+        let matches = command.try_get_matches_from(words)?;
+        let mut arguments = Arguments::from_arg_matches(&matches)?;
+        let has_flag = |flag| contexts::value_of(words, flag).is_some();
+        if has_flag("--certificate") && !has_flag("--token-file") {
+            // A token takes precedence over a certificate, so ignore one that was only left over in the environment.
+            arguments.credentials.token_file = None;
+            arguments.credentials.without_variable = true;
+        }
+        Ok((arguments, names_https(&matches)))
+    };
+    let error = match try_parse(command.clone()) {
+        Ok((arguments, https)) if arguments.command.uses_context() => {
+            let chosen = contexts::chosen(words).map_err(|stopped| {
+                let exit = stopped.exit;
+                output::error(&stopped.into(), options.json);
+                exit
+            })?;
+            let is_named = contexts::value_of(words, "--context").is_some();
+            let Some(context) = chosen.filter(|context| is_named || !arguments.command.targets_other_cluster(context))
+            else {
+                return Ok((arguments, https));
+            };
+            match try_parse(apply_context(command, &context)) {
+                Ok((mut arguments, https)) => {
+                    context.fill(&mut arguments.credentials);
+                    return Ok((arguments, https));
+                }
+                Err(error) => error,
+            }
+        }
+        Ok(understood) => return Ok(understood),
+        Err(error) => error,
+    };
+    if !error.use_stderr() {
+        // This is the help or the version. Ignore write errors, because the reader may close the pipe early.
+        let _ = error.print();
+        return Err(Exit::Done);
+    }
+    if options.json {
+        let text = error.render().to_string();
+        let text = text.strip_prefix("error: ").unwrap_or(&text).trim_end().to_owned();
+        output::error(&CliError::usage(text, "").into(), true);
+    } else {
+        let _ = error.print();
+    }
+    Err(Exit::Usage)
+}
+
+impl Command {
+    /// Returns whether the command connects to an address that `context` does not list, which must not receive its credentials.
+    fn targets_other_cluster(&self, context: &Context) -> bool {
+        matches!(self, Command::Replay(replay) if replay.from.as_ref().is_some_and(|from| !context.at.contains(from)))
+    }
+
+    /// Returns whether the command takes its default addresses and credentials from the selected context.
+    fn uses_context(&self) -> bool {
+        !matches!(
+            self,
+            Command::Serve(_)
+                | Command::Gateway(_)
+                | Command::Demo(_)
+                | Command::Bench(_)
+                | Command::Cert(_)
+                | Command::Context(_)
+                | Command::Restore(_)
+                | Command::Recover(_)
+                | Command::Completions(_)
+        )
+    }
+}
+
+/// Makes a context's addresses the default for `--at`, and ignores the environment variables that may refer to another
+/// cluster.
+fn apply_context(command: clap::Command, context: &Context) -> clap::Command {
+    const OF_A_CLUSTER: [&str; 5] = ["at", "authorities", "certificate", "private_key", "token_file"];
+    let at = context.at.join(",");
+    let command = command.mut_args(|arg| match OF_A_CLUSTER.contains(&arg.get_id().as_str()) {
+        true => arg.env(Resettable::Reset),
+        false => arg,
+    });
+    let has = command
+        .get_arguments()
+        .any(|arg| arg.get_id() == "at" && !arg.is_required_set());
+    let command = match has {
+        true => command.mut_arg("at", |arg| arg.default_value(at)),
+        false => command,
+    };
+    command.mut_subcommands(|command| apply_context(command, context))
+}
+
+/// Treats empty environment variables as unset.
+fn without_empty_variables(command: clap::Command) -> clap::Command {
+    let is_empty = |arg: &clap::Arg| {
+        let variable = arg.get_env().and_then(std::env::var_os);
+        variable.is_some_and(|value| value.is_empty())
+    };
+    let command = command.mut_args(|arg| match is_empty(&arg) {
+        true => arg.env(Resettable::Reset),
+        false => arg,
+    });
+    command.mut_subcommands(without_empty_variables)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn words(line: &str) -> Vec<OsString> {
+        line.split(' ').map(OsString::from).collect()
+    }
+
+    #[test]
+    fn output_options_are_read_before_parsing() {
+        for (line, json, color) in [
+            ("seachange status", false, ColorWhen::Auto),
+            ("seachange no-such --json --color never", true, ColorWhen::Never),
+            ("seachange --color=always status", false, ColorWhen::Always),
+            ("seachange send a b -- --json --color never", false, ColorWhen::Auto),
+            ("seachange status --color", false, ColorWhen::Auto),
+        ] {
+            assert_eq!(
+                OutputOptions::from_args(&words(line)),
+                OutputOptions { json, color },
+                "{line}"
+            );
+        }
+    }
+
+    /// Collects the full name and help text of every command.
+    fn commands(command: &clap::Command, words: &str, found: &mut Vec<(String, String)>) {
+        let mut command = command.clone();
+        let help = command.render_help().to_string();
+        found.push((words.to_owned(), help));
+        for inner in command.get_subcommands().filter(|inner| inner.get_name() != "help") {
+            commands(inner, &format!("{words} {}", inner.get_name()), found);
+        }
+    }
+
+    /// Returns the example lines of a help text.
+    fn examples(help: &str) -> Vec<&str> {
+        let after = help
+            .split_once("\nExample:\n")
+            .or_else(|| help.split_once("\nExamples:\n"));
+        let after = after.map_or("", |(_, after)| after);
+        let lines = after.lines().map_while(|line| line.strip_prefix("  "));
+        lines.collect()
+    }
+
+    #[test]
+    fn every_command_has_a_valid_example() {
+        let mut found = Vec::new();
+        commands(&Arguments::command(), "seachange", &mut found);
+        assert!(found.len() > 20, "{found:?}");
+        for (words, help) in found {
+            let examples = examples(&help);
+            assert!(!examples.is_empty(), "{words} shows no example:\n{help}");
+            for example in examples {
+                assert!(example.starts_with(&words), "{words}: {example}");
+                // Approximate a shell's handling of quotes and redirections. The end-to-end test runs the examples in a
+                // real shell.
+                let line = example.split(" > ").next().unwrap();
+                let parts: Vec<&str> = line.split('\'').collect();
+                let mut line: Vec<String> = parts[0].split_whitespace().map(str::to_owned).collect();
+                line.extend(parts.get(1).map(|quoted| (*quoted).to_owned()));
+                line.extend(
+                    parts
+                        .get(2)
+                        .into_iter()
+                        .flat_map(|rest| rest.split_whitespace().map(str::to_owned)),
+                );
+                let understood = Arguments::command().try_get_matches_from(&line);
+                assert!(understood.is_ok(), "{words}: {example}: {understood:?}");
+            }
+        }
+    }
+}

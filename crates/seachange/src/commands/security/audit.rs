@@ -1,0 +1,107 @@
+//! `seachange audit`: prints the audit log of requests and their outcomes.
+
+use client::wire::EventRecord;
+use environment::Environment;
+use machine::AUDIT_STREAM;
+use serde::{Deserialize, Serialize};
+
+use super::access::{collect_denied_requests, table};
+use crate::cli::connection::{ClusterFlags, explain};
+use crate::cli::output;
+
+/// Flags of `audit`.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+\
+Examples:
+  seachange audit
+  seachange audit --follow --json
+  seachange audit --refused
+
+The audit log is a stream, with the same retention as other streams. Requests that a node rejects itself never reach the log:
+--refused lists them for all members, since each member started.")]
+pub struct Arguments {
+    /// Keep printing new records as they arrive
+    #[arg(long)]
+    pub follow: bool,
+    /// List the clients that the nodes rejected themselves, with counts
+    #[arg(long, conflicts_with = "follow")]
+    pub refused: bool,
+    #[command(flatten)]
+    pub cluster: ClusterFlags,
+}
+
+/// An event of the audit stream.
+#[derive(Debug, Serialize, Deserialize)]
+struct AuditRecord {
+    #[serde(default)]
+    time_ms: u64,
+    index: u64,
+    by: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    token: Option<String>,
+    from: String,
+    entry: String,
+    right: String,
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    what: String,
+    outcome: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    code: Option<String>,
+}
+
+impl Arguments {
+    /// Prints one line for each record.
+    ///
+    /// # Errors
+    /// Fails if the caller lacks permission, or if the cluster does not respond.
+    pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
+        let admin = self.cluster.admin(&environment)?;
+        if self.refused {
+            let refused = collect_denied_requests(&admin).await?;
+            let refused: Vec<_> = refused.into_iter().filter(|record| record.refused).collect();
+            return match self.cluster.json {
+                true => output::json(&refused),
+                false => output::line(table(refused.iter())),
+            };
+        }
+        let mut events = admin.events_from_start(AUDIT_STREAM, self.follow);
+        while let Some(event) = events.next().await.map_err(explain)? {
+            self.show(&event)?;
+        }
+        Ok(())
+    }
+
+    fn show(&self, event: &EventRecord) -> anyhow::Result<()> {
+        let mut record: AuditRecord = serde_json::from_slice(&event.value)?;
+        record.time_ms = event.time_ms;
+        match self.cluster.json {
+            true => output::json(&record),
+            false => output::line(describe(&record)),
+        }
+    }
+}
+
+fn describe(record: &AuditRecord) -> String {
+    let AuditRecord {
+        by,
+        from,
+        what,
+        outcome,
+        ..
+    } = record;
+    let what = match what.is_empty() {
+        true => record.entry.clone(),
+        false => format!("{} {what}", record.entry),
+    };
+    let ended = match &record.code {
+        Some(code) => format!("{outcome} ({code})"),
+        None => outcome.clone(),
+    };
+    let line = format!(
+        "{}  {}  {by} from {from}  {what}  {ended}",
+        output::date(record.time_ms),
+        output::grouped(record.index)
+    );
+    output::one_line(&line).into_owned()
+}

@@ -1,0 +1,210 @@
+//! `seachange role`: manages roles, their grants and their holders.
+
+use client::wire::{AccessCheck, AccessCheckParameters, RoleRecord};
+use environment::Environment;
+
+use crate::cli::connection::{ClusterFlags, explain};
+use crate::cli::exit::{CliError, Exit};
+use crate::cli::output;
+
+/// Commands of `role`.
+#[derive(Debug, clap::Subcommand)]
+pub enum Command {
+    /// List roles with their grants and holders
+    #[command(after_help = "Example:\n  seachange role list")]
+    List(ListArguments),
+    /// Create or update a custom role
+    #[command(after_help = SET_HELP)]
+    Set(SetArguments),
+    /// Remove a role; its holders lose its grants
+    #[command(after_help = "Example:\n  seachange role remove clerk")]
+    Remove(RemoveArguments),
+    /// Assign a role to a principal or a group
+    #[command(after_help = "Examples:\n  seachange role give clerk ada\n  seachange role give reader group:audit")]
+    Give(HolderArguments),
+    /// Revoke a role from a principal or a group
+    #[command(after_help = "Example:\n  seachange role take clerk ada")]
+    Take(HolderArguments),
+    /// Check whether a principal has a permission, and show which role grants it
+    #[command(after_help = "Example:\n  seachange role check ada send ledger transfer")]
+    Check(CheckArguments),
+}
+
+const SET_HELP: &str = "\
+Example:
+  seachange role set clerk --grant 'send ledger transfer'
+
+A grant is a permission followed by the names it applies to. A trailing * matches all names with that prefix:
+  see                          view status, applications, changes and settings; implied by any other permission
+  read APP TABLE               read rows of tables
+  query APP QUERY              run queries
+  send APP COMMAND             send commands
+  send documents write.NAME    write to one collection; piece.NAME uploads files, clear.NAME deletes all documents
+  follow STREAM                read events of streams and records of topics
+  consume STREAM CONSUMER      move the positions of stream consumers and consumer groups
+  produce TOPIC                write to plain topics
+  create TOPIC                 create plain topics
+  manage TOPIC                 configure, trim and delete plain topics
+  change APP                   install, upgrade and remove applications
+  operate                      manage members, the level, settings, backups and migrations
+  administer                   manage access control and read the audit log";
+
+/// Flags of `role list`.
+#[derive(Debug, clap::Args)]
+pub struct ListArguments {
+    #[command(flatten)]
+    pub cluster: ClusterFlags,
+}
+
+/// Flags of `role set`.
+#[derive(Debug, clap::Args)]
+pub struct SetArguments {
+    /// Name of the role
+    pub role: String,
+    /// Permission to grant; may be repeated
+    #[arg(long = "grant", value_name = "GRANT")]
+    pub grants: Vec<String>,
+    #[command(flatten)]
+    pub cluster: ClusterFlags,
+}
+
+/// Flags of `role remove`.
+#[derive(Debug, clap::Args)]
+pub struct RemoveArguments {
+    /// Name of the role
+    pub role: String,
+    #[command(flatten)]
+    pub cluster: ClusterFlags,
+}
+
+/// Flags of `role give` and `role take`.
+#[derive(Debug, clap::Args)]
+pub struct HolderArguments {
+    /// Name of the role
+    pub role: String,
+    /// A principal, or group:NAME
+    pub holder: String,
+    #[command(flatten)]
+    pub cluster: ClusterFlags,
+}
+
+/// Flags of `role check`.
+#[derive(Debug, clap::Args)]
+pub struct CheckArguments {
+    /// Principal to check
+    pub principal: String,
+    /// Permission to check, written as a grant
+    #[arg(required = true, num_args = 1..=3)]
+    pub right: Vec<String>,
+    /// Group that the principal belongs to; may be repeated
+    #[arg(long = "group", value_name = "NAME")]
+    pub groups: Vec<String>,
+    #[command(flatten)]
+    pub cluster: ClusterFlags,
+}
+
+impl Command {
+    /// Runs the command.
+    ///
+    /// # Errors
+    /// The cluster rejected the request or did not respond. `check` also fails if the principal lacks the permission.
+    pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
+        let (cluster, changed, text) = match self {
+            Command::List(ListArguments { cluster }) => {
+                let list = cluster.admin(&environment)?.roles().await.map_err(explain)?;
+                return match cluster.json {
+                    true => output::json(&list),
+                    false => output::line(describe(&list.roles)),
+                };
+            }
+            Command::Check(arguments) => return check(arguments, &environment).await,
+            Command::Set(SetArguments { role, grants, cluster }) => {
+                let text = match grants.is_empty() {
+                    true => format!("{role} grants nothing"),
+                    false => format!("{role} grants {}", grants.join(", ")),
+                };
+                (
+                    cluster.clone(),
+                    cluster.admin(&environment)?.set_role(&role, grants).await,
+                    text,
+                )
+            }
+            Command::Remove(RemoveArguments { role, cluster }) => {
+                let removed = cluster.admin(&environment)?.remove_role(&role).await;
+                (cluster, removed, format!("removed the role {role}"))
+            }
+            Command::Give(HolderArguments { role, holder, cluster }) => {
+                let given = cluster.admin(&environment)?.give_role(&role, &holder, true).await;
+                (cluster, given, format!("{holder} has the role {role}"))
+            }
+            Command::Take(HolderArguments { role, holder, cluster }) => {
+                let taken = cluster.admin(&environment)?.give_role(&role, &holder, false).await;
+                (cluster, taken, format!("{holder} no longer has the role {role}"))
+            }
+        };
+        let changed = changed.map_err(explain)?;
+        match cluster.json {
+            true => output::json(&changed),
+            false => output::line(text),
+        }
+    }
+}
+
+async fn check(arguments: CheckArguments, environment: &Environment) -> anyhow::Result<()> {
+    let CheckArguments {
+        principal,
+        right,
+        groups,
+        cluster,
+    } = arguments;
+    let request = AccessCheckParameters {
+        principal,
+        right: right.join(" "),
+        groups: (!groups.is_empty()).then(|| groups.join(",")),
+    };
+    let response = cluster
+        .admin(environment)?
+        .check_access(&request)
+        .await
+        .map_err(explain)?;
+    if cluster.json {
+        return output::json(&response);
+    }
+    let AccessCheckParameters { principal, right, .. } = &request;
+    match response {
+        AccessCheck {
+            allowed: true,
+            role: Some(role),
+            grant: Some(grant),
+            holder,
+            ..
+        } => {
+            let holder = holder.filter(|holder| holder != principal);
+            let by = holder.map_or_else(String::new, |holder| format!(", which {holder} has"));
+            output::line(format!("yes: role {role}{by} grants `{grant}`"))
+        }
+        _ => {
+            let reason = format!("no: none of the roles of {principal} grants `{right}`");
+            Err(CliError::new(
+                Exit::Failed,
+                reason,
+                "Run `seachange role list` to see what each role grants.",
+            )
+            .into())
+        }
+    }
+}
+
+fn describe(roles: &[RoleRecord]) -> String {
+    let heading = ["role", "grants", "holders"].map(str::to_owned).to_vec();
+    let row = |role: &RoleRecord| {
+        let grants = match role.grants.is_empty() {
+            true => "nothing".to_owned(),
+            false => role.grants.join(", "),
+        };
+        let holders = output::one_line(&role.holders.join(", ")).into_owned();
+        vec![role.name.clone(), grants, holders]
+    };
+    let rows: Vec<_> = std::iter::once(heading).chain(roles.iter().map(row)).collect();
+    output::columns(&rows)
+}

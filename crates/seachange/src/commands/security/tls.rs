@@ -1,0 +1,254 @@
+//! `seachange tls`: shows and changes the TLS settings of a running cluster.
+
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use client::Admin;
+use client::wire::{AnyChange, CertificateRecord, Stage, TlsInfo, TlsRequest};
+use credentials::Certificate;
+use environment::Environment;
+use machine::PlanSecurity;
+
+use crate::cli::connection::{ClusterFlags, explain};
+use crate::cli::exit::{CliError, Exit};
+use crate::cli::output;
+use crate::server::config::home;
+
+/// Poll interval while waiting for a change.
+const POLL_INTERVAL: Duration = Duration::from_millis(300);
+
+/// Commands of `tls`.
+#[derive(Debug, clap::Subcommand)]
+pub enum Command {
+    /// Show the TLS settings and each member's certificate
+    #[command(after_help = "Example:\n  seachange tls show")]
+    Show(ShowArguments),
+    /// Require TLS once all members and clients use it
+    #[command(after_help = REQUIRE_HELP)]
+    Require(RequireArguments),
+    /// Accept plaintext connections again
+    #[command(after_help = "Example:\n  seachange tls relax")]
+    Relax(ChangeArguments),
+    /// Trust an additional certificate authority on all nodes
+    #[command(after_help = "Example:\n  seachange tls trust new-ca.crt --finalize")]
+    Trust(AuthorityArguments),
+    /// Stop trusting a certificate authority once it is no longer in use
+    #[command(after_help = "Example:\n  seachange tls distrust old-ca.crt")]
+    Distrust(AuthorityArguments),
+}
+
+const REQUIRE_HELP: &str = "\
+Examples:
+  seachange tls require --dry-run
+  seachange tls require
+
+The change waits while any member or client has connected without TLS in the last minute. It can be reverted until it is
+finalized: run seachange change revert or seachange change finalize with the printed id.";
+
+/// Flags of `tls show`.
+#[derive(Debug, clap::Args)]
+pub struct ShowArguments {
+    #[command(flatten)]
+    pub cluster: ClusterFlags,
+}
+
+/// Flags of `tls require`.
+#[derive(Debug, clap::Args)]
+pub struct RequireArguments {
+    /// List the members and clients that would be rejected, without changing anything
+    #[arg(long)]
+    pub dry_run: bool,
+    #[command(flatten)]
+    pub change: ChangeArguments,
+}
+
+/// Flags shared by all commands that change the TLS settings.
+#[derive(Debug, clap::Args)]
+pub struct ChangeArguments {
+    /// Finalize the change as soon as it takes effect, so that it cannot be reverted
+    #[arg(long)]
+    pub finalize: bool,
+    #[command(flatten)]
+    pub cluster: ClusterFlags,
+}
+
+/// Flags of `tls trust` and `tls distrust`.
+#[derive(Debug, clap::Args)]
+pub struct AuthorityArguments {
+    /// File that contains the CA certificate
+    #[arg(value_parser = home::path())]
+    pub file: PathBuf,
+    #[command(flatten)]
+    pub change: ChangeArguments,
+}
+
+impl Command {
+    /// Runs the command.
+    ///
+    /// # Errors
+    /// The cluster rejected the request or did not respond. `require --dry-run` also fails if a member or client would
+    /// be rejected.
+    pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
+        match self {
+            Command::Show(ShowArguments { cluster }) => show(&cluster, &environment).await,
+            Command::Require(RequireArguments { dry_run: true, change }) => {
+                dry_run(&change.cluster, &environment).await
+            }
+            Command::Require(RequireArguments { change, .. }) => change.submit(&environment, only(true)).await,
+            Command::Relax(change) => change.submit(&environment, only(false)).await,
+            Command::Trust(AuthorityArguments { file, change }) => {
+                let pem = credentials::read_text(&file)
+                    .map_err(|error| CliError::usage(error.to_string(), "Specify a CA certificate in PEM format."))?;
+                let request = TlsRequest {
+                    trust: Some(pem),
+                    ..TlsRequest::default()
+                };
+                change.submit(&environment, request).await
+            }
+            Command::Distrust(AuthorityArguments { file, change }) => {
+                let found = Certificate::all_in(&file).map_err(|error| CliError::usage(error.to_string(), ""))?;
+                let request = TlsRequest {
+                    distrust: found.into_iter().next().map(|certificate| certificate.fingerprint),
+                    ..TlsRequest::default()
+                };
+                change.submit(&environment, request).await
+            }
+        }
+    }
+}
+
+fn only(only: bool) -> TlsRequest {
+    TlsRequest {
+        only: Some(only),
+        ..TlsRequest::default()
+    }
+}
+
+impl ChangeArguments {
+    /// Plans the change, and waits until it takes effect.
+    async fn submit(self, environment: &Environment, request: TlsRequest) -> anyhow::Result<()> {
+        let ChangeArguments { finalize, cluster } = self;
+        let admin = cluster.admin(environment)?;
+        let request = TlsRequest { finalize, ..request };
+        let planned = match admin.plan_tls(&request).await {
+            // A script may repeat a setting after a restore, which dropped it in 0.2.0.
+            Err(client::Error::Problem(problem)) if problem.detail.contains(PlanSecurity::UNCHANGED) => {
+                return if cluster.json {
+                    output::json(&serde_json::json!({"unchanged": true}))
+                } else {
+                    output::line("The cluster already has this setting. Nothing was changed.")
+                };
+            }
+            planned => planned.map_err(explain)?,
+        };
+        let change = wait(&admin, environment, planned.change, cluster.json).await?;
+        if cluster.json {
+            return output::json(&change);
+        }
+        let last = change.history.last().map_or("", |event| event.what.as_str()).to_owned();
+        match change.stage {
+            Stage::Switched => output::line(format!(
+                "change {0}: {last} (seachange change revert {0}), until seachange change finalize {0}",
+                change.id
+            )),
+            Stage::Finalized => output::line(format!("change {}: {last}", change.id)),
+            _ => Err(CliError::new(Exit::Failed, format!("change {}: {last}", change.id), "").into()),
+        }
+    }
+}
+
+/// Waits until a change takes effect or ends, and prints its blockers in the meantime.
+async fn wait(admin: &Admin, environment: &Environment, id: u64, is_quiet: bool) -> anyhow::Result<AnyChange> {
+    let mut reported = BTreeSet::new();
+    loop {
+        let all = admin.all_changes().await.map_err(explain)?;
+        let Some(change) = all.changes.into_iter().find(|change| change.id == id) else {
+            return Err(CliError::failed(format!("change {id} is no longer retained"), "").into());
+        };
+        if !matches!(change.stage, Stage::Preparing | Stage::Ready) {
+            return Ok(change);
+        }
+        for blocker in &change.blockers {
+            // A blocker without a detail only means that a member has not responded yet, which is not worth printing.
+            if !is_quiet && blocker.what.contains(':') && reported.insert(blocker.what.clone()) {
+                output::progress(format!("change {id} is waiting: {}", blocker.what));
+            }
+        }
+        environment.sleep(POLL_INTERVAL).await;
+    }
+}
+
+/// Returns each member's name and TLS status. The status is `None` if the member does not respond.
+async fn query_members(admin: &Admin) -> anyhow::Result<Vec<(String, Option<TlsInfo>)>> {
+    let members = admin.members().await.map_err(explain)?.members;
+    let mut all = Vec::new();
+    for member in members {
+        let info = admin.at(&member.http_address).map_err(explain)?.tls().await.ok();
+        all.push((member.name, info));
+    }
+    Ok(all)
+}
+
+async fn show(cluster: &ClusterFlags, environment: &Environment) -> anyhow::Result<()> {
+    let admin = cluster.admin(environment)?;
+    let info = admin.tls().await.map_err(explain)?;
+    if cluster.json {
+        return output::json(&info);
+    }
+    output::line(match info.only {
+        true => "The cluster requires TLS.",
+        false => "Nodes with a certificate use TLS. They also accept plaintext on loopback or with --insecure-network.",
+    })?;
+    let heading = ["member", "certificate for", "issued by", "expires"]
+        .map(str::to_owned)
+        .to_vec();
+    let row = |(name, info): (String, Option<TlsInfo>)| {
+        let (hosts, issuer, expires) = match info.map(|info| info.certificate) {
+            None => ("(no response)".to_owned(), String::new(), String::new()),
+            Some(None) => ("(none)".to_owned(), String::new(), String::new()),
+            Some(Some(own)) => (own.hosts.join(", "), own.issuer, output::date(own.expires_ms)),
+        };
+        vec![name, hosts, output::one_line(&issuer).into_owned(), expires]
+    };
+    let rows = query_members(&admin).await?.into_iter().map(row);
+    output::line(output::columns(
+        &std::iter::once(heading).chain(rows).collect::<Vec<_>>(),
+    ))?;
+    let heading = ["trusted authority", "expires", "SHA-256"].map(str::to_owned).to_vec();
+    let row = |authority: &CertificateRecord| {
+        let name = output::one_line(&authority.name).into_owned();
+        vec![name, output::date(authority.expires_ms), authority.fingerprint.clone()]
+    };
+    let rows: Vec<_> = std::iter::once(heading)
+        .chain(info.authorities.iter().map(row))
+        .collect();
+    output::line(format!("\n{}", output::columns(&rows)))
+}
+
+async fn dry_run(cluster: &ClusterFlags, environment: &Environment) -> anyhow::Result<()> {
+    let admin = cluster.admin(environment)?;
+    let blockers = query_members(&admin).await?.into_iter().filter_map(|(name, info)| {
+        let Some(info) = info else {
+            return Some(format!("{name} did not respond"));
+        };
+        let clients = info.plaintext.iter();
+        let clients = clients.map(|client| {
+            format!(
+                "\n  client {} connected without TLS {} s ago",
+                client.host,
+                client.ago_ms / 1000
+            )
+        });
+        Some(format!("{name}: {}{}", info.against_only?, clients.collect::<String>()))
+    });
+    let blockers: Vec<String> = blockers.collect();
+    match (cluster.json, blockers.is_empty()) {
+        (true, _) => output::json(&blockers),
+        (false, true) => output::line(
+            "all members, and all clients seen in the last minute, are ready for TLS to be required; nothing was \
+                 done",
+        ),
+        (false, false) => Err(CliError::new(Exit::Blocked, blockers.join("\n"), "Nothing was done.").into()),
+    }
+}

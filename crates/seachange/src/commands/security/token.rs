@@ -1,0 +1,141 @@
+//! `seachange token`: manages the tokens that clients authenticate with.
+
+use std::path::PathBuf;
+
+use client::wire::{TokenRecord, TokenRequest};
+use environment::Environment;
+
+use crate::cli::connection::{ClusterFlags, explain};
+use crate::cli::exit::CliError;
+use crate::cli::{output, quantity, secret_file};
+use crate::server::config::home;
+
+/// Commands of `token`.
+#[derive(Debug, clap::Subcommand)]
+pub enum Command {
+    /// Create a token and print it; it cannot be shown again
+    #[command(after_help = CREATE_HELP)]
+    Create(CreateArguments),
+    /// List the tokens that the cluster accepts
+    #[command(after_help = "Example:\n  seachange token list")]
+    List(ListArguments),
+    /// Revoke a token on all nodes
+    #[command(after_help = "Example:\n  seachange token revoke 0123456789abcdef")]
+    Revoke(RevokeArguments),
+}
+
+const CREATE_HELP: &str = "\
+Examples:
+  seachange token create payments --role client --expires 90d --write payments.token
+  seachange token create prometheus --role reader";
+
+/// Flags of `token create`.
+#[derive(Debug, clap::Args)]
+pub struct CreateArguments {
+    /// Principal (a program or a person) that the token authenticates [default: the name of the role]
+    #[arg(required_unless_present = "roles")]
+    pub principal: Option<String>,
+    /// Role to assign to the principal; may be repeated
+    #[arg(long = "role", value_name = "ROLE")]
+    pub roles: Vec<String>,
+    /// Lifetime of the token [default: until it is revoked]
+    #[arg(long, value_parser = quantity::seconds, value_name = "TIME")]
+    pub expires: Option<u64>,
+    /// Write the token to this new file, readable only by you [default: standard output]
+    #[arg(long, value_name = "FILE", value_parser = home::path(), conflicts_with = "json")]
+    pub write: Option<PathBuf>,
+    #[command(flatten)]
+    pub cluster: ClusterFlags,
+}
+
+/// Flags of `token list`.
+#[derive(Debug, clap::Args)]
+pub struct ListArguments {
+    #[command(flatten)]
+    pub cluster: ClusterFlags,
+}
+
+/// Flags of `token revoke`.
+#[derive(Debug, clap::Args)]
+pub struct RevokeArguments {
+    /// Token id, as shown by `token list`
+    pub id: String,
+    #[command(flatten)]
+    pub cluster: ClusterFlags,
+}
+
+impl Command {
+    /// Runs the command.
+    ///
+    /// # Errors
+    /// The cluster rejected the request or did not respond.
+    pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
+        match self {
+            Command::Create(arguments) => create(arguments, &environment).await,
+            Command::List(ListArguments { cluster }) => {
+                let list = cluster.admin(&environment)?.tokens().await.map_err(explain)?;
+                match cluster.json {
+                    true => output::json(&list),
+                    false => output::line(describe(&list.tokens, environment.clock.wall_ms())),
+                }
+            }
+            Command::Revoke(RevokeArguments { id, cluster }) => {
+                let revoked = cluster.admin(&environment)?.revoke_token(&id).await.map_err(explain)?;
+                match cluster.json {
+                    true => output::json(&revoked),
+                    false => output::line(format!("revoked token {id}")),
+                }
+            }
+        }
+    }
+}
+
+async fn create(arguments: CreateArguments, environment: &Environment) -> anyhow::Result<()> {
+    let CreateArguments {
+        principal,
+        roles,
+        expires,
+        write,
+        cluster,
+    } = arguments;
+    secret_file::check(write.as_deref())?;
+    let principal = principal.or_else(|| roles.first().cloned()).unwrap_or_default();
+    let now_ms = environment.clock.wall_ms();
+    let expires_at_ms = expires.map(|seconds| now_ms.saturating_add(seconds.saturating_mul(1000)));
+    if expires == Some(0) {
+        return Err(CliError::usage(
+            "--expires must be greater than zero",
+            "Omit --expires, or specify a longer lifetime.",
+        )
+        .into());
+    }
+    let request = TokenRequest {
+        principal,
+        roles,
+        expires_at_ms,
+    };
+    let created = cluster
+        .admin(environment)?
+        .make_token(&request)
+        .await
+        .map_err(explain)?;
+    match cluster.json {
+        true => output::json(&created),
+        false => secret_file::put(write.as_deref(), &created.token),
+    }
+}
+
+fn describe(tokens: &[TokenRecord], now_ms: u64) -> String {
+    let heading = ["id", "principal", "created", "expires"].map(str::to_owned).to_vec();
+    let row = |token: &TokenRecord| {
+        let expires = match token.expires_at_ms {
+            None => "never".to_owned(),
+            Some(expires) if expires <= now_ms => format!("EXPIRED on {}", output::date(expires)),
+            Some(expires) => output::date(expires),
+        };
+        let principal = output::one_line(&token.principal).into_owned();
+        vec![token.id.clone(), principal, output::date(token.made_ms), expires]
+    };
+    let rows: Vec<_> = std::iter::once(heading).chain(tokens.iter().map(row)).collect();
+    output::columns(&rows)
+}

@@ -1,0 +1,45 @@
+//! `seachange rebuild`: makes a stopped node rebuild its data from the other members at its next start.
+
+use std::path::PathBuf;
+
+use environment::Environment;
+use serde_json::json;
+
+use crate::cli::exit::CliError;
+use crate::cli::output;
+use crate::server::config::home;
+
+/// Flags of `rebuild`.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+\
+Example:
+  seachange rebuild --data ./b
+
+Use this for a node that reports a corrupt log and does not start. A node repairs corrupt state or streams automatically.")]
+pub struct Arguments {
+    /// Data directory of the node, which must be stopped
+    #[arg(long, value_name = "DIRECTORY", value_parser = home::path())]
+    pub data: PathBuf,
+    /// Print JSON
+    #[arg(long)]
+    pub json: bool,
+}
+
+impl Arguments {
+    /// Marks the data directory for a rebuild.
+    ///
+    /// # Errors
+    /// Fails if the node is running or knows no other member, or if a disk operation fails.
+    pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
+        node::request_rebuild(&environment.disk, &self.data, "an operator asked for it")
+            .map_err(|error| CliError::failed(error, ""))?;
+        if self.json {
+            return output::json(&json!({"data": self.data, "rebuild": true}));
+        }
+        output::line(format!(
+            "the node in {} will rebuild its data from the other members at its next start",
+            self.data.display()
+        ))
+    }
+}

@@ -1,0 +1,116 @@
+//! Creates a backup from a stopped node, by briefly running a copy of its data directory as a single-node cluster.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::Context;
+use environment::{BoxFuture, Environment, Listener, Network, Stream};
+use machine::{Cluster, ReadError, Recover};
+
+use crate::cli::exit::CliError;
+use crate::commands::members::recover::backend;
+use crate::commands::storage::backup;
+use crate::server::assemble::{assemble, real_state};
+use crate::server::config::{Config, Flags};
+
+/// Time limit for the copy to start serving. It must first apply the remaining entries in its log.
+const SERVING_TIME_MAX: Duration = Duration::from_secs(600);
+const RETRY_INTERVAL: Duration = Duration::from_millis(50);
+
+/// Returns whether `from` is a node's data directory rather than a backup.
+pub fn is_data_directory(from: &Path) -> bool {
+    from.join("identity").exists() && from.join("log").is_dir()
+}
+
+/// Creates a backup under `staging` that includes every entry in the log of the node in `from`. Returns the backup's
+/// path.
+///
+/// # Errors
+/// The node is running or cannot be used for recovery, there is not enough disk space for the copy, or the copy did not
+/// start serving.
+pub async fn backup(environment: &Environment, from: &Path, staging: &Path) -> anyhow::Result<PathBuf> {
+    let refused = |reason: String| CliError::failed(format!("cannot restore from {}: {reason}", from.display()), "");
+    let survivor = node::collect(environment, backend, from).await.map_err(refused)?;
+    let (copy, to) = (staging.join("node"), staging.join("backup"));
+    {
+        // The lock prevents the node from starting while its directory is copied.
+        let lock = environment.disk.lock(&from.join("lock"));
+        let _lock = lock.with_context(|| format!("{} is in use: stop the node first", from.display()))?;
+        copy_all(from, &copy)?;
+    }
+    let others = survivor.names.keys().filter(|node| **node != survivor.node);
+    let recovery = Recover {
+        survivor: survivor.node,
+        dead: others.copied().collect(),
+        held: survivor.last.0,
+        committed: survivor.committed,
+        reason: "restored from the directory of a survivor".to_owned(),
+    };
+    let recovered = node::recover(environment, backend, &copy, (survivor.cluster, survivor.last), recovery).await;
+    recovered.map_err(refused)?;
+    let any_port = || Some("127.0.0.1:0".to_owned());
+    let flags = Flags {
+        data: Some(copy),
+        http: any_port(),
+        peer: any_port(),
+        ..Flags::default()
+    };
+    let alone = Environment {
+        network: Arc::new(InboundOnlyNetwork(environment.network.clone())),
+        ..environment.clone()
+    };
+    let config = Config::load(&flags)?;
+    let running = assemble(&config, alone, Vec::new().into(), real_state(&config)).await?;
+    let taken = take_snapshot(environment, &*running.node().cluster(), &to).await;
+    running.shutdown().await;
+    taken.map(|()| to)
+}
+
+/// Takes a snapshot in-process, bypassing the node's port and authentication. This is safe because a user who can read
+/// the data directory already has all of the data.
+async fn take_snapshot(environment: &Environment, node: &dyn Cluster, to: &Path) -> anyhow::Result<()> {
+    let deadline = environment.clock.now() + SERVING_TIME_MAX;
+    let snapshot = loop {
+        match node.snapshot().await {
+            Err(ReadError::Unconfirmed(_)) if environment.clock.now() < deadline => {
+                environment.sleep(RETRY_INTERVAL).await
+            }
+            made => break made.context("cannot take a snapshot of the node's copy")?,
+        }
+    };
+    for file in &snapshot.files {
+        let read_chunk = async |at| Ok(node.snapshot_chunk(snapshot.index, file.name.clone(), at).await?);
+        backup::copy(&*environment.disk, to, (&file.name, file.bytes), read_chunk).await?;
+    }
+    Ok(())
+}
+
+/// A network that accepts inbound connections but makes no outbound ones. Members of the old cluster that are still
+/// running must not hear from the recovered copy, or they would conclude that they had been removed.
+struct InboundOnlyNetwork(Arc<dyn Network>);
+
+impl Network for InboundOnlyNetwork {
+    fn bind<'a>(&'a self, address: &'a str) -> BoxFuture<'a, io::Result<Box<dyn Listener>>> {
+        self.0.bind(address)
+    }
+
+    fn connect<'a>(&'a self, _: &'a str) -> BoxFuture<'a, io::Result<Box<dyn Stream>>> {
+        Box::pin(async { Err(io::ErrorKind::NetworkUnreachable.into()) })
+    }
+}
+
+fn copy_all(from: &Path, to: &Path) -> anyhow::Result<()> {
+    let copying = || format!("cannot copy {} to {}", from.display(), to.display());
+    std::fs::create_dir_all(to).with_context(copying)?;
+    for entry in std::fs::read_dir(from).with_context(copying)? {
+        let entry = entry.with_context(copying)?;
+        let target = to.join(entry.file_name());
+        match entry.file_type().with_context(copying)?.is_dir() {
+            true => copy_all(&entry.path(), &target)?,
+            false => drop(std::fs::copy(entry.path(), &target).with_context(copying)?),
+        }
+    }
+    Ok(())
+}

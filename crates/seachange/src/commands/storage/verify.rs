@@ -1,0 +1,64 @@
+//! `seachange verify`: checks all data on a node's disk, and compares the members' digests.
+
+use std::time::Duration;
+
+use client::wire::VerifyRecord;
+use environment::Environment;
+
+use crate::cli::connection::{ClusterFlags, Probe};
+use crate::cli::exit::CliError;
+use crate::cli::output;
+
+/// Flags of `verify`.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Example:
+  seachange verify --at 127.0.0.1:7072
+
+Nodes also run this check periodically (serve --scan-seconds). A node that finds corruption stops serving and is rebuilt.
+After the check, all members compare their data. The exit code is 1 if any member differs.")]
+pub struct Arguments {
+    #[command(flatten)]
+    pub cluster: ClusterFlags,
+}
+
+/// Timeout for the check, which reads all of the node's data.
+const VERIFY_TIME_MAX: Duration = Duration::from_secs(3600);
+
+impl Arguments {
+    /// Runs the check and prints the result.
+    ///
+    /// # Errors
+    /// The check found a problem, or the node did not respond.
+    pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
+        let admin = self.cluster.admin_with_timeout(&environment, VERIFY_TIME_MAX)?;
+        let at = self.cluster.at.first().map_or("", String::as_str);
+        let verified = self
+            .cluster
+            .with_probe(Probe::Alive, at, &environment, admin.verify())
+            .await?;
+        let problems = verified.troubles.join("; ");
+        if self.cluster.json {
+            output::json(&verified)?;
+        } else {
+            output::line(describe(&verified))?;
+        }
+        match problems.is_empty() {
+            true => Ok(()),
+            false => Err(CliError::failed(
+                problems,
+                "See docs/runbooks/diverged-node.md for how to handle diverged nodes.",
+            )
+            .into()),
+        }
+    }
+}
+
+fn describe(verified: &VerifyRecord) -> String {
+    format!(
+        "node {} has {} rows as of entry {}, and all data on its disk passed verification",
+        verified.name,
+        output::grouped(verified.rows),
+        output::grouped(verified.index)
+    )
+}

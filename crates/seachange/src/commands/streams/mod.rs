@@ -1,0 +1,6 @@
+//! Commands for event streams and their consumers.
+
+pub mod bookmark;
+pub mod consumer;
+pub mod stream;
+pub mod tail;

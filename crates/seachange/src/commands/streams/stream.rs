@@ -1,0 +1,114 @@
+//! `seachange stream`: lists streams and trims their oldest events.
+
+use client::wire::ConsumerRecord;
+use environment::Environment;
+
+use crate::cli::connection::{ClusterFlags, explain};
+use crate::cli::output;
+
+/// Commands of `stream`.
+#[derive(Debug, clap::Subcommand)]
+pub enum Command {
+    /// List streams with their start and end offsets, and their size on the responding node
+    #[command(after_help = "Example:\n  seachange stream list --json")]
+    List(ListArguments),
+    /// Permanently delete the events before an offset
+    #[command(after_help = TRIM_HELP)]
+    Trim(TrimArguments),
+}
+
+const TRIM_HELP: &str = "\
+Example:
+  seachange stream trim ledger.transfers --before 100000
+
+Events before the offset can no longer be read on any node. Disk space is reclaimed in whole segment files.
+A consumer positioned before the offset misses its unread events; `seachange consumer list` shows how many.
+To trim streams automatically, start the nodes with --stream-retain-bytes or --stream-retain-hours.";
+
+/// Flags of `stream list`.
+#[derive(Debug, clap::Args)]
+pub struct ListArguments {
+    #[command(flatten)]
+    pub cluster: ClusterFlags,
+}
+
+/// Flags of `stream trim`.
+#[derive(Debug, clap::Args)]
+pub struct TrimArguments {
+    /// Stream name, such as ledger.transfers
+    pub stream: String,
+    /// Offset of the first event to keep
+    #[arg(long, value_name = "OFFSET")]
+    pub before: u64,
+    #[command(flatten)]
+    pub cluster: ClusterFlags,
+}
+
+impl Command {
+    /// Runs the command.
+    ///
+    /// # Errors
+    /// The cluster rejected the request or did not respond.
+    pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
+        match self {
+            Command::List(arguments) => list(arguments, environment).await,
+            Command::Trim(arguments) => trim(arguments, environment).await,
+        }
+    }
+}
+
+async fn list(arguments: ListArguments, environment: Environment) -> anyhow::Result<()> {
+    let admin = arguments.cluster.admin(&environment)?;
+    let streams = admin.streams().await.map_err(explain)?.streams;
+    if arguments.cluster.json {
+        return streams.iter().try_for_each(output::json);
+    }
+    if streams.is_empty() {
+        return output::line("There are no streams. An application declares its streams in its manifest.");
+    }
+    let heading = ["stream", "start", "end", "events", "bytes", "files"];
+    let mut rows = vec![heading.map(str::to_owned).to_vec()];
+    rows.extend(streams.iter().map(|stream| {
+        let numbers = [
+            stream.start,
+            stream.end,
+            stream.end.saturating_sub(stream.start),
+            stream.bytes,
+            stream.segments,
+        ];
+        let numbers = numbers.iter().map(|number| output::grouped(*number));
+        std::iter::once(stream.name.clone()).chain(numbers).collect()
+    }));
+    output::line(output::columns(&rows))
+}
+
+async fn trim(arguments: TrimArguments, environment: Environment) -> anyhow::Result<()> {
+    let admin = arguments.cluster.admin(&environment)?;
+    let trimmed = admin
+        .trim_stream(&arguments.stream, arguments.before)
+        .await
+        .map_err(explain)?;
+    if arguments.cluster.json {
+        return output::json(&trimmed);
+    }
+    output::line(format!(
+        "trimmed stream {} before offset {}, at index {}",
+        trimmed.stream,
+        output::grouped(trimmed.before),
+        trimmed.index
+    ))?;
+    // The trim has already succeeded, so a failure to list the affected consumers is ignored.
+    let consumers = admin.consumers().await.map(|list| list.consumers).unwrap_or_default();
+    let overtaken = |consumer: &&ConsumerRecord| consumer.stream == trimmed.stream && consumer.missed > 0;
+    for consumer in consumers.iter().filter(overtaken) {
+        output::line(format!(
+            "consumer {} is at offset {} and has missed {} events: seachange consumer reset {} {} --to start",
+            consumer.name,
+            output::grouped(consumer.offset),
+            output::grouped(consumer.missed),
+            consumer.stream,
+            consumer.name
+        ))?;
+    }
+    Ok(())
+}

@@ -1,0 +1,76 @@
+//! `seachange get`: reads one document.
+
+use client::wire::Consistency;
+use environment::Environment;
+
+use crate::cli::connection::{ClusterFlags, explain};
+use crate::cli::output;
+
+/// Flags of `get`.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Examples:
+  seachange get ledger accounts ada
+  seachange get ledger accounts ada --raw > ada.json && cat ada.json")]
+pub struct Arguments {
+    /// Name of the application
+    pub app: String,
+    /// Name of the table
+    pub table: String,
+    /// Key of the row
+    pub key: String,
+    /// Write only the document's raw bytes
+    #[arg(long, conflicts_with = "json")]
+    pub raw: bool,
+    /// Write only the bytes of the blob that this field of the document refers to
+    #[arg(long, value_name = "FIELD", conflicts_with_all = ["json", "raw"])]
+    pub blob: Option<String>,
+    #[command(flatten)]
+    pub freshness: Freshness,
+    #[command(flatten)]
+    pub cluster: ClusterFlags,
+}
+
+/// The consistency flag that all read commands share.
+#[derive(Debug, Clone, Copy, clap::Args)]
+pub struct Freshness {
+    /// Read the contacted node's local state, which may be out of date, without confirming with the leader
+    #[arg(long)]
+    pub stale: bool,
+}
+
+impl Freshness {
+    /// Returns the corresponding API value.
+    #[must_use]
+    pub fn consistency(self) -> Consistency {
+        if self.stale {
+            Consistency::Stale
+        } else {
+            Consistency::Linearizable
+        }
+    }
+}
+
+impl Arguments {
+    /// Prints the document, or with `--json` the row and its index.
+    ///
+    /// # Errors
+    /// Fails if the row does not exist, or if the cluster does not respond.
+    pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
+        let admin = self.cluster.admin(&environment)?;
+        let consistency = self.freshness.consistency();
+        if let Some(field) = &self.blob {
+            let read = admin.get_blob((&self.app, &self.table), &self.key, field, consistency);
+            return output::bytes(&read.await.map_err(explain)?);
+        }
+        let response = admin.get_row(&self.app, &self.table, &self.key, consistency).await;
+        let response = response.map_err(explain)?;
+        if self.cluster.json {
+            return output::json(&response);
+        }
+        if self.raw {
+            return output::bytes(&response.row.document);
+        }
+        output::line(output::whole_text(&response.row.document))
+    }
+}

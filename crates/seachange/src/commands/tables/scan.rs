@@ -1,0 +1,207 @@
+//! `seachange scan`: lists documents in key order.
+
+use client::Admin;
+use client::wire::{IndexRowsParameters, Row, Rows, RowsParameters};
+use environment::Environment;
+
+use super::get::Freshness;
+use crate::cli::connection::{ClusterFlags, explain};
+use crate::cli::exit::CliError;
+use crate::cli::output;
+
+/// Number of rows requested per page. A node returns fewer if the rows are large.
+const PAGE_ROWS: usize = 1000;
+
+/// Flags of `scan`.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Example:
+  seachange scan ledger accounts --prefix a --limit 10
+
+A large scan is read in pages, and each page may reflect a different log index.")]
+pub struct Arguments {
+    /// Application name
+    pub app: String,
+    /// Table name
+    pub table: String,
+    /// Scan in the order of this index. --prefix, --start and --end then apply to its first field, or to the first
+    /// field after those given with --equals. Values are parsed as JSON, or else treated as strings: 12 is a number,
+    /// and '"12"' is a string
+    #[arg(long, value_name = "NAME")]
+    pub index: Option<String>,
+    /// With --index, return only rows whose first field has this value. To match several leading fields, pass an array
+    /// such as '["Ada","Ulm"]'
+    #[arg(long, requires = "index", value_name = "VALUE", allow_negative_numbers = true)]
+    pub equals: Option<String>,
+    /// Return only keys with this prefix
+    #[arg(long, conflicts_with_all = ["start", "end"])]
+    pub prefix: Option<String>,
+    /// Start key (inclusive)
+    #[arg(long, allow_negative_numbers = true)]
+    pub start: Option<String>,
+    /// End key (exclusive)
+    #[arg(long, allow_negative_numbers = true)]
+    pub end: Option<String>,
+    /// Maximum number of rows to return
+    #[arg(long, default_value_t = 100, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
+    pub limit: u64,
+    /// Return all rows, without a limit
+    #[arg(long, conflicts_with = "limit")]
+    pub all: bool,
+    /// Scan in descending order
+    #[arg(long)]
+    pub reverse: bool,
+    #[command(flatten)]
+    pub freshness: Freshness,
+    #[command(flatten)]
+    pub cluster: ClusterFlags,
+}
+
+impl Arguments {
+    /// Prints one row per line: its key and document, or a JSON object with `--json`.
+    ///
+    /// # Errors
+    /// The table does not exist, or the cluster did not respond.
+    pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
+        let admin = self.cluster.admin(&environment)?;
+        if let Some(index) = &self.index {
+            return self.run_by_index(&admin, index).await;
+        }
+        let mut left = if self.all { u64::MAX } else { self.limit };
+        let mut parameters = RowsParameters {
+            prefix: self.prefix.clone(),
+            start: self.start.clone(),
+            end: self.end.clone(),
+            limit: None,
+            reverse: self.reverse,
+            consistency: self.freshness.consistency(),
+            ..RowsParameters::default()
+        };
+        loop {
+            let page = self.page(&admin, &mut parameters, left).await?;
+            for row in page.rows.iter().filter(|row| self.matches_prefix(row)) {
+                self.print(row)?;
+            }
+            left = left.saturating_sub(page.rows.len() as u64);
+            let last = page.rows.last().filter(|last| page.more && self.matches_prefix(last));
+            let Some(last) = last else { return Ok(()) };
+            if left == 0 {
+                self.print_truncation_notice();
+                return Ok(());
+            }
+            self.continue_after(last, &mut parameters)?;
+        }
+    }
+
+    async fn run_by_index(&self, admin: &Admin, index: &str) -> anyhow::Result<()> {
+        let mut left = if self.all { u64::MAX } else { self.limit };
+        let mut parameters = IndexRowsParameters {
+            equals: self.equals.clone(),
+            prefix: self.prefix.clone(),
+            start: self.start.clone(),
+            end: self.end.clone(),
+            reverse: self.reverse,
+            consistency: self.freshness.consistency(),
+            ..IndexRowsParameters::default()
+        };
+        loop {
+            parameters.limit = Some(usize::try_from(left).unwrap_or(usize::MAX).min(PAGE_ROWS));
+            let page = admin.scan_index(&self.app, (&self.table, index), &parameters).await;
+            let page = page.map_err(explain)?;
+            page.rows.iter().try_for_each(|row| self.print(row))?;
+            left = left.saturating_sub(page.rows.len() as u64);
+            if page.next.is_none() {
+                return Ok(());
+            }
+            if left == 0 {
+                self.print_truncation_notice();
+                return Ok(());
+            }
+            parameters.cursor = page.next;
+        }
+    }
+
+    async fn page(&self, admin: &Admin, parameters: &mut RowsParameters, left: u64) -> anyhow::Result<Rows> {
+        parameters.limit = Some(usize::try_from(left).unwrap_or(usize::MAX).min(PAGE_ROWS));
+        let rows = admin.scan_rows(&self.app, &self.table, parameters).await;
+        Ok(rows.map_err(explain)?)
+    }
+
+    /// Returns whether the row matches `--prefix`. Later pages are requested by key range rather than by prefix, and
+    /// the range can include non-UTF-8 keys without the prefix.
+    fn matches_prefix(&self, row: &Row) -> bool {
+        let prefix = self.prefix.as_deref().unwrap_or_default();
+        row.key.starts_with(prefix.as_bytes())
+    }
+
+    fn continue_after(&self, last: &Row, parameters: &mut RowsParameters) -> anyhow::Result<()> {
+        let Ok(key) = std::str::from_utf8(&last.key) else {
+            let what = "cannot continue the scan after a key that is not valid UTF-8";
+            let remedy = "Narrow the scan with --start and --end so that it fits in one page.";
+            return Err(CliError::failed(what, remedy).into());
+        };
+        let prefix = parameters.prefix.take();
+        if self.reverse {
+            parameters.start = parameters.start.take().or(prefix);
+            parameters.end = Some(key.to_owned());
+        } else {
+            // Appending a zero byte gives the key's immediate successor.
+            parameters.start = Some(format!("{key}\0"));
+            parameters.end = parameters.end.take().or(prefix.as_deref().and_then(prefix_upper_bound));
+        }
+        Ok(())
+    }
+
+    fn print(&self, row: &Row) -> anyhow::Result<()> {
+        if self.cluster.json {
+            return output::json(row);
+        }
+        output::line(format!("{}\t{}", output::text(&row.key), output::text(&row.document)))
+    }
+
+    fn print_truncation_notice(&self) {
+        if !self.cluster.json {
+            let further = match &self.index {
+                Some(_) => "raise --limit",
+                None => "use --limit and --start to select a range",
+            };
+            output::progress(format!(
+                "There are more rows than the {} shown. Use --all to list them all, or {further}.",
+                self.limit
+            ));
+        }
+    }
+}
+
+/// Returns the smallest string that is greater than every string with this prefix, if one exists. This relies on UTF-8
+/// byte order matching code point order.
+fn prefix_upper_bound(prefix: &str) -> Option<String> {
+    let mut text = prefix.to_owned();
+    while let Some(last) = text.pop() {
+        let next = (u32::from(last) + 1..=u32::from(char::MAX)).find_map(char::from_u32);
+        if let Some(next) = next {
+            text.push(next);
+            return Some(text);
+        }
+    }
+    None
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn prefix_upper_bound_increments_last_character() {
+        for (prefix, end) in [
+            ("a-1", Some("a-2")),
+            ("\u{d7ff}", Some("\u{e000}")),
+            ("a\u{10ffff}", Some("b")),
+            ("\u{10ffff}", None),
+            ("", None),
+        ] {
+            assert_eq!(prefix_upper_bound(prefix).as_deref(), end, "{prefix:?}");
+            assert!(end.is_none_or(|end| end > prefix && !end.starts_with(prefix)));
+        }
+    }
+}

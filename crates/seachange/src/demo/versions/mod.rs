@@ -1,0 +1,230 @@
+//! The first demo scenario: many clients send transfers during a rehearsal, a version switch, a leader kill, and the
+//! automatic revert of a broken version.
+
+pub mod report;
+pub mod tally;
+mod timeline;
+mod transfers;
+mod verify;
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use anyhow::Context;
+use client::Admin;
+use client::wire::{ChangeRecord, RehearsalRequest, Stage};
+use environment::Environment;
+use futures::{StreamExt, TryStreamExt};
+
+use super::load::Load;
+use super::local_cluster::LocalCluster;
+use super::{CATCH_UP_MAX, CLIENTS, SETTLE, follow, kill_leader, ledger, start, switched};
+use crate::cli::connection::{admin_at, client_at, explain};
+use crate::cli::output;
+use crate::commands::apps::change_progress::{OutputMode, Watch};
+use crate::commands::apps::package::PlanOptions;
+use report::{BalanceSum, Report};
+use timeline::{Rehearsed, Timeline};
+use transfers::Transfers;
+
+/// Number of concurrent `open` commands.
+const OPEN_CONCURRENCY: usize = 512;
+/// Opening balance of each account, in cents. It is too large for the transfers to exhaust.
+pub const OPENING_BALANCE: i64 = 10_000_000;
+/// Minimum number of commands on which the new version is rehearsed.
+const REHEARSED: u64 = 1_000;
+
+/// Parameters of the scenario.
+#[derive(Debug, Clone, Copy)]
+pub struct Plan {
+    /// Approximate duration of the transfers.
+    pub length: Duration,
+    /// Number of accounts to open. Must be at least two.
+    pub accounts: u32,
+}
+
+/// Runs the scenario. Returns the report and the running cluster.
+///
+/// # Errors
+/// The scenario could not be completed. Failed checks are not errors, and are listed in the report.
+pub async fn run(plan: Plan, environment: &Environment) -> anyhow::Result<(Report, LocalCluster)> {
+    let mut cluster = start(environment).await?;
+    let addresses = cluster.addresses();
+
+    output::progress("installing ledger 1 (a WASM module, sent through the log)");
+    let admin = admin_at(&addresses, environment)?;
+    let installed = ledger::ledger_1()?.plan(&admin, &PlanOptions::default()).await?;
+    switched(&admin, installed, environment).await?;
+    output::progress(format!("opening {} accounts", output::grouped(plan.accounts.into())));
+    let opened = open_accounts(plan.accounts, &addresses, environment).await?;
+    let before = verify::balance_sum(&addresses, environment).await?;
+
+    output::progress(format!("sending transfers from {CLIENTS} clients"));
+    let running = Load::start(
+        (0..CLIENTS).map(|number| Transfers::new(number, plan.accounts)),
+        &addresses,
+        environment,
+    )?;
+    let timeline = timeline(&mut cluster, &running, plan.length, environment).await?;
+    let sent = running.stop().await;
+
+    output::progress("verifying every transfer against the event stream and the accounts");
+    let found = verify::read_final_state(&cluster, CATCH_UP_MAX, environment).await?;
+    let findings = tally::compare(
+        &sent.by_client,
+        &found.events,
+        &opened,
+        &found.accounts,
+        timeline.switch_index,
+    );
+    let mut report = timeline.report(&sent);
+    report.acknowledged += u64::from(plan.accounts);
+    report.lost = opened.keys().filter(|id| !found.accounts.contains_key(*id)).count() as u64;
+    report.balance_sum = BalanceSum {
+        before,
+        after: found.accounts.values().map(|account| account.balance).sum(),
+    };
+    report.digests_equal = found.digests_equal;
+    report.conclude(&findings);
+    Ok((report, cluster))
+}
+
+/// Plans the upgrade to ledger 2 with a rehearsal. Returns the change's id.
+async fn plan_rehearsed(admin: &Admin) -> anyhow::Result<u64> {
+    let options = PlanOptions {
+        rehearse: Some(RehearsalRequest {
+            commands: Some(REHEARSED),
+            // These differences are caused by the new fee.
+            expected: ["reply:transfer", "events:ledger.transfers/fee", "rows:accounts"]
+                .map(str::to_owned)
+                .into(),
+            ..RehearsalRequest::default()
+        }),
+        ..PlanOptions::default()
+    };
+    ledger::ledger_2()?.plan(admin, &options).await
+}
+
+/// Waits until the rehearsal of a change has passed, and returns its results.
+async fn rehearsed(admin: &Admin, change: u64, environment: &Environment) -> anyhow::Result<Rehearsed> {
+    let has_passed = |change: &ChangeRecord| change.rehearsal.as_ref().is_some_and(|rehearsal| rehearsal.passed);
+    let change = follow(admin, change, environment, has_passed).await?;
+    let found = change.rehearsal.context("the change has no rehearsal")?;
+    Ok(Rehearsed {
+        commands: found.commands,
+        expected: found.expected,
+        differed: found.differed,
+    })
+}
+
+/// Waits until every row has the shape of the active version. Returns the number of rows that were converted.
+async fn converted(admin: &Admin, environment: &Environment) -> anyhow::Result<u64> {
+    loop {
+        let conversions = admin.app("ledger").await.map_err(explain)?.conversions;
+        if conversions.iter().all(|conversion| conversion.done_ms.is_some()) {
+            return Ok(conversions.iter().map(|conversion| conversion.converted).sum());
+        }
+        environment.sleep(Duration::from_millis(20)).await;
+    }
+}
+
+/// Upgrades to the broken version, and waits for the automatic revert. Returns the index of the entry that caused the
+/// revert, and the position of the command in it.
+async fn try_broken(admin: &Admin, environment: &Environment) -> anyhow::Result<(u64, u64)> {
+    let id = ledger::ledger_3()?.plan(admin, &PlanOptions::default()).await?;
+    let change = Watch::new(OutputMode::Nothing, environment)
+        .until(admin, id, |change| change.stage == Stage::Reverted)
+        .await?;
+    let reverted = change
+        .reverted
+        .context("the broken version was reverted, but not automatically")?;
+    Ok((reverted.index, reverted.command))
+}
+
+async fn open_accounts(
+    accounts: u32,
+    addresses: &[String],
+    environment: &Environment,
+) -> anyhow::Result<BTreeMap<String, i64>> {
+    let client = client_at(addresses, environment)?;
+    let opened = (0..accounts).map(|number| {
+        let open = ledger::Open {
+            id: ledger::account_id(number),
+            owner: format!("Owner {number}"),
+            balance: OPENING_BALANCE,
+        };
+        let client = &client;
+        async move {
+            let payload = serde_json::to_vec(&open)?;
+            let reply = client.submit("ledger", "open", 1, payload).await.map_err(explain)?;
+            anyhow::ensure!(
+                reply.outcome == client::wire::CommandOutcome::Applied,
+                "account {} was not opened: {}",
+                open.id,
+                output::text(&reply.reply)
+            );
+            anyhow::Ok((open.id, open.balance))
+        }
+    });
+    futures::stream::iter(opened)
+        .buffer_unordered(OPEN_CONCURRENCY)
+        .try_collect()
+        .await
+}
+
+/// Runs the scenario's events while the transfers continue: the switch, the kill and restart of the leader, and the
+/// automatic revert. Steady-state periods separate them.
+async fn timeline(
+    cluster: &mut LocalCluster,
+    load: &Load<Transfers>,
+    length: Duration,
+    environment: &Environment,
+) -> anyhow::Result<Timeline> {
+    let clock = &environment.clock;
+    let mut timeline = Timeline::start(clock.now(), load.counts());
+    environment.sleep(length.mul_f64(0.3)).await;
+
+    output::progress("rehearsing ledger 2 on the transfers: it changes the shape of every account, and adds a fee");
+    let admin = admin_at(&cluster.addresses(), environment)?;
+    timeline.mark_rehearsal_requested(clock.now(), load.counts());
+    let change = plan_rehearsed(&admin).await?;
+    let is_ready = |change: &ChangeRecord| change.stage != Stage::Preparing;
+    follow(&admin, change, environment, is_ready).await?;
+    timeline.mark_rehearsal_begun(clock.now(), load.counts());
+    timeline.rehearsed = rehearsed(&admin, change, environment).await?;
+    timeline.mark_rehearsal_over(clock.now(), load.counts());
+
+    output::progress("switching to ledger 2 under load");
+    timeline.mark_switch_requested(clock.now(), load.counts());
+    timeline.switch_index = switched(&admin, change, environment).await?;
+    environment.sleep(SETTLE).await;
+    timeline.mark_switch_over(clock.now(), load.counts());
+    output::progress(format!("switched at index {}", output::grouped(timeline.switch_index)));
+    environment.sleep(length.mul_f64(0.2)).await;
+
+    timeline.mark_killed(clock.now(), load.counts());
+    kill_leader(cluster, environment).await?;
+    timeline.mark_kill_over(clock.now(), load.counts());
+    environment.sleep(length.mul_f64(0.1)).await;
+
+    output::progress("finalizing ledger 2, which converts every account to the new shape");
+    timeline.mark_finalizing(clock.now(), load.counts());
+    admin.finalize(change, None).await.map_err(explain)?;
+    timeline.rows_converted = converted(&admin, environment).await?;
+    timeline.mark_converted(clock.now(), load.counts());
+
+    output::progress("switching to ledger 3, which is broken and traps on amounts that are a multiple of 13");
+    timeline.mark_broken_requested(clock.now(), load.counts());
+    timeline.reverted = try_broken(&admin, environment).await?;
+    environment.sleep(SETTLE).await;
+    timeline.mark_broken_over(clock.now(), load.counts());
+    output::progress(format!(
+        "automatically reverted in entry {}",
+        output::grouped(timeline.reverted.0)
+    ));
+
+    let passed = clock.now() - timeline.started();
+    environment.sleep(length.saturating_sub(passed).max(SETTLE)).await;
+    timeline.mark_end(clock.now(), load.counts());
+    Ok(timeline)
+}

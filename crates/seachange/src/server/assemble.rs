@@ -1,0 +1,335 @@
+//! Builds a node from its components, on a given environment. The simulator uses the same function.
+
+use std::net::SocketAddr;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use credentials::{Jwts, Keeper, Plaintext, SecureNetwork};
+use edge::{AuthOptions, Edge, EdgeHandle, EdgeOptions, KafkaPort, ObserveOptions, ProgramCheck};
+use environment::{Environment, Security};
+use host::{NativeApplication, Registry, transform};
+use machine::{LEVEL_MAX, Level, TRANSFORM};
+use node::{ExitReason, Node, StartError};
+use store::log::LogOptions;
+use store::state::{Backend, FjallBackend, FjallOptions, StateOptions};
+use store::streams::StreamOptions;
+
+use super::config::{Address, Config};
+use super::{metrics, owner};
+use crate::commands::apps::package;
+
+/// The time that running requests have to complete when the node stops.
+const DRAIN_LIMIT: Duration = Duration::from_secs(5);
+
+/// An error that prevented a node from starting. Each message gives the cause and a remedy.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// The node cannot listen on a configured address.
+    #[error("cannot listen on {address} (--{flag}): {error}; is another process using the port?")]
+    Listen {
+        /// The flag that configures the address.
+        flag: &'static str,
+        /// The address that could not be bound.
+        address: Address,
+        /// The operating system's error.
+        error: std::io::Error,
+    },
+    /// The configured TLS files are unusable.
+    #[error("cannot set up TLS: {0}; seachange cert show FILE shows what a file contains")]
+    Tls(credentials::Error),
+    /// The node cannot verify tokens from the identity provider.
+    #[error("cannot verify JWTs: {0}")]
+    Jwt(credentials::Error),
+    /// The data directory's owner secret cannot be stored.
+    #[error("cannot store the data directory's secret: {0}")]
+    Owner(std::io::Error),
+    /// The node itself failed to start.
+    #[error(transparent)]
+    Node(#[from] StartError),
+}
+
+impl Error {
+    /// Returns the reason why the node was removed from its cluster, if that prevented the start.
+    #[must_use]
+    pub fn removed(&self) -> Option<&str> {
+        match self {
+            Error::Node(StartError::Removed(reason)) => Some(reason),
+            _ => None,
+        }
+    }
+}
+
+/// One run of a node, from its start until it is stopped or cannot continue.
+pub struct Assembled {
+    node: Node,
+    edge: EdgeHandle,
+    peer: SocketAddr,
+    kafka: Option<SocketAddr>,
+}
+
+impl Assembled {
+    /// Returns the address for HTTP and the binary client protocol.
+    #[must_use]
+    pub fn http_address(&self) -> SocketAddr {
+        self.edge.address()
+    }
+
+    /// Returns the address for peer connections.
+    #[must_use]
+    pub fn peer_address(&self) -> SocketAddr {
+        self.peer
+    }
+
+    /// Returns the address for the Kafka protocol, if it is enabled.
+    #[must_use]
+    pub fn kafka_address(&self) -> Option<SocketAddr> {
+        self.kafka
+    }
+
+    /// Returns the running node.
+    #[must_use]
+    pub fn node(&self) -> &Node {
+        &self.node
+    }
+
+    /// Waits until the node cannot continue, and returns what should happen next.
+    pub async fn ended(&self) -> ExitReason {
+        self.node.ended().await
+    }
+
+    /// Marks the node as not ready, while it continues to serve. Returns whether the cluster has other members that
+    /// clients can use.
+    pub fn leave(&self) -> bool {
+        self.edge.leave();
+        self.node.cluster().status().members.len() > 1
+    }
+
+    /// Shuts down gracefully: rejects new requests, lets running ones complete, transfers leadership, and stops.
+    pub async fn shutdown(self) {
+        self.node.prepare_to_stop().await;
+        self.edge.drain(DRAIN_LIMIT).await;
+        self.node.shutdown().await;
+    }
+
+    /// Stops a node that cannot continue, without waiting for running requests.
+    pub async fn abandon(self) {
+        self.edge.drain(Duration::ZERO).await;
+        self.node.shutdown().await;
+    }
+}
+
+/// The properties in which server binaries can differ.
+#[derive(Clone)]
+pub struct Binary {
+    /// The native applications that are linked into the binary.
+    pub native: Vec<NativeApplication>,
+    /// The highest level that the binary supports.
+    pub level_max: Level,
+}
+
+impl From<Vec<NativeApplication>> for Binary {
+    fn from(native: Vec<NativeApplication>) -> Self {
+        Binary {
+            native,
+            level_max: LEVEL_MAX,
+        }
+    }
+}
+
+/// A function that opens a node's state store in a directory.
+pub type OpenState = Arc<dyn Fn(&Path) -> Result<Arc<dyn Backend>, store::state::Error> + Send + Sync>;
+
+/// Returns the default state store, which is on disk.
+#[must_use]
+pub fn real_state(config: &Config) -> OpenState {
+    let fjall = FjallOptions {
+        cache_bytes: config.limits.cache_bytes / 4,
+        ..FjallOptions::default()
+    };
+    Arc::new(move |directory| {
+        let backend = FjallBackend::open(directory, fjall)?;
+        Ok(Arc::new(backend) as Arc<dyn Backend>)
+    })
+}
+
+/// Builds and starts a node.
+///
+/// # Errors
+/// See [`Error`].
+pub async fn assemble(
+    config: &Config,
+    environment: Environment,
+    binary: Binary,
+    state: OpenState,
+) -> Result<Assembled, Error> {
+    let collector_network = Some(environment.network.clone());
+    let (environment, tls) = with_tls(config, environment)?;
+    let http = listen(&environment, "http", &config.http).await?;
+    let peer = listen(&environment, "peer", &config.peer).await?;
+    let kafka = match &config.kafka {
+        Some(address) => Some(listen(&environment, "kafka", address).await?),
+        None => None,
+    };
+    let (peer_address, kafka_address) = (peer.local_addr(), kafka.as_ref().map(|kafka| kafka.local_addr()));
+    let advertised = |advertised: &Option<Address>, real: SocketAddr| {
+        advertised.as_ref().map_or(real.to_string(), ToString::to_string)
+    };
+    let registry = Registry::new(binary.native);
+    let advertised_kafka = kafka_address
+        .map(|real| advertised(&config.advertise_kafka, real))
+        .unwrap_or_default();
+    let addresses = [
+        advertised(&config.advertise_peer, peer_address),
+        advertised(&config.advertise_http, http.local_addr()),
+        advertised_kafka.clone(),
+    ];
+    let node_config = node_config(config, addresses, &registry, binary.level_max);
+    let node = Node::start(
+        node_config,
+        environment.clone(),
+        move |directory| state(directory),
+        peer,
+    )
+    .await?;
+    let meter = registry.meter();
+    let (linked, program_check) = (linked(&registry), program_check(registry.clone()));
+    let check = move |module: &[u8]| {
+        registry
+            .check(module)
+            .map_err(|error| (error.code().to_owned(), error.to_string()))
+    };
+    let options = EdgeOptions {
+        module_check: Some(Arc::new(check)),
+        program_check: Some(program_check),
+        linked,
+        documents: documents(),
+        binary: env!("CARGO_PKG_VERSION").to_owned(),
+        meter,
+        auth: auth_options(config, &environment, &tls)?,
+        allowed_hosts: config.allowed_hosts.clone(),
+        observe: ObserveOptions {
+            collector_network,
+            ..metrics::options(config, &environment, &node, tls)
+        },
+        ..EdgeOptions::default()
+    };
+    let kafka = kafka.map(|listener| KafkaPort {
+        listener,
+        address: advertised_kafka,
+        topics: node.topics(),
+    });
+    let edge = Edge::serve_with(environment, http, node.cluster(), options, kafka);
+    Ok(Assembled {
+        node,
+        edge,
+        peer: peer_address,
+        kafka: kafka_address,
+    })
+}
+
+fn node_config(
+    config: &Config,
+    [peer_address, http_address, kafka_address]: [String; 3],
+    registry: &Registry,
+    level_max: Level,
+) -> node::Config {
+    node::Config {
+        name: config.name.clone(),
+        data: config.data.clone(),
+        peer_address,
+        http_address,
+        kafka_address,
+        join: config.join.as_ref().map(ToString::to_string),
+        zone: config.zone.clone(),
+        named: config.named,
+        learner: config.learner,
+        registry: registry.clone(),
+        level_max,
+        log: LogOptions {
+            segment_bytes: u32::try_from(config.limits.log_segment_bytes).unwrap_or(u32::MAX),
+            ..LogOptions::default()
+        },
+        state: StateOptions {
+            cache_bytes: usize::try_from(config.limits.cache_bytes).unwrap_or(usize::MAX),
+        },
+        streams: StreamOptions::default(),
+        upkeep: config.limits.upkeep(),
+        retention: node::Retention {
+            bytes: config.limits.stream_retain_bytes,
+            age: config.limits.stream_retain,
+        },
+    }
+}
+
+/// If TLS is configured, wraps the environment so that its connections use the node's certificate, and also returns the
+/// TLS reloader.
+fn with_tls(config: &Config, environment: Environment) -> Result<(Environment, Option<Arc<Keeper>>), Error> {
+    if !config.tls.are_named() {
+        return Ok((environment, None));
+    }
+    let tls = Keeper::open_among(&environment, config.tls.clone(), config.peer_names.clone()).map_err(Error::Tls)?;
+    // The node's peers apply the same name check to its certificate.
+    if let Some(own) = tls.own() {
+        config
+            .peer_names
+            .admit(&own)
+            .map_err(|reason| Error::Tls(credentials::Error::Unusable(reason)))?;
+    }
+    if let Some(trouble) = tls.stands_against(&Security::default()) {
+        tracing::warn!(
+            trouble,
+            "members that trust only this node's --ca will reject this node"
+        );
+    }
+    let plaintext = match config.is_closed() {
+        true => Plaintext::Refused,
+        false => Plaintext::Accepted,
+    };
+    let environment = SecureNetwork::around(environment, Some(tls.clone()), plaintext, None);
+    Ok((environment, Some(tls)))
+}
+
+fn documents() -> Option<edge::Documents> {
+    let [level_2, current] = package::documents().ok()?;
+    let internal_commands = package::documents_manifest().ok()?.internal_commands;
+    Some(edge::Documents::new(level_2, current).with_internal_commands(internal_commands))
+}
+
+/// Returns the names and versions of the native applications in the binary.
+fn linked(registry: &Registry) -> Vec<(String, machine::Version)> {
+    let linked = registry.linked().map(|code| (code.name().to_owned(), code.version()));
+    linked.collect()
+}
+
+/// Builds the authentication settings of the client port.
+fn auth_options(config: &Config, environment: &Environment, tls: &Option<Arc<Keeper>>) -> Result<AuthOptions, Error> {
+    let jwts = config.jwt.clone().map(|rules| Jwts::open(environment, rules));
+    Ok(AuthOptions {
+        jwts: jwts.transpose().map_err(Error::Jwt)?,
+        tls: tls.clone(),
+        is_strict: config.is_closed(),
+        owner: Some(owner::hash(environment, &config.data).map_err(Error::Owner)?),
+    })
+}
+
+fn program_check(registry: Registry) -> ProgramCheck {
+    Arc::new(move |catalog, contract| match catalog.active_version(TRANSFORM) {
+        Some(runner) => transform::compile(runner, &registry, contract),
+        // Without the transform application, the plan is rejected anyway.
+        None => Vec::new(),
+    })
+}
+
+async fn listen(
+    environment: &Environment,
+    flag: &'static str,
+    address: &Address,
+) -> Result<Box<dyn environment::Listener>, Error> {
+    let bound = environment.network.bind(&address.to_string()).await;
+    bound.map_err(|error| Error::Listen {
+        flag,
+        address: address.clone(),
+        error,
+    })
+}

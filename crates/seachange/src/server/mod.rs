@@ -1,0 +1,116 @@
+//! The embedding API: a server in your own binary, with native applications linked in.
+
+pub mod assemble;
+pub mod config;
+pub mod departed;
+pub(crate) mod gateway;
+pub mod log;
+pub mod metrics;
+pub mod owner;
+pub mod running;
+
+use std::path::PathBuf;
+
+use environment::Environment;
+use host::NativeApplication;
+
+use config::{Config, Flags};
+use running::Running;
+
+/// A node in your own binary, with your applications linked in.
+///
+/// Install a linked application with `seachange app install DIR --native`. The directory then contains a manifest but
+/// no module. Every node in the cluster must run a binary that links in that version.
+///
+/// ```no_run
+/// # struct Counter;
+/// # impl sdk::Application for Counter {
+/// #     fn apply(&self, _: &mut sdk::Context<'_>, _: sdk::Command<'_>) -> Result<sdk::Reply, sdk::Refusal> {
+/// #         Err(sdk::Refusal::new("an example"))
+/// #     }
+/// # }
+/// # async fn run() -> anyhow::Result<()> {
+/// use seachange::{NativeApplication, Server, Version};
+///
+/// let counter = NativeApplication::new("counter", Version(1), Counter);
+/// let mut server = Server::builder().data("./counter-data").application(counter).start().await?;
+/// println!("serving on {}", server.http_address());
+/// Err(anyhow::Error::msg(server.stopped().await))
+/// # }
+/// ```
+pub struct Server;
+
+impl Server {
+    /// Returns a builder with the same defaults as `seachange serve`.
+    pub fn builder() -> ServerBuilder {
+        ServerBuilder {
+            flags: Flags::default(),
+            native: Vec::new(),
+        }
+    }
+}
+
+/// A builder for a [`Server`].
+#[must_use]
+pub struct ServerBuilder {
+    flags: Flags,
+    native: Vec<NativeApplication>,
+}
+
+impl ServerBuilder {
+    /// Sets the node's name.
+    pub fn name(mut self, name: impl Into<String>) -> Self {
+        self.flags.name = Some(name.into());
+        self
+    }
+
+    /// Sets the data directory.
+    pub fn data(mut self, directory: impl Into<PathBuf>) -> Self {
+        self.flags.data = Some(directory.into());
+        self
+    }
+
+    /// Sets the listening address for HTTP and the client protocol, as `HOST:PORT`. Port 0 selects a free port.
+    pub fn http(mut self, address: impl Into<String>) -> Self {
+        self.flags.http = Some(address.into());
+        self
+    }
+
+    /// Sets the listening address for the peer protocol, as `HOST:PORT`. Port 0 selects a free port.
+    pub fn peer(mut self, address: impl Into<String>) -> Self {
+        self.flags.peer = Some(address.into());
+        self
+    }
+
+    /// Sets the peer address of a member of the cluster to join. It is used if the data directory is new.
+    pub fn join(mut self, address: impl Into<String>) -> Self {
+        self.flags.join = Some(address.into());
+        self
+    }
+
+    /// Registers a version of a native application.
+    pub fn application(mut self, application: NativeApplication) -> Self {
+        self.native.push(application);
+        self
+    }
+
+    /// Starts the server on the current tokio runtime.
+    ///
+    /// # Errors
+    /// A setting is invalid, or the node cannot start.
+    pub async fn start(self) -> anyhow::Result<Running> {
+        self.start_in(environment::real::environment()).await
+    }
+
+    /// Starts the server in the given environment.
+    ///
+    /// `environment` must be the current environment of the caller and of the node's tasks (see
+    /// [`environment::with_current`]), because the Raft library uses the current environment.
+    ///
+    /// # Errors
+    /// A setting is invalid, or the node cannot start.
+    pub async fn start_in(self, environment: Environment) -> anyhow::Result<Running> {
+        let config = Config::load(&self.flags)?;
+        Ok(Running::start(config, environment, self.native).await?)
+    }
+}

@@ -1,0 +1,223 @@
+//! Runs a node, and restarts it within the process to install a received snapshot or to repair corrupt data.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use environment::{Environment, timeout};
+use machine::{Body, Decision, Feature, PlanMembers};
+use node::ExitReason;
+use tracing::{info, warn};
+
+use super::assemble::{Assembled, Binary, Error, OpenState, assemble, real_state};
+use super::config::{Address, Config};
+
+/// Maximum number of attempts for an in-process restart.
+const START_TRIES_MAX: u32 = 30;
+/// Pause between restart attempts.
+const RESTART_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Time limit for the cluster to remove a node that leaves permanently.
+const DEPARTURE_MAX: Duration = Duration::from_secs(30);
+
+/// A node's dependencies other than its environment.
+#[derive(Clone)]
+pub struct Over {
+    /// Opens the node's state store.
+    pub state: OpenState,
+    /// Called each time the node starts serving.
+    pub began: Arc<dyn Fn(&Assembled) + Send + Sync>,
+}
+
+/// A running node.
+pub struct Running {
+    config: Config,
+    environment: Environment,
+    binary: Binary,
+    over: Over,
+    addresses: (SocketAddr, SocketAddr),
+    node: Option<Assembled>,
+    removed: bool,
+}
+
+impl Running {
+    /// Starts a node.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub async fn start(config: Config, environment: Environment, binary: impl Into<Binary>) -> Result<Running, Error> {
+        let over = Over {
+            state: real_state(&config),
+            began: Arc::new(|_| ()),
+        };
+        Running::start_over(config, environment, binary, over).await
+    }
+
+    /// Like [`Running::start`], but with a custom state store.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub async fn start_over(
+        mut config: Config,
+        environment: Environment,
+        binary: impl Into<Binary>,
+        over: Over,
+    ) -> Result<Running, Error> {
+        let binary = binary.into();
+        let instance = assemble(&config, environment.clone(), binary.clone(), over.state.clone()).await?;
+        (over.began)(&instance);
+        let addresses = (instance.http_address(), instance.peer_address());
+        // If a free port was selected, the node must use the same port after a restart.
+        config.http = at_port(config.http, addresses.0);
+        config.peer = at_port(config.peer, addresses.1);
+        config.kafka = config
+            .kafka
+            .zip(instance.kafka_address())
+            .map(|(configured, real)| at_port(configured, real));
+        Ok(Running {
+            config,
+            environment,
+            binary,
+            over,
+            addresses,
+            node: Some(instance),
+            removed: false,
+        })
+    }
+
+    /// Returns the listening address for HTTP and the client protocol.
+    #[must_use]
+    pub fn http_address(&self) -> SocketAddr {
+        self.addresses.0
+    }
+
+    /// Returns the listening address for the peer protocol.
+    #[must_use]
+    pub fn peer_address(&self) -> SocketAddr {
+        self.addresses.1
+    }
+
+    /// Returns the listening address for the Kafka protocol, if it is enabled.
+    #[must_use]
+    pub fn kafka_address(&self) -> Option<SocketAddr> {
+        self.node.as_ref()?.kafka_address()
+    }
+
+    /// Runs until the node stops permanently, restarting it in-process when that resolves the problem. Returns the
+    /// reason for stopping. The node no longer serves after this returns.
+    pub async fn stopped(&mut self) -> String {
+        loop {
+            let Some(instance) = &self.node else {
+                return "the node has already stopped".to_owned();
+            };
+            let ending = instance.ended().await;
+            let Some(instance) = self.node.take() else {
+                continue;
+            };
+            instance.abandon().await;
+            let reason = match ending {
+                ExitReason::Stop(reason) => return reason,
+                ExitReason::Removed(reason) => {
+                    self.removed = true;
+                    return reason;
+                }
+                ExitReason::Restart(reason) => reason,
+            };
+            warn!(reason, "restarting this node");
+            match self.restart().await {
+                Ok(instance) => {
+                    info!("this node is serving again");
+                    (self.over.began)(&instance);
+                    self.node = Some(instance);
+                }
+                Err(error) => {
+                    self.removed = error.removed().is_some();
+                    return format!("{reason}; the restart also failed: {error}");
+                }
+            }
+        }
+    }
+
+    /// Returns whether the node stopped because it was removed from the cluster, which is not a failure.
+    #[must_use]
+    pub fn was_removed(&self) -> bool {
+        self.removed
+    }
+
+    /// Leaves the cluster permanently. The node stops serving once it has been removed.
+    ///
+    /// # Errors
+    /// Returns the reason why the node is still a member, for example that leaving would reduce fault tolerance, or
+    /// that no leader accepted the request.
+    pub async fn depart(&self) -> Result<(), String> {
+        let Some(instance) = &self.node else {
+            return Ok(());
+        };
+        let cluster = instance.node().cluster();
+        let status = cluster.status();
+        if !cluster.catalog().has(Feature::Members) {
+            return Err("leaving requires cluster level 2".to_owned());
+        }
+        let plan = PlanMembers::without(&cluster.catalog(), status.node, "it left when it was stopped");
+        let body = Body::PlanMembers(plan);
+        let decided = match status.leader.filter(|leader| *leader != status.node) {
+            Some(leader) => cluster.propose_to(leader, &body).await,
+            None => cluster.propose(body).await,
+        };
+        match decided.map_err(|error| error.to_string())? {
+            // The leader's reason recommends a flag that `serve` does not have.
+            Decision::Refused {
+                code: "members_degrade",
+                ..
+            } => {
+                return Err(format!(
+                    "leaving would reduce the cluster's fault tolerance; to remove the node anyway, run `seachange members remove {} \
+                     --allow-degraded`",
+                    status.node
+                ));
+            }
+            Decision::Refused { reason, .. } => return Err(reason),
+            _ => info!("leaving the cluster permanently"),
+        }
+        let left = timeout(&self.environment, DEPARTURE_MAX, instance.ended()).await;
+        left.map(drop)
+            .map_err(|_| "the cluster did not remove the node in time; the removal may still complete".to_owned())
+    }
+
+    /// Restarts the node, with retries. Threads of the previous instance may still be reading from disk, which keeps
+    /// its files in use for a while.
+    async fn restart(&self) -> Result<Assembled, Error> {
+        let mut tries = 1;
+        loop {
+            let (environment, binary, state) = (self.environment.clone(), self.binary.clone(), self.over.state.clone());
+            match assemble(&self.config, environment, binary, state).await {
+                Err(error) if tries < START_TRIES_MAX && error.removed().is_none() => {
+                    warn!(%error, "cannot restart this node yet");
+                    tries += 1;
+                    self.environment.sleep(RESTART_INTERVAL).await;
+                }
+                started => return started,
+            }
+        }
+    }
+
+    /// Makes the readiness check fail while the node continues to serve. Returns `true` if there are other nodes that
+    /// clients can use.
+    pub fn leave(&self) -> bool {
+        self.node.as_ref().is_some_and(Assembled::leave)
+    }
+
+    /// Shuts down gracefully: rejects new requests, completes those in progress, transfers leadership, and stops.
+    pub async fn shutdown(self) {
+        if let Some(instance) = self.node {
+            instance.shutdown().await;
+        }
+    }
+}
+
+fn at_port(address: Address, bound: SocketAddr) -> Address {
+    match address.port() {
+        0 => address.with_port(bound.port()),
+        _ => address,
+    }
+}

@@ -1,0 +1,313 @@
+//! Generates a plan from a seed: a cluster, and the faults and operator actions that it undergoes.
+//!
+//! Each seed enables only some kinds of fault, because too many at once mask each other ("Swarm testing", Groce et al.,
+//! 2012). The result is a self-contained script.
+
+mod episodes;
+mod faults;
+mod recoveries;
+mod takeovers;
+
+use machine::LEVEL_MAX;
+
+use crate::fleet::{Number, Sizes};
+use crate::script::{Action, NodeSelector, Script, Statement};
+use crate::world::{MILLISECOND, Nanos, Rng, SECOND};
+use faults::Fault;
+
+/// Returns the script for a seed.
+#[must_use]
+pub fn plan(seed: u64) -> Script {
+    takeovers::plan(seed)
+        .or_else(|| recoveries::plan(seed))
+        .or_else(|| episodes::plan(seed))
+        .unwrap_or_else(|| of_one_cluster(seed))
+}
+
+fn of_one_cluster(seed: u64) -> Script {
+    let mut dice = Rng::new(seed, "plan");
+    let nodes = if dice.per_mille(700) { 3 } else { 5 };
+    let mut size = Rng::new(seed, "size");
+    let nodes = if size.per_mille(250) {
+        [1, 2, 4, 6, 7][size.index(5)]
+    } else {
+        nodes
+    };
+    let mut plan = Plan {
+        nodes,
+        victims: victims(&mut dice, nodes),
+        length: length(&mut dice),
+        acts: Vec::new(),
+        rng: dice,
+    };
+    plan.draw(&Fault::ALL);
+    plan.draw_changes(seed);
+    let level = plan.draw_levels(seed);
+    if level.is_none() {
+        plan.draw_members(seed);
+        plan.draw_recovery(seed);
+        plan.draw_newcomers(seed);
+    }
+    plan.draw_follower(seed);
+    plan.spare_disks();
+    plan.into_script(seed, (nodes, 0), level)
+}
+
+/// Draws the length of a run. Most runs are short, because several short runs try more combinations of faults than one
+/// long run.
+fn length(rng: &mut Rng) -> Nanos {
+    let seconds_max = if rng.per_mille(100) { 45 } else { 12 };
+    rng.between(4, seconds_max) * SECOND
+}
+
+fn sizes(rng: &mut Rng) -> Sizes {
+    Sizes {
+        log_segment_bytes: [16 << 10, 64 << 10, 256 << 10, 1 << 20][rng.index(4)],
+        snapshot_log_bytes: [4 << 10, 32 << 10, 256 << 10][rng.index(3)],
+        log_keep_entries: [0, 20, 500][rng.index(3)],
+        scan_seconds: [5, 20, 600][rng.index(3)],
+        // Usually zero, because retention would prevent almost all purging.
+        replay_keep_bytes: [0, 0, 512 << 10, 64 << 20][rng.index(4)],
+    }
+}
+
+/// Draws the nodes whose disks may lose durable data. They are fewer than half, because the cluster could not recover
+/// from more.
+fn victims(rng: &mut Rng, nodes: Number) -> Vec<Number> {
+    let mut all: Vec<Number> = (1..=nodes).collect();
+    while all.len() > usize::from(nodes - 1) / 2 {
+        all.remove(rng.index(all.len()));
+    }
+    all
+}
+
+struct Plan {
+    rng: Rng,
+    nodes: Number,
+    victims: Vec<Number>,
+    length: Nanos,
+    acts: Vec<(Nanos, Action)>,
+}
+
+impl Plan {
+    fn into_script(self, seed: u64, (nodes, beside): (Number, Number), level: Option<u16>) -> Script {
+        let Plan {
+            mut acts,
+            rng: mut dice,
+            length,
+            ..
+        } = self;
+        acts.sort_by_key(|(at, _)| *at);
+        let sizes = sizes(&mut dice);
+        let clients = if dice.per_mille(150) {
+            dice.between(12, 48)
+        } else {
+            dice.between(1, 5)
+        };
+        // The cost of a run grows with its requests, so their number is drawn, and the clients' pauses follow from it.
+        let requests = if dice.per_mille(50) {
+            2000
+        } else {
+            dice.between(80, 300)
+        };
+        let rest_ms = 2 * clients * (length / MILLISECOND) / requests;
+        Script {
+            comments: Vec::new(),
+            seed,
+            nodes,
+            beside,
+            level,
+            clients,
+            rest_ms,
+            workloads: crate::workloads::draw(seed, beside > 0),
+            sizes,
+            statements: acts.into_iter().map(|(at, act)| Statement::At(at, act)).collect(),
+        }
+    }
+
+    fn draw(&mut self, kinds: &[Fault]) {
+        let share = [100, 300, 300, 700][self.rng.index(4)];
+        let picked = kinds.iter().copied().filter(|_| self.rng.per_mille(share));
+        let picked: Vec<Fault> = picked.collect();
+        // The approximate mean time between two faults.
+        let gap = [100, 300, 1000, 2000][self.rng.index(4)] * MILLISECOND;
+        let mut at = 0;
+        while at < self.length {
+            at += self.rng.between(gap / 10, 2 * gap);
+            if let Some(trouble) = self.rng.pick(&picked).copied() {
+                self.add(trouble, at);
+            }
+        }
+    }
+
+    /// Draws changes with safeguards, and an entry that crashes every node. They use a separate random stream, so that
+    /// they do not affect the rest of a seed's plan.
+    fn draw_changes(&mut self, seed: u64) {
+        let rng = std::mem::replace(&mut self.rng, Rng::new(seed, "changes"));
+        if self.rng.per_mille(400) {
+            let picked = Fault::CHANGES[self.rng.index(Fault::CHANGES.len())];
+            let mut at = 0;
+            while at < self.length {
+                at += self.rng.between(SECOND, self.length / 2);
+                self.add(picked, at);
+            }
+        }
+        self.rng = rng;
+    }
+
+    /// Optionally adds a client that follows a table's change feed.
+    fn draw_follower(&mut self, seed: u64) {
+        let mut rng = Rng::new(seed, "follower");
+        if rng.per_mille(300) {
+            let at = rng.below(self.length);
+            self.push(at, Action::Watch);
+        }
+    }
+
+    /// Optionally starts the cluster with older binaries, and replaces them one by one while the operator tries to
+    /// raise the level. Returns the level of the older binaries.
+    fn draw_levels(&mut self, seed: u64) -> Option<u16> {
+        let rng = std::mem::replace(&mut self.rng, Rng::new(seed, "levels"));
+        let older = u16::try_from(self.rng.between(1, u64::from(LEVEL_MAX.0) - 1)).ok();
+        let older = older.filter(|_| self.rng.per_mille(250));
+        if older.is_some() {
+            for number in 1..=self.nodes {
+                let at = self.rng.below(self.length / 2);
+                self.replace(number, at);
+            }
+            for _ in 0..self.rng.between(1, 12) {
+                let at = self.rng.below(self.length);
+                self.push(at, Action::Raise);
+            }
+        }
+        self.rng = rng;
+        older
+    }
+
+    /// Draws membership operations: wiped nodes, leadership transfers, drains, and changes of the voter set.
+    fn draw_members(&mut self, seed: u64) {
+        let rng = std::mem::replace(&mut self.rng, Rng::new(seed, "members"));
+        if self.rng.per_mille(350) {
+            let mut at = 0;
+            while at < self.length {
+                at += self.rng.between(SECOND, self.length / 2);
+                let (who, end) = (NodeSelector::Node(self.node()), at + self.fault_duration());
+                match self.rng.below(5) {
+                    0 => self.push(at, Action::Lead(who)),
+                    1 => self.push(at, Action::Drain(who)),
+                    2 => self.wipe_victim(at, end),
+                    _ => self.vote(at),
+                }
+            }
+        }
+        self.rng = rng;
+    }
+
+    fn wipe_victim(&mut self, at: Nanos, end: Nanos) {
+        let Some(victim) = self.rng.pick(&self.victims).copied() else {
+            return;
+        };
+        let who = NodeSelector::Node(victim);
+        self.push(at, Action::Kill(who));
+        self.push(at + MILLISECOND, Action::Wipe(who));
+        self.push(end + 2 * MILLISECOND, Action::Start(who));
+    }
+
+    /// Optionally loses half of an even-sized cluster permanently, including all nodes whose disks may have lost data.
+    /// The rest hold every acknowledged entry, but need a forced recovery. The founder survives, because new nodes join
+    /// through it.
+    fn draw_recovery(&mut self, seed: u64) {
+        let rng = std::mem::replace(&mut self.rng, Rng::new(seed, "recovery"));
+        if self.nodes.is_multiple_of(2) && self.rng.per_mille(700) && !self.victims.contains(&1) {
+            let sound = (2..=self.nodes).filter(|number| !self.victims.contains(number));
+            let lost: Vec<Number> = self.victims.iter().copied().chain(sound).collect();
+            let lost = lost[..usize::from(self.nodes / 2)].to_vec();
+            let at = self.rng.below(self.length);
+            let end = at + self.fault_duration();
+            self.push(at, Action::RecoverWithout(lost.clone()));
+            for number in lost {
+                self.push(end, Action::Start(NodeSelector::Node(number)));
+            }
+        }
+        self.rng = rng;
+    }
+
+    /// Optionally plans a voter that is not running yet, and sometimes aborts that plan.
+    fn draw_newcomers(&mut self, seed: u64) {
+        let rng = std::mem::replace(&mut self.rng, Rng::new(seed, "newcomers"));
+        if self.rng.per_mille(150) {
+            let at = self.rng.below(self.length);
+            self.push(at, Action::Expect);
+            if self.rng.flip() {
+                let later = at + self.fault_duration();
+                self.push(later, Action::AbortMembershipChange);
+            }
+        }
+        self.rng = rng;
+    }
+
+    /// Removes disk faults after the cluster has started to expect a voter that is not running, or has been recovered
+    /// without half of its nodes. Any further loss could destroy committed data.
+    fn spare_disks(&mut self) {
+        let is_at_its_limit = |act: &Action| matches!(act, Action::Expect | Action::RecoverWithout(_));
+        let from = self
+            .acts
+            .iter()
+            .filter(|(_, act)| is_at_its_limit(act))
+            .map(|(at, _)| *at)
+            .min();
+        let Some(from) = from else {
+            return;
+        };
+        self.acts
+            .retain(|(at, act)| *at < from || !matches!(act, Action::Wipe(_) | Action::Flip(..)));
+    }
+
+    /// Draws a new voter set in which a majority has reliable disks. The founder stays a member, because new nodes join
+    /// through it.
+    fn vote(&mut self, at: Nanos) {
+        let sound = (1..=self.nodes).filter(|number| !self.victims.contains(number));
+        let mut voters: Vec<Number> = sound.collect();
+        let victims = self.victims.clone();
+        let also = victims
+            .into_iter()
+            .take(voters.len() - 1)
+            .filter(|victim| self.rng.per_mille(600) || *victim == 1);
+        voters.extend(also.collect::<Vec<_>>());
+        voters.sort_unstable();
+        self.push(at, Action::Vote(voters));
+    }
+
+    fn push(&mut self, at: Nanos, act: Action) {
+        self.acts.push((at / MILLISECOND * MILLISECOND, act));
+    }
+
+    fn node(&mut self) -> Number {
+        1 + Number::try_from(self.rng.below(self.nodes.into())).unwrap_or(0)
+    }
+
+    /// Draws the duration of a fault: mostly short, and in long runs sometimes longer than any timeout.
+    fn fault_duration(&mut self) -> Nanos {
+        match self.rng.below(4) {
+            0 => self.rng.between(5, 300) * MILLISECOND,
+            1 | 2 => self.rng.between(300, 3000) * MILLISECOND,
+            _ => self.rng.between(3000, (self.length / MILLISECOND).min(25_000)) * MILLISECOND,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn plan_is_deterministic_and_round_trips() {
+        for seed in 1..200 {
+            let script = plan(seed);
+            assert_eq!(script, plan(seed));
+            let read: Script = script.to_string().parse().expect("a script");
+            assert_eq!(read, script);
+        }
+        assert_ne!(plan(1).statements, plan(2).statements);
+    }
+}

@@ -1,0 +1,206 @@
+//! Acts and checks for two clusters that take over from each other.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use client::wire::ReopenRequest;
+use machine::{Catalog, Cluster, Migration, Serving, Stage, Subject};
+
+use super::Run;
+use super::feed_check::balances;
+use super::final_checks::SETTLE_MAX;
+use super::shows::without_numbers;
+use crate::fleet::{FIRST, Number};
+use crate::oracles::watch::Finding;
+use crate::script::Action;
+use crate::world::{Host, SECOND};
+
+impl Run {
+    /// Returns the founder of the second cluster, if there is one.
+    pub(super) fn second_founder(&self) -> Option<Number> {
+        self.fleet.founders().into_iter().find(|founder| *founder != FIRST)
+    }
+
+    /// Returns the founder of the cluster that serves the first cluster's clients, or `None` while that is undecided.
+    pub(super) fn serving(&self) -> Option<Number> {
+        let Some(beside) = self.second_founder() else {
+            return Some(FIRST);
+        };
+        match self.newest(FIRST)?.catalog().cluster.service.serving {
+            Serving::Here => Some(FIRST),
+            Serving::HandedOver { .. } => self.newest(beside)?.catalog().serves().then_some(beside),
+            Serving::Fenced { .. } | Serving::TakingOver { .. } | Serving::Unresolved { .. } => None,
+        }
+    }
+
+    /// Returns the node of a cluster with the highest applied index.
+    pub(super) fn newest(&self, founder: Number) -> Option<Arc<dyn Cluster>> {
+        let serving = self.fleet.of_cluster(founder);
+        let serving = serving.filter_map(|machine| machine.observed.lock().cluster.clone());
+        serving.max_by_key(|cluster| cluster.status().applied)
+    }
+
+    /// Returns a node of the cluster that is not serving the clients, if there is one.
+    fn idle(&self) -> Option<Arc<dyn Cluster>> {
+        let (beside, serving) = (self.second_founder()?, self.serving()?);
+        self.newest(if serving == FIRST { beside } else { FIRST })
+    }
+
+    /// Returns whether all migrations to the idle cluster have caught up and are following the serving cluster.
+    pub(super) fn follows(&self) -> bool {
+        self.idle().is_some_and(|cluster| all_follow(&cluster.catalog()))
+    }
+
+    pub(super) fn between_clusters(&self, act: &Action) -> Option<()> {
+        match act {
+            Action::PartitionClusters => self.partition_clusters(),
+            Action::RaiseSecond => self.raise(&self.operator_beside),
+            Action::Migrate => self.migrate(),
+            Action::Switch(hold_ms) => self.switch(*hold_ms),
+            Action::Reopen => self.reopen(),
+            _ => None,
+        }
+    }
+
+    /// Cuts every link between the two clusters.
+    fn partition_clusters(&self) -> Option<()> {
+        let beside = self.second_founder()?;
+        let numbers = |founder| self.fleet.of_cluster(founder).map(|machine| machine.number);
+        for one in numbers(FIRST) {
+            for other in numbers(beside) {
+                for (from, to) in [(one, other), (other, one)] {
+                    self.network.set_link(Host(from), Host(to), |link| link.cut = true);
+                }
+            }
+        }
+        Some(())
+    }
+
+    /// Starts migrations from the first cluster to the second.
+    fn migrate(&self) -> Option<()> {
+        self.second_founder()?;
+        let (here, there) = (self.operator.clone(), self.operator_beside.clone());
+        self.operate(async move { there.follow(&here).await })
+    }
+
+    /// Starts a takeover by the cluster that is not serving.
+    fn switch(&self, hold_ms: u64) -> Option<()> {
+        let (here, there) = (self.operator.clone(), self.operator_beside.clone());
+        let is_first = self.serving()? == FIRST;
+        self.second_founder()?;
+        self.operate(async move {
+            match is_first {
+                true => there.take_over(&here, hold_ms).await,
+                false => here.take_over(&there, hold_ms).await,
+            }
+        })
+    }
+
+    /// Asks the first cluster to resume serving.
+    fn reopen(&self) -> Option<()> {
+        let operator = self.operator.clone();
+        self.operate(async move {
+            let request = ReopenRequest { force: false };
+            Ok(operator.admin().here().reopen(&request).await.map(drop)?)
+        })
+    }
+
+    /// Returns the last event of each cluster's most recent takeover.
+    pub(super) fn takeovers(&self) -> Vec<String> {
+        let of = |founder: &Number| {
+            let catalog = self.newest(*founder)?.catalog();
+            let mut all = catalog.changes.values().rev();
+            let last = all.find(|change| matches!(change.subject, Subject::Takeover(_)))?;
+            let what = last.history.last().map(ToString::to_string).unwrap_or_default();
+            Some(format!("{founder}: {}", without_numbers(&what)))
+        };
+        self.fleet.founders().iter().filter_map(of).collect()
+    }
+
+    /// Checks that all takeovers have ended, that exactly one cluster serves, and that the other one converges if it
+    /// follows.
+    pub(super) fn check_clusters(&mut self) -> Result<(), Finding> {
+        let Some(beside) = self.second_founder() else {
+            return Ok(());
+        };
+        let is_decided = |run: &Run| {
+            let of = |founder| run.newest(founder).map(|cluster| cluster.catalog());
+            let none_is_between = |catalog: &Arc<Catalog>| catalog.takeover().is_none();
+            run.serving().is_some() && [FIRST, beside].map(of).iter().flatten().all(none_is_between)
+        };
+        if !self.until(SETTLE_MAX, is_decided)? {
+            let states =
+                [FIRST, beside].map(|founder| self.newest(founder).map(|it| it.catalog().cluster.service.clone()));
+            return Err((
+                "liveness",
+                format!("the serving cluster is still undecided: {states:?}"),
+            ));
+        }
+        let (Some(first), Some(other)) = (self.newest(FIRST), self.newest(beside)) else {
+            return Ok(());
+        };
+        let (first, other) = (first.catalog(), other.catalog());
+        let both = first.serves() && other.serves() && other.cluster.service.predecessors.contains(&first.cluster.id);
+        if both {
+            return Err((
+                "one cluster serves",
+                "both clusters serve the first cluster's clients".to_owned(),
+            ));
+        }
+        self.check_copies()
+    }
+
+    fn check_copies(&mut self) -> Result<(), Finding> {
+        // The faults have ended, so every planned migration must catch up.
+        let is_planned = |run: &Run| {
+            run.idle()
+                .is_some_and(|idle| idle.catalog().migrations().next().is_some())
+        };
+        if is_planned(self) && !self.until(SETTLE_MAX, |run| !is_planned(run) || run.follows())? {
+            let states = self.idle().map(|idle| {
+                idle.catalog()
+                    .migrations()
+                    .map(|(_, _, one)| one.clone())
+                    .collect::<Vec<_>>()
+            });
+            return Err(("liveness", format!("a migration makes no progress: {states:?}")));
+        }
+        let end = self.world.now() + SETTLE_MAX;
+        loop {
+            let (Some(idle), Some(serving)) = (self.idle(), self.serving().and_then(|it| self.newest(it))) else {
+                return Ok(());
+            };
+            let catalog = idle.catalog();
+            let is_ledgers = |(.., migration): (_, _, &Migration)| migration.plan.application == "ledger";
+            if !all_follow(&catalog) || !catalog.migrations().any(is_ledgers) {
+                return Ok(());
+            }
+            let here = self.balances_of(idle)?;
+            let there = self.balances_of(serving)?;
+            // Accounts are never deleted, so an empty result means that the read failed.
+            if here == there && !here.is_empty() {
+                return Ok(());
+            }
+            if self.world.now() >= end {
+                let what = format!("the following cluster has {here:?}, but the serving cluster has {there:?}");
+                return Err(("clusters that follow have what is there", what));
+            }
+            self.advance(self.world.now() + SECOND)?;
+        }
+    }
+
+    fn balances_of(&mut self, cluster: Arc<dyn Cluster>) -> Result<BTreeMap<bytes::Bytes, i64>, Finding> {
+        let read = balances(cluster, machine::Consistency::Stale);
+        Ok(self
+            .run_as_operator(SETTLE_MAX, read)?
+            .and_then(Result::ok)
+            .unwrap_or_default())
+    }
+}
+
+/// Returns whether the catalog has migrations, and all of them are following their source without errors.
+fn all_follow(catalog: &Catalog) -> bool {
+    let mut all = catalog.migrations().peekable();
+    all.peek().is_some()
+        && all.all(|(_, change, migration)| change.stage == Stage::Ready && migration.source_error.is_empty())
+}
