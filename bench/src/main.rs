@@ -1,10 +1,10 @@
 //! Benchmarks. `cargo xtask peers` compares Seachange with etcd and NATS JetStream on this machine in a single run.
 //! `cargo xtask growth` measures how its cost scales with nodes, documents, applications and the log.
 
+mod chart;
 mod disk;
 mod growth;
 mod load;
-mod chart;
 mod processes;
 mod report;
 mod systems;

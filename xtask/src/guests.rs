@@ -74,9 +74,10 @@ pub fn run(arguments: &[String]) -> anyhow::Result<()> {
     if let Some(compiler) = &mut compiler {
         compiler.prepare(&root)?;
     }
-    match check {
-        true => compare(&root, compiler.as_ref()),
-        false => build_all(&root, compiler.as_ref()),
+    if check {
+        compare(&root, compiler.as_ref())
+    } else {
+        build_all(&root, compiler.as_ref())
     }
 }
 

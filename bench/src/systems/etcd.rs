@@ -65,9 +65,10 @@ pub async fn start(
 }
 
 pub async fn connect(urls: &[String], tls: Option<&Tls>, leader_alone: bool) -> anyhow::Result<KvClient> {
-    let asked = match leader_alone {
-        true => vec![urls[leader(urls, tls).await?].clone()],
-        false => urls.to_vec(),
+    let asked = if leader_alone {
+        vec![urls[leader(urls, tls).await?].clone()]
+    } else {
+        urls.to_vec()
     };
     Ok(Client::connect(asked, tls.map(options).transpose()?).await?.kv_client())
 }

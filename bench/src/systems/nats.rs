@@ -62,9 +62,10 @@ pub async fn start(programs: &Programs, place: &Path, nodes: &mut Vec<Process>, 
 }
 
 pub async fn connect(urls: &[String], leader_alone: bool) -> anyhow::Result<Context> {
-    let client = match leader_alone {
-        true => async_nats::connect(&urls[leader(urls).await?]).await?,
-        false => async_nats::connect(urls.to_vec()).await?,
+    let client = if leader_alone {
+        async_nats::connect(&urls[leader(urls).await?]).await?
+    } else {
+        async_nats::connect(urls.to_vec()).await?
     };
     Ok(jetstream::new(client))
 }

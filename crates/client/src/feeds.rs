@@ -119,9 +119,10 @@ impl Events {
             .get("content-type")
             .is_some_and(|kind| kind.as_bytes() == RECORD_BATCH_MEDIA_TYPE.as_bytes());
         let body = response.into_body();
-        Ok(match batches {
-            true => Source::Batches(Batches::new(address, body), None),
-            false => Source::Lines(Some(Lines::new(address, body))),
+        Ok(if batches {
+            Source::Batches(Batches::new(address, body), None)
+        } else {
+            Source::Lines(Some(Lines::new(address, body)))
         })
     }
 

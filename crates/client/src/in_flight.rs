@@ -49,13 +49,12 @@ impl InFlightLimiter {
         };
         let count = acquire(&self.count, count, deadline, environment).await;
         let count = count.ok_or_else(|| full(format!("{} requests", options.in_flight_max)))?;
-        let bytes = match bytes < SMALL {
-            true => None,
-            false => {
-                let units = bytes.min(limits::IN_FLIGHT_BYTES_MAX) / UNIT;
-                let bytes = acquire(&self.bytes, units, deadline, environment).await;
-                Some(bytes.ok_or_else(|| full(format!("{} bytes of requests", limits::IN_FLIGHT_BYTES_MAX)))?)
-            }
+        let bytes = if bytes < SMALL {
+            None
+        } else {
+            let units = bytes.min(limits::IN_FLIGHT_BYTES_MAX) / UNIT;
+            let bytes = acquire(&self.bytes, units, deadline, environment).await;
+            Some(bytes.ok_or_else(|| full(format!("{} bytes of requests", limits::IN_FLIGHT_BYTES_MAX)))?)
         };
         Ok(Permits {
             _count: count,

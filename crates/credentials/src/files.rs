@@ -118,9 +118,10 @@ pub(crate) fn certificates(path: &Path, bytes: &[u8]) -> Result<Vec<CertificateD
         what: "a certificate",
         why: format!("{}: {error}", path.display()),
     })?;
-    match found.is_empty() {
-        true => Err(wrong_content(path, "certificate", bytes)),
-        false => Ok(found),
+    if found.is_empty() {
+        Err(wrong_content(path, "certificate", bytes))
+    } else {
+        Ok(found)
     }
 }
 
@@ -143,9 +144,10 @@ pub fn authorities_in(pem: &[u8]) -> Result<Vec<Vec<u8>>, Error> {
 }
 
 pub(crate) fn private_key(path: &Path, bytes: &[u8]) -> Result<PrivateKeyDer<'static>, Error> {
-    let parsed = match bytes.first() == Some(&DER_FIRST_BYTE) {
-        true => PrivateKeyDer::try_from(bytes.to_vec()).ok(),
-        false => PrivateKeyDer::from_pem_slice(bytes).ok(),
+    let parsed = if bytes.first() == Some(&DER_FIRST_BYTE) {
+        PrivateKeyDer::try_from(bytes.to_vec()).ok()
+    } else {
+        PrivateKeyDer::from_pem_slice(bytes).ok()
     };
     parsed.ok_or_else(|| wrong_content(path, "private key", bytes))
 }

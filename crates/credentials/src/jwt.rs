@@ -176,9 +176,12 @@ impl Jwts {
         }
         state.last_checked = now;
         let path = &self.rules.keys;
-        let read = read(path).and_then(|bytes| match bytes == state.bytes {
-            true => Ok(None),
-            false => keys_in(path, &bytes).map(|keys| Some((bytes, keys))),
+        let read = read(path).and_then(|bytes| {
+            if bytes == state.bytes {
+                Ok(None)
+            } else {
+                keys_in(path, &bytes).map(|keys| Some((bytes, keys)))
+            }
         });
         match read {
             Ok(Some((bytes, keys))) => {
@@ -233,10 +236,7 @@ fn claim<'a>(claims: &'a Map<String, Value>, name: &str) -> Option<&'a Value> {
 fn keys_in(path: &Path, bytes: &[u8]) -> Result<Vec<Key>, Error> {
     let text = String::from_utf8_lossy(bytes);
     let text = text.trim();
-    let keys = match text.starts_with('{') {
-        true => jwks(text),
-        false => pem(text),
-    };
+    let keys = if text.starts_with('{') { jwks(text) } else { pem(text) };
     if !keys.is_empty() {
         return Ok(keys);
     }

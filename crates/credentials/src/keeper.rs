@@ -359,9 +359,10 @@ impl Keeper {
             return state.current.clone();
         }
         state.last_checked = now;
-        let read = self.files.bytes().and_then(|bytes| match bytes == state.bytes {
-            true => Ok(None),
-            false => {
+        let read = self.files.bytes().and_then(|bytes| {
+            if bytes == state.bytes {
+                Ok(None)
+            } else {
                 let material = self.files.open(&bytes)?;
                 if !material.chain.is_empty()
                     && chain_verifier(&material, &state.security, &self.clock)

@@ -30,9 +30,10 @@ impl PeerStream {
     /// Fails if the connection is plaintext and the cluster now requires TLS. Checking on writes is sufficient, because
     /// members write to each other constantly.
     fn may_write(&self) -> io::Result<()> {
-        match self.proof.is_none() && self.keeper.takes_tls_only() {
-            true => Err(aborted("the cluster now requires TLS")),
-            false => Ok(()),
+        if self.proof.is_none() && self.keeper.takes_tls_only() {
+            Err(aborted("the cluster now requires TLS"))
+        } else {
+            Ok(())
         }
     }
 }

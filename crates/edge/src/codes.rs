@@ -44,9 +44,10 @@ impl ApiError {
     pub fn to_batch_result(&self, line: u64) -> BatchAnswer {
         BatchAnswer {
             line,
-            outcome: match self.code().outcome_unknown() {
-                true => BatchOutcome::Unknown,
-                false => BatchOutcome::Failed,
+            outcome: if self.code().outcome_unknown() {
+                BatchOutcome::Unknown
+            } else {
+                BatchOutcome::Failed
             },
             index: self.0.index,
             reply: bytes::Bytes::new(),

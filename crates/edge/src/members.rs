@@ -235,8 +235,9 @@ pub(super) fn resolve_names(catalog: &Catalog, names: &[String]) -> Result<BTree
         }
     };
     let nodes: BTreeSet<NodeId> = names.iter().map(find).collect::<Result<_, _>>()?;
-    match nodes.len() == names.len() {
-        true => Ok(nodes),
-        false => Err(refused("a member is specified twice")),
+    if nodes.len() == names.len() {
+        Ok(nodes)
+    } else {
+        Err(refused("a member is specified twice"))
     }
 }

@@ -110,9 +110,12 @@ fn name(call: &Call<'_>) -> String {
 
 /// Escapes control characters, so that an application cannot manipulate the terminal that displays the log.
 fn printable(text: &str) -> String {
-    let escaped = |character: char| match character.is_control() {
-        true => character.escape_default().to_string(),
-        false => character.to_string(),
+    let escaped = |character: char| {
+        if character.is_control() {
+            character.escape_default().to_string()
+        } else {
+            character.to_string()
+        }
     };
     text.chars().map(escaped).collect()
 }

@@ -145,12 +145,10 @@ impl Batch {
             ));
             Some(())
         });
-        match elements <= ELEMENTS_MAX {
-            true => read.map(|()| records),
-            false => {
-                Err(Code::MESSAGE_TOO_LARGE
-                    .because(format!("the batch has more than {ELEMENTS_MAX} records and headers")))
-            }
+        if elements <= ELEMENTS_MAX {
+            read.map(|()| records)
+        } else {
+            Err(Code::MESSAGE_TOO_LARGE.because(format!("the batch has more than {ELEMENTS_MAX} records and headers")))
         }
     }
 
@@ -164,9 +162,10 @@ impl Batch {
         bytes[LEADER_EPOCH..MAGIC].fill(0);
         bytes[ATTRIBUTES + 1] |= if is_append_time { APPEND_TIME } else { 0 };
         bytes[TIME_MAX..PRODUCER].copy_from_slice(&latest.0.to_be_bytes());
-        match bytes[ATTRIBUTES..RECORDS] == self.bytes[ATTRIBUTES..RECORDS] {
-            true => bytes.into(),
-            false => sealed(bytes),
+        if bytes[ATTRIBUTES..RECORDS] == self.bytes[ATTRIBUTES..RECORDS] {
+            bytes.into()
+        } else {
+            sealed(bytes)
         }
     }
 

@@ -188,10 +188,11 @@ macro_rules! messages {
         #[allow(unused_variables, reason = "some requests have no field")]
         impl Wire for $name {
             fn read(reader: &mut Reader, version: i16) -> Result<Self, Error> {
-                Ok($name { $($field: match messages!(@in version $($versions)?) {
-                    true => Wire::read(reader, version)?,
-                    false => messages!(@or $($default)?),
-                },)* })
+                Ok($name { $($field: if messages!(@in version $($versions)?) {
+Wire::read(reader, version)?
+} else {
+messages!(@or $($default)?)
+},)* })
             }
             fn write(&self, out: &mut Vec<u8>, version: i16) {
                 $(if messages!(@in version $($versions)?) {

@@ -105,10 +105,7 @@ impl Blob {
             bytes += piece.len() as u64;
             change(&mut context.table::<()>(TABLE), &key);
         }
-        match bytes == self.bytes {
-            true => Ok(()),
-            false => Err(incomplete()),
-        }
+        if bytes == self.bytes { Ok(()) } else { Err(incomplete()) }
     }
 
     /// Returns the indexes of the chunks. The count is validated because it comes from the client.

@@ -304,9 +304,10 @@ mod tests {
         for indexed in [false, true] {
             let scanned = after(|context| {
                 let mut accounts = context.table::<Account>("accounts");
-                let rows = match indexed {
-                    true => accounts.index("owner").equals("Ada").rows(),
-                    false => accounts.scan().rows(),
+                let rows = if indexed {
+                    accounts.index("owner").equals("Ada").rows()
+                } else {
+                    accounts.scan().rows()
                 };
                 for mut row in rows.expect("read") {
                     pay(&mut row.document);

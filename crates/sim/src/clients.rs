@@ -80,13 +80,12 @@ impl Sender {
         mut dice: Rng,
         pause: Duration,
     ) -> Result<Sender, Error> {
-        let known = match dice.flip() {
-            true => shared.addresses.clone(),
-            false => {
-                let picked = dice.pick(&shared.addresses).into_iter();
-                let known: BTreeSet<&String> = picked.chain(shared.addresses.first()).collect();
-                known.into_iter().cloned().collect()
-            }
+        let known = if dice.flip() {
+            shared.addresses.clone()
+        } else {
+            let picked = dice.pick(&shared.addresses).into_iter();
+            let known: BTreeSet<&String> = picked.chain(shared.addresses.first()).collect();
+            known.into_iter().cloned().collect()
         };
         let deadline = Duration::from_secs(dice.between(2, 40));
         let options = Options::new(known).named(format!("client-{number}")).deadline(deadline);

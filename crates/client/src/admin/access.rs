@@ -89,9 +89,10 @@ impl Admin {
     /// See [`Http::send`](crate::Http::send).
     pub async fn give_role(&self, role: &str, holder: &str, gives: bool) -> Result<AccessChanged, Error> {
         let path = format!("/v1/roles/{}/holders/{}", escape(role), escape(holder));
-        let request = match gives {
-            true => HttpRequest::put(path, ""),
-            false => HttpRequest::delete(path),
+        let request = if gives {
+            HttpRequest::put(path, "")
+        } else {
+            HttpRequest::delete(path)
         };
         self.http.send(&request).await?.json()
     }

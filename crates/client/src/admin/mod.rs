@@ -636,9 +636,10 @@ impl Admin {
     /// See [`Http::send`].
     pub async fn switch_feed(&self, application: &str, table: &str, on: bool) -> Result<FeedSwitched, Error> {
         let path = format!("/v1/apps/{}/tables/{}/changes", escape(application), escape(table));
-        let request = match on {
-            true => HttpRequest::put(path, Bytes::new()),
-            false => HttpRequest::delete(path),
+        let request = if on {
+            HttpRequest::put(path, Bytes::new())
+        } else {
+            HttpRequest::delete(path)
         };
         self.http.send(&request.repeat(Repeat::Freely)).await?.json()
     }
@@ -737,9 +738,10 @@ impl Admin {
         name: &str,
         commit: &CommitRequest,
     ) -> Result<ConsumerCommitted, Error> {
-        let repeat = match commit.reset && commit.expected.is_none() {
-            true => Repeat::IfNotDone,
-            false => Repeat::Freely,
+        let repeat = if commit.reset && commit.expected.is_none() {
+            Repeat::IfNotDone
+        } else {
+            Repeat::Freely
         };
         self.put_json(consumer_path(stream, name), commit, repeat).await
     }

@@ -219,9 +219,10 @@ impl Driver {
         self.batches.insert(first, batch);
         for ticket in tickets {
             // Most commands get a sequence number immediately, and can bypass the queue.
-            let slot = match self.unclaimed.is_empty() {
-                true => self.sessions.take(),
-                false => None,
+            let slot = if self.unclaimed.is_empty() {
+                self.sessions.take()
+            } else {
+                None
             };
             match slot {
                 Some(_) => self.ready.insert(ticket),
@@ -347,9 +348,10 @@ impl Driver {
                 None => vec![ticket],
             };
             for ticket in tickets {
-                match self.requests.get(&ticket).is_some_and(|pending| pending.is_in_doubt()) {
-                    true => self.finish(ticket, Err(Error::OutcomeUnknown(problem.detail.clone()))),
-                    false => self.finish(ticket, Err(Error::Problem(Box::new(problem.clone())))),
+                if self.requests.get(&ticket).is_some_and(|pending| pending.is_in_doubt()) {
+                    self.finish(ticket, Err(Error::OutcomeUnknown(problem.detail.clone())))
+                } else {
+                    self.finish(ticket, Err(Error::Problem(Box::new(problem.clone()))))
                 }
             }
         }
@@ -404,9 +406,10 @@ impl Driver {
 
     /// Fails a request whose deadline has passed, unless it has already finished.
     fn time_out(&mut self, ticket: Ticket, reason: String) {
-        let error = match self.requests.get(&ticket).is_some_and(|pending| pending.is_in_doubt()) {
-            true => Error::OutcomeUnknown(reason),
-            false => Error::Unavailable(reason),
+        let error = if self.requests.get(&ticket).is_some_and(|pending| pending.is_in_doubt()) {
+            Error::OutcomeUnknown(reason)
+        } else {
+            Error::Unavailable(reason)
         };
         self.finish(ticket, Err(error));
     }

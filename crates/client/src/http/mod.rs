@@ -443,9 +443,10 @@ impl Http {
         until: Moment,
     ) -> Result<hyper::Response<Incoming>, Failed> {
         let exchange = |request| exchange::exchange(&self.environment, &self.options.name, address, request, until);
-        match self.here {
-            true => exchange(&request.clone().header(HERE_HEADER, "1")).await,
-            false => exchange(request).await,
+        if self.here {
+            exchange(&request.clone().header(HERE_HEADER, "1")).await
+        } else {
+            exchange(request).await
         }
     }
 }

@@ -151,9 +151,10 @@ pub(crate) async fn plan(State(api): State<Arc<Api>>, request: Request) -> Resul
         .check()
         .map_err(|error| ApiError::new(Code::ManifestInvalid, format!("{error}; the request had no effect")))?;
     programs::require(&api, &plan.manifest, safeguards.contract.as_deref()).await?;
-    let body = match safeguards.is_none() {
-        true => Body::PlanApplication(plan),
-        false => Body::PlanGuarded(PlanGuarded { plan, safeguards }),
+    let body = if safeguards.is_none() {
+        Body::PlanApplication(plan)
+    } else {
+        Body::PlanGuarded(PlanGuarded { plan, safeguards })
     };
     api.propose_plan(request, body).await
 }
@@ -418,9 +419,10 @@ fn show_history(change: &Change, shows_data: bool) -> Vec<wire::ChangeEvent> {
         index: event.index.0,
         time_ms: event.time.0,
         code: event.what.code().to_owned(),
-        what: match shows_data {
-            true => event.to_string(),
-            false => redact::redacted_event(event).to_string(),
+        what: if shows_data {
+            event.to_string()
+        } else {
+            redact::redacted_event(event).to_string()
         },
     };
     change.history.iter().map(show).collect()

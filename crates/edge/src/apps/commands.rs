@@ -180,15 +180,16 @@ fn number(header: &str, value: &HeaderValue) -> Result<u64, ApiError> {
 
 /// Rejects a syntactically invalid name. Apply checks whether the name exists.
 pub(crate) fn check_name(code: Code, what: &str, name: &str) -> Result<(), ApiError> {
-    match is_name(name) {
-        true => Ok(()),
-        false => Err(ApiError::new(
+    if is_name(name) {
+        Ok(())
+    } else {
+        Err(ApiError::new(
             code,
             format!(
                 "{name:?} is not a valid name for {what}: `GET /v1/apps` lists the existing names; the request had \
                  no effect"
             ),
-        )),
+        ))
     }
 }
 

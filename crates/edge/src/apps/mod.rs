@@ -289,9 +289,12 @@ fn show_index(index: &TableIndex) -> wire::IndexSpec {
 }
 
 fn indexes_of(table: &wire::TableSpec) -> impl Iterator<Item = TableIndex> {
-    let pointer = |field: &String| match field.starts_with('/') {
-        true => field.clone(),
-        false => format!("/{field}"),
+    let pointer = |field: &String| {
+        if field.starts_with('/') {
+            field.clone()
+        } else {
+            format!("/{field}")
+        }
     };
     table.indexes.iter().map(move |index| TableIndex {
         name: index.name.clone(),
@@ -348,9 +351,10 @@ pub(crate) fn read_contract(manifest: &wire::Manifest) -> Result<Option<Contract
         moves: moves::read(manifest)?,
         // The caller adds these: `wire::Manifest` cannot represent them.
         internal: Default::default(),
-        config: match manifest.config.is_empty() {
-            true => String::new(),
-            false => serde_json::to_string(&manifest.config).map_err(|error| error.to_string())?,
+        config: if manifest.config.is_empty() {
+            String::new()
+        } else {
+            serde_json::to_string(&manifest.config).map_err(|error| error.to_string())?
         },
     };
     Ok((!contract.is_empty()).then_some(contract))

@@ -104,12 +104,13 @@ pub(crate) async fn raise(State(api): State<Arc<Api>>, request: Request) -> Resu
         let (index, level) = (index.0, next.level.0);
         return Ok(Json(LevelDecided { index, level }).into_response());
     }
-    let body = match without.is_empty() {
-        true => Body::RaiseLevel(next.level),
-        false => Body::RaiseWithout(RaiseWithout {
+    let body = if without.is_empty() {
+        Body::RaiseLevel(next.level)
+    } else {
+        Body::RaiseWithout(RaiseWithout {
             level: next.level,
             without,
-        }),
+        })
     };
     api.propose_and_respond(request, body, false, |index| decided(&api, index))
         .await

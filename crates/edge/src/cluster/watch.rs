@@ -196,9 +196,10 @@ impl Watch {
             // count as an update.
             let timeless = changes::record(catalog, upgrade, Now::default(), self.caller.as_ref());
             let last = change.history.last().map(|event| event.index);
-            let is_updated = match is_first {
-                true => !change.stage.is_final() || self.since.is_some_and(|since| last > Some(since)),
-                false => shown.get(&id.0) != Some(&timeless),
+            let is_updated = if is_first {
+                !change.stage.is_final() || self.since.is_some_and(|since| last > Some(since))
+            } else {
+                shown.get(&id.0) != Some(&timeless)
             };
             if is_updated {
                 let record = changes::record(catalog, upgrade, self.api.now(), self.caller.as_ref());

@@ -212,9 +212,10 @@ impl<'a> Watchdog<'a> {
                 self.idle_ticks = 0;
                 continue;
             }
-            self.idle_ticks = match no_read && no_write && nothing_runs {
-                true => self.idle_ticks.saturating_add(1),
-                false => 0,
+            self.idle_ticks = if no_read && no_write && nothing_runs {
+                self.idle_ticks.saturating_add(1)
+            } else {
+                0
             };
             let reason = if no_read && no_write && nothing_runs && pipe.has_partial_frame() {
                 format!("the rest of a frame did not arrive within {limit:?}")

@@ -129,9 +129,10 @@ impl Frames {
         self.authenticator.require(client, &Action::to(Right::See))?;
         let catalog = self.cluster.catalog();
         let _permit = self.authenticator.quotas.acquire(client, (1, 0), &catalog).await?;
-        let body = match catalog.has(Feature::Access) {
-            true => Body::OpenSession.requested_by(client.principal.clone()),
-            false => Body::OpenSession,
+        let body = if catalog.has(Feature::Access) {
+            Body::OpenSession.requested_by(client.principal.clone())
+        } else {
+            Body::OpenSession
         };
         match self.cluster.propose(body).await {
             Ok(Decision::SessionOpened { session, .. }) => Ok(FromServer::SessionOpened(session.0)),
@@ -155,9 +156,10 @@ impl Frames {
         let quotas = &self.authenticator.quotas;
         let _permit = quotas.acquire(client, (1, 0), &self.cluster.catalog()).await?;
         let is_stale = get.stale;
-        let consistency = match is_stale {
-            true => Consistency::Stale,
-            false => Consistency::Linearizable,
+        let consistency = if is_stale {
+            Consistency::Stale
+        } else {
+            Consistency::Linearizable
         };
         let read = Read::Get {
             application: get.application.clone(),

@@ -53,9 +53,10 @@ pub(crate) fn check_media(headers: &HeaderMap, media: Media) -> Result<(), ApiEr
         ]
         .contains(&kind.as_str()),
     };
-    match is_accepted {
-        true => Ok(()),
-        false => Err(unsupported(declared, media)),
+    if is_accepted {
+        Ok(())
+    } else {
+        Err(unsupported(declared, media))
     }
 }
 
@@ -205,9 +206,10 @@ impl BodyBuffer {
     }
 
     fn into_bytes(self) -> Bytes {
-        match self.joined.is_empty() {
-            true => self.first,
-            false => self.joined.freeze(),
+        if self.joined.is_empty() {
+            self.first
+        } else {
+            self.joined.freeze()
         }
     }
 

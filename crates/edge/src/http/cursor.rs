@@ -33,16 +33,17 @@ pub(crate) fn remaining_range(cursor: &str, range: Range, reverse: bool) -> Resu
             "the cursor is outside the requested key range: use the same parameters as for the previous page",
         ));
     }
-    Ok(match reverse {
-        true => Range {
+    Ok(if reverse {
+        Range {
             end: Some(last),
             ..range
-        },
+        }
+    } else {
         // Appending a zero byte gives the smallest key that is greater than `last`.
-        false => Range {
+        Range {
             start: [&last, &[0][..]].concat().into(),
             ..range
-        },
+        }
     })
 }
 
@@ -78,10 +79,7 @@ pub(crate) fn from_hex(digits: &str) -> Option<Bytes> {
 }
 
 fn direction(reverse: bool) -> char {
-    match reverse {
-        false => 'f',
-        true => 'r',
-    }
+    if reverse { 'r' } else { 'f' }
 }
 
 #[cfg(test)]

@@ -54,11 +54,12 @@ pub(crate) async fn parse_response<T: DeserializeOwned>(response: Response) -> R
     let is_success = response.status().is_success();
     let body = to_bytes(response.into_body(), RESPONSE_BYTES_MAX).await;
     let body = body.map_err(|error| unreadable(error.to_string()))?;
-    match is_success {
-        true => serde_json::from_slice(&body).map_err(|error| unreadable(error.to_string())),
-        false => match serde_json::from_slice::<Problem>(&body) {
+    if is_success {
+        serde_json::from_slice(&body).map_err(|error| unreadable(error.to_string()))
+    } else {
+        match serde_json::from_slice::<Problem>(&body) {
             Ok(problem) => Err(ApiError(Box::new(problem))),
             Err(error) => Err(unreadable(error.to_string())),
-        },
+        }
     }
 }

@@ -23,9 +23,10 @@ pub(crate) fn parse<T: DeserializeOwned>(body: &Bytes, what: &str) -> Result<T, 
 
 /// Parses an optional JSON request body. An empty body or `null` gives the default value.
 pub(crate) fn parse_optional<T: DeserializeOwned + Default>(body: &Bytes, what: &str) -> Result<T, ApiError> {
-    match body.is_empty() {
-        true => Ok(T::default()),
-        false => Ok(parse::<Option<T>>(body, what)?.unwrap_or_default()),
+    if body.is_empty() {
+        Ok(T::default())
+    } else {
+        Ok(parse::<Option<T>>(body, what)?.unwrap_or_default())
     }
 }
 

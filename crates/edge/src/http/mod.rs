@@ -151,9 +151,10 @@ impl Api {
         let propose = || async {
             let body = work.request.attribute(body.clone(), &self.cluster.catalog());
             let proposal = self.router.propose(&work, &body);
-            match access_cutover::applies_to(&body) && !work.request.targets_this_cluster {
-                true => access_cutover::guard(&self.environment, &*self.cluster, proposal).await,
-                false => proposal.await,
+            if access_cutover::applies_to(&body) && !work.request.targets_this_cluster {
+                access_cutover::guard(&self.environment, &*self.cluster, proposal).await
+            } else {
+                proposal.await
             }
         };
         let routed = self.router.route(&work, propose).await?;

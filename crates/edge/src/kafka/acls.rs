@@ -108,14 +108,13 @@ impl Connection {
             });
             let (mut found, mut deleted) = (found.map_err(|refusal| refusal.clone()), Vec::new());
             for GrantedAcl { acl, to, role, grant } in found.as_mut().map(std::mem::take).unwrap_or_default() {
-                let done = match role == to.own_role() {
-                    true => {
-                        self.control(Body::ChangeAccess(ChangeAccess::Disallow { to, grant }))
-                            .await
-                    }
-                    false => Err(Code::POLICY_VIOLATION.because(format!(
+                let done = if role == to.own_role() {
+                    self.control(Body::ChangeAccess(ChangeAccess::Disallow { to, grant }))
+                        .await
+                } else {
+                    Err(Code::POLICY_VIOLATION.because(format!(
                         "the grant belongs to a role; to revoke that role, run: seachange role take {role} {to}"
-                    ))),
+                    )))
                 };
                 deleted.push((done.into(), acl));
             }

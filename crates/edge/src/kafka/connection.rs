@@ -110,9 +110,10 @@ impl Connection {
         {
             let (bytes, mut reader) = (frame.len(), Reader::new(frame));
             let header = Header::read(&mut reader).map_err(unreadable)?;
-            let request = match header.key == ApiVersions::API.key {
-                true => Request::ApiVersions(ApiVersions {}),
-                false => Request::read(&header, &mut reader).map_err(unreadable)?,
+            let request = if header.key == ApiVersions::API.key {
+                Request::ApiVersions(ApiVersions {})
+            } else {
+                Request::read(&header, &mut reader).map_err(unreadable)?
             };
             let permits = match request {
                 Request::Produce(_) => bytes.max(REQUEST_BYTES_MAX / self.broker.limits.in_flight_max),

@@ -153,13 +153,13 @@ impl Connection {
     }
 
     pub(super) async fn find_coordinator(&self, request: FindCoordinator) -> FindCoordinatorResponse {
-        let found = match request.is_of_transaction {
-            true => Err(self.no_transactions()),
-            false => self
-                .broker
+        let found = if request.is_of_transaction {
+            Err(self.no_transactions())
+        } else {
+            self.broker
                 .confirmed_leader()
                 .await
-                .ok_or(Code::COORDINATOR_NOT_AVAILABLE.into()),
+                .ok_or(Code::COORDINATOR_NOT_AVAILABLE.into())
         };
         let endpoint = found
             .as_ref()

@@ -144,9 +144,10 @@ impl Broker {
             Ok(decision)
         };
         let proposed = async {
-            match is_guarded {
-                true => access_cutover::guard(&self.environment, &*self.cluster, proposal).await,
-                false => proposal.await,
+            if is_guarded {
+                access_cutover::guard(&self.environment, &*self.cluster, proposal).await
+            } else {
+                proposal.await
             }
         };
         let proposed = timeout(&self.environment, self.limits.request_time_max, proposed).await;

@@ -54,9 +54,12 @@ impl Connection {
                 };
             }
         };
-        let update = map_partitions(request.topics, |topic, partition| match subscribed.contains(topic) {
-            true => (partition, Err(Code::GROUP_SUBSCRIBED_TO_TOPIC)),
-            false => (partition, Ok((None, String::new()))),
+        let update = map_partitions(request.topics, |topic, partition| {
+            if subscribed.contains(topic) {
+                (partition, Err(Code::GROUP_SUBSCRIBED_TO_TOPIC))
+            } else {
+                (partition, Ok((None, String::new())))
+            }
         });
         OffsetDeleteResponse {
             topics: self.commit(&request.group, None, update).await,

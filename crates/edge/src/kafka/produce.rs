@@ -187,9 +187,10 @@ impl Connection {
 
 async fn yield_now() {
     let mut has_waited = false;
-    std::future::poll_fn(|context| match std::mem::replace(&mut has_waited, true) {
-        true => std::task::Poll::Ready(()),
-        false => {
+    std::future::poll_fn(|context| {
+        if std::mem::replace(&mut has_waited, true) {
+            std::task::Poll::Ready(())
+        } else {
             context.waker().wake_by_ref();
             std::task::Poll::Pending
         }
@@ -242,14 +243,15 @@ fn check(
         time: if is_append_time { now } else { record.time },
         ..record
     };
-    let load = match needs_records {
-        true => ProducePayload::Records {
+    let load = if needs_records {
+        ProducePayload::Records {
             records: batch.records()?.into_iter().map(stamped).collect(),
-        },
-        false => ProducePayload::Batch {
+        }
+    } else {
+        ProducePayload::Batch {
             count: batch.count(),
             bytes: batch.stamped(latest, is_append_time),
-        },
+        }
     };
     Ok(Checked {
         sequenced: batch.sequenced(),

@@ -33,9 +33,10 @@ pub(crate) async fn route_to_serving_cluster(
     }
     if *request.method() != Method::GET {
         // A write that is handled locally waits in the log until it is decided which cluster serves.
-        return match has_successor(&api) {
-            true => pass(&api, request).await,
-            false => next.run(request).await,
+        return if has_successor(&api) {
+            pass(&api, request).await
+        } else {
+            next.run(request).await
         };
     }
     let allows_stale = !reads_data(request.uri().path()) || asks_for_stale(request.uri().query());
@@ -110,14 +111,15 @@ pub(crate) async fn up_to_date(api: &Api) -> Result<(), ApiError> {
         return Ok(());
     }
     let _ = timeout(&api.environment, api.limits.hold_max, api.cluster.decided()).await;
-    match is_behind() {
-        false => Ok(()),
-        true => Err(ApiError::new(
+    if is_behind() {
+        Err(ApiError::new(
             Code::Unavailable,
             "it is not yet decided which of two clusters serves, and this cluster's data may be older than what \
                  clients have written to the other: retry the read; GET /v1/handover shows which cluster serves, and \
                  the header Seachange-Here: 1 reads this cluster's local data",
-        )),
+        ))
+    } else {
+        Ok(())
     }
 }
 

@@ -88,13 +88,15 @@ pub(crate) async fn plan(State(api): State<Arc<Api>>, request: Request) -> Resul
     let events = requested
         .events
         .unwrap_or(requested.follow && requested.tables.is_empty());
-    let mut streams = match events {
-        true => streams_of(&source, &requested.application).await?,
-        false => Vec::new(),
+    let mut streams = if events {
+        streams_of(&source, &requested.application).await?
+    } else {
+        Vec::new()
     };
-    let tables = match requested.tables.is_empty() {
-        true => common_tables(&api, &headers, (&source, &requested.application), &tables).await?,
-        false => read_tables(&api, &headers, &source, &requested, &tables).await?,
+    let tables = if requested.tables.is_empty() {
+        common_tables(&api, &headers, (&source, &requested.application), &tables).await?
+    } else {
+        read_tables(&api, &headers, &source, &requested, &tables).await?
     };
     if let Some(change) = find_existing(&api.fresh_catalog().await?.1, cluster, &requested, &tables) {
         return Ok(Json(Planned { change: change.0 }).into_response());

@@ -109,12 +109,13 @@ async fn connect(
         };
         tries += 1;
         if environment.clock.now() >= deadline {
-            let (is, remedy) = match is_gateway {
-                true => ("is behind this gateway", ""),
-                false => (
+            let (is, remedy) = if is_gateway {
+                ("is behind this gateway", "")
+            } else {
+                (
                     "has taken over from this one",
                     "; if it is permanently lost, this cluster can serve again (seachange migrate reopen)",
-                ),
+                )
             };
             let reason = format!(
                 "cluster {:016x} {is} and is not responding ({address}: {reason}), so nothing was done: retry when \

@@ -127,9 +127,10 @@ impl Forward {
 
     /// Attributes a control entry to the request's principal, if the cluster's level supports that.
     pub fn attribute(&self, body: Body, catalog: &Catalog) -> Body {
-        match catalog.has(Feature::Access) {
-            true => body.requested_by(self.principal()),
-            false => body,
+        if catalog.has(Feature::Access) {
+            body.requested_by(self.principal())
+        } else {
+            body
         }
     }
 

@@ -117,9 +117,10 @@ async fn authenticate(
     if !api.is_gateway {
         authorize::authorize(api, target, &caller).await?;
     }
-    match is_from_member {
-        true => connection.mark_authenticated(),
-        false => authenticator.count_connection(&connection, &caller)?,
+    if is_from_member {
+        connection.mark_authenticated()
+    } else {
+        authenticator.count_connection(&connection, &caller)?
     }
     if let Ok(asker) = HeaderValue::from_str(&authenticator::encode_principal(&caller.principal)) {
         request.headers_mut().insert(PRINCIPAL_HEADER, asker);

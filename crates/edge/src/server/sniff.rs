@@ -37,9 +37,10 @@ pub(crate) async fn sniff(stream: &mut dyn Stream) -> io::Result<(Protocol, Byte
         let mut buffer = [0; MAGIC.len()];
         let count = stream.read(&mut buffer[..missing]).await?;
         if count == 0 {
-            let protocol = match read.is_empty() {
-                true => Protocol::Nothing,
-                false => Protocol::Unknown("it closed before sending eight bytes"),
+            let protocol = if read.is_empty() {
+                Protocol::Nothing
+            } else {
+                Protocol::Unknown("it closed before sending eight bytes")
             };
             return Ok((protocol, read.freeze()));
         }

@@ -89,9 +89,10 @@ pub(crate) async fn read_field(
 ) -> Result<Response, ApiError> {
     let [application, field] = [2, 8].map(|position| String::from_utf8_lossy(&path_bytes(&uri, position)).into_owned());
     let Json(answer) = tables::row(State(api.clone()), uri, UrlQuery(parameters)).await?;
-    let pointer = match field.starts_with('/') {
-        true => field.clone(),
-        false => format!("/{}", field.replace('~', "~0")),
+    let pointer = if field.starts_with('/') {
+        field.clone()
+    } else {
+        format!("/{}", field.replace('~', "~0"))
     };
     let document = json::parse(&answer.row.document).ok();
     let found = document.as_ref().and_then(|document| document.pointer(&pointer));
@@ -113,13 +114,14 @@ fn check_media(headers: &HeaderMap) -> Result<(), ApiError> {
     let media = headers
         .get(header::CONTENT_TYPE)
         .map_or(&b""[..], HeaderValue::as_bytes);
-    match media.to_ascii_lowercase().starts_with(b"multipart/") {
-        true => Err(ApiError::new(
+    if media.to_ascii_lowercase().starts_with(b"multipart/") {
+        Err(ApiError::new(
             Code::UnsupportedMediaType,
             "multipart forms are not supported, so the request had no effect: send the file as the request body, \
                  with its own content type (curl --data-binary @FILE -H 'content-type: image/png')",
-        )),
-        false => Ok(()),
+        ))
+    } else {
+        Ok(())
     }
 }
 

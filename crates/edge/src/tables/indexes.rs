@@ -108,10 +108,11 @@ fn bounds(parameters: &IndexRowsParameters) -> Result<(Bytes, Bytes), ApiError> 
     // Accept the cursor if the filter is invalid, because the scan then reports the better error.
     let index_key = index_key.filter(|index_key| covers(&wanted, index_key) != Some(false));
     let index_key = index_key.ok_or_else(|| cursor::invalid_cursor(cursor))?;
-    Ok(match parameters.reverse {
-        true => (wanted, index_key),
+    Ok(if parameters.reverse {
+        (wanted, index_key)
+    } else {
         // Appending a zero byte gives the smallest index key after the cursor.
-        false => ([&index_key, &[0][..]].concat().into(), wanted),
+        ([&index_key, &[0][..]].concat().into(), wanted)
     })
 }
 

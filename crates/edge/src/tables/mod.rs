@@ -228,12 +228,13 @@ pub(super) async fn digest(
 
 /// Rejects a table name that contains `/`. Such names denote indexes internally, and indexes have their own route.
 pub(super) fn plain(table: String) -> Result<String, ApiError> {
-    match table.contains('/') {
-        true => Err(ApiError::new(
+    if table.contains('/') {
+        Err(ApiError::new(
             Code::UnknownTable,
             format!("there is no table {table:?}"),
-        )),
-        false => Ok(table),
+        ))
+    } else {
+        Ok(table)
     }
 }
 

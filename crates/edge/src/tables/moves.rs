@@ -57,17 +57,16 @@ fn read_one(spec: &MoveSpec, since: Version) -> Result<TableMove, String> {
     if (spec.document.is_some() && spec.query.is_some()) || (spec.back.is_some() && spec.back_query.is_some()) {
         return refuse("specify either a program or a query, not both");
     }
-    let (forward, back) = match spec.fields.is_empty() {
-        true => (
+    let (forward, back) = if spec.fields.is_empty() {
+        (
             program(spec.document.as_ref(), spec.query.as_ref()),
             program(spec.back.as_ref(), spec.back_query.as_ref()),
-        ),
+        )
+    } else {
         // Both directions move the same fields.
-        false => {
-            let fields = pointers(&spec.fields);
-            let picked = Some(MoveProgram::Pick { fields });
-            (picked.clone(), picked)
-        }
+        let fields = pointers(&spec.fields);
+        let picked = Some(MoveProgram::Pick { fields });
+        (picked.clone(), picked)
     };
     let key = |text: &Option<String>| program(text.as_ref(), None);
     Ok(TableMove {
@@ -197,9 +196,10 @@ pub(crate) async fn size(
             start = [last, &[0][..]].concat().into();
         }
     }
-    let until = match plan.finalize {
-        true => "the switch",
-        false => "the change is finalized",
+    let until = if plan.finalize {
+        "the switch"
+    } else {
+        "the change is finalized"
     };
     let rate = CONVERSION_RATE_DEFAULT;
     let what = format!(

@@ -295,9 +295,10 @@ impl TableFeed {
 
     /// Reads a page of rows into `ready`.
     async fn rows(&mut self, since: Index, next: Offset, after: Bytes) -> Result<(), ApiError> {
-        let start = match after.is_empty() {
-            true => self.prefix.clone(),
-            false => [&after, &[0][..]].concat().into(),
+        let start = if after.is_empty() {
+            self.prefix.clone()
+        } else {
+            [&after, &[0][..]].concat().into()
         };
         let read = Read::Scan {
             application: self.application.clone(),

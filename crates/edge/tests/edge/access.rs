@@ -114,9 +114,10 @@ async fn lagging_node_catches_up_before_denying() {
     let token = TokenText::make(1, &*environment::real::environment().chance);
     for (is_framed, knows_the_token) in [(false, false), (false, true), (true, false), (true, true)] {
         let served = readable(8).await;
-        let last_word = match knows_the_token {
-            true => Code::PermissionDenied,
-            false => Code::Unauthenticated,
+        let last_word = if knows_the_token {
+            Code::PermissionDenied
+        } else {
+            Code::Unauthenticated
         };
         if knows_the_token {
             served

@@ -182,10 +182,7 @@ async fn only_documented_methods_are_routed() {
     for (path, operations) in paths {
         let target = path
             .split('/')
-            .map(|part| match part.starts_with('{') {
-                true => "1",
-                false => part,
-            })
+            .map(|part| if part.starts_with('{') { "1" } else { part })
             .collect::<Vec<_>>()
             .join("/");
         for method in ["get", "put", "post", "delete", "patch"] {

@@ -221,9 +221,10 @@ impl Fake {
     }
 
     fn copying(&self, copy: CopyId) -> Result<(), ReadError> {
-        match copy == COPY && self.state.lock().copying {
-            true => Ok(()),
-            false => Err(ReadError::UnknownCopy),
+        if copy == COPY && self.state.lock().copying {
+            Ok(())
+        } else {
+            Err(ReadError::UnknownCopy)
         }
     }
 

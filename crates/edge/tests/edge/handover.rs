@@ -81,9 +81,10 @@ async fn held_request_goes_to_serving_cluster() {
             let index = Index(11);
             set(
                 &old.fake,
-                match goes_over {
-                    true => Serving::HandedOver { fence, index },
-                    false => Serving::Here,
+                if goes_over {
+                    Serving::HandedOver { fence, index }
+                } else {
+                    Serving::Here
                 },
             );
         };

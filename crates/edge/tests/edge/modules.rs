@@ -66,12 +66,15 @@ async fn partial_module_upload_resumes() {
 
 #[tokio::test]
 async fn invalid_module_is_rejected() {
-    let check = |bytes: &[u8]| match bytes.starts_with(b"\0asm") {
-        true => Ok(()),
-        false => Err((
-            "module_invalid".to_owned(),
-            "it does not begin like a WASM module".to_owned(),
-        )),
+    let check = |bytes: &[u8]| {
+        if bytes.starts_with(b"\0asm") {
+            Ok(())
+        } else {
+            Err((
+                "module_invalid".to_owned(),
+                "it does not begin like a WASM module".to_owned(),
+            ))
+        }
     };
     let options = EdgeOptions {
         limits: limits(),

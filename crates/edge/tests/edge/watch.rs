@@ -92,9 +92,10 @@ async fn resumed_watch_includes_ended_changes() {
         let mut open = watch(&served, "?kinds=change", &headers).await;
         assert_eq!(open.headers["content-type"], "text/event-stream");
         let first = open.record().await.unwrap();
-        match shown {
-            true => assert_eq!(first, "id: 10"),
-            false => assert_eq!(first, ": still here", "only heartbeats should be sent"),
+        if shown {
+            assert_eq!(first, "id: 10")
+        } else {
+            assert_eq!(first, ": still here", "only heartbeats should be sent")
         }
     }
 }

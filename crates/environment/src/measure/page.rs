@@ -134,9 +134,10 @@ impl Samples<'_> {
         let shown: Vec<String> = all
             .map(|(label, value)| format!("{label}=\"{}\"", escaped(value)))
             .collect();
-        let labels = match shown.is_empty() {
-            true => String::new(),
-            false => format!("{{{}}}", shown.join(",")),
+        let labels = if shown.is_empty() {
+            String::new()
+        } else {
+            format!("{{{}}}", shown.join(","))
         };
         // Writing to a string does not fail.
         let _ = writeln!(self.family.samples, "{}{suffix}{labels} {value}", self.name);

@@ -251,12 +251,13 @@ impl Machine {
         keep: Keep,
     ) -> Result<Outcome, Stop> {
         let manifest = &tables.version.manifest;
-        let converted = match upcasts.is_empty() {
-            true => None,
-            false => match upcast_payload(tables, upcasts, request, world.converter)? {
+        let converted = if upcasts.is_empty() {
+            None
+        } else {
+            match upcast_payload(tables, upcasts, request, world.converter)? {
                 Ok(converted) => converted,
                 Err(failure) => return Ok(Outcome::Failed(failure)),
-            },
+            }
         };
         let (version, payload) = match &converted {
             Some((version, payload)) => (*version, &payload[..]),
@@ -311,9 +312,10 @@ impl Machine {
         txn: &mut dyn StateTxn,
     ) -> Result<(), Stop> {
         // Most clusters have no feeds.
-        let changes = match self.catalog.feeds.is_empty() {
-            true => None,
-            false => Some(self.row_changes(effects, tables, author, txn)?),
+        let changes = if self.catalog.feeds.is_empty() {
+            None
+        } else {
+            Some(self.row_changes(effects, tables, author, txn)?)
         };
         let (until, tables_now) = &self.recently_written;
         let is_known = self.position.time < *until && effects.writes.are_in(tables_now);

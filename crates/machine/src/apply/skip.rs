@@ -135,13 +135,14 @@ impl Machine {
                 format!("entry {entry} does not lie before this decision: nothing can be skipped ahead of time");
             return Ok(super::refusal::refused("entry_ahead", reason));
         }
-        match self.catalog.skipped.contains_key(&entry) {
-            true => Ok(Decision::Done { index }),
-            false => Err(Stop::Diverged {
+        if self.catalog.skipped.contains_key(&entry) {
+            Ok(Decision::Done { index })
+        } else {
+            Err(Stop::Diverged {
                 entry,
                 by: index,
                 reason: format!("entry {index} decides that entry {entry} is skipped, and this node has applied that"),
-            }),
+            })
         }
     }
 }
@@ -152,9 +153,10 @@ impl SkipEntry {
     /// # Errors
     /// Returns a human-readable message that states the limit.
     pub fn check_size(&self) -> Result<(), String> {
-        match self.reason.len() <= limits::REASON_BYTES_MAX {
-            true => Ok(()),
-            false => Err(format!("a reason has {} bytes at most", limits::REASON_BYTES_MAX)),
+        if self.reason.len() <= limits::REASON_BYTES_MAX {
+            Ok(())
+        } else {
+            Err(format!("a reason has {} bytes at most", limits::REASON_BYTES_MAX))
         }
     }
 }

@@ -85,9 +85,10 @@ impl Catalog {
         };
         let awaited: BTreeSet<NodeId> = self.voters.difference(absent).copied().collect();
         // The membership may have changed since the voters were excluded.
-        match self.is_majority(awaited.len()) {
-            true => awaited,
-            false => self.voters.clone(),
+        if self.is_majority(awaited.len()) {
+            awaited
+        } else {
+            self.voters.clone()
         }
     }
 }

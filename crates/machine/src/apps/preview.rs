@@ -221,14 +221,15 @@ fn report_dropped_tables(
     let tables: Vec<&str> = dropped.into_iter().map(|(table, _)| table).collect();
     let tables = tables.join(", ");
     let (name, new) = (&after.application, after.version);
-    let rows = match catalog.has(Feature::KeptTables) {
-        true => format!(
+    let rows = if catalog.has(Feature::KeptTables) {
+        format!(
             "its rows stay, and a later version that names it has them again, until it is purged by name: seachange app purge \
              {name} --table TABLE --for-good"
-        ),
-        false => "once the change is finalized its rows are out of reach for good, and a later version that names it \
+        )
+    } else {
+        "once the change is finalized its rows are out of reach for good, and a later version that names it \
                   begins with an empty table: keep naming it as long as its rows matter"
-            .to_owned(),
+            .to_owned()
     };
     checks.push(warning(
         "tables",
@@ -447,12 +448,11 @@ fn describe_preparation(catalog: &Catalog, to: Version) -> String {
 fn describe_moves(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safeguards) -> Option<String> {
     let moved = moves::planned(catalog, plan, safeguards);
     let pairs: Vec<String> = moved.iter().map(|one| format!("{} to {}", one.from, one.to)).collect();
-    let then = match plan.finalize {
-        true => "what they leave is deleted behind the switch",
-        false => {
-            "until the change is finalized both places are kept in line, which takes room for both and a write more for each one; then what \
+    let then = if plan.finalize {
+        "what they leave is deleted behind the switch"
+    } else {
+        "until the change is finalized both places are kept in line, which takes room for both and a write more for each one; then what \
              they left is deleted"
-        }
     };
     let pairs = (!pairs.is_empty()).then(|| pairs.join(", "))?;
     Some(format!(
@@ -492,12 +492,13 @@ fn describe_shape_changes(before: &Manifest, after: &Manifest) -> String {
             (old.shape != table.shape).then(|| format!("{} from shape {} to {}", table.name, old.shape, table.shape))
         })
         .collect();
-    match reshaped.is_empty() {
-        true => String::new(),
-        false => format!(
+    if reshaped.is_empty() {
+        String::new()
+    } else {
+        format!(
             "; rows are converted as they are read and written: {}",
             reshaped.join(", ")
-        ),
+        )
     }
 }
 

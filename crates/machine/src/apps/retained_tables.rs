@@ -105,9 +105,10 @@ impl Catalog {
             for (id, table) in self.tables_left(&name).into_iter().rev() {
                 let now = &self.applications[&name].tables;
                 let is_taken = now.contains_key(&table) || kept.contains_key(&table);
-                let found_as = match is_taken {
-                    true => format!("{table}{}", id_suffix(id)),
-                    false => table,
+                let found_as = if is_taken {
+                    format!("{table}{}", id_suffix(id))
+                } else {
+                    table
                 };
                 kept.insert(found_as, id);
             }

@@ -222,9 +222,10 @@ impl Codec for SafeguardState {
             deadline: Codec::decode(reader)?,
             reverted: Codec::decode(reader)?,
             refusals: Codec::decode(reader)?,
-            cause: match safeguards.thorough {
-                true => Codec::decode(reader)?,
-                false => None,
+            cause: if safeguards.thorough {
+                Codec::decode(reader)?
+            } else {
+                None
             },
             safeguards,
         })

@@ -156,9 +156,10 @@ fn seen(commands: Option<(u64, u64)>, seconds: Option<(u64, u64)>) -> String {
 }
 
 fn rehearsed_on(nodes: &[NamedNode]) -> String {
-    match nodes.is_empty() {
-        true => "it begins once every voter is ready".to_owned(),
-        false => format!("on {}", join_names(nodes)),
+    if nodes.is_empty() {
+        "it begins once every voter is ready".to_owned()
+    } else {
+        format!("on {}", join_names(nodes))
     }
 }
 
@@ -175,9 +176,10 @@ fn write_nondeterministic(formatter: &mut fmt::Formatter<'_>, window: Index) -> 
 }
 
 fn handing_over(formatter: &mut fmt::Formatter<'_>, cluster: ClusterId, is_fenced: bool) -> fmt::Result {
-    let what = match is_fenced {
-        true => "to hand over, once all that it has is here",
-        false => "to stop for this one",
+    let what = if is_fenced {
+        "to hand over, once all that it has is here"
+    } else {
+        "to stop for this one"
     };
     write!(formatter, "cluster {:016x} is {what}", cluster.0)
 }

@@ -388,9 +388,10 @@ impl fmt::Display for ChangeEventKind {
                 allowed,
             } => {
                 planned(formatter, application, *from, *to)?;
-                match breaks.is_empty() {
-                    true => Ok(()),
-                    false => write!(formatter, ", {} ({allowed})", Break::all(breaks)),
+                if breaks.is_empty() {
+                    Ok(())
+                } else {
+                    write!(formatter, ", {} ({allowed})", Break::all(breaks))
                 }
             }
             ChangeEventKind::NodeReady { node, instrumented } => {
@@ -533,9 +534,10 @@ fn switched(formatter: &mut fmt::Formatter<'_>, to: Version, from_index: Index, 
 
 fn raised(formatter: &mut fmt::Formatter<'_>, level: Level, from_index: Index, without: &[NamedNode]) -> fmt::Result {
     write!(formatter, "switched: level {level} counts from entry {from_index} on")?;
-    match without.is_empty() {
-        true => Ok(()),
-        false => write!(formatter, "; without {}", join_names(without)),
+    if without.is_empty() {
+        Ok(())
+    } else {
+        write!(formatter, "; without {}", join_names(without))
     }
 }
 
@@ -561,12 +563,13 @@ fn arriving(formatter: &mut fmt::Formatter<'_>, application: &str, cluster: Clus
 }
 
 fn arrived(formatter: &mut fmt::Formatter<'_>, rows: u64, follows: bool) -> fmt::Result {
-    match follows {
-        true => write!(
+    if follows {
+        write!(
             formatter,
             "{rows} rows were written; what changes there comes from now on"
-        ),
-        false => write!(formatter, "done: {rows} rows were written"),
+        )
+    } else {
+        write!(formatter, "done: {rows} rows were written")
     }
 }
 
@@ -576,9 +579,10 @@ fn takes_over(formatter: &mut fmt::Formatter<'_>, cluster: ClusterId, left_behin
         "planned: the clients of cluster {:016x} come here",
         cluster.0
     )?;
-    match left_behind.is_empty() {
-        true => Ok(()),
-        false => write!(formatter, ", without {}", left_behind.join(", ")),
+    if left_behind.is_empty() {
+        Ok(())
+    } else {
+        write!(formatter, ", without {}", left_behind.join(", "))
     }
 }
 
@@ -660,9 +664,10 @@ impl Catalog {
             what,
             reason: reason.to_owned(),
         };
-        match self.has(Feature::WordlessDigests) {
-            true => event,
-            false => TextEvent::of(&event).into(),
+        if self.has(Feature::WordlessDigests) {
+            event
+        } else {
+            TextEvent::of(&event).into()
         }
     }
 
@@ -718,12 +723,11 @@ impl From<TextEvent> for ChangeEvent {
 
 /// Encodes a history in the format of `level`.
 pub(crate) fn encode(history: &[ChangeEvent], level: Level, out: &mut Vec<u8>) {
-    match level >= Feature::WordlessDigests.level() {
-        true => {
-            put_varint(history.len() as u64, out);
-            history.iter().for_each(|event| event.encode(out));
-        }
-        false => history.iter().map(TextEvent::of).collect::<Vec<_>>().encode(out),
+    if level >= Feature::WordlessDigests.level() {
+        put_varint(history.len() as u64, out);
+        history.iter().for_each(|event| event.encode(out));
+    } else {
+        history.iter().map(TextEvent::of).collect::<Vec<_>>().encode(out)
     }
 }
 
@@ -732,12 +736,13 @@ pub(crate) fn encode(history: &[ChangeEvent], level: Level, out: &mut Vec<u8>) {
 /// # Errors
 /// See [`Error`].
 pub(crate) fn decode(reader: &mut Reader<'_>, level: Level) -> Result<Vec<ChangeEvent>, Error> {
-    match level >= Feature::WordlessDigests.level() {
-        true => Codec::decode(reader),
-        false => Ok(Vec::<TextEvent>::decode(reader)?
+    if level >= Feature::WordlessDigests.level() {
+        Codec::decode(reader)
+    } else {
+        Ok(Vec::<TextEvent>::decode(reader)?
             .into_iter()
             .map(ChangeEvent::from)
-            .collect()),
+            .collect())
     }
 }
 

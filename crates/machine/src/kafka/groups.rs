@@ -103,9 +103,10 @@ impl ApplyContext<'_, '_> {
                 &source.commit_permission(name),
                 Code::TOPIC_AUTHORIZATION_FAILED,
             )?;
-            match metadata.is_empty() {
-                true => group.metadata.remove(&stream),
-                false => group.metadata.insert(stream.clone(), metadata),
+            if metadata.is_empty() {
+                group.metadata.remove(&stream)
+            } else {
+                group.metadata.insert(stream.clone(), metadata)
             };
             moves.push((stream, offset));
         }

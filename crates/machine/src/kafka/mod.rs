@@ -81,9 +81,10 @@ impl<'a, 'w> ApplyContext<'a, 'w> {
     }
 
     fn require(&self, caller: Option<&Caller>, permission: &Action<'_>, otherwise: Code) -> Result<(), KafkaError> {
-        match self.machine.catalog.allows(caller, permission) {
-            true => Ok(()),
-            false => Err(otherwise.because(crate::security::access::denied(name_of(caller), permission))),
+        if self.machine.catalog.allows(caller, permission) {
+            Ok(())
+        } else {
+            Err(otherwise.because(crate::security::access::denied(name_of(caller), permission)))
         }
     }
 }

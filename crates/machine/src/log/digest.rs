@@ -97,9 +97,12 @@ impl StateDigest {
     #[must_use]
     pub fn parse(text: &str) -> Option<StateDigest> {
         let (rows, history) = text.split_once('-')?;
-        let number = |digits: &str| match digits.len() == 32 && digits.bytes().all(|byte| byte.is_ascii_hexdigit()) {
-            true => u128::from_str_radix(digits, 16).ok(),
-            false => None,
+        let number = |digits: &str| {
+            if digits.len() == 32 && digits.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+                u128::from_str_radix(digits, 16).ok()
+            } else {
+                None
+            }
         };
         Some(StateDigest {
             rows: number(rows)?,

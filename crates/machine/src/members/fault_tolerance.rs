@@ -143,9 +143,12 @@ impl FaultTolerance {
         if !plan.beside.expected.is_empty() {
             catalog.to_mut().expect(&plan.beside.expected);
         }
-        let counts = |node: NodeId| match before.contains(&node) {
-            true => is_alive(node),
-            false => plan.beside.way != Way::BeforeData,
+        let counts = |node: NodeId| {
+            if before.contains(&node) {
+                is_alive(node)
+            } else {
+                plan.beside.way != Way::BeforeData
+            }
         };
         if after != before && plan.beside.way != Way::OneStep {
             steps.push(FaultTolerancePhase {

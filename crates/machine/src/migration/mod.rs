@@ -292,13 +292,12 @@ fn settle(catalog: &mut Catalog, id: ChangeId, at: (Index, TimeMs)) {
         migration.tables.iter().map(|one| one.written).sum(),
     );
     catalog.record_event(id, at, ChangeEventKind::MigrationComplete { rows, follows });
-    match follows {
-        true => {
-            if let Some(change) = catalog.changes.get_mut(&id) {
-                change.stage = Stage::Ready;
-            }
+    if follows {
+        if let Some(change) = catalog.changes.get_mut(&id) {
+            change.stage = Stage::Ready;
         }
-        false => lifecycle::end(catalog, id, Stage::Finalized),
+    } else {
+        lifecycle::end(catalog, id, Stage::Finalized)
     }
 }
 
@@ -321,9 +320,10 @@ pub(super) fn report(change: &Change, migration: &Migration) -> Report {
         },
     };
     Report {
-        blockers: match change.stage.is_final() {
-            true => Vec::new(),
-            false => ahead.map(blocker).collect(),
+        blockers: if change.stage.is_final() {
+            Vec::new()
+        } else {
+            ahead.map(blocker).collect()
         },
         due: None,
     }

@@ -138,16 +138,15 @@ fn require_served(catalog: &Catalog, stream: &str, version: u16) -> Result<(), R
         let emitted = events.version_of(stream);
         version >= emitted || events.downcasts_of(stream, emitted, version).is_some()
     });
-    match serves {
-        true => Ok(()),
-        false => {
-            let reason = format!(
-                "while change {id} is {}, version {other} of {name} may answer, which has no downcast of events of {stream} \
+    if serves {
+        Ok(())
+    } else {
+        let reason = format!(
+            "while change {id} is {}, version {other} of {name} may answer, which has no downcast of events of {stream} \
                  into version {version}: end that change first, or pin to a later version",
-                change.stage.name()
-            );
-            Err(("event_version_unserved", reason))
-        }
+            change.stage.name()
+        );
+        Err(("event_version_unserved", reason))
     }
 }
 

@@ -37,9 +37,10 @@ pub(crate) fn first_name(object: &[u8]) -> Option<String> {
 
 /// Unescapes one reference token of a JSON pointer.
 pub(crate) fn unescaped(name: &str) -> Cow<'_, str> {
-    match name.contains('~') {
-        true => Cow::Owned(name.replace("~1", "/").replace("~0", "~")),
-        false => Cow::Borrowed(name),
+    if name.contains('~') {
+        Cow::Owned(name.replace("~1", "/").replace("~0", "~"))
+    } else {
+        Cow::Borrowed(name)
     }
 }
 

@@ -82,9 +82,10 @@ impl Registration {
         self.follows |= own.is_empty() && !others.is_empty();
         let holds = !others.is_empty() || !own.is_empty() && !self.follows;
         let register = self.register.clone();
-        match holds && register.level_max > catalog.cluster.level {
-            true => register.holding(catalog.cluster.level),
-            false => register,
+        if holds && register.level_max > catalog.cluster.level {
+            register.holding(catalog.cluster.level)
+        } else {
+            register
         }
     }
 }
@@ -155,9 +156,10 @@ mod tests {
     /// Returns a catalog with this node and one other. The arguments specify which of them hold the level.
     fn catalog(own: bool, other: bool) -> Catalog {
         let node = |holds: bool| {
-            let register = match holds {
-                true => register().holding(Level(1)),
-                false => register(),
+            let register = if holds {
+                register().holding(Level(1))
+            } else {
+                register()
             };
             Node {
                 nonce: 1,

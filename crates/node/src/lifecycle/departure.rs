@@ -9,9 +9,10 @@ pub async fn run(context: TaskContext) {
     let mut seen = Index::default();
     while context.wait_for_change(&mut seen).await {
         let catalog = context.published.catalog();
-        let removal = match catalog.was_removed(context.node) {
-            true => Some(catalog.why_removed(context.node)),
-            false => context.leader.peers().dismissed(),
+        let removal = if catalog.was_removed(context.node) {
+            Some(catalog.why_removed(context.node))
+        } else {
+            context.leader.peers().dismissed()
         };
         if let Some(reason) = removal {
             context.upkeep.condition().removed(&reason);

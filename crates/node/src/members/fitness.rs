@@ -48,9 +48,10 @@ impl SyncStats {
         SyncStats {
             count,
             total: syncs.total(),
-            in_progress: match waits && count == self.count {
-                true => self.in_progress + passed,
-                false => Duration::ZERO,
+            in_progress: if waits && count == self.count {
+                self.in_progress + passed
+            } else {
+                Duration::ZERO
             },
         }
     }
@@ -69,9 +70,10 @@ impl Fitness {
         let percent = |took: Duration, most: Duration| (took.as_millis() * 100 / most.as_millis()) as u64;
         let slowness = percent(late, LATE_MAX).max(percent(now.took_since(then), SYNC_MAX));
         self.0.slowness.set(slowness);
-        let slow = match slowness >= 100 {
-            true => self.0.slow.load(Ordering::Relaxed).saturating_add(1),
-            false => 0,
+        let slow = if slowness >= 100 {
+            self.0.slow.load(Ordering::Relaxed).saturating_add(1)
+        } else {
+            0
         };
         self.0.slow.store(slow, Ordering::Relaxed);
     }

@@ -114,9 +114,10 @@ impl Observations {
 
     fn near(&mut self, members: &[MemberView], last: Index, now: Moment) -> BTreeSet<NodeId> {
         let (at, then, earlier) = self.ended.unwrap_or((now, last, last));
-        let ended = match now - at >= IN_FLIGHT_ALLOWANCE {
-            true => (now, last, then),
-            false => (at, then, earlier),
+        let ended = if now - at >= IN_FLIGHT_ALLOWANCE {
+            (now, last, then)
+        } else {
+            (at, then, earlier)
         };
         self.ended = Some(ended);
         let before = std::mem::take(&mut self.near);

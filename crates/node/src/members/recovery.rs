@@ -189,12 +189,13 @@ pub async fn recover(
     how: Recover,
 ) -> Result<Recovery, String> {
     let directory = DataDirectory::open(environment, &backend, data)?;
-    let recovered = match directory.identity.cluster == cluster {
-        true => force(&directory, last, how.with_nonce(environment.chance.next_u64())).await,
-        false => Err(format!(
+    let recovered = if directory.identity.cluster == cluster {
+        force(&directory, last, how.with_nonce(environment.chance.next_u64())).await
+    } else {
+        Err(format!(
             "this directory belongs to cluster {:016x}, but the plan is for cluster {:016x}",
             directory.identity.cluster.0, cluster.0
-        )),
+        ))
     };
     directory.log.shutdown().await;
     recovered

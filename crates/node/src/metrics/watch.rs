@@ -119,9 +119,10 @@ impl GroupState {
         }
         match (self.leader, now.leader) {
             (before, Some(leader)) if before != Some(leader) || self.term != now.term => {
-                transition.push(match leader == node {
-                    true => Transition::Leads(now.term),
-                    false => Transition::Leader(leader, now.term),
+                transition.push(if leader == node {
+                    Transition::Leads(now.term)
+                } else {
+                    Transition::Leader(leader, now.term)
                 });
             }
             (Some(_), None) => transition.push(Transition::NoLeader(now.term)),

@@ -188,9 +188,12 @@ impl Caller {
         let waiting = waiting.as_ref()?;
         let silence = self.now() - waiting.silent_since?;
         let too_long = silence > self.peers.environment().pace.stretch(connection.silence_timeout);
-        too_long.then(|| match waiting.has_response {
-            true => PEER_SILENCE,
-            false => (connection.silence_timeout * 2).min(PEER_SILENCE_MAX),
+        too_long.then(|| {
+            if waiting.has_response {
+                PEER_SILENCE
+            } else {
+                (connection.silence_timeout * 2).min(PEER_SILENCE_MAX)
+            }
         })
     }
 

@@ -398,11 +398,12 @@ impl PeerCallHandler {
 
     async fn outlook(&self, plan: &[u8]) -> Result<Vec<u8>, String> {
         let plan: Option<PlanMembers> = Codec::from_bytes(plan).map_err(|error| error.to_string())?;
-        match self.group.is_leader() {
-            true => Ok(outlook(&self.group, &self.cluster.catalog(), plan.as_ref())
+        if self.group.is_leader() {
+            Ok(outlook(&self.group, &self.cluster.catalog(), plan.as_ref())
                 .await
-                .to_bytes()),
-            false => Err("this node is not the leader".to_owned()),
+                .to_bytes())
+        } else {
+            Err("this node is not the leader".to_owned())
         }
     }
 
@@ -414,9 +415,10 @@ impl PeerCallHandler {
 
 /// Rejects any entry other than a node's own reports and registration.
 fn require_node_entry(body: Body) -> Result<Body, String> {
-    match body.any_node_may_submit() {
-        true => Ok(body),
-        false => Err("a node may only report and register itself".to_owned()),
+    if body.any_node_may_submit() {
+        Ok(body)
+    } else {
+        Err("a node may only report and register itself".to_owned())
     }
 }
 

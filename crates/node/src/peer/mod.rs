@@ -82,9 +82,10 @@ impl Peers {
     /// Returns the index of the last digest comparison if `node` reported for it, or 0 otherwise.
     pub fn compared(&self, node: NodeId) -> Index {
         let comparison = &self.published.facts().comparison;
-        match comparison.found.contains_key(&node) {
-            true => comparison.mark,
-            false => Index::default(),
+        if comparison.found.contains_key(&node) {
+            comparison.mark
+        } else {
+            Index::default()
         }
     }
 

@@ -180,9 +180,10 @@ impl Server {
             && let Some(reason) = self.peers.removal_reason(hello.node)
         {
             // The first release does not support `Kind::Dismissal`.
-            let kind = match hello.level_max > Level(1) {
-                true => Kind::Dismissal,
-                false => Kind::Refusal,
+            let kind = if hello.level_max > Level(1) {
+                Kind::Dismissal
+            } else {
+                Kind::Refusal
             };
             return Some((kind, reason));
         }

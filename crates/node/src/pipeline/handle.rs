@@ -101,10 +101,11 @@ impl Handle {
         self.require_disk_space(Purpose::Normal)?;
         let catalog = self.require_cluster()?;
         let fences = catalog.cluster.service.fences;
-        match catalog.serves() {
-            true => Ok(LeaderTerm { term, fences }),
+        if catalog.serves() {
+            Ok(LeaderTerm { term, fences })
+        } else {
             // Report this like a missing leader, so that the request is held until the takeover is decided.
-            false => Err(SubmitError::NotLeader { leader: None }),
+            Err(SubmitError::NotLeader { leader: None })
         }
     }
 
@@ -366,9 +367,10 @@ impl Handle {
         let index = self.freshness.index().await?;
         // Wait for this node's applier, because the Raft library's applied index does not reflect the state machine.
         self.published.applied.reach(index).await;
-        match self.published.applied.get() < index {
-            true => Err(ReadError::Unavailable("the node is stopping".to_owned())),
-            false => Ok(index),
+        if self.published.applied.get() < index {
+            Err(ReadError::Unavailable("the node is stopping".to_owned()))
+        } else {
+            Ok(index)
         }
     }
 

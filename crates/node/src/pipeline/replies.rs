@@ -43,12 +43,13 @@ pub async fn deliver(
 /// a response.
 fn take_replies(replies: &mut impl Iterator<Item = Reply>, count: usize) -> Result<Vec<Reply>, SubmitError> {
     let own: Vec<Reply> = replies.take(count).collect();
-    match own.len() == count {
-        true => Ok(own),
-        false => Err(SubmitError::OutcomeUnknown(format!(
+    if own.len() == count {
+        Ok(own)
+    } else {
+        Err(SubmitError::OutcomeUnknown(format!(
             "the entry produced {} replies for {count} requests",
             own.len()
-        ))),
+        )))
     }
 }
 

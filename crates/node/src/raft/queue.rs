@@ -170,9 +170,10 @@ impl Queue {
 
     /// Returns the committed decision to skip `entry`, if one is known, together with the decision's index.
     pub fn skip_of(&self, entry: Index) -> Option<(Index, SkipEntry)> {
-        match self.0.skips_known.load(Ordering::Acquire) {
-            true => self.0.skips.lock().get(&entry).cloned(),
-            false => None,
+        if self.0.skips_known.load(Ordering::Acquire) {
+            self.0.skips.lock().get(&entry).cloned()
+        } else {
+            None
         }
     }
 

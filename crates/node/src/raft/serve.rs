@@ -189,9 +189,12 @@ fn has_disk_space(disk_space: &DiskSpace, request: &AppendEntriesRequest<Types>)
         EntryPayload::Blank | EntryPayload::Membership(_) => true,
     };
     request.entries.is_empty()
-        || disk_space.can_replicate(|| match request.entries.iter().all(is_relief) {
-            true => Purpose::MayUseReserve,
-            false => Purpose::Normal,
+        || disk_space.can_replicate(|| {
+            if request.entries.iter().all(is_relief) {
+                Purpose::MayUseReserve
+            } else {
+                Purpose::Normal
+            }
         })
 }
 

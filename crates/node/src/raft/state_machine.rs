@@ -53,12 +53,11 @@ impl StateMachine {
 }
 
 fn as_snapshot(header: Arc<Header>) -> Result<SnapshotOf<Types, Arc<Header>>, io::Error> {
-    let last_membership = match header.members.is_empty() {
-        true => StoredMembership::default(),
-        false => {
-            let MembersRow(record) = MembersRow::from_bytes(&header.members).map_err(io::Error::other)?;
-            stored_membership(record).map_err(io::Error::other)?
-        }
+    let last_membership = if header.members.is_empty() {
+        StoredMembership::default()
+    } else {
+        let MembersRow(record) = MembersRow::from_bytes(&header.members).map_err(io::Error::other)?;
+        stored_membership(record).map_err(io::Error::other)?
     };
     let meta = SnapshotMetaOf::<Types> {
         last_log_id: to_log_id(header.index, header.term),

@@ -126,13 +126,14 @@ impl Archive {
         };
         let last = archive.log.last().map(|(last, _)| last).unwrap_or_default();
         let here = archive.witnesses.snapshots.keys().next_back().copied().max(Some(last));
-        match here.unwrap_or_default() < copied.last {
-            true => Err(Error::NotWhole {
+        if here.unwrap_or_default() < copied.last {
+            Err(Error::NotWhole {
                 log: data.join("log"),
                 last: copied.last,
                 here: last,
-            }),
-            false => Ok(archive),
+            })
+        } else {
+            Ok(archive)
         }
     }
 

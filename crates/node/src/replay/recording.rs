@@ -245,9 +245,10 @@ impl Recording {
                 return Err(RECORDING.unreadable(path, detail));
             }
         };
-        let recording = match is_first {
-            true => Recording::from_bytes(body),
-            false => WithCallers::from_bytes(body).map(WithCallers::into_recording),
+        let recording = if is_first {
+            Recording::from_bytes(body)
+        } else {
+            WithCallers::from_bytes(body).map(WithCallers::into_recording)
         };
         let recording = recording.map_err(|error: CodecError| RECORDING.unreadable(path, error.to_string()))?;
         match recording.check() {
@@ -440,9 +441,10 @@ impl<'a> Trial<'a> {
         self.player.machine.apply_blank(Index(index.0.saturating_sub(1)));
         let entry = Entry {
             time: recorded.time,
-            body: match recorded.requests.iter().any(|request| request.caller.is_some()) {
-                true => Body::RequestsBy(RequestsBy(recorded.requests.clone())),
-                false => Body::Requests(recorded.requests.clone()),
+            body: if recorded.requests.iter().any(|request| request.caller.is_some()) {
+                Body::RequestsBy(RequestsBy(recorded.requests.clone()))
+            } else {
+                Body::Requests(recorded.requests.clone())
             },
         };
         let (output, events) = self.player.apply(index, &entry.to_bytes())?;

@@ -194,10 +194,11 @@ impl Replay {
 
     fn apply_payload(&mut self, step: &mut Step) -> Result<(), Error> {
         let index = step.index;
-        let control = match RequestView::is_request_entry(&step.payload) {
-            true => None,
+        let control = if RequestView::is_request_entry(&step.payload) {
+            None
+        } else {
             // If the entry cannot be decoded, the state machine reports the reason.
-            false => Entry::from_bytes(&step.payload).ok(),
+            Entry::from_bytes(&step.payload).ok()
         };
         let instead = control.as_ref().and_then(|entry| self.substitute(entry));
         let payload = instead.unwrap_or_else(|| step.payload.clone());

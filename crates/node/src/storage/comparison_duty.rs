@@ -23,9 +23,10 @@ impl Marks {
 impl Duty for Marks {
     fn next(&mut self, view: &LeaderView<'_>) -> Option<Due> {
         let interval = scan_interval(view.catalog(), self.interval);
-        let due = match view.facts.differing().is_empty() {
-            true => interval,
-            false => interval.min(COMPARE_RETRY),
+        let due = if view.facts.differing().is_empty() {
+            interval
+        } else {
+            interval.min(COMPARE_RETRY)
         };
         if view.now < self.last + due {
             return None;

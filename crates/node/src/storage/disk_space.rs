@@ -26,9 +26,10 @@ impl Purpose {
         if bytes > RESERVE_ENTRY_BYTES_MAX {
             return Purpose::Normal;
         }
-        match body.may_use_reserve() {
-            true => Purpose::MayUseReserve,
-            false => Purpose::Normal,
+        if body.may_use_reserve() {
+            Purpose::MayUseReserve
+        } else {
+            Purpose::Normal
         }
     }
 

@@ -46,9 +46,10 @@ pub fn in_doubt(catalog: &Catalog) -> Option<String> {
         .iter()
         .map(|(cluster, addresses)| format!("cluster {} at {}", cluster.name(), addresses.join(", ")))
         .collect();
-    let since = match *own == catalog.cluster.id {
-        true => "entries were lost",
-        false => "the backup from which this cluster was restored",
+    let since = if *own == catalog.cluster.id {
+        "entries were lost"
+    } else {
+        "the backup from which this cluster was restored"
     };
     Some(format!(
         "commands are not accepted, because another cluster may have taken over since {since}: waiting for a \

@@ -271,9 +271,10 @@ impl SnapshotStore {
         let Some(before) = before.filter(|before| Some(*before) != pinned) else {
             return Ok(());
         };
-        match self.0.read.lock().contains(&before) {
-            true => Ok(()),
-            false => self.drop_old(before),
+        if self.0.read.lock().contains(&before) {
+            Ok(())
+        } else {
+            self.drop_old(before)
         }
     }
 
@@ -283,9 +284,10 @@ impl SnapshotStore {
     /// Fails on an I/O error.
     pub fn drop_old(&self, index: Index) -> Result<(), Error> {
         let all = self.0.snapshots.list()?;
-        match all.iter().rev().skip(SNAPSHOTS_KEPT).any(|old| *old == index) {
-            true => self.0.snapshots.remove(index),
-            false => Ok(()),
+        if all.iter().rev().skip(SNAPSHOTS_KEPT).any(|old| *old == index) {
+            self.0.snapshots.remove(index)
+        } else {
+            Ok(())
         }
     }
 

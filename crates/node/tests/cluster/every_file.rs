@@ -170,9 +170,10 @@ async fn is_intact(world: &World, member: &Member) -> (Result<(), ()>, Option<Ex
         let has_total = matches!(read.value, ReadValue::Document(Some(document)) if document == total);
         let events = member.cluster.streams().get(STREAM).map(|stream| stream.end);
         let scanned = member.node.upkeep().scan().await;
-        match has_total && events == Some(Offset(2 * HALF)) && scanned.is_ok() {
-            true => Ok(()),
-            false => Err(()),
+        if has_total && events == Some(Offset(2 * HALF)) && scanned.is_ok() {
+            Ok(())
+        } else {
+            Err(())
         }
     };
     let ended = member.node.ended();

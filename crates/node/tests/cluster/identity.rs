@@ -15,9 +15,10 @@ fn remove(data: &Path, parts: &[&str]) {
         if !parts.iter().any(|part| name.starts_with(part)) {
             continue;
         }
-        match path.is_dir() {
-            true => std::fs::remove_dir_all(&path).expect("it can be removed"),
-            false => std::fs::remove_file(&path).expect("it can be removed"),
+        if path.is_dir() {
+            std::fs::remove_dir_all(&path).expect("it can be removed")
+        } else {
+            std::fs::remove_file(&path).expect("it can be removed")
         }
     }
 }
@@ -206,9 +207,10 @@ fn copy(from: &Path, to: &Path) {
         let (from, to) = entry
             .map(|entry| (entry.path(), to.join(entry.file_name())))
             .expect("an entry");
-        match from.is_dir() {
-            true => copy(&from, &to),
-            false => drop(std::fs::copy(from, to).expect("a copy")),
+        if from.is_dir() {
+            copy(&from, &to)
+        } else {
+            drop(std::fs::copy(from, to).expect("a copy"))
         }
     }
 }

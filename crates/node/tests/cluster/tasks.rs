@@ -74,9 +74,10 @@ impl Tasks for Controlled {
     }
 
     fn spawn_worker(&self, name: &'static str, task: BoxFuture<'static, ()>) {
-        match self.is_delayed(name) {
-            true => self.delayed.lock().unwrap().push((name, task)),
-            false => self.real.spawn_worker(name, task),
+        if self.is_delayed(name) {
+            self.delayed.lock().unwrap().push((name, task))
+        } else {
+            self.real.spawn_worker(name, task)
         }
     }
 }

@@ -102,9 +102,10 @@ impl Lines {
 
 impl Write for Lines {
     fn write_str(&mut self, text: &str) -> fmt::Result {
-        match MESSAGES.lines.append(text, Lines::ROOM) {
-            true => Ok(()),
-            false => Err(fmt::Error),
+        if MESSAGES.lines.append(text, Lines::ROOM) {
+            Ok(())
+        } else {
+            Err(fmt::Error)
         }
     }
 }

@@ -89,9 +89,12 @@ impl MemoryHost {
     /// Adds an index on `fields` of a table. As in the manifest, each field is a name or a JSON pointer.
     #[must_use]
     pub fn with_index(mut self, table: &str, name: &str, fields: &[&str], unique: bool) -> Self {
-        let pointer = |field: &&str| match field.starts_with('/') {
-            true => (*field).to_owned(),
-            false => format!("/{field}"),
+        let pointer = |field: &&str| {
+            if field.starts_with('/') {
+                (*field).to_owned()
+            } else {
+                format!("/{field}")
+            }
         };
         self.indexes.push(Index {
             name: format!("{table}/{name}"),
@@ -391,9 +394,10 @@ impl Host for MemoryHost {
         }
         let within = |key: &[u8]| key >= start && end.is_none_or(|end| key < end);
         let rows = self.rows_mut(table).iter().filter(|(key, _)| within(key));
-        let rows: Vec<_> = match reverse {
-            true => rows.rev().take(limit).collect(),
-            false => rows.take(limit).collect(),
+        let rows: Vec<_> = if reverse {
+            rows.rev().take(limit).collect()
+        } else {
+            rows.take(limit).collect()
         };
         for (key, document) in rows {
             visit(key, document);

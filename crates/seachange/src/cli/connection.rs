@@ -177,9 +177,10 @@ async fn run_probe(probe: Probe, address: &str, environment: &Environment, limit
         .await
         .map_err(text)?;
     let health: Health = response.json().map_err(text)?;
-    match health.ok || health.leader == Some(true) {
-        true => Ok(()),
-        false => Err(health.reason.unwrap_or_default()),
+    if health.ok || health.leader == Some(true) {
+        Ok(())
+    } else {
+        Err(health.reason.unwrap_or_default())
     }
 }
 

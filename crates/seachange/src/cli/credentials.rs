@@ -117,8 +117,9 @@ fn read_token(path: &Path) -> Result<String, CliError> {
         )));
     }
     let text = credentials::read_text(path).map_err(|error| CliError::usage(error.to_string(), ""))?;
-    match text.trim().is_empty() {
-        true => Err(unreadable("it is empty".to_owned())),
-        false => Ok(text),
+    if text.trim().is_empty() {
+        Err(unreadable("it is empty".to_owned()))
+    } else {
+        Ok(text)
     }
 }

@@ -60,9 +60,10 @@ impl Command {
         match self {
             Command::Write(arguments) => {
                 // The user's credentials do not apply to nodes that the benchmark starts.
-                let environment = match arguments.at.is_empty() {
-                    true => environment,
-                    false => credentials.apply_to(environment)?,
+                let environment = if arguments.at.is_empty() {
+                    environment
+                } else {
+                    credentials.apply_to(environment)?
                 };
                 unless_interrupted(arguments.run(&environment)).await
             }

@@ -130,8 +130,9 @@ fn table(all: &Contexts) -> String {
         vec![star.to_owned(), name.clone(), context.at.join(","), shown.join(" ")]
     });
     let rows: Vec<_> = std::iter::once(heading).chain(rows).collect();
-    match all.contexts.is_empty() {
-        true => "there are no contexts: seachange context add creates one".to_owned(),
-        false => output::columns(&rows),
+    if all.contexts.is_empty() {
+        "there are no contexts: seachange context add creates one".to_owned()
+    } else {
+        output::columns(&rows)
     }
 }

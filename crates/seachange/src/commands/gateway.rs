@@ -67,9 +67,10 @@ impl Arguments {
             return Err(CliError::usage(what, remedy).into());
         }
         // The gateway's own requests use its token. Forwarded requests carry only the client's credentials.
-        let plaintext = match self.insecure_network {
-            true => Plaintext::Accepted,
-            false => Plaintext::Refused,
+        let plaintext = if self.insecure_network {
+            Plaintext::Accepted
+        } else {
+            Plaintext::Refused
         };
         let around = |token| SecureNetwork::around(environment.clone(), tls.clone(), plaintext, token);
         let gateway = Gateway::find(&self.to, &around(credentials.token()?)).await?;

@@ -405,16 +405,20 @@ impl Command {
 fn apply_context(command: clap::Command, context: &Context) -> clap::Command {
     const OF_A_CLUSTER: [&str; 5] = ["at", "authorities", "certificate", "private_key", "token_file"];
     let at = context.at.join(",");
-    let command = command.mut_args(|arg| match OF_A_CLUSTER.contains(&arg.get_id().as_str()) {
-        true => arg.env(Resettable::Reset),
-        false => arg,
+    let command = command.mut_args(|arg| {
+        if OF_A_CLUSTER.contains(&arg.get_id().as_str()) {
+            arg.env(Resettable::Reset)
+        } else {
+            arg
+        }
     });
     let has = command
         .get_arguments()
         .any(|arg| arg.get_id() == "at" && !arg.is_required_set());
-    let command = match has {
-        true => command.mut_arg("at", |arg| arg.default_value(at)),
-        false => command,
+    let command = if has {
+        command.mut_arg("at", |arg| arg.default_value(at))
+    } else {
+        command
     };
     command.mut_subcommands(|command| apply_context(command, context))
 }
@@ -425,9 +429,12 @@ fn without_empty_variables(command: clap::Command) -> clap::Command {
         let variable = arg.get_env().and_then(std::env::var_os);
         variable.is_some_and(|value| value.is_empty())
     };
-    let command = command.mut_args(|arg| match is_empty(&arg) {
-        true => arg.env(Resettable::Reset),
-        false => arg,
+    let command = command.mut_args(|arg| {
+        if is_empty(&arg) {
+            arg.env(Resettable::Reset)
+        } else {
+            arg
+        }
     });
     command.mut_subcommands(without_empty_variables)
 }

@@ -95,9 +95,10 @@ impl Arguments {
                     () = environment.sleep(config.leave).fuse() => {}
                 }
             }
-            let departed = match config.leaves {
-                true => running.depart().await.map(|()| true),
-                false => Ok(false),
+            let departed = if config.leaves {
+                running.depart().await.map(|()| true)
+            } else {
+                Ok(false)
             };
             if let Err(why) = &departed {
                 tracing::warn!(
@@ -138,11 +139,12 @@ impl Arguments {
                 .as_ref()
                 .map(|kafka| format!(", Kafka on {kafka}"))
                 .unwrap_or_default();
-            let printed = match json {
-                true => output::json(&ready),
-                false => output::line(format!(
+            let printed = if json {
+                output::json(&ready)
+            } else {
+                output::line(format!(
                     "seachange: node {name:?} serves HTTP on {http}, peers on {peer}{kafka}"
-                )),
+                ))
             };
             if let Err(error) = printed {
                 tracing::warn!(%http, %peer, "cannot write the listening addresses to standard output: {error:#}");
@@ -174,9 +176,12 @@ fn handle_removal(config: &Config, environment: &Environment, reason: &str) {
     let (disk, now_ms) = (&environment.disk, environment.clock.wall_ms());
     if let Some(retention) = config.keep_removed {
         let recorded = departed::mark_removed(disk, &config.data, now_ms).map_err(anyhow::Error::from);
-        let recorded = recorded.and_then(|()| match retention.is_zero() {
-            true => purge_if_removed(config, environment).map(drop),
-            false => Ok(()),
+        let recorded = recorded.and_then(|()| {
+            if retention.is_zero() {
+                purge_if_removed(config, environment).map(drop)
+            } else {
+                Ok(())
+            }
         });
         if let Err(error) = recorded {
             tracing::warn!("this node's data must be deleted manually: {error:#}");

@@ -282,9 +282,10 @@ fn with_tls(config: &Config, environment: Environment) -> Result<(Environment, O
             "members that trust only this node's --ca will reject this node"
         );
     }
-    let plaintext = match config.is_closed() {
-        true => Plaintext::Refused,
-        false => Plaintext::Accepted,
+    let plaintext = if config.is_closed() {
+        Plaintext::Refused
+    } else {
+        Plaintext::Accepted
     };
     let environment = SecureNetwork::around(environment, Some(tls.clone()), plaintext, None);
     Ok((environment, Some(tls)))

@@ -49,9 +49,10 @@ pub fn purge_if_expired(
         return Ok(DataState::Present);
     }
     for entry in left {
-        match entry.is_dir {
-            true => disk.remove_dir_all(&entry.path)?,
-            false => disk.remove_file(&entry.path)?,
+        if entry.is_dir {
+            disk.remove_dir_all(&entry.path)?
+        } else {
+            disk.remove_file(&entry.path)?
         }
     }
     disk.sync_dir(data)?;

@@ -159,12 +159,13 @@ impl Log {
         let now = UNIX_EPOCH + Duration::from_millis(self.0.clock.wall_ms());
         let now = humantime::format_rfc3339_micros(now);
         let target = module_path!();
-        let line = match self.0.json {
-            true => json!({
+        let line = if self.0.json {
+            json!({
                 "timestamp": now.to_string(), "level": level, "fields": {"message": text}, "target": target,
             })
-            .to_string(),
-            false => format!("{now} {level:>5} {target}: {text}"),
+            .to_string()
+        } else {
+            format!("{now} {level:>5} {target}: {text}")
         };
         (line + "\n").into_bytes()
     }

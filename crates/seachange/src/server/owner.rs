@@ -16,14 +16,13 @@ const BYTES_MAX: usize = 4096;
 /// The file cannot be read or written.
 pub fn hash(environment: &Environment, data: &Path) -> io::Result<[u8; 32]> {
     let (disk, path) = (&environment.disk, data.join(FILE));
-    let secret = match disk.exists(&path)? {
-        true => disk.read_whole(&path, BYTES_MAX)?,
-        false => {
-            let random = (0..4).map(|_| format!("{:016x}", environment.chance.next_u64()));
-            let secret = random.collect::<String>().into_bytes();
-            disk.write_whole(&path, &secret)?;
-            secret
-        }
+    let secret = if disk.exists(&path)? {
+        disk.read_whole(&path, BYTES_MAX)?
+    } else {
+        let random = (0..4).map(|_| format!("{:016x}", environment.chance.next_u64()));
+        let secret = random.collect::<String>().into_bytes();
+        disk.write_whole(&path, &secret)?;
+        secret
     };
     Ok(credentials::hash(secret.trim_ascii()))
 }

@@ -295,18 +295,19 @@ mod tests {
     }
 
     proptest! {
-        #[test]
-        fn matches_exhaustive_search(
-            drawn in prop::collection::vec((0_u64..12, 0_u64..6, 0_u8..4, any::<bool>(), 0_u8..8), 0..7)
-        ) {
-            let operations: Vec<Operation> = drawn.into_iter().map(|(called, long, value, reads, lost)| {
-                let returned = called + long;
-                match reads {
-                    true => read(called, returned, ["", "a", "b", "c"][usize::from(value)]),
-                    false => write(called, (lost > 0).then_some(returned), ["a", "a", "b", "c"][usize::from(value)]),
-                }
-            }).collect();
-            prop_assert_eq!(is_linearizable(&operations), naive(&operations));
-        }
+            #[test]
+            fn matches_exhaustive_search(
+                drawn in prop::collection::vec((0_u64..12, 0_u64..6, 0_u8..4, any::<bool>(), 0_u8..8), 0..7)
+            ) {
+                let operations: Vec<Operation> = drawn.into_iter().map(|(called, long, value, reads, lost)| {
+                    let returned = called + long;
+                    if reads {
+    read(called, returned, ["", "a", "b", "c"][usize::from(value)])
+    } else {
+    write(called, (lost > 0).then_some(returned), ["a", "a", "b", "c"][usize::from(value)])
     }
+                }).collect();
+                prop_assert_eq!(is_linearizable(&operations), naive(&operations));
+            }
+        }
 }

@@ -237,9 +237,10 @@ impl Plan {
     /// Makes a link lossy or slow.
     fn disturb(&mut self, loses: bool, at: Nanos, end: Nanos, from: Number, to: Number) {
         let (from, to) = (NodeSelector::Node(from), NodeSelector::Node(to));
-        let disturbed = match loses {
-            true => Action::Lossy(from, to, self.rng.between(5, 300)),
-            false => Action::Latency(from, to, [5, 50, 400][self.rng.index(3)]),
+        let disturbed = if loses {
+            Action::Lossy(from, to, self.rng.between(5, 300))
+        } else {
+            Action::Latency(from, to, [5, 50, 400][self.rng.index(3)])
         };
         self.between(at, disturbed, end, Action::HealLink(from, to));
     }
@@ -285,9 +286,10 @@ impl Plan {
 
     fn wait_for_confirmation(&mut self, at: Nanos, end: Nanos) {
         let within = self.rng.between(1, 10);
-        let next = match self.rng.flip() {
-            true => Action::Confirm(ledger()),
-            false => Action::Revert(ledger()),
+        let next = if self.rng.flip() {
+            Action::Confirm(ledger())
+        } else {
+            Action::Revert(ledger())
         };
         let upgrade = Action::UpgradeUnlessConfirmed(ledger(), self.version(), within);
         self.between(at, upgrade, end, next);

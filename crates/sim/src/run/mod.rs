@@ -172,9 +172,10 @@ impl Run {
         let outside = start_client_machine(&world, &network, &Rng::new(script.seed, "operator"), OPERATOR);
         let operator = Operator::new(outside.environment.clone(), known_addresses(script, &fleet))?;
         let beside = fleet.addresses(script.nodes + 1);
-        let operator_beside = match beside.is_empty() {
-            true => operator.clone(),
-            false => Operator::new(outside.environment.clone(), beside)?,
+        let operator_beside = if beside.is_empty() {
+            operator.clone()
+        } else {
+            Operator::new(outside.environment.clone(), beside)?
         };
         let shared = Arc::new(Shared {
             world: world.clone(),

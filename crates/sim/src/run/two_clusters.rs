@@ -89,9 +89,10 @@ impl Run {
         let is_first = self.serving()? == FIRST;
         self.second_founder()?;
         self.operate(async move {
-            match is_first {
-                true => there.take_over(&here, hold_ms).await,
-                false => here.take_over(&there, hold_ms).await,
+            if is_first {
+                there.take_over(&here, hold_ms).await
+            } else {
+                here.take_over(&there, hold_ms).await
             }
         })
     }

@@ -33,9 +33,10 @@ impl JournalBackend {
         let failed = |error: std::io::Error| store_error(directory, &error);
         let path = directory.join("journal");
         disk.create_dir_all(directory).map_err(failed)?;
-        let file = match disk.exists(&path).map_err(failed)? {
-            true => disk.open(&path).map_err(failed)?,
-            false => disk.create_new(&path).map_err(failed)?,
+        let file = if disk.exists(&path).map_err(failed)? {
+            disk.open(&path).map_err(failed)?
+        } else {
+            disk.create_new(&path).map_err(failed)?
         };
         let mut bytes = vec![0; usize::try_from(file.len().map_err(failed)?).unwrap_or(usize::MAX)];
         file.read_at(&mut bytes, 0).map_err(failed)?;

@@ -103,9 +103,10 @@ impl Load {
                 let deadline = DEADLINES[number / WRITERS_PER_CLIENT % DEADLINES.len()];
                 client = self.client(&number.to_string(), deadline)?;
             }
-            match number < PAYERS {
-                true => payers.push(self.pay(number, client.clone(), rng.fork())),
-                false => writers.push(self.write(number, client.clone(), rng.fork())),
+            if number < PAYERS {
+                payers.push(self.pay(number, client.clone(), rng.fork()))
+            } else {
+                writers.push(self.write(number, client.clone(), rng.fork()))
             }
         }
         for number in 0..READERS {

@@ -554,14 +554,15 @@ fn create_directory(disk: &(dyn Disk + 'static), directory: &Path) -> Result<(),
 /// Checks that the vote file exists, as it is created before the first record. A node that has lost the file may
 /// already have voted, and must not vote again.
 fn require_vote(disk: &(dyn Disk + 'static), directory: &Path) -> Result<(), Error> {
-    match exists(disk, directory)? {
-        true => Ok(()),
-        false => Err(format::VOTE
+    if exists(disk, directory)? {
+        Ok(())
+    } else {
+        Err(format::VOTE
             .unreadable(
                 &directory.join(VOTE_FILE),
                 "the file is missing, but the log contains records",
             )
-            .into()),
+            .into())
     }
 }
 

@@ -56,9 +56,10 @@ impl KeyRange {
 
     /// Removes `key` and everything after it in scan order from the range.
     pub(super) fn end_before(&mut self, key: &[u8], reverse: bool) {
-        match reverse {
-            false => self.end = Some(key.to_vec()),
-            true => set_after(&mut self.start, key),
+        if reverse {
+            set_after(&mut self.start, key)
+        } else {
+            self.end = Some(key.to_vec())
         }
     }
 
@@ -66,15 +67,12 @@ impl KeyRange {
     /// the rest, including the gap.
     pub(super) fn split_off(&mut self, gap: &KeyRange, reverse: bool) -> KeyRange {
         let mut rest = self.clone();
-        match reverse {
-            false => {
-                self.end = Some(gap.start.clone());
-                rest.start.clone_from(&gap.start);
-            }
-            true => {
-                self.start = gap.end.clone().unwrap_or_default();
-                rest.end.clone_from(&gap.end);
-            }
+        if reverse {
+            self.start = gap.end.clone().unwrap_or_default();
+            rest.end.clone_from(&gap.end);
+        } else {
+            self.end = Some(gap.start.clone());
+            rest.start.clone_from(&gap.start);
         }
         rest
     }

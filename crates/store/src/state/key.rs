@@ -46,9 +46,10 @@ impl Deref for FullKey {
     type Target = [u8];
 
     fn deref(&self) -> &[u8] {
-        match self.long.is_empty() {
-            true => &self.short[..self.bytes],
-            false => &self.long,
+        if self.long.is_empty() {
+            &self.short[..self.bytes]
+        } else {
+            &self.long
         }
     }
 }

@@ -105,9 +105,10 @@ fn remove_trimmed_segments(
     events: Range<Offset>,
     mut bases: Vec<Offset>,
 ) -> Result<Vec<Offset>, Error> {
-    let gone = match events.start == events.end {
-        true => bases.len(),
-        false => bases.partition_point(|base| *base <= events.start).saturating_sub(1),
+    let gone = if events.start == events.end {
+        bases.len()
+    } else {
+        bases.partition_point(|base| *base <= events.start).saturating_sub(1)
     };
     for base in bases.drain(..gone) {
         let path = segment::path(directory, base);

@@ -176,11 +176,12 @@ impl FromClient {
                     cluster: reader.option(Reader::varint)?,
                     name: reader.name()?,
                     binary: reader.name()?,
-                    token: match reader.is_at_end() {
-                        true => None,
-                        false => reader
+                    token: if reader.is_at_end() {
+                        None
+                    } else {
+                        reader
                             .option(|reader| reader.text(limits::TOKEN_BYTES_MAX))?
-                            .map(Secret),
+                            .map(Secret)
                     },
                 }));
             }

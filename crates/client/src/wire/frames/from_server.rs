@@ -183,9 +183,10 @@ impl HelloAnswer {
         }
         let members_http = (0..count).map(|_| reader.name()).collect::<Result<_, _>>()?;
         // Nodes of the first release send no further fields.
-        let (epoch, lost_behind) = match reader.is_at_end() {
-            true => (1, 0),
-            false => (reader.varint()?, reader.varint()?),
+        let (epoch, lost_behind) = if reader.is_at_end() {
+            (1, 0)
+        } else {
+            (reader.varint()?, reader.varint()?)
         };
         Ok(HelloAnswer {
             version,

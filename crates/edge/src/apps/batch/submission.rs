@@ -290,9 +290,10 @@ fn lines_while_leading<'a>(
 ) -> BoxStream<'a, CommandResult> {
     stream::unfold((pending.into_iter(), false), move |(mut pending, gone)| async move {
         let answer = pending.next()?;
-        let answer = match gone {
-            true => None,
-            false => router.while_leading(leader, repeatable, answer).await,
+        let answer = if gone {
+            None
+        } else {
+            router.while_leading(leader, repeatable, answer).await
         };
         let gone = answer.is_none();
         let line = answer.map_or_else(|| CommandResult::Unknown(replaced(leader)), read_reply);

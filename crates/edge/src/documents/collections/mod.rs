@@ -288,12 +288,13 @@ pub(crate) async fn require_with(
         }
     };
     let changed = change(api, headers, &add).await?;
-    match changed.done {
-        true => Ok(()),
-        false => Err(ApiError::new(
+    if changed.done {
+        Ok(())
+    } else {
+        Err(ApiError::new(
             Code::Unavailable,
             format!("collection {name} is still being created, so nothing was written: retry after a delay"),
-        )),
+        ))
     }
 }
 
@@ -311,15 +312,16 @@ fn check(name: &str) -> Result<(), ApiError> {
         );
         return Err(ApiError::new(Code::UnknownTable, detail));
     }
-    match INTERNAL_TABLES.contains(&name) {
-        true => Err(ApiError::new(
+    if INTERNAL_TABLES.contains(&name) {
+        Err(ApiError::new(
             Code::UnknownTable,
             format!(
                 "{name:?} is reserved for an internal table: choose another collection name; the request had no \
                      effect"
             ),
-        )),
-        false => Ok(()),
+        ))
+    } else {
+        Ok(())
     }
 }
 
@@ -395,9 +397,10 @@ fn put_collection(manifest: &mut Manifest, name: &str, rules: &CollectionRules) 
         indexes: Vec::new(),
         ..rules.clone()
     };
-    match rules == CollectionRules::default() {
-        true => drop(manifest.config.remove(name)),
-        false => drop(manifest.config.insert(name.to_owned(), json!(rules))),
+    if rules == CollectionRules::default() {
+        drop(manifest.config.remove(name))
+    } else {
+        drop(manifest.config.insert(name.to_owned(), json!(rules)))
     }
 }
 

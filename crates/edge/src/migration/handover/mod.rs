@@ -189,9 +189,10 @@ async fn propose_unless_stale(
 )]
 pub(crate) async fn reopen(State(api): State<Arc<Api>>, request: Request) -> Result<Response, ApiError> {
     let request = api.buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a step").await?;
-    let ReopenRequest { force } = match request.body.is_empty() {
-        true => ReopenRequest::default(),
-        false => parse(&request.body, "{\"force\"}")?,
+    let ReopenRequest { force } = if request.body.is_empty() {
+        ReopenRequest::default()
+    } else {
+        parse(&request.body, "{\"force\"}")?
     };
     let others = api.cluster.catalog().cluster.service.others();
     if !force && let Some(address) = find_reachable_node(&api, &others).await {

@@ -268,12 +268,13 @@ impl Authenticator {
             return Err("the owner secret of a data directory was presented from another machine".to_owned());
         }
         // The comparison need not be constant-time, because comparing hashes reveals nothing about the secret.
-        match self.options.owner == Some(credentials::hash(secret.as_bytes())) {
-            true => Ok(Caller {
+        if self.options.owner == Some(credentials::hash(secret.as_bytes())) {
+            Ok(Caller {
                 owner: Some(self.cluster.status().node),
                 ..Caller::named(OWNER)
-            }),
-            false => Err("the presented secret is not the owner secret of this node's data directory".to_owned()),
+            })
+        } else {
+            Err("the presented secret is not the owner secret of this node's data directory".to_owned())
         }
     }
 
@@ -333,13 +334,14 @@ impl Authenticator {
     /// Returns an error if apply will deny the request and the principal has used up its quota of logged denials. The
     /// quota keeps denied requests from filling the disk.
     pub fn precheck_entry(&self, principal: &Requester, permission: &Action<'_>) -> Result<(), ApiError> {
-        match self.record_denial(principal, permission)
+        if self.record_denial(principal, permission)
             && !self
                 .rejections
                 .may_be_logged(principal.name(), self.environment.clock.now())
         {
-            true => Err(permission_error(principal, permission)),
-            false => Ok(()),
+            Err(permission_error(principal, permission))
+        } else {
+            Ok(())
         }
     }
 
@@ -362,13 +364,14 @@ impl Authenticator {
     /// # Errors
     /// Returns `permission_denied` otherwise.
     pub fn require_owner(&self, client: &AuthenticatedClient) -> Result<(), ApiError> {
-        match is_owner(client.principal.caller.as_ref()) {
-            true => Ok(()),
-            false => Err(ApiError::new(
+        if is_owner(client.principal.caller.as_ref()) {
+            Ok(())
+        } else {
+            Err(ApiError::new(
                 Code::PermissionDenied,
                 "only a local user who can read a member's data directory may do this, so the request had no \
                      effect: on that member's machine, run seachange access recover --data DIRECTORY",
-            )),
+            ))
         }
     }
 
@@ -414,9 +417,10 @@ impl Authenticator {
             (Some(proof), Some(tls)) => tls.still_takes(proof),
             (None, _) | (_, None) => true,
         };
-        match has_expired || !is_trusted {
-            true => Err(invalid_credentials()),
-            false => Ok(()),
+        if has_expired || !is_trusted {
+            Err(invalid_credentials())
+        } else {
+            Ok(())
         }
     }
 
@@ -432,13 +436,14 @@ impl Authenticator {
     /// # Errors
     /// Returns an error if the permission was revoked.
     pub fn recheck(&self, client: &AuthenticatedClient, permission: &Action<'_>) -> Result<(), ApiError> {
-        match self
+        if self
             .cluster
             .catalog()
             .allows(client.principal.caller.as_ref(), permission)
         {
-            true => Ok(()),
-            false => Err(self.deny(client, permission, true)),
+            Ok(())
+        } else {
+            Err(self.deny(client, permission, true))
         }
     }
 
@@ -535,13 +540,14 @@ fn by_token(catalog: &Catalog, token: &TokenText, now: TimeMs) -> Result<(Caller
     let id = TokenId::of(&Digest(token.hash()));
     let Some(known) = known_token(catalog, token) else {
         let own = catalog.cluster.id;
-        return Err(match token.cluster == own.0 {
-            true => format!("token {id} was revoked or never existed"),
-            false => format!(
+        return Err(if token.cluster == own.0 {
+            format!("token {id} was revoked or never existed")
+        } else {
+            format!(
                 "token {id} belongs to cluster {:016x}, but this is cluster {}",
                 token.cluster,
                 own.name()
-            ),
+            )
         });
     };
     holder_of(id, known, now)

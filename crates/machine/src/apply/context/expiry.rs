@@ -71,9 +71,10 @@ impl CommandContext<'_> {
 
     /// Clears the expiry time of a row that is being rewritten or deleted.
     pub(super) fn clear_expiry(&mut self, table: TableId, key: &[u8]) -> Result<(), Misuse> {
-        match self.has_expiring(table) {
-            true => self.put_expiry(table, key, None),
-            false => Ok(()),
+        if self.has_expiring(table) {
+            self.put_expiry(table, key, None)
+        } else {
+            Ok(())
         }
     }
 

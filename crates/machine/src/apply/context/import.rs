@@ -21,9 +21,10 @@ impl CommandContext<'_> {
         let is_left_out = document.is_none() && row.document.is_some();
         let existing = self.get(table, key)?;
         let until = row.until.filter(|_| document.is_some());
-        let existing_until = match self.has_expiring(id) {
-            true => self.expires_at(id, key)?,
-            false => None,
+        let existing_until = if self.has_expiring(id) {
+            self.expires_at(id, key)?
+        } else {
+            None
         };
         let is_same = document == existing && existing_until == until;
         match document {
@@ -48,11 +49,12 @@ impl CommandContext<'_> {
     /// A deleted row has a null document.
     pub(crate) fn payload_of(&mut self, spec: &MigrationTable, row: &ImportedRow) -> Result<Option<Bytes>, Misuse> {
         let document = row.document.as_deref();
-        match spec.program.is_empty() {
-            true => program_input(&row.key, document, None)
+        if spec.program.is_empty() {
+            program_input(&row.key, document, None)
                 .map(|payload| Some(payload.into()))
-                .ok_or_else(|| unreadable(spec, &row.key)),
-            false => self.translate(spec, &row.key, document),
+                .ok_or_else(|| unreadable(spec, &row.key))
+        } else {
+            self.translate(spec, &row.key, document)
         }
     }
 

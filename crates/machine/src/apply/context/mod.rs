@@ -394,9 +394,10 @@ impl<'a> CommandContext<'a> {
         // Read one extra row to find out whether more follow.
         let (rows, mut more) = self.live_rows(id, (&bound(start), end.as_deref()), limit.saturating_add(1), reverse)?;
         more |= rows.len() > limit;
-        let ordered: Box<dyn Iterator<Item = (Bytes, Row)>> = match reverse {
-            true => Box::new(rows.into_iter().rev().take(limit)),
-            false => Box::new(rows.into_iter().take(limit)),
+        let ordered: Box<dyn Iterator<Item = (Bytes, Row)>> = if reverse {
+            Box::new(rows.into_iter().rev().take(limit))
+        } else {
+            Box::new(rows.into_iter().take(limit))
         };
         let mut pairs = Vec::new();
         let mut bytes = 0;

@@ -109,9 +109,10 @@ impl CommandContext<'_> {
         let (found, mut more) = self.merged(TIMER_TABLE, &start, Some(&end), limit.saturating_add(1), reverse)?;
         more |= found.len() > limit;
         let pair = |(key, row): (Bytes, Row)| Some((key.slice(prefix..), parts(&row.document)?.1));
-        let pairs = match reverse {
-            true => found.into_iter().rev().take(limit).filter_map(pair).collect(),
-            false => found.into_iter().take(limit).filter_map(pair).collect(),
+        let pairs = if reverse {
+            found.into_iter().rev().take(limit).filter_map(pair).collect()
+        } else {
+            found.into_iter().take(limit).filter_map(pair).collect()
         };
         Ok((pairs, more))
     }

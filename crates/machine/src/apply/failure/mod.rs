@@ -48,9 +48,10 @@ impl Failure {
     /// codes, that form is the formatted message.
     #[must_use]
     pub(crate) fn into_stored(self, catalog: &Catalog) -> Failure {
-        match catalog.has(Feature::WordlessDigests) {
-            true => self.shortened(limits::CAUSE_BYTES_MAX),
-            false => Failure::new(self.code(), self.to_string()),
+        if catalog.has(Feature::WordlessDigests) {
+            self.shortened(limits::CAUSE_BYTES_MAX)
+        } else {
+            Failure::new(self.code(), self.to_string())
         }
     }
 

@@ -179,18 +179,21 @@ impl Contract {
     /// # Errors
     /// Returns the first problem, with its remedy.
     pub fn check(&self, manifest: &Manifest) -> Result<(), Error> {
-        let differences = match self.differences.is_empty() {
+        let differences = if self.differences.is_empty() {
             // Do not count an empty list's length byte, so that older contracts have the same size as before.
-            true => 0,
-            false => self.differences.to_bytes().len(),
+            0
+        } else {
+            self.differences.to_bytes().len()
         };
-        let indexes = match self.indexes.is_empty() {
-            true => 0,
-            false => self.indexes.to_bytes().len(),
+        let indexes = if self.indexes.is_empty() {
+            0
+        } else {
+            self.indexes.to_bytes().len()
         };
-        let moves = match self.moves.is_empty() {
-            true => 0,
-            false => self.moves.to_bytes().len(),
+        let moves = if self.moves.is_empty() {
+            0
+        } else {
+            self.moves.to_bytes().len()
         };
         let bytes = self.of_commands().to_bytes().len()
             + self.events.to_bytes().len()

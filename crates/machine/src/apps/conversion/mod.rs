@@ -172,9 +172,10 @@ pub(crate) fn begin(catalog: &mut Catalog, time: TimeMs, name: &str, from: Optio
             known => drop(begun.insert(table.name.clone(), Conversion::begin(table.shape, time, known))),
         }
     }
-    match begun.is_empty() {
-        true => drop(catalog.conversions.remove(name)),
-        false => drop(catalog.conversions.insert(name.to_owned(), begun)),
+    if begun.is_empty() {
+        drop(catalog.conversions.remove(name))
+    } else {
+        drop(catalog.conversions.insert(name.to_owned(), begun))
     }
 }
 

@@ -44,9 +44,10 @@ pub(in crate::apps) fn choose(
     let members = catalog.voters.iter().chain(&catalog.learners).copied();
     let others = members.filter(|node| *node != leader && is_ready(change, *node));
     let chosen: BTreeSet<NodeId> = others.filter(|node| !is_excluded(*node)).take(NODES).collect();
-    match chosen.is_empty() {
-        true => BTreeSet::from([leader]),
-        false => chosen,
+    if chosen.is_empty() {
+        BTreeSet::from([leader])
+    } else {
+        chosen
     }
 }
 

@@ -242,9 +242,10 @@ fn check_round_trip<'a>(
 ) -> Result<Option<String>, Stop> {
     // The current reading must not use the upcoming version's code. After the switch, that code may be used in both
     // directions.
-    let mut convert = |(by, reader): (&Tables<'a>, &Tables<'a>), document: &[u8], (from, to)| match from == to {
-        true => Ok(Bytes::copy_from_slice(document)),
-        false => {
+    let mut convert = |(by, reader): (&Tables<'a>, &Tables<'a>), document: &[u8], (from, to)| {
+        if from == to {
+            Ok(Bytes::copy_from_slice(document))
+        } else {
             let version = by.converter(reader.version, table, from, to);
             context.convert_by(version, table, key, document, (from, to))
         }
@@ -263,9 +264,10 @@ fn check_round_trip<'a>(
         Ok(None) => Ok(None),
         Ok(Some((before, down))) if is_equal(&before, &down) => Ok(None),
         Ok(Some((before, down))) => {
-            let what = match old == Some(new) {
-                true => format!("it would be another one in shape {new}"),
-                false => format!("it is another one after the way to shape {new} and back"),
+            let what = if old == Some(new) {
+                format!("it would be another one in shape {new}")
+            } else {
+                format!("it is another one after the way to shape {new} and back")
             };
             let [before, down] = [before, down].map(|document| String::from_utf8_lossy(&document).into_owned());
             Ok(Some(format!("{what}: {before} and then {down}")))

@@ -18,9 +18,10 @@ pub fn next_verification(catalog: &Catalog, id: ChangeId, leader: NodeId, now: T
     }
     let nothing = Rehearsal::default();
     let data = &catalog.rehearsals.get(&id).unwrap_or(&nothing).data;
-    let late: BTreeSet<NodeId> = match now.0.saturating_sub(data.since.0) >= limits::VERIFICATION_MS_MAX {
-        true => data.waiting().collect(),
-        false => BTreeSet::new(),
+    let late: BTreeSet<NodeId> = if now.0.saturating_sub(data.since.0) >= limits::VERIFICATION_MS_MAX {
+        data.waiting().collect()
+    } else {
+        BTreeSet::new()
     };
     if !data.nodes.is_empty() && late.is_empty() {
         return None;

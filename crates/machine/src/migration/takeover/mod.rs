@@ -332,14 +332,15 @@ impl Machine {
             TakeoverStep::Open { fence, forced } if is_known(fence) && (takeover.carried || forced) => {
                 self.activate_and_open((id, takeover, forced), index, world)?;
             }
-            TakeoverStep::Fail { reason, lifted } if !takeover.decided => match lifted || takeover.fence.is_none() {
-                true => self.give_up((id, takeover), reason, index, world)?,
-                false => {
+            TakeoverStep::Fail { reason, lifted } if !takeover.decided => {
+                if lifted || takeover.fence.is_none() {
+                    self.give_up((id, takeover), reason, index, world)?
+                } else {
                     if let Some((_, takeover)) = self.catalog_mut().takeover_mut(id) {
                         takeover.giving_up.get_or_insert(reason);
                     }
                 }
-            },
+            }
             TakeoverStep::Fenced { .. }
             | TakeoverStep::Carry { .. }
             | TakeoverStep::Open { .. }

@@ -99,10 +99,11 @@ pub(crate) fn change(
         after.claims.clear();
         after.reclaimed = false;
     }
-    let is_lost = match is_owner {
+    let is_lost = if is_owner {
         // An owner creates the first administrator, but is not an administrator itself.
-        true => after.required && !after.has_administrator(),
-        false => is_begun && !after.still_administers(by.caller.as_ref(), revoked),
+        after.required && !after.has_administrator()
+    } else {
+        is_begun && !after.still_administers(by.caller.as_ref(), revoked)
     };
     if is_lost {
         let message = "whoever asks for it could not administer the cluster any more, and perhaps nobody: have another administrator do it";
@@ -245,12 +246,13 @@ impl Access {
             let message = format!("every cluster has the role {role}, and it stays as it is: make one of another name");
             return Err(("access_invalid", message));
         }
-        match is_name(role) {
-            true => Ok(()),
-            false => Err((
+        if is_name(role) {
+            Ok(())
+        } else {
+            Err((
                 "access_invalid",
                 format!("{role:?} can name no role: use a-z 0-9 - _, a letter first"),
-            )),
+            ))
         }
     }
 }

@@ -271,9 +271,10 @@ impl Access {
             return Verdict::Revoked;
         }
         if caller.owner.is_some() {
-            return match self.has_administrator() && !self.reclaimed {
-                true => Verdict::Denied,
-                false => Verdict::Owner,
+            return if self.has_administrator() && !self.reclaimed {
+                Verdict::Denied
+            } else {
+                Verdict::Owner
             };
         }
         let name = caller.name.clone();

@@ -143,9 +143,10 @@ impl fmt::Display for PendingIndex {
                 formatter,
                 "index {index} of table {table} is being filled: {looked} rows so far"
             )?;
-            return match self.paused {
-                true => formatter.write_str(", and paused (seachange app convert APP --resume)"),
-                false => Ok(()),
+            return if self.paused {
+                formatter.write_str(", and paused (seachange app convert APP --resume)")
+            } else {
+                Ok(())
             };
         }
         let alike = describe_rows(

@@ -277,9 +277,10 @@ pub(crate) fn settle(catalog: &mut Catalog, name: &str, time: TimeMs, empty: Tab
     }
     settled.dropped.extend(before.into_keys());
     catalog.table_next = table_next;
-    match settled.stored.is_empty() && settled.dropped.is_empty() {
-        true => drop(catalog.indexes.remove(name)),
-        false => drop(catalog.indexes.insert(name.to_owned(), settled)),
+    if settled.stored.is_empty() && settled.dropped.is_empty() {
+        drop(catalog.indexes.remove(name))
+    } else {
+        drop(catalog.indexes.insert(name.to_owned(), settled))
     }
 }
 

@@ -108,9 +108,10 @@ impl fmt::Display for PendingMove {
         } = self;
         if !self.has_violations() {
             write!(formatter, "rows of table {from} move to table {to}: {looked} so far")?;
-            return match self.paused {
-                true => formatter.write_str(", and paused (seachange app convert APP --resume)"),
-                false => Ok(()),
+            return if self.paused {
+                formatter.write_str(", and paused (seachange app convert APP --resume)")
+            } else {
+                Ok(())
             };
         }
         let clashes = describe_rows(

@@ -169,9 +169,10 @@ fn require_log(site: &RepairContext<'_>) -> Result<(), StartError> {
 
 fn lost_log(site: &RepairContext<'_>) -> StartError {
     let data = site.lifecycle.data();
-    let remedy = match site.lifecycle.knows_others(site.identity.node) {
-        true => rebuild_remedy(data),
-        false => "restore a backup (seachange restore)".to_owned(),
+    let remedy = if site.lifecycle.knows_others(site.identity.node) {
+        rebuild_remedy(data)
+    } else {
+        "restore a backup (seachange restore)".to_owned()
     };
     StartError::Store(format!(
         "{} is the data directory of node {}, but its log is missing. The node acknowledged the entries in that \

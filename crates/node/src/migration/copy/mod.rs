@@ -114,9 +114,10 @@ async fn copy_next(context: &TaskContext, readers: &mut Readers) -> bool {
             .map(|position| (position, readers.remove(&(id, position)).unwrap_or_else(new_reader)))
             .collect();
         let taking = taking.into_iter().map(|(position, mut reader)| async move {
-            let taken = match position < migration.plan.tables.len() {
-                true => copy_rows(context, job, position, &mut reader).await,
-                false => events::copy_events(context, job, &mut reader).await,
+            let taken = if position < migration.plan.tables.len() {
+                copy_rows(context, job, position, &mut reader).await
+            } else {
+                events::copy_events(context, job, &mut reader).await
             };
             let some = record_result(context, job, &mut reader, taken).await;
             (position, reader, some)
@@ -203,9 +204,10 @@ async fn copy_rows(context: &TaskContext, job: Job<'_>, position: usize, reader:
             "application {application} has no active version in this cluster"
         ));
     }
-    let rows_max = match migration.plan.whole {
-        true => ARRIVAL_ROWS_UNSERVED,
-        false => ARRIVAL_ROWS,
+    let rows_max = if migration.plan.whole {
+        ARRIVAL_ROWS_UNSERVED
+    } else {
+        ARRIVAL_ROWS
     };
     // Read at most one second's worth of rows.
     let rows_max = usize::try_from(job.rate()).unwrap_or(rows_max).clamp(1, rows_max);
@@ -367,9 +369,10 @@ async fn report_problem(context: &TaskContext, job: Job<'_>, reason: String) {
         return;
     }
     let change = job.id;
-    match reason.is_empty() {
-        true => info!(%change, "reading from the source cluster has resumed"),
-        false => warn!(%change, reason, "cannot read from the source cluster; retrying"),
+    if reason.is_empty() {
+        info!(%change, "reading from the source cluster has resumed")
+    } else {
+        warn!(%change, reason, "cannot read from the source cluster; retrying")
     }
     let body = Body::SteerMigration(ControlMigration {
         change,

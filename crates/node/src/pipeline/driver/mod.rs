@@ -203,9 +203,10 @@ impl Driver {
         );
         let commands = now.iter().map(|submission| submission.requests.count()).sum();
         self.measures.driver.entry_commands.size(commands);
-        let proposed = match self.published.catalog().cluster.service.fences == leader_term.fences {
-            true => self.group.propose_in(leader_term.term, payload.into()).await,
-            false => Err(GroupError::NotLeader),
+        let proposed = if self.published.catalog().cluster.service.fences == leader_term.fences {
+            self.group.propose_in(leader_term.term, payload.into()).await
+        } else {
+            Err(GroupError::NotLeader)
         };
         match proposed {
             Ok(proposal) => {

@@ -440,9 +440,10 @@ impl Reader {
 /// Rejects partitions of plain topics. Producers' batches cannot be decoded as events, and the error would be mistaken
 /// for corruption.
 fn require_events(stream: &str) -> Result<(), ReadError> {
-    match kafka::is_partition(stream) {
-        true => Err(ReadError::Partition(stream.to_owned())),
-        false => Ok(()),
+    if kafka::is_partition(stream) {
+        Err(ReadError::Partition(stream.to_owned()))
+    } else {
+        Ok(())
     }
 }
 

@@ -38,10 +38,7 @@ pub async fn rebuild(context: &RepairContext<'_>, hello: &Hello, reason: &str, a
     loop {
         // A retained log must continue from the snapshot. A snapshot from before the start of the log would leave a
         // gap.
-        let log_purged_to = match all {
-            false => Some(purged(context).await?),
-            true => None,
-        };
+        let log_purged_to = if all { None } else { Some(purged(context).await?) };
         let why = match from_peers(context, hello, &peers, log_purged_to).await {
             Ok(()) => return Ok(()),
             Err(why) => why,

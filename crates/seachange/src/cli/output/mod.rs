@@ -193,9 +193,10 @@ impl Panel {
     /// Creates an empty panel. Nothing is shown if `quiet` is set.
     #[must_use]
     pub fn new(quiet: bool) -> Panel {
-        let target = match quiet {
-            true => ProgressDrawTarget::hidden(),
-            false => ProgressDrawTarget::stderr(),
+        let target = if quiet {
+            ProgressDrawTarget::hidden()
+        } else {
+            ProgressDrawTarget::stderr()
         };
         let style = ProgressStyle::with_template("{msg}").unwrap_or_else(|_| ProgressStyle::default_bar());
         Panel {
@@ -258,9 +259,10 @@ pub fn text(bytes: &[u8]) -> String {
     let text = whole_text(bytes);
     // In valid JSON, raw newlines and tabs can only occur between tokens, so they can be replaced with spaces.
     let is_wrapped = text.contains(['\n', '\r', '\t']) && serde_json::from_slice::<IgnoredAny>(bytes).is_ok();
-    match is_wrapped {
-        true => one_line(&text.replace(['\n', '\r', '\t'], " ")).into_owned(),
-        false => one_line(&text).into_owned(),
+    if is_wrapped {
+        one_line(&text.replace(['\n', '\r', '\t'], " ")).into_owned()
+    } else {
+        one_line(&text).into_owned()
     }
 }
 

@@ -182,12 +182,13 @@ impl Arguments {
         let is_done = |change: &ChangeRecord| change.stage == Stage::Finalized;
         watch.until(admin, change, is_done).await?;
         *deployed = Some(built);
-        match self.cluster.json {
-            true => Ok(()),
-            false => output::line(format!(
+        if self.cluster.json {
+            Ok(())
+        } else {
+            output::line(format!(
                 "{name} now runs this build, as version {}",
                 package.manifest.version
-            )),
+            ))
         }
     }
 
@@ -206,13 +207,14 @@ impl Arguments {
             .current_dir(&self.directory)
             .status();
         let ended = ended.map_err(|error| CliError::failed(format!("cannot run {build:?}: {error}"), ""))?;
-        match ended.success() {
-            true => Ok(()),
-            false => Err(CliError::failed(
+        if ended.success() {
+            Ok(())
+        } else {
+            Err(CliError::failed(
                 format!("{build:?} failed: {ended}"),
                 "Fix the error and save the file to rebuild.",
             )
-            .into()),
+            .into())
         }
     }
 }
@@ -232,9 +234,10 @@ async fn finish(admin: &Admin, change: u64) -> anyhow::Result<()> {
 
 impl Source {
     fn read(path: &Path, written: (i64, i64, u64)) -> Source {
-        let content = match written.2 <= READ_BYTES_MAX {
-            true => std::fs::read(path).unwrap_or_default(),
-            false => format!("{written:?}").into_bytes(),
+        let content = if written.2 <= READ_BYTES_MAX {
+            std::fs::read(path).unwrap_or_default()
+        } else {
+            format!("{written:?}").into_bytes()
         };
         let content = Digest::of(&content);
         Source { written, content }
@@ -254,15 +257,14 @@ fn sources(directory: &Path, known: &Sources) -> Sources {
             if name.starts_with('.') || IGNORED_DIRECTORIES.contains(&&*name) {
                 continue;
             }
-            match metadata.is_dir() {
-                true => left.push(entry.path()),
-                false => {
-                    let path = entry.path();
-                    let written = (metadata.mtime(), metadata.mtime_nsec(), metadata.size());
-                    let same = known.get(&path).filter(|source| source.written == written);
-                    let source = same.copied().unwrap_or_else(|| Source::read(&path, written));
-                    found.insert(path, source);
-                }
+            if metadata.is_dir() {
+                left.push(entry.path())
+            } else {
+                let path = entry.path();
+                let written = (metadata.mtime(), metadata.mtime_nsec(), metadata.size());
+                let same = known.get(&path).filter(|source| source.written == written);
+                let source = same.copied().unwrap_or_else(|| Source::read(&path, written));
+                found.insert(path, source);
             }
         }
     }

@@ -30,9 +30,10 @@ pub async fn run(
     for check in check_members(admin, package, environment).await? {
         report.add(check);
     }
-    match flags.json {
-        true => output::json(&report)?,
-        false => output::line(describe(&report))?,
+    if flags.json {
+        output::json(&report)?
+    } else {
+        output::line(describe(&report))?
     }
     conclude(&report)
 }
@@ -193,20 +194,21 @@ fn check_responding_node(member: &Member, status: &Status, linked: Option<&Linke
     let (verdict, what) = match (missing, &status.parked, member.voter) {
         (Some(LinkedVersion { application, version }), _, voter) => {
             let what = format!("version {version} of {application} is not linked into the binary of {name}");
-            match voter {
-                true => (
+            if voter {
+                (
                     Verdict::Refused,
                     format!(
                         "{what}, and the change would wait for it: run a binary that includes the version there, \
                              or install a module"
                     ),
-                ),
-                false => (
+                )
+            } else {
+                (
                     Verdict::Warning,
                     format!(
                         "{what}: it is not a voter, and would stop at the switch until its binary includes the version"
                     ),
-                ),
+                )
             }
         }
         (None, Some(reason), true) => (

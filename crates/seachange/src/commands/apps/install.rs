@@ -177,11 +177,12 @@ async fn resume_existing(
         }
         AlreadyDeployed::Active(None) => {
             let (name, version) = (&package.manifest.application, package.manifest.version);
-            return match flags.json {
-                true => output::json(&serde_json::json!({ "application": name, "version": version, "in_force": true })),
-                false => output::line(format!(
+            return if flags.json {
+                output::json(&serde_json::json!({ "application": name, "version": version, "in_force": true }))
+            } else {
+                output::line(format!(
                     "{name} version {version} is already active: there is nothing to do"
-                )),
+                ))
             };
         }
         AlreadyDeployed::InProgress(id) => {
@@ -204,12 +205,13 @@ fn already_installed_error(in_force: u32, package: &Package, directory: &Path) -
     let (name, version) = (&package.manifest.application, package.manifest.version);
     let what = format!("{name} is already installed, at version {in_force}");
     let upgrade = format!("seachange app upgrade {name} {}", directory.display());
-    let remedy = match version > in_force {
-        true => format!("To upgrade it: {upgrade}"),
-        false => format!(
+    let remedy = if version > in_force {
+        format!("To upgrade it: {upgrade}")
+    } else {
+        format!(
             "This is a different build with version {version}. To upgrade to it, set its manifest's version \
                  above {in_force}, then run: {upgrade}"
-        ),
+        )
     };
     CliError::new(Exit::Blocked, what, remedy)
 }

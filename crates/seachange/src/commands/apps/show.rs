@@ -55,12 +55,13 @@ impl ShowArguments {
         let app = self.fetch(&admin).await?;
         if self.usage {
             let usage = admin.usage_with_timers(&self.app).await.map_err(explain)?;
-            return match self.cluster.json {
-                true => output::json(&usage),
-                false => output::line(
+            return if self.cluster.json {
+                output::json(&usage)
+            } else {
+                output::line(
                     describe_usage(&app, &usage.usage, environment.clock.wall_ms())
                         + &super::timers::describe_pending(&usage),
-                ),
+                )
             };
         }
         if self.timers {
@@ -91,9 +92,10 @@ impl ShowArguments {
         loop {
             let page = admin.timers(&self.app, &parameters).await.map_err(explain)?;
             for row in &page.rows {
-                match self.cluster.json {
-                    true => output::json(row)?,
-                    false => output::line(format!("{}\t{}", output::text(&row.key), output::text(&row.document)))?,
+                if self.cluster.json {
+                    output::json(row)?
+                } else {
+                    output::line(format!("{}\t{}", output::text(&row.key), output::text(&row.document)))?
                 }
             }
             if page.next.is_none() {
@@ -155,9 +157,10 @@ fn describe_usage(app: &ApplicationInfo, usage: &UsageList, now_ms: u64) -> Stri
     };
     let mut shown = BTreeSet::new();
     for (command, version, becomes) in accepted_commands(app) {
-        match becomes == version {
-            true => row(&command, version, ""),
-            false => row(&command, version, &format!(", upcast to version {becomes}")),
+        if becomes == version {
+            row(&command, version, "")
+        } else {
+            row(&command, version, &format!(", upcast to version {becomes}"))
         }
         shown.insert((command, version));
     }
@@ -171,9 +174,10 @@ fn describe_usage(app: &ApplicationInfo, usage: &UsageList, now_ms: u64) -> Stri
     if !usage.consumers.is_empty() {
         let mut rows = vec![["stream", "consumer", "events", "last"].map(str::to_owned).to_vec()];
         rows.extend(usage.consumers.iter().map(|consumer| {
-            let events = match consumer.pinned {
-                true => format!("version {}, pinned", consumer.event_version),
-                false => format!("version {}, as emitted", consumer.event_version),
+            let events = if consumer.pinned {
+                format!("version {}, pinned", consumer.event_version)
+            } else {
+                format!("version {}, as emitted", consumer.event_version)
             };
             let (stream, name) = (consumer.stream.clone(), consumer.name.clone());
             vec![stream, name, events, ago(now_ms, consumer.last_ms)]

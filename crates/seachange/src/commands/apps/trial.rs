@@ -54,9 +54,10 @@ pub(super) async fn run(
     let Some(rehearsal) = &change.rehearsal else {
         return Err(CliError::failed(format!("change {id} was not rehearsed"), "").into());
     };
-    match flags.json {
-        true => output::json(rehearsal)?,
-        false => describe_rehearsal(rehearsal).iter().try_for_each(output::line)?,
+    if flags.json {
+        output::json(rehearsal)?
+    } else {
+        describe_rehearsal(rehearsal).iter().try_for_each(output::line)?
     }
     match rehearsal.differed {
         0 => Ok(()),

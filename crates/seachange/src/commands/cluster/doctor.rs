@@ -107,9 +107,10 @@ fn describe(nodes: &[NodeReport], findings: &[Finding]) -> String {
         [..] => summary.join("\n"),
     };
     let table = output::columns(&rows);
-    let note = match table.contains('*') {
-        true => "* measured since the node started, because there was no such activity between the two samples\n",
-        false => "",
+    let note = if table.contains('*') {
+        "* measured since the node started, because there was no such activity between the two samples\n"
+    } else {
+        ""
     };
     // Log time that is ahead of the clocks is not attributed to a node, and resolves itself.
     let ahead_ms = nodes.iter().map(|node| node.log_ahead_ms).max().unwrap_or(0);

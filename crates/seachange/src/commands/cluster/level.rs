@@ -60,19 +60,21 @@ impl Command {
             Command::Raise(arguments) => raise(arguments, &environment).await,
             Command::Hold(Arguments { cluster }) => {
                 let decided = cluster.admin(&environment)?.hold_level().await.map_err(explain)?;
-                match cluster.json {
-                    true => output::json(&decided),
-                    false => output::line(format!(
+                if cluster.json {
+                    output::json(&decided)
+                } else {
+                    output::line(format!(
                         "level {} is held: release it with seachange level release",
                         decided.level
-                    )),
+                    ))
                 }
             }
             Command::Release(Arguments { cluster }) => {
                 let decided = cluster.admin(&environment)?.release_level().await.map_err(explain)?;
-                match cluster.json {
-                    true => output::json(&decided),
-                    false => output::line("the level is no longer held"),
+                if cluster.json {
+                    output::json(&decided)
+                } else {
+                    output::line("the level is no longer held")
                 }
             }
         }
@@ -81,9 +83,10 @@ impl Command {
 
 async fn show(cluster: &ClusterFlags, environment: &Environment) -> anyhow::Result<()> {
     let level = cluster.admin(environment)?.level().await.map_err(explain)?;
-    match cluster.json {
-        true => output::json(&level),
-        false => output::line(describe(&level)),
+    if cluster.json {
+        output::json(&level)
+    } else {
+        output::line(describe(&level))
     }
 }
 

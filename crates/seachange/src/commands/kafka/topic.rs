@@ -64,9 +64,10 @@ impl ConfigureArguments {
 impl TopicArguments {
     fn print_result(&self, done: &str, changed: Result<TopicChanged, client::Error>) -> anyhow::Result<()> {
         let changed = changed.map_err(explain)?;
-        match self.cluster.json {
-            true => output::json(&changed),
-            false => output::line(format!("topic {} was {done} at index {}", self.topic, changed.index)),
+        if self.cluster.json {
+            output::json(&changed)
+        } else {
+            output::line(format!("topic {} was {done} at index {}", self.topic, changed.index))
         }
     }
 }

@@ -10,9 +10,10 @@ use crate::cli::output;
 /// # Errors
 /// Fails if the plan would be rejected, with the exit code of a rejected plan.
 pub fn show(outlook: &MembersOutlook, json: bool) -> anyhow::Result<()> {
-    match json {
-        true => output::json(outlook)?,
-        false => output::line(text(outlook))?,
+    if json {
+        output::json(outlook)?
+    } else {
+        output::line(text(outlook))?
     }
     match &outlook.refused {
         Some(reason) => Err(CliError::new(Exit::Blocked, format!("the change would be rejected: {reason}"), "").into()),

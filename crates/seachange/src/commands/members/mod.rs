@@ -462,9 +462,10 @@ async fn change(
     if cluster.json {
         return output::json(&change);
     }
-    let suffix = match change.stage.is_final() {
-        true => String::new(),
-        false => format!("; it continues in the background: seachange change show {id}"),
+    let suffix = if change.stage.is_final() {
+        String::new()
+    } else {
+        format!("; it continues in the background: seachange change show {id}")
     };
     output::line(format!("change {id}: {}, {}{suffix}", change.subject, change.stage))?;
     let known = members.iter().find(|member| member.leader).or(members.first());

@@ -73,9 +73,10 @@ impl Arguments {
             arguments: self,
         };
         let done = unless_interrupted(async {
-            match roll.arguments.dry_run {
-                true => roll.list(status).await,
-                false => roll.run().await,
+            if roll.arguments.dry_run {
+                roll.list(status).await
+            } else {
+                roll.run().await
             }
         });
         done.await.map_err(|error| roll.stopped(&error))
@@ -159,12 +160,13 @@ impl Roll {
                 json!({"node": member.node, "name": member.name, "command": command}),
             )?;
         }
-        match problems.is_empty() {
-            true => Ok(()),
-            false => Err(anyhow::anyhow!(
+        if problems.is_empty() {
+            Ok(())
+        } else {
+            Err(anyhow::anyhow!(
                 "the rolling restart would not start: {}",
                 problems.join("; ")
-            )),
+            ))
         }
     }
 
@@ -281,21 +283,23 @@ impl Roll {
     }
 
     fn print(&self, text: &str, object: serde_json::Value) -> anyhow::Result<()> {
-        match self.arguments.cluster.json {
-            true => output::json(&object),
-            false => output::line(text),
+        if self.arguments.cluster.json {
+            output::json(&object)
+        } else {
+            output::line(text)
         }
     }
 
     fn stopped(&self, error: &anyhow::Error) -> anyhow::Error {
-        let remedy = match self.arguments.dry_run {
-            true => String::new(),
-            false => format!(
+        let remedy = if self.arguments.dry_run {
+            String::new()
+        } else {
+            format!(
                 "Fix the problem, then resume by running the same command with --since {}. To abandon the \
                      rolling restart, run: seachange settings unset {}",
                 humantime::format_rfc3339_millis(UNIX_EPOCH + Duration::from_millis(self.since_ms)),
                 Setting::RollingSince.name()
-            ),
+            )
         };
         CliError::failed(format!("{error:#}"), remedy).into()
     }

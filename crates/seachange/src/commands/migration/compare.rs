@@ -133,9 +133,10 @@ pub(super) async fn run(
         for key in settle(&ours, &theirs, suspects, environment).await? {
             different += 1;
             let line = serde_json::json!({"table": table.to, "key": String::from_utf8_lossy(&key)});
-            match cluster.json {
-                true => output::json(&line)?,
-                false => output::line(format!("{}\t{}", table.to, output::text(&key)))?,
+            if cluster.json {
+                output::json(&line)?
+            } else {
+                output::line(format!("{}\t{}", table.to, output::text(&key)))?
             }
         }
     }

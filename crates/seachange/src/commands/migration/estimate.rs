@@ -24,16 +24,15 @@ struct Estimate {
 /// Counts the rows in the source cluster, without changing anything.
 pub(super) async fn run(source: &Admin, arguments: &StartArguments) -> anyhow::Result<()> {
     let application = &arguments.app;
-    let names: Vec<String> = match arguments.tables.is_empty() {
-        false => arguments
+    let names: Vec<String> = if arguments.tables.is_empty() {
+        let all = source.tables(application).await.map_err(explain)?.tables;
+        all.into_iter().map(|table| table.name).collect()
+    } else {
+        arguments
             .tables
             .iter()
             .map(|name| source_table(name).to_owned())
-            .collect(),
-        true => {
-            let all = source.tables(application).await.map_err(explain)?.tables;
-            all.into_iter().map(|table| table.name).collect()
-        }
+            .collect()
     };
     let mut tables = BTreeMap::new();
     for name in names {

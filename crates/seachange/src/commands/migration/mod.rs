@@ -404,9 +404,10 @@ fn show(one: &MigrationRecord, cluster: &ClusterFlags) -> anyhow::Result<()> {
         Stage::Aborted => "stopped",
         Stage::Switched | Stage::Reverted => one.stage.name(),
     };
-    let from = match one.from.is_empty() {
-        true => "uploaded rows".to_owned(),
-        false => format!("cluster {} ({})", one.cluster, one.from.join(", ")),
+    let from = if one.from.is_empty() {
+        "uploaded rows".to_owned()
+    } else {
+        format!("cluster {} ({})", one.cluster, one.from.join(", "))
     };
     output::line(format!(
         "migration {}: {} from {from}, {state}",
@@ -423,9 +424,10 @@ fn show(one: &MigrationRecord, cluster: &ClusterFlags) -> anyhow::Result<()> {
 }
 
 fn describe(table: &MigrationTableRecord) -> String {
-    let name = match table.from == table.to {
-        true => table.to.clone(),
-        false => format!("{} to {}", table.from, table.to),
+    let name = if table.from == table.to {
+        table.to.clone()
+    } else {
+        format!("{} to {}", table.from, table.to)
     };
     let counts = BTreeMap::from([
         (1, ("written", table.written)),

@@ -101,12 +101,11 @@ pub(super) async fn run(
     check_flags(&source, arguments)?;
     let environment = &remote.etcd(&arguments.etcd)?;
     let named = arguments.tables.clone();
-    let tables = match named.is_empty() {
-        false => named.clone(),
-        true => {
-            let all = admin.tables(&arguments.app).await.map_err(explain)?.tables;
-            all.into_iter().map(|table| table.name).collect()
-        }
+    let tables = if named.is_empty() {
+        let all = admin.tables(&arguments.app).await.map_err(explain)?.tables;
+        all.into_iter().map(|table| table.name).collect()
+    } else {
+        named.clone()
     };
     let spec = |name: &String| MigrationTableSpec {
         from: name.clone(),

@@ -110,20 +110,17 @@ impl SwitchArguments {
     /// Fails if a cluster rejects the request or does not respond.
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
         let admin = self.cluster.admin(&environment)?.here();
-        let id = match self.force {
-            true => {
-                let id = last_takeover(&admin, |stage| stage == Stage::Ready).await?.id;
-                admin.force_takeover(id).await.map_err(explain)?;
-                id
+        let id = if self.force {
+            let id = last_takeover(&admin, |stage| stage == Stage::Ready).await?.id;
+            admin.force_takeover(id).await.map_err(explain)?;
+            id
+        } else {
+            let served = admin.handover().await.map_err(explain)?;
+            if let Some(other) = served.other.filter(|_| served.served_by == ServedBy::Another) {
+                wait_for_reverse_sync(&admin, &other, &environment).await?;
             }
-            false => {
-                let served = admin.handover().await.map_err(explain)?;
-                if let Some(other) = served.other.filter(|_| served.served_by == ServedBy::Another) {
-                    wait_for_reverse_sync(&admin, &other, &environment).await?;
-                }
-                let request = self.how.into_request(self.from);
-                admin.take_over(&request).await.map_err(explain)?.change
-            }
+            let request = self.how.into_request(self.from);
+            admin.take_over(&request).await.map_err(explain)?.change
         };
         wait(&admin, id, &self.cluster, &environment).await
     }
@@ -185,12 +182,13 @@ impl ReopenArguments {
             .reopen(&ReopenRequest { force: self.force })
             .await
             .map_err(explain)?;
-        match self.cluster.json {
-            true => output::json(&decided),
-            false => output::line(format!(
+        if self.cluster.json {
+            output::json(&decided)
+        } else {
+            output::line(format!(
                 "This cluster serves its clients again, from entry {} on.",
                 decided.index + 1
-            )),
+            ))
         }
     }
 }
@@ -306,13 +304,14 @@ async fn wait(admin: &Admin, id: u64, cluster: &ClusterFlags, environment: &Envi
 }
 
 fn show(one: &TakeoverRecord, cluster: &ClusterFlags) -> anyhow::Result<()> {
-    match cluster.json {
-        true => output::json(one),
-        false => output::line(format!(
+    if cluster.json {
+        output::json(one)
+    } else {
+        output::line(format!(
             "change {}: takeover from cluster {}: {}",
             one.id,
             one.cluster,
             output::one_line(&one.last)
-        )),
+        ))
     }
 }

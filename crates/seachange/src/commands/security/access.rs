@@ -102,9 +102,10 @@ impl Command {
         match self {
             Command::Show(Arguments { cluster }) => {
                 let info = cluster.admin(&environment)?.access().await.map_err(explain)?;
-                match cluster.json {
-                    true => output::json(&info),
-                    false => output::line(describe(&info)),
+                if cluster.json {
+                    output::json(&info)
+                } else {
+                    output::line(describe(&info))
                 }
             }
             Command::Begin(arguments) => begin(arguments, &environment).await,
@@ -116,12 +117,13 @@ impl Command {
                     .require_credentials(false)
                     .await
                     .map_err(explain)?;
-                match cluster.json {
-                    true => output::json(&changed),
-                    false => output::line(
+                if cluster.json {
+                    output::json(&changed)
+                } else {
+                    output::line(
                         "no roles are required: any client that a node admits may do everything except change \
                              permissions",
-                    ),
+                    )
                 }
             }
         }
@@ -129,16 +131,16 @@ impl Command {
 }
 
 fn describe(info: &AccessInfo) -> String {
-    let groups = match info.groups.is_empty() {
-        true => String::new(),
-        false => format!(", a member of {}", info.groups.join(", ")),
+    let groups = if info.groups.is_empty() {
+        String::new()
+    } else {
+        format!(", a member of {}", info.groups.join(", "))
     };
-    let required = match info.required {
-        true => "Credentials are required: seachange role list shows the permissions.",
-        false => {
-            "No roles are required (seachange access require): any client that a node admits may do everything \
+    let required = if info.required {
+        "Credentials are required: seachange role list shows the permissions."
+    } else {
+        "No roles are required (seachange access require): any client that a node admits may do everything \
                  except change permissions."
-        }
     };
     format!("You are {}{groups}.\n{required}", output::one_line(&info.you))
 }
@@ -174,15 +176,14 @@ async fn begin(arguments: BeginArguments, environment: &Environment) -> anyhow::
             .with_code(Code::PermissionDenied.name()),
             _ => explain(error),
         })?;
-    match cluster.json {
-        true => output::json(&made),
-        false => {
-            output::progress(format!(
-                "This token makes {principal} an administrator, and is shown only once. Require credentials with \
+    if cluster.json {
+        output::json(&made)
+    } else {
+        output::progress(format!(
+            "This token makes {principal} an administrator, and is shown only once. Require credentials with \
                      seachange access require."
-            ));
-            secret_file::put(write.as_deref(), &made.token)
-        }
+        ));
+        secret_file::put(write.as_deref(), &made.token)
     }
 }
 
@@ -209,15 +210,16 @@ async fn recover(arguments: RecoverArguments, environment: &Environment) -> anyh
         return output::json(&recovery);
     }
     let AccessRecovery { said, needed, .. } = recovery;
-    match recovery.recovered {
-        true => output::line(
+    if recovery.recovered {
+        output::line(
             "a majority of the voters has confirmed the recovery: create an administrator here with seachange \
                  access begin, and then revoke the lost tokens",
-        ),
-        false => output::line(format!(
+        )
+    } else {
+        output::line(format!(
             "{said} of the {needed} required voters have confirmed: run this on another voter's machine within \
                  an hour"
-        )),
+        ))
     }
 }
 
@@ -226,9 +228,10 @@ async fn require(arguments: RequireArguments, environment: &Environment) -> anyh
     let admin = cluster.admin(environment)?;
     if !dry_run {
         let changed = admin.require_credentials(true).await.map_err(explain)?;
-        return match cluster.json {
-            true => output::json(&changed),
-            false => output::line("credentials are required from now on"),
+        return if cluster.json {
+            output::json(&changed)
+        } else {
+            output::line("credentials are required from now on")
         };
     }
     let refused = collect_denied_requests(&admin).await?;
@@ -236,12 +239,11 @@ async fn require(arguments: RequireArguments, environment: &Environment) -> anyh
     if cluster.json {
         return output::json(&would_be);
     }
-    match would_be.is_empty() {
-        true => output::line("no client seen since the nodes started would be rejected; nothing was done"),
-        false => {
-            output::line(table(would_be.into_iter()))?;
-            output::line("\nThese clients would be rejected: give them credentials or roles first; nothing was done.")
-        }
+    if would_be.is_empty() {
+        output::line("no client seen since the nodes started would be rejected; nothing was done")
+    } else {
+        output::line(table(would_be.into_iter()))?;
+        output::line("\nThese clients would be rejected: give them credentials or roles first; nothing was done.")
     }
 }
 

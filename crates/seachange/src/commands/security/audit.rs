@@ -60,9 +60,10 @@ impl Arguments {
         if self.refused {
             let refused = collect_denied_requests(&admin).await?;
             let refused: Vec<_> = refused.into_iter().filter(|record| record.refused).collect();
-            return match self.cluster.json {
-                true => output::json(&refused),
-                false => output::line(table(refused.iter())),
+            return if self.cluster.json {
+                output::json(&refused)
+            } else {
+                output::line(table(refused.iter()))
             };
         }
         let mut events = admin.events_from_start(AUDIT_STREAM, self.follow);
@@ -75,9 +76,10 @@ impl Arguments {
     fn show(&self, event: &EventRecord) -> anyhow::Result<()> {
         let mut record: AuditRecord = serde_json::from_slice(&event.value)?;
         record.time_ms = event.time_ms;
-        match self.cluster.json {
-            true => output::json(&record),
-            false => output::line(describe(&record)),
+        if self.cluster.json {
+            output::json(&record)
+        } else {
+            output::line(describe(&record))
         }
     }
 }
@@ -90,9 +92,10 @@ fn describe(record: &AuditRecord) -> String {
         outcome,
         ..
     } = record;
-    let what = match what.is_empty() {
-        true => record.entry.clone(),
-        false => format!("{} {what}", record.entry),
+    let what = if what.is_empty() {
+        record.entry.clone()
+    } else {
+        format!("{} {what}", record.entry)
     };
     let ended = match &record.code {
         Some(code) => format!("{outcome} ({code})"),

@@ -235,9 +235,10 @@ struct CertificateJson<'a> {
 fn show(arguments: &ShowArguments, now_ms: u64) -> anyhow::Result<()> {
     for file in &arguments.files {
         for certificate in Certificate::all_in(file).map_err(usage_error)? {
-            match arguments.json {
-                true => output::json(&to_json(file, &certificate))?,
-                false => output::line(describe(file, &certificate, now_ms))?,
+            if arguments.json {
+                output::json(&to_json(file, &certificate))?
+            } else {
+                output::line(describe(file, &certificate, now_ms))?
             }
         }
     }

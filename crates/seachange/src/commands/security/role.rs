@@ -112,16 +112,18 @@ impl Command {
         let (cluster, changed, text) = match self {
             Command::List(ListArguments { cluster }) => {
                 let list = cluster.admin(&environment)?.roles().await.map_err(explain)?;
-                return match cluster.json {
-                    true => output::json(&list),
-                    false => output::line(describe(&list.roles)),
+                return if cluster.json {
+                    output::json(&list)
+                } else {
+                    output::line(describe(&list.roles))
                 };
             }
             Command::Check(arguments) => return check(arguments, &environment).await,
             Command::Set(SetArguments { role, grants, cluster }) => {
-                let text = match grants.is_empty() {
-                    true => format!("{role} grants nothing"),
-                    false => format!("{role} grants {}", grants.join(", ")),
+                let text = if grants.is_empty() {
+                    format!("{role} grants nothing")
+                } else {
+                    format!("{role} grants {}", grants.join(", "))
                 };
                 (
                     cluster.clone(),
@@ -143,9 +145,10 @@ impl Command {
             }
         };
         let changed = changed.map_err(explain)?;
-        match cluster.json {
-            true => output::json(&changed),
-            false => output::line(text),
+        if cluster.json {
+            output::json(&changed)
+        } else {
+            output::line(text)
         }
     }
 }
@@ -198,9 +201,10 @@ async fn check(arguments: CheckArguments, environment: &Environment) -> anyhow::
 fn describe(roles: &[RoleRecord]) -> String {
     let heading = ["role", "grants", "holders"].map(str::to_owned).to_vec();
     let row = |role: &RoleRecord| {
-        let grants = match role.grants.is_empty() {
-            true => "nothing".to_owned(),
-            false => role.grants.join(", "),
+        let grants = if role.grants.is_empty() {
+            "nothing".to_owned()
+        } else {
+            role.grants.join(", ")
         };
         let holders = output::one_line(&role.holders.join(", ")).into_owned();
         vec![role.name.clone(), grants, holders]

@@ -196,9 +196,10 @@ async fn show(cluster: &ClusterFlags, environment: &Environment) -> anyhow::Resu
     if cluster.json {
         return output::json(&info);
     }
-    output::line(match info.only {
-        true => "The cluster requires TLS.",
-        false => "Nodes with a certificate use TLS. They also accept plaintext on loopback or with --insecure-network.",
+    output::line(if info.only {
+        "The cluster requires TLS."
+    } else {
+        "Nodes with a certificate use TLS. They also accept plaintext on loopback or with --insecure-network."
     })?;
     let heading = ["member", "certificate for", "issued by", "expires"]
         .map(str::to_owned)

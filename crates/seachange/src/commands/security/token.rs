@@ -74,16 +74,18 @@ impl Command {
             Command::Create(arguments) => create(arguments, &environment).await,
             Command::List(ListArguments { cluster }) => {
                 let list = cluster.admin(&environment)?.tokens().await.map_err(explain)?;
-                match cluster.json {
-                    true => output::json(&list),
-                    false => output::line(describe(&list.tokens, environment.clock.wall_ms())),
+                if cluster.json {
+                    output::json(&list)
+                } else {
+                    output::line(describe(&list.tokens, environment.clock.wall_ms()))
                 }
             }
             Command::Revoke(RevokeArguments { id, cluster }) => {
                 let revoked = cluster.admin(&environment)?.revoke_token(&id).await.map_err(explain)?;
-                match cluster.json {
-                    true => output::json(&revoked),
-                    false => output::line(format!("revoked token {id}")),
+                if cluster.json {
+                    output::json(&revoked)
+                } else {
+                    output::line(format!("revoked token {id}"))
                 }
             }
         }
@@ -119,9 +121,10 @@ async fn create(arguments: CreateArguments, environment: &Environment) -> anyhow
         .make_token(&request)
         .await
         .map_err(explain)?;
-    match cluster.json {
-        true => output::json(&created),
-        false => secret_file::put(write.as_deref(), &created.token),
+    if cluster.json {
+        output::json(&created)
+    } else {
+        secret_file::put(write.as_deref(), &created.token)
     }
 }
 

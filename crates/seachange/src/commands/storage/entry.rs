@@ -73,9 +73,10 @@ async fn skip(arguments: SkipArguments, environment: Environment) -> anyhow::Res
         && !is_decided
         && let Some(member) = status::member_past(&admin, &environment, entry).await?
     {
-        let has = match member.reachable {
-            true => "has applied",
-            false => "is not responding, and may have applied",
+        let has = if member.reachable {
+            "has applied"
+        } else {
+            "is not responding, and may have applied"
         };
         let what = format!(
             "node {} (binary {}) {has} entry {}: if so, its binary does not fail on the entry, and clients may \

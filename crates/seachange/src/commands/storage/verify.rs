@@ -43,13 +43,14 @@ impl Arguments {
         } else {
             output::line(describe(&verified))?;
         }
-        match problems.is_empty() {
-            true => Ok(()),
-            false => Err(CliError::failed(
+        if problems.is_empty() {
+            Ok(())
+        } else {
+            Err(CliError::failed(
                 problems,
                 "See docs/runbooks/diverged-node.md for how to handle diverged nodes.",
             )
-            .into()),
+            .into())
         }
     }
 }

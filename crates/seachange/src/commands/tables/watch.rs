@@ -56,12 +56,13 @@ impl Arguments {
                 .switch_feed(&self.app, &self.table, false)
                 .await
                 .map_err(explain)?;
-            return match self.cluster.json {
-                true => output::json(&switched),
-                false => output::line(format!(
+            return if self.cluster.json {
+                output::json(&switched)
+            } else {
+                output::line(format!(
                     "Disabled the feed of table {}. Its changes are no longer retained.",
                     self.table
-                )),
+                ))
             };
         }
         let mut changes = self.changes(&admin);

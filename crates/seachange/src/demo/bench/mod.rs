@@ -105,9 +105,10 @@ pub async fn write(plan: &Plan, addresses: &[String], environment: &Environment)
     output::progress(format!("starting {NODES} nodes"));
     // The directory is deleted after the nodes have stopped.
     let certificates = tempfile::tempdir().context("cannot create a temporary directory")?;
-    let (flags, environment) = match plan.tls {
-        true => certify(certificates.path(), NODES, environment.clone())?,
-        false => (Vec::new(), environment.clone()),
+    let (flags, environment) = if plan.tls {
+        certify(certificates.path(), NODES, environment.clone())?
+    } else {
+        (Vec::new(), environment.clone())
     };
     let flags: Vec<&str> = flags.iter().map(String::as_str).collect();
     let cluster = LocalCluster::start_with(&program, NODES, &flags, environment.clone()).await?;

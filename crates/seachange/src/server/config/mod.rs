@@ -408,12 +408,13 @@ fn address(flag: &'static str, text: Option<&str>) -> Result<Option<Address>, Er
 /// Parses and validates a comma-separated list of host names.
 fn hosts(text: Option<&str>) -> Result<Vec<String>, Error> {
     let names = text.unwrap_or_default().split(',').map(str::trim);
-    let checked = names
-        .filter(|name| !name.is_empty())
-        .map(|name| match address::is_host_name(name) {
-            true => Ok(name.to_owned()),
-            false => Err(Error::Host(name.to_owned())),
-        });
+    let checked = names.filter(|name| !name.is_empty()).map(|name| {
+        if address::is_host_name(name) {
+            Ok(name.to_owned())
+        } else {
+            Err(Error::Host(name.to_owned()))
+        }
+    });
     checked.collect()
 }
 

@@ -294,9 +294,10 @@ impl State {
         let (from, to) = connection.ends(direction);
         let (hangs, gone) = (connection.hangs, connection.sender(direction.reverse()).life.is_none());
         let passes = !hangs && self.is_reachable(from, to) && !withheld;
-        let resend = match passes {
-            true => self.retransmit_delay(from, to),
-            false => Some(RETRY_INTERVAL + self.rng.below(RETRY_INTERVAL)),
+        let resend = if passes {
+            self.retransmit_delay(from, to)
+        } else {
+            Some(RETRY_INTERVAL + self.rng.below(RETRY_INTERVAL))
         };
         let Some(connection) = self.connections.get_mut(&id) else {
             return Arrival::NotDelivered;

@@ -21,9 +21,10 @@ pub struct SimStream {
 
 impl SimStream {
     fn check_alive(&self) -> io::Result<()> {
-        match self.ended.load(Ordering::Relaxed) {
-            true => Err(io::ErrorKind::NotConnected.into()),
-            false => Ok(()),
+        if self.ended.load(Ordering::Relaxed) {
+            Err(io::ErrorKind::NotConnected.into())
+        } else {
+            Ok(())
         }
     }
 }

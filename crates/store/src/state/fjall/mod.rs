@@ -322,9 +322,12 @@ impl Backend for FjallBackend {
             in_order && self.rows.l0_table_count() < FJALL_FILES_MAX
         };
         let as_files = is_large && may_be_files();
-        guarded(&self.directory, || match as_files {
-            true => self.write_files(batch),
-            false => self.write_batch(batch),
+        guarded(&self.directory, || {
+            if as_files {
+                self.write_files(batch)
+            } else {
+                self.write_batch(batch)
+            }
         })
     }
 

@@ -40,9 +40,10 @@ impl<'a> Watch<'a> {
         let mut passed = self.rest.clone();
         if let Some((key, _)) = &item {
             let (till, from) = (Bound::Included(key.clone()), Bound::Excluded(key.clone()));
-            match self.reverse {
-                false => (passed.1, self.rest.0) = (till, from),
-                true => (passed.0, self.rest.1) = (till, from),
+            if self.reverse {
+                (passed.0, self.rest.1) = (till, from)
+            } else {
+                (passed.1, self.rest.0) = (till, from)
             }
         }
         if took < FJALL_STEP_SLOW {
@@ -50,9 +51,10 @@ impl<'a> Watch<'a> {
         }
         // The step may have been slow because of disk I/O. Time it again, now that its blocks are cached.
         let (took, _) = timed(&mut self.rows.range(passed), self.reverse);
-        let removed = match took < FJALL_STEP_SLOW {
-            true => 0,
-            false => took.as_nanos() / FJALL_STEP_REMOVED.as_nanos(),
+        let removed = if took < FJALL_STEP_SLOW {
+            0
+        } else {
+            took.as_nanos() / FJALL_STEP_REMOVED.as_nanos()
         };
         Ok((removed as u64, item))
     }

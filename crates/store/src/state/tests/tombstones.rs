@@ -59,9 +59,10 @@ impl Backend for TombstoneBackend {
             let mut passed = rest.clone();
             if let Some((key, _)) = item {
                 let here = Bound::Excluded(Bytes::copy_from_slice(key));
-                match reverse {
-                    false => (passed.1, rest.0) = (here.clone(), here),
-                    true => (passed.0, rest.1) = (here.clone(), here),
+                if reverse {
+                    (passed.0, rest.1) = (here.clone(), here)
+                } else {
+                    (passed.1, rest.0) = (here.clone(), here)
                 }
             }
             let marks = self.marks.lock();
@@ -127,9 +128,10 @@ fn first(state: &State, start: u32, reverse: bool, count: usize) -> Vec<u32> {
         keys.push(number(key));
         keys.len() < count
     };
-    let (start, end) = match reverse {
-        false => (start.to_be_bytes().to_vec(), None),
-        true => (Vec::new(), Some(start.to_be_bytes())),
+    let (start, end) = if reverse {
+        (Vec::new(), Some(start.to_be_bytes()))
+    } else {
+        (start.to_be_bytes().to_vec(), None)
     };
     let end = end.as_ref().map(<[u8; 4]>::as_slice);
     state.scan(TABLE, &start, end, reverse, &mut visit).unwrap();
@@ -172,9 +174,10 @@ fn tombstones_mid_table_are_skipped_once() {
         checkpoint(&mut state);
         (100..900_u32).for_each(|key| state.delete(TABLE, &key.to_be_bytes()));
         checkpoint(&mut state);
-        let (start, expected) = match reverse {
-            false => (98, [98, 99, 900, 901]),
-            true => (902, [901, 900, 99, 98]),
+        let (start, expected) = if reverse {
+            (902, [901, 900, 99, 98])
+        } else {
+            (98, [98, 99, 900, 901])
         };
         for _ in 0..10 {
             assert_eq!(first(&state, start, reverse, 4), expected);

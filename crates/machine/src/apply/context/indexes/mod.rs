@@ -352,9 +352,10 @@ impl<'a> CommandContext<'a> {
         let (found, mut more) =
             self.live_index_entries((id, resolved.rows_of), bounds, limit.saturating_add(1), reverse)?;
         more |= found.len() > limit;
-        let ordered: Box<dyn Iterator<Item = (Bytes, Row)>> = match reverse {
-            true => Box::new(found.into_iter().rev().take(limit)),
-            false => Box::new(found.into_iter().take(limit)),
+        let ordered: Box<dyn Iterator<Item = (Bytes, Row)>> = if reverse {
+            Box::new(found.into_iter().rev().take(limit))
+        } else {
+            Box::new(found.into_iter().take(limit))
         };
         let (mut pairs, mut bytes) = (Vec::new(), 0);
         for (place, length) in ordered {

@@ -135,9 +135,10 @@ impl<'a> CommandContext<'a> {
     }
 
     fn propagate_row(&mut self, directed: DirectedMove<'a>, key: &[u8]) -> Result<(), Misuse> {
-        let carried = match self.effects.bytes > limits::EFFECTS_BYTES_MAX {
-            true => Err(directed.failed_with(key, "too much was written at once: write the row again, by itself")),
-            false => self.try_propagate(directed, key),
+        let carried = if self.effects.bytes > limits::EFFECTS_BYTES_MAX {
+            Err(directed.failed_with(key, "too much was written at once: write the row again, by itself"))
+        } else {
+            self.try_propagate(directed, key)
         };
         match carried {
             Err(misuse) if directed.back => Err(misuse),
@@ -200,12 +201,13 @@ impl<'a> CommandContext<'a> {
     /// Removes the earlier result of a row that can no longer be moved. Otherwise, the stale result would appear to be
     /// current.
     fn leave_out(&mut self, directed: DirectedMove<'a>, key: &[u8]) -> Result<(), Misuse> {
-        let left = match directed.stored_move().is_linked {
-            false => self.put_moved(directed, (key, None), key),
-            true => match self.linked_key(directed, key)? {
+        let left = if directed.stored_move().is_linked {
+            match self.linked_key(directed, key)? {
                 Some(place) => self.vacate(directed, key, &place),
                 None => Ok(()),
-            },
+            }
+        } else {
+            self.put_moved(directed, (key, None), key)
         };
         match left {
             Err(Misuse::Failed(_)) => Ok(()),
@@ -282,13 +284,15 @@ impl<'a> CommandContext<'a> {
         let Some(row) = self.row(side.id, key)? else {
             return Ok(None);
         };
-        let document = match row.shape == side.shape {
-            true => row.document,
-            false => self.convert(reader, side.name, key, &row.document, (row.shape, side.shape))?,
+        let document = if row.shape == side.shape {
+            row.document
+        } else {
+            self.convert(reader, side.name, key, &row.document, (row.shape, side.shape))?
         };
-        match is_before {
-            true => self.in_later_shape(directed, key, document, true).map(Some),
-            false => Ok(Some(document)),
+        if is_before {
+            self.in_later_shape(directed, key, document, true).map(Some)
+        } else {
+            Ok(Some(document))
         }
     }
 
@@ -429,14 +433,18 @@ impl<'a> CommandContext<'a> {
     /// Returns the links of a row on the new side if `is_new` is set, and on the old side otherwise.
     fn pairs(&self, directed: DirectedMove<'_>, key: &[u8], is_new: bool) -> Result<Vec<Pair>, Misuse> {
         let to = directed.stored_move().to;
-        let range = match is_new {
-            true => links::of_new_row(to, key),
-            false => links::of_old_row(directed.number, key),
+        let range = if is_new {
+            links::of_new_row(to, key)
+        } else {
+            links::of_old_row(directed.number, key)
         };
         let (found, _) = self.merged(directed.moving.links, &range.start, Some(&range.end), PAIRS_MAX, false)?;
-        let pair = |place: &Bytes| match is_new {
-            true => Pair::by_new(to, key, place),
-            false => Pair::by_old(directed.number, key, place),
+        let pair = |place: &Bytes| {
+            if is_new {
+                Pair::by_new(to, key, place)
+            } else {
+                Pair::by_old(directed.number, key, place)
+            }
         };
         Ok(found.keys().map(pair).collect())
     }

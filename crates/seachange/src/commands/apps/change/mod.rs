@@ -132,9 +132,10 @@ async fn without(arguments: WithoutArguments, environment: Environment) -> anyho
     let names = nodes.join(" and ");
     let result = cluster.admin(&environment)?.go_on_without(change, nodes).await;
     let result = result.map_err(explain)?;
-    match cluster.json {
-        true => output::json(&result),
-        false => output::line(format!("change {change} proceeds without {names}")),
+    if cluster.json {
+        output::json(&result)
+    } else {
+        output::line(format!("change {change} proceeds without {names}"))
     }
 }
 

@@ -151,9 +151,10 @@ impl Watch {
     }
 
     fn stopped(&self, change: u64, error: client::Error) -> CliError {
-        match self.is_known {
-            true => contact_lost(change, error),
-            false => explain(error),
+        if self.is_known {
+            contact_lost(change, error)
+        } else {
+            explain(error)
         }
     }
 

@@ -40,12 +40,13 @@ pub(super) fn lines(record: &ChangeRecord, now_ms: u64, paint: Paint) -> Vec<Str
             "  {count} of {max} commands refused that the old version would have applied"
         ));
     }
-    lines.push(match before_switch {
-        true => format!("  abort: seachange change abort {}", record.id),
-        false => format!(
+    lines.push(if before_switch {
+        format!("  abort: seachange change abort {}", record.id)
+    } else {
+        format!(
             "  revert: seachange change revert {id}    make permanent: seachange change finalize {id}",
             id = record.id
-        ),
+        )
     });
     lines
 }
@@ -53,9 +54,12 @@ pub(super) fn lines(record: &ChangeRecord, now_ms: u64, paint: Paint) -> Vec<Str
 /// Formats all stages on one line, highlighting the current one.
 fn stages(stage: Stage, paint: Paint) -> String {
     let all = [Stage::Preparing, Stage::Ready, Stage::Switched, Stage::Finalized];
-    let shown = all.map(|one| match one == stage {
-        true => paint(&format!("[{one}]"), Highlight::Good),
-        false => one.to_string(),
+    let shown = all.map(|one| {
+        if one == stage {
+            paint(&format!("[{one}]"), Highlight::Good)
+        } else {
+            one.to_string()
+        }
     });
     format!("  {}", shown.join(" > "))
 }
@@ -71,9 +75,10 @@ fn nodes(record: &ChangeRecord) -> String {
     let missing = record.blockers.iter().filter(|blocker| blocker.node.is_some()).count();
     let total = ready.len() + missing;
     let bar = bar(ready.len() as u64, total as u64);
-    let names = match ready.is_empty() {
-        true => String::new(),
-        false => format!(": {}", ready.join(", ")),
+    let names = if ready.is_empty() {
+        String::new()
+    } else {
+        format!(": {}", ready.join(", "))
     };
     format!("  {bar} {} of {total} nodes ready{names}", ready.len())
 }
@@ -93,9 +98,10 @@ fn rehearsed(rehearsal: &RehearsalRecord) -> String {
     let time = rehearsal.asked.for_ms.map(|wanted| (rehearsal.lasted_ms, wanted));
     let permille = |(done, wanted): &(u64, u64)| done.saturating_mul(1000).checked_div(*wanted).unwrap_or(1000);
     let (done, wanted) = commands.into_iter().chain(time).min_by_key(permille).unwrap_or((1, 1));
-    let nodes = match rehearsal.nodes.is_empty() {
-        true => String::new(),
-        false => format!(" on {}", rehearsal.nodes.join(", ")),
+    let nodes = if rehearsal.nodes.is_empty() {
+        String::new()
+    } else {
+        format!(" on {}", rehearsal.nodes.join(", "))
     };
     format!(
         "  {} {} commands rehearsed{nodes}: {} unexpected differences, {} expected",

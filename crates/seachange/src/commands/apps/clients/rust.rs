@@ -73,9 +73,10 @@ fn structure(record: &Record) -> String {
 fn member(field: &Field, name: &str) -> String {
     let mut out = String::new();
     doc_comment(&mut out, "    ///", &field.about);
-    let left_out = match field.required {
-        true => "",
-        false => ", skip_serializing_if = \"Option::is_none\"",
+    let left_out = if field.required {
+        ""
+    } else {
+        ", skip_serializing_if = \"Option::is_none\""
     };
     out.push_str(&format!("    #[serde(rename = {:?}{left_out})]\n", field.name));
     let value = match (&field.value, field.required) {

@@ -464,9 +464,12 @@ impl MemberView {
             (None, None, Some(reason)) if !is_reported(reason) => Some(format!("node {name} is not ready: {reason}")),
             (None, None, _) => None,
         };
-        let refuses = self.refuses.as_ref().map(|cause| match leader == Some(self.node) {
-            true => format!("the leader {name} is rejecting commands: {cause}"),
-            false => format!("node {name} would reject commands if it became the leader: {cause}"),
+        let refuses = self.refuses.as_ref().map(|cause| {
+            if leader == Some(self.node) {
+                format!("the leader {name} is rejecting commands: {cause}")
+            } else {
+                format!("node {name} would reject commands if it became the leader: {cause}")
+            }
         });
         let clock = self.clock_off_ms.filter(|off| *off > CLOCK_OFF_MS_MAX).map(|off| {
             let off = diagnosis::time(off as f64 / 1000.0);

@@ -84,10 +84,7 @@ impl Kinds {
         let text = || Some(Value::from(cell).to_string());
         let is_untyped = self == Kinds::default();
         if cell.is_empty() {
-            return match self.text && !self.null {
-                true => text(),
-                false => None,
-            };
+            return if self.text && !self.null { text() } else { None };
         }
         if self.text {
             return text();
@@ -99,9 +96,10 @@ impl Kinds {
             return Some(truth.to_string());
         }
         if is_untyped || self.integer || self.number {
-            let number = match self.number && !self.integer {
-                true => number(cell),
-                false => number(cell).map(strip_zero_fraction),
+            let number = if self.number && !self.integer {
+                number(cell)
+            } else {
+                number(cell).map(strip_zero_fraction)
             };
             if let Some(number) = number {
                 return Some(number.to_owned());

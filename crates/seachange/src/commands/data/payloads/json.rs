@@ -69,18 +69,17 @@ impl Values {
     fn value(&mut self, next: Stage) -> Result<Payload, Unreadable> {
         let from_line = self.line;
         let value = self.read_value()?;
-        let content = match value.len() > COMMAND_BYTES_MAX {
-            true => Err(too_large()),
-            false => {
-                if let Err(error) = serde_json::from_slice::<IgnoredAny>(&value) {
-                    let error = error.to_string();
-                    // The error's position refers to the minified value, so it would mislead the user.
-                    let what = error.split(" at line ").next().unwrap_or(&error);
-                    self.line = from_line;
-                    return Err(self.error(what));
-                }
-                Ok(whole_numbers(value, &self.floats))
+        let content = if value.len() > COMMAND_BYTES_MAX {
+            Err(too_large())
+        } else {
+            if let Err(error) = serde_json::from_slice::<IgnoredAny>(&value) {
+                let error = error.to_string();
+                // The error's position refers to the minified value, so it would mislead the user.
+                let what = error.split(" at line ").next().unwrap_or(&error);
+                self.line = from_line;
+                return Err(self.error(what));
             }
+            Ok(whole_numbers(value, &self.floats))
         };
         self.stage = next;
         self.count += 1;
@@ -126,9 +125,10 @@ impl Values {
                 return Ok(value);
             }
         }
-        match depth > 0 || in_string {
-            true => Err(self.error("the file ends inside the value: it may be truncated")),
-            false => Ok(value),
+        if depth > 0 || in_string {
+            Err(self.error("the file ends inside the value: it may be truncated"))
+        } else {
+            Ok(value)
         }
     }
 

@@ -80,9 +80,10 @@ impl Table {
             return Err(Unreadable::new(what, format!("Its columns are {}.", names.join(", "))));
         }
         let column = |name: &String| {
-            let kinds = match expected.text.contains(name) {
-                true => Kinds::TEXT,
-                false => expected.types.of_field(name),
+            let kinds = if expected.text.contains(name) {
+                Kinds::TEXT
+            } else {
+                expected.types.of_field(name)
             };
             (!name.is_empty()).then(|| (Value::from(name.as_str()).to_string(), kinds))
         };
@@ -133,9 +134,10 @@ impl Table {
             object.push_str(&cell);
         }
         object.push('}');
-        match object.len() > COMMAND_BYTES_MAX {
-            true => Err(too_large()),
-            false => Ok(object.into_bytes()),
+        if object.len() > COMMAND_BYTES_MAX {
+            Err(too_large())
+        } else {
+            Ok(object.into_bytes())
         }
     }
 }
@@ -148,12 +150,11 @@ fn unreadable(error: csv::Error, line: u64) -> Unreadable {
     match error.into_kind() {
         ErrorKind::Io(error) => {
             let unreadable = Unreadable::from(error);
-            match unreadable.what.starts_with("line ") {
-                true => unreadable,
-                false => {
-                    let what = format!("the row on line {line} cannot be read: {}", unreadable.what);
-                    Unreadable::new(what, unreadable.remedy)
-                }
+            if unreadable.what.starts_with("line ") {
+                unreadable
+            } else {
+                let what = format!("the row on line {line} cannot be read: {}", unreadable.what);
+                Unreadable::new(what, unreadable.remedy)
             }
         }
         kind => Unreadable::new(format!("the row on line {line} cannot be read: {kind:?}"), ""),

@@ -119,9 +119,10 @@ async fn begin(
 
 /// Returns the display name of an input path.
 fn display_name(path: &Path) -> String {
-    match path == Path::new("-") {
-        true => "standard input".to_owned(),
-        false => path.display().to_string(),
+    if path == Path::new("-") {
+        "standard input".to_owned()
+    } else {
+        path.display().to_string()
     }
 }
 
@@ -183,9 +184,10 @@ impl Run<'_> {
                 break;
             }
             let read = async {
-                match wants_lines {
-                    true => reading.batches.recv().await,
-                    false => futures::future::pending().await,
+                if wants_lines {
+                    reading.batches.recv().await
+                } else {
+                    futures::future::pending().await
                 }
             };
             let event = futures::select_biased! {
@@ -244,12 +246,11 @@ impl Run<'_> {
                 self.report.replied(number, &reply, &payload)
             }
             Ok(Claimed::SessionExpired { in_doubt }) => {
-                match self.dispatch.expired(number, payload.clone(), in_doubt) {
-                    true => self.report.outcome_unknown(number, &payload),
-                    false => {
-                        self.report.summary.sent -= 1;
-                        Ok(())
-                    }
+                if self.dispatch.expired(number, payload.clone(), in_doubt) {
+                    self.report.outcome_unknown(number, &payload)
+                } else {
+                    self.report.summary.sent -= 1;
+                    Ok(())
                 }
             }
             Err(error) => return self.handle_error(number, &payload, error),
@@ -315,9 +316,10 @@ impl Run<'_> {
             }
             Some(End::Lost(stopped)) => {
                 let in_doubt = rest.as_ref().is_some_and(|rest| rest.session.is_some());
-                let (exit, remedy) = match in_doubt {
-                    true => (Exit::OutcomeUnknown, resume_hint),
-                    false => (Exit::Unreachable, join_remedies(stopped.remedy, resume_hint)),
+                let (exit, remedy) = if in_doubt {
+                    (Exit::OutcomeUnknown, resume_hint)
+                } else {
+                    (Exit::Unreachable, join_remedies(stopped.remedy, resume_hint))
                 };
                 CliError::new(exit, format!("no node responded: {}", stopped.what), remedy)
             }

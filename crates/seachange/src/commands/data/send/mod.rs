@@ -131,9 +131,10 @@ fn read_bytes(path: &Path, bytes_max: usize) -> anyhow::Result<Vec<u8>> {
             "",
         )
     };
-    let file: Box<dyn Read> = match path.as_os_str() == "-" {
-        true => Box::new(std::io::stdin()),
-        false => Box::new(File::open(path).map_err(|error| cannot(error.to_string()))?),
+    let file: Box<dyn Read> = if path.as_os_str() == "-" {
+        Box::new(std::io::stdin())
+    } else {
+        Box::new(File::open(path).map_err(|error| cannot(error.to_string()))?)
     };
     let mut bytes = Vec::new();
     let read = file.take(bytes_max as u64 + 1).read_to_end(&mut bytes);

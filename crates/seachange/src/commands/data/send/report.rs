@@ -168,9 +168,10 @@ impl Report {
             rejects.flush()?;
             crate::cli::durable_file::sync(rejects.get_ref(), path)?;
         }
-        match json {
-            true => output::json(&self.summary),
-            false => output::line(self.summary.text(elapsed)),
+        if json {
+            output::json(&self.summary)
+        } else {
+            output::line(self.summary.text(elapsed))
         }
     }
 }

@@ -88,13 +88,14 @@ impl Plan {
     pub fn text(&self) -> String {
         let Survivor { name, last, .. } = &self.survivor;
         let gone: Vec<&str> = self.destroyed.values().map(String::as_str).collect();
-        let lost = match self.may_lose {
-            true => format!(
+        let lost = if self.may_lose {
+            format!(
                 "commands acknowledged after entry {} may be lost\n{}",
                 output::grouped(*last),
                 warnings::lost_entries(*last)
-            ),
-            false => "no acknowledged commands are lost".to_owned(),
+            )
+        } else {
+            "no acknowledged commands are lost".to_owned()
         };
         let kept = match last.saturating_sub(self.committed) {
             0 => String::new(),

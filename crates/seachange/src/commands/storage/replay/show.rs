@@ -117,9 +117,10 @@ impl Printer {
             (None, "") => String::new(),
             (None, name) => format!(" {name}:"),
         };
-        let versions = match rule.is_switch() {
-            true => format!(" [version {} → {}]", version(rule.before), version(rule.after)),
-            false => String::new(),
+        let versions = if rule.is_switch() {
+            format!(" [version {} → {}]", version(rule.before), version(rule.after))
+        } else {
+            String::new()
         };
         output::line(format!(
             "entry {}:{whose}{versions} {}",

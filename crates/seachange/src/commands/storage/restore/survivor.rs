@@ -107,9 +107,10 @@ fn copy_all(from: &Path, to: &Path) -> anyhow::Result<()> {
     for entry in std::fs::read_dir(from).with_context(copying)? {
         let entry = entry.with_context(copying)?;
         let target = to.join(entry.file_name());
-        match entry.file_type().with_context(copying)?.is_dir() {
-            true => copy_all(&entry.path(), &target)?,
-            false => drop(std::fs::copy(entry.path(), &target).with_context(copying)?),
+        if entry.file_type().with_context(copying)?.is_dir() {
+            copy_all(&entry.path(), &target)?
+        } else {
+            drop(std::fs::copy(entry.path(), &target).with_context(copying)?)
         }
     }
     Ok(())
