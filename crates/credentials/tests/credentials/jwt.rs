@@ -106,7 +106,7 @@ async fn signed_token_is_accepted_until_expiry() {
         .unwrap();
     assert_eq!(within.read(&token).unwrap().groups, ["boss".to_owned()].into());
     fixture.clock.0.store(600_000, Ordering::Relaxed);
-    assert!(jwts.read(&token).unwrap_err().contains("has expired"));
+    assert!(jwts.read(&token).unwrap_err().contains("expired"));
 }
 
 #[tokio::test]

@@ -153,7 +153,7 @@ async fn rejected_handshakes_report_the_cause() {
     elsewhere.write("own", Authority::make("own", 10, START_MS).unwrap());
     std::fs::copy(fixture.path("ca.crt"), elsewhere.path("ca.crt")).unwrap();
     let foreign = why(connect(&elsewhere.open("eve"), "127.0.0.1:1", (&a, Purpose::Clients)).await);
-    assert!(foreign.contains("no authority that is trusted here"), "{foreign}");
+    assert!(foreign.contains("not issued by a trusted"), "{foreign}");
     let self_signed = why(connect(&elsewhere.open("own"), "127.0.0.1:1", (&a, Purpose::Clients)).await);
     assert!(self_signed.contains("it is self-signed"), "{self_signed}");
     let impostor = why(connect(
@@ -163,20 +163,20 @@ async fn rejected_handshakes_report_the_cause() {
     )
     .await);
     assert!(
-        impostor.contains("the server's certificate is refused: no authority"),
+        impostor.contains("the server's certificate was rejected: it was not issued by a trusted"),
         "{impostor}"
     );
 
     let host = why(connect(&fixture.open("ada"), "10.1.2.3:1", (&a, Purpose::Clients)).await);
-    assert!(host.contains("it is for a, 127.0.0.1"), "{host}");
+    assert!(host.contains("it is valid for a, 127.0.0.1"), "{host}");
     let none = why(connect(&fixture.anonymous(), "127.0.0.1:1", (&a, Purpose::Nodes)).await);
-    assert!(none.contains("the client has shown no certificate"), "{none}");
+    assert!(none.contains("the client presented no certificate"), "{none}");
 
     let ada = fixture.open("ada");
     fixture.clock.0.store(11 * DAY_MS, Ordering::Relaxed);
     let expired = why(connect(&ada, "127.0.0.1:1", (&a, Purpose::Clients)).await);
     assert!(
-        expired.contains("the client's certificate is refused: it has expired"),
+        expired.contains("the client's certificate was rejected: it has expired"),
         "{expired}"
     );
     let fixture = Fixture::new();
@@ -189,7 +189,7 @@ async fn rejected_handshakes_report_the_cause() {
     }
     early.write("ada", early.authority().client("ada", &[], 10).unwrap());
     let early = why(connect(&early.open("ada"), "127.0.0.1:1", (&a, Purpose::Clients)).await);
-    assert!(early.contains("it is not good yet"), "{early}");
+    assert!(early.contains("it is not valid yet"), "{early}");
 }
 
 #[tokio::test]
@@ -232,9 +232,9 @@ async fn common_file_formats_are_accepted() {
     );
     let refused = |text: &[u8]| opened(text).unwrap_err().to_string();
     assert!(refused(&std::fs::read(&key).unwrap()).contains("this is a private key"));
-    assert!(refused(b"").contains("holds no certificate"));
-    assert!(refused(&vec![b' '; (1 << 20) + 1]).contains("are the most"));
-    assert!(!refused(&vec![b' '; 1 << 20]).contains("are the most"));
+    assert!(refused(b"").contains("contains no certificate"));
+    assert!(refused(&vec![b' '; (1 << 20) + 1]).contains("exceeds the limit"));
+    assert!(!refused(&vec![b' '; 1 << 20]).contains("exceeds the limit"));
     fixture.node("b", 365);
     std::fs::copy(fixture.path("b.crt"), &certificate).unwrap();
     assert!(
@@ -259,10 +259,7 @@ fn only_a_ca_can_issue_certificates() {
     let authority = Authority::open(&certificate, &key, START_MS).unwrap();
     let (certificate, key) = write("a", &authority.node("a", &[], 10).unwrap());
     let refused = Authority::open(&certificate, &key, START_MS).err().unwrap();
-    assert!(
-        refused.to_string().contains("is no authority's certificate"),
-        "{refused}"
-    );
+    assert!(refused.to_string().contains("is not a CA certificate"), "{refused}");
     let about = Certificate::all_in(&certificate).unwrap();
     assert_eq!(
         (about[0].issuer.as_str(), about[0].expires_ms),
@@ -341,6 +338,6 @@ async fn non_node_certificate_blocks_tls_change() {
     assert!(
         a.stands_against(&Security::default())
             .unwrap()
-            .contains("is not marked as a node's")
+            .contains("is not marked as a node certificate")
     );
 }

@@ -23,5 +23,5 @@ async fn initializing_cluster_returns_503() {
     let served = serve_with(fake, options).await;
     let answer = served.http.call("PUT", "/v1/collections/books", &[], b"{}").await;
     assert_eq!(answer.status, 503, "{}", answer.text());
-    assert!(answer.text().contains("only beginning"), "{}", answer.text());
+    assert!(answer.text().contains("still initializing"), "{}", answer.text());
 }

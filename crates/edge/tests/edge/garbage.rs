@@ -21,10 +21,10 @@ async fn unknown_protocol_receives_400() {
     let served = serve(Fake::leading()).await;
     for (garbage, reason) in [
         (&b"\x16\x03\x01\x02\x00\x01\x00\x01"[..], "TLS"),
-        (b"\0\0\0\0\0\0\0\0", "neither"),
-        (b"SEACHNG9", "does not know"),
-        (b"{\"a\":1}\n", "neither"),
-        (b"\xff", "neither"),
+        (b"\0\0\0\0\0\0\0\0", "does not begin with"),
+        (b"SEACHNG9", "does not support"),
+        (b"{\"a\":1}\n", "does not begin with"),
+        (b"\xff", "does not begin with"),
     ] {
         let answer = send_raw(&served, garbage).await;
         assert!(answer.starts_with("HTTP/1.1 400 "), "{answer}");
@@ -53,7 +53,7 @@ async fn incomplete_request_times_out() {
         ..EdgeOptions::default()
     };
     let served = serve_with(Fake::leading(), options).await;
-    assert!(send_raw(&served, b"GE").await.contains("in time"));
+    assert!(send_raw(&served, b"GE").await.contains("timed out"));
     send_raw(&served, b"GET /v1/status HTTP/1.1\r\nhost:").await;
     assert_eq!(send_raw(&served, MAGIC).await, "");
     let head = b"POST /v1/apps/ledger/commands/transfer HTTP/1.1\r\ncontent-length: 9\r\n\r\n{";

@@ -307,7 +307,11 @@ async fn hung_leader_is_abandoned_after_election() {
         assert_eq!(answer.status, status, "{}", answer.text());
         if let Some(code) = code {
             assert_eq!(answer.problem().1, code);
-            assert!(answer.text().contains("another node leads by now"), "{}", answer.text());
+            assert!(
+                answer.text().contains("another node is now the leader"),
+                "{}",
+                answer.text()
+            );
         }
     }
 }

@@ -122,7 +122,7 @@ async fn copy_of_running_node_replays_to_same_digest() {
     assert!(!replayed(&world, &whole).last().expect("there are some").is_equal());
     let served = world.try_start("later", &[1, 2], None).await.err();
     assert!(
-        matches!(&served, Some(StartError::Store(why)) if why.contains("nobody may serve")),
+        matches!(&served, Some(StartError::Store(why)) if why.contains("cannot serve from")),
         "{served:?}"
     );
     a.node.shutdown().await;
@@ -267,7 +267,7 @@ async fn malformed_copy_data_is_rejected() {
         .await
         .expect_err("it is past the last")
         .to_string();
-    assert!(past.contains("of 3 was to come"), "{past}");
+    assert!(past.contains("of 3"), "{past}");
     log.put(&page, listing.last).await.expect("those are the entries");
     drop(log);
     let open = |name: &str| Archive::open(&world.environment, &place(name), None).err();
@@ -282,7 +282,7 @@ async fn malformed_copy_data_is_rejected() {
     };
     let mut wrong = other("two", index.next());
     wrong.put(&bytes).expect("the write succeeds");
-    assert!(refused(wrong.end()).await.contains("was asked for"));
+    assert!(refused(wrong.end()).await.contains("but requested"));
     let mut short = other("three", index);
     short.put(&bytes[..20]).expect("the write succeeds");
     assert!(refused(short.end()).await.contains("damaged"));

@@ -92,7 +92,7 @@ async fn scan_detects_silent_corruption_and_rebuilds() {
     }
     let c = world.start("c", &[1], None).await;
     let (c, reason) = world.start_again("c", c).await;
-    assert!(reason.contains("sum up"), "{reason}");
+    assert!(reason.contains("checksum"), "{reason}");
     world.agree(&[&a, &b, &c]).await;
     assert_eq!(total(&c, Consistency::Linearizable).await.1, "100");
     for member in [a, b, c] {
@@ -152,7 +152,7 @@ async fn truncated_log_prevents_start() {
     let error = world.try_start("c", &[1], None).await.err().expect("it does not start");
     let text = error.to_string();
     assert!(
-        text.contains("lost its end") && text.contains("seachange rebuild"),
+        text.contains("end of the log") && text.contains("seachange rebuild"),
         "{text}"
     );
     node::request_rebuild(&world.environment.disk, &world.data("c"), "a test").expect("the rebuild is recorded");

@@ -189,11 +189,12 @@ async fn is_intact(world: &World, member: &Member) -> (Result<(), ()>, Option<Ex
 }
 
 /// A startup error must mention one of these remedies.
-const REMEDIES: [&str; 4] = [
+const REMEDIES: [&str; 5] = [
     "seachange rebuild",
     "seachange restore",
     "remove this node's data and let it join again",
     "remove it",
+    "put the file back",
 ];
 
 #[tokio::test(flavor = "multi_thread")]

@@ -108,7 +108,7 @@ async fn full_disk_rejects_writes_until_space_is_freed() {
         &world,
         &a,
         "the refusal",
-        |answer| matches!(answer, Err(SubmitError::DiskFull(why)) if why.contains("make room")),
+        |answer| matches!(answer, Err(SubmitError::DiskFull(why)) if why.contains("free some disk space")),
     )
     .await;
     let before = a.cluster.status().applied;
@@ -146,7 +146,7 @@ async fn change_can_be_aborted_on_full_disks() {
         }
     }
     let refused = futures::future::join_all(all.map(|member| member.cluster.submit(request()))).await;
-    let is_full = |answer: &Result<_, _>| matches!(answer, Err(SubmitError::DiskFull(why)) if why.contains("aborted"));
+    let is_full = |answer: &Result<_, _>| matches!(answer, Err(SubmitError::DiskFull(why)) if why.contains("abort"));
     assert!(refused.iter().any(is_full), "{refused:?}");
     let abort = ChangeStep {
         change,

@@ -4,6 +4,7 @@ use std::path::Path;
 
 use environment::timeout;
 use machine::{ClusterId, Consistency, Level, NodeId};
+use node::StartError;
 use store::format::identity::{self, IDENTITY_FILE, StoredIdentity};
 
 use crate::world::{ITSELF, WAIT_TIMEOUT, World, stop, total};
@@ -48,7 +49,7 @@ async fn voter_without_log_requires_rebuild() {
         remove(&world.data("c"), parts);
         for _ in 0..2 {
             let text = start_error(&world, "c").await;
-            for says in ["its log is gone", "--join", "seachange rebuild"] {
+            for says in ["its log is missing", "--join", "seachange rebuild"] {
                 assert!(text.contains(says), "{parts:?}: {text}");
             }
         }
@@ -62,7 +63,7 @@ async fn voter_without_log_requires_rebuild() {
     remove(&world.data("c"), &["state", "snapshots"]);
     remove_segments(&world.data("c"));
     let text = start_error(&world, "c").await;
-    assert!(text.contains("its log is gone"), "{text}");
+    assert!(text.contains("its log is missing"), "{text}");
     for member in [a, b] {
         stop(member).await;
     }
@@ -110,12 +111,12 @@ async fn founder_without_data_does_not_bootstrap_again() {
     remove_segments(&world.data("a"));
     let text = start_error(&world, "a").await;
     assert!(
-        text.contains("its log is gone") && text.contains("seachange restore"),
+        text.contains("its log is missing") && text.contains("seachange restore"),
         "{text}"
     );
     remove(&world.data("a"), &["log", "notes", "lock"]);
     let text = start_error(&world, "a").await;
-    assert!(text.contains("its log is gone") && text.contains("--join"), "{text}");
+    assert!(text.contains("its log is missing") && text.contains("--join"), "{text}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -128,7 +129,7 @@ async fn log_without_identity_is_rejected_and_preserved() {
     std::fs::remove_file(&file).expect("it can be removed");
     let text = start_error(&world, "a").await;
     assert!(
-        text.contains("holds a node's log") && text.contains("bring that file back"),
+        text.contains("contains a node's log") && text.contains("put the file back"),
         "{text}"
     );
     std::fs::write(&file, bytes).expect("it can be written");
@@ -190,11 +191,8 @@ async fn interrupted_first_start_is_retried() {
 async fn joining_self_fails_only_on_first_start() {
     let world = World::new();
     let started = world.try_start("a", &[1], Some(ITSELF)).await;
-    let text = started.err().expect("it does not start").to_string();
-    assert!(
-        text.contains("names this node itself") && text.contains("founds"),
-        "{text}"
-    );
+    let error = started.err();
+    assert!(matches!(error, Some(StartError::JoinsItself(_))), "{error:?}");
     // Without `--join`, the same directory bootstraps a cluster. After that, a `--join` that names the node itself is
     // harmless.
     stop(world.start("a", &[1], None).await).await;
@@ -222,11 +220,10 @@ async fn duplicate_node_is_rejected_or_reported() {
     stop(c).await;
     copy(&world.data("c"), &world.data("copy"));
     let c = world.start("c", &[1], None).await;
-    let text = start_error(&world, "copy").await;
-    assert!(text.contains("runs and answers at") && text.contains(&c.peer), "{text}");
+    let error = world.try_start("copy", &[1], None).await.err();
     assert!(
-        text.contains("--join") && text.contains("stop it there first"),
-        "{text}"
+        matches!(&error, Some(StartError::RunsElsewhere { address, .. }) if *address == c.peer),
+        "{error:?}"
     );
 
     // The copy cannot be detected while the original is stopped.

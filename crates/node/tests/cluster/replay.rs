@@ -466,8 +466,5 @@ async fn replay_rejects_truncated_log() {
         std::fs::remove_file(file).expect("it can be removed");
     }
     let text = open(&world, "a").err().expect("it is refused").to_string();
-    assert!(
-        text.contains("the log ends with entry 0") && text.contains("lost its end"),
-        "{text}"
-    );
+    assert!(text.contains("entry 0") && text.contains("end of the log"), "{text}");
 }

@@ -120,13 +120,7 @@ async fn panicking_version_is_blocked_before_switch() {
         ..Safeguards::default()
     };
     let change = planned(&world, &all, reshaped, looked_at).await;
-    blocked(
-        &world,
-        &a,
-        change,
-        "rows could not be looked at on this node: a panic: ",
-    )
-    .await;
+    blocked(&world, &a, change, "rows could not be verified on this node: a panic: ").await;
     assert_eq!(world.add(&all, 1).await, "668");
     for member in [a, b, c] {
         member.node.shutdown().await;

@@ -216,11 +216,11 @@ mod tests {
         let made_up = error_after(|sent, _| {
             sent.remove(1);
         });
-        assert!(made_up.contains("nobody sent"), "{made_up}");
+        assert!(made_up.contains("no client sent"), "{made_up}");
         let changed = error_after(|_, states| states.transfers[1].amount += 1);
         assert!(changed.contains("was applied as"), "{changed}");
         let gap = error_after(|_, states| states.transfers[2].offset = 3);
-        assert!(gap.contains("offset 3 stands at 2"), "{gap}");
+        assert!(gap.contains("offset 3 is at position 2"), "{gap}");
         let early = error_after(|sent, _| (sent[0].called, sent[2].returned) = (100, 25));
         assert!(early.contains("had been answered"), "{early}");
         let replied = error_after(|sent, _| sent[0].outcome = Outcome::Acknowledged(Balances { from: 0, to: 0 }));
