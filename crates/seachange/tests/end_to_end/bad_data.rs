@@ -144,7 +144,7 @@ async fn foreign_data_directory_is_rejected() {
     let given = serve(&mine, &["--join", other.nodes()[0].peer()]);
     assert_eq!(given.code, 1, "{given:?}");
     assert!(
-        given.err.contains("--join") && given.err.contains("a directory of its own (--data)"),
+        given.err.contains("--join") && given.err.contains("(--data)"),
         "{given:?}"
     );
 

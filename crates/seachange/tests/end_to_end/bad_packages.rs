@@ -57,8 +57,8 @@ async fn invalid_module_is_rejected_with_reason() {
     // The CLI rejects an unreadable module locally, without contacting the cluster.
     let (unread, refused) = (1, 6);
     for (code, module, expected) in [
-        (unread, b"#!/bin/sh".to_vec(), "no WASM module"),
-        (unread, too_large, "are the most"),
+        (unread, b"#!/bin/sh".to_vec(), "not a WASM module"),
+        (unread, too_large, "exceeds the limit"),
         (refused, b"\0asm\x01\0\0\0garbage".to_vec(), "not valid WebAssembly"),
         (refused, wasm("(module)"), "does not export its memory"),
         (
@@ -74,7 +74,7 @@ async fn invalid_module_is_rejected_with_reason() {
         (
             refused,
             corrupted("(result i32) (i32.const 1))", "(result i32) (i32.const 2))"),
-            "abi_version gives 2",
+            "abi_version returns 2",
         ),
         (refused, trapping.clone(), "starting it trapped"),
         (
@@ -237,15 +237,15 @@ async fn disallowed_upgrade_is_rejected_with_reason() {
     let other_first = ledger(1, |manifest| manifest);
     let install = line.fails(6, &["app", "install", &text_of(other_first.path())]);
     assert!(
-        install.contains("installed already") && install.contains("a version above 1"),
+        install.contains("already installed") && install.contains("version above 1"),
         "{install}"
     );
     let install = line.fails(6, &["app", "install", &text_of(&app("ledger-2"))]);
-    assert!(install.contains("To switch it: seachange app upgrade"), "{install}");
+    assert!(install.contains("seachange app upgrade"), "{install}");
     let nothing = line.fails(6, &["app", "upgrade", "flights", &text_of(&app("flights-1"))]);
     assert!(nothing.contains("not installed"), "{nothing}");
     let other = line.fails(2, &["app", "upgrade", "flights", &text_of(&app("ledger-2"))]);
-    assert!(other.contains("holds a version of ledger"), "{other}");
+    assert!(other.contains("contains a version of ledger"), "{other}");
 
     let same = upgrade(other_first.path());
     assert!(same.contains("version_not_newer"), "{same}");
@@ -262,7 +262,7 @@ async fn disallowed_upgrade_is_rejected_with_reason() {
             "--dry-run",
         ],
     );
-    assert!(dry_run.contains("it would be refused, for 1 reason"), "{dry_run}");
+    assert!(dry_run.contains("rejected, for 1 reason"), "{dry_run}");
     for (what, change) in [
         (
             "transfer (payload version 1)",
@@ -295,7 +295,7 @@ async fn disallowed_upgrade_is_rejected_with_reason() {
         "nobody sends it",
     ];
     let dry_run = line.fails(5, &allowed);
-    assert!(dry_run.contains("it would be taken, with 1 warning"), "{dry_run}");
+    assert!(dry_run.contains("accepted, with 1 warning"), "{dry_run}");
 
     // Repeating an installation or upgrade succeeds without effect.
     let ledger_2 = text_of(&app("ledger-2"));
@@ -313,7 +313,7 @@ async fn disallowed_upgrade_is_rejected_with_reason() {
     let refused = upgrade(&app("ledger-1"));
     assert!(refused.contains("version_not_newer"), "{refused}");
     let again = line.ok(&["app", "upgrade", "ledger", &ledger_2]);
-    assert!(again.contains("answers already"), "{again}");
+    assert!(again.contains("already active"), "{again}");
     let account: Value = serde_json::from_str(&line.ok(&["get", "ledger", "accounts", "ada"])).unwrap();
     assert_eq!(account["balance"]["amount"], 1000);
     fixture.cluster.stop().await;

@@ -114,7 +114,7 @@ async fn status_shows_members_and_problems() {
         .unwrap();
 
     let text = line.ok(&["status", "--check"]);
-    assert!(text.ends_with("All is well."), "{text}");
+    assert!(text.ends_with("The cluster is healthy."), "{text}");
     for node in cluster.nodes() {
         assert!(text.contains(node.http()) && text.contains(node.peer()), "{text}");
     }
@@ -142,7 +142,7 @@ async fn status_shows_members_and_problems() {
     let name = cluster.nodes()[follower].name().to_owned();
     let result = line.run(&["status", "--check"]);
     assert_eq!(result.code, 1, "{result:?}");
-    let expected = format!("Not all is well: node {name} cannot be reached");
+    let expected = format!("The cluster is unhealthy: node {name} cannot be reached");
     assert!(result.out.contains(&expected), "{result:?}");
     assert_eq!(line.run(&["status"]).code, 0, "status succeeds without --check");
     cluster.restart(follower).await.unwrap();
@@ -194,7 +194,7 @@ async fn scan_reads_all_pages() {
     }
     let limited = line.run(&["scan", "ledger", "accounts", "--limit", "1500"]);
     assert_eq!(keys(&limited.out), expected[..1500]);
-    assert!(limited.err.contains("more rows than these 1500"), "{}", limited.err);
+    assert!(limited.err.contains("first 1500 rows"), "{}", limited.err);
     let rows = line.run(&["scan", "ledger", "accounts", "--limit", "2", "--json"]);
     assert_eq!(rows.err, "", "--json prints no truncation notice");
     let first = json_of(rows.out.lines().next().unwrap());
@@ -274,7 +274,10 @@ async fn colours_follow_terminal_and_flag() {
     line.install("ledger-1");
     assert!(!line.ok(&["status"]).contains('\u{1b}'));
     let coloured = line.ok(&["status", "--color", "always"]);
-    assert!(coloured.contains("\u{1b}[32mAll is well.\u{1b}[0m"), "{coloured:?}");
+    assert!(
+        coloured.contains("\u{1b}[32mThe cluster is healthy.\u{1b}[0m"),
+        "{coloured:?}"
+    );
     assert!(!line.ok(&["status", "--color=never"]).contains('\u{1b}'));
     assert!(!line.ok(&["status", "--color", "always", "--json"]).contains('\u{1b}'));
     let result = line.run(&["change", "show", "99999", "--color", "always"]);

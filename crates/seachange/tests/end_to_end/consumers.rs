@@ -152,7 +152,7 @@ async fn trimmed_stream_reports_missed_events() {
     );
     let trimmed = line.ok(&["stream", "trim", STREAM, "--before", "4"]);
     assert!(
-        trimmed.contains("consumer audit stands at 2 and has missed 2 events"),
+        trimmed.contains("consumer audit is at offset 2 and has missed 2 events"),
         "{trimmed}"
     );
     let shows_it = |line: &CommandLine| {
@@ -165,7 +165,7 @@ async fn trimmed_stream_reports_missed_events() {
         );
         let gone = line.fails(1, &["tail", STREAM, "--from", "3"]);
         assert!(
-            gone.contains("before 4 are removed") && gone.contains("without --from"),
+            gone.contains("events_trimmed") && gone.contains("omit --from"),
             "{gone}"
         );
         assert_eq!(offsets(&line.ok(&["tail", STREAM, "--json"])), [4, 5]);

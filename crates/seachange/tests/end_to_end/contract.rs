@@ -48,7 +48,7 @@ async fn old_payload_version_is_upcast() {
     assert_eq!(refused.code, 6, "{refused:?}");
     let reason = "the upcast of command transfer from version 1 to 2 cannot be compiled: ";
     let reason = refused.out.lines().find_map(|line| line.split_once(reason)).unwrap().1;
-    let missing = "application transform, which runs its programs, is not installed yet";
+    let missing = "runs the manifest's programs, is not installed yet";
     assert!(refused.out.contains(missing), "{refused:?}");
     // Without a dry run, the upgrade is rejected for the same reason, and nothing is planned or installed.
     let error = line.fails(6, &["app", "upgrade", "ledger", &broken]);
@@ -74,7 +74,7 @@ async fn old_payload_version_is_upcast() {
     assert_eq!(transfer(&line, &json!(2), "1")["from"], 799);
     assert_eq!(transfer(&line, &json!(2), "2")["from"], 796);
     let usage = line.ok(&["app", "show", "ledger", "--usage"]);
-    assert!(usage.contains("taken by an upcast into version 2"), "{usage}");
+    assert!(usage.contains("upcast to version 2"), "{usage}");
     let none = json!({"from": "ada", "to": "alan"}).to_string();
     let failed = line.fails(1, &["send", "ledger", "transfer", &none]);
     assert!(
@@ -120,7 +120,7 @@ async fn pinned_consumer_receives_downcast_events() {
     line.ok(&["consumer", "commit", "ledger.transfers", "audit", "--offset", "0"]);
     let pinned = line.ok(&["consumer", "pin", "ledger.transfers", "audit", "--event-version", "1"]);
     assert!(
-        pinned.contains("gets events of later versions as version 1"),
+        pinned.contains("receives events of later versions as version 1"),
         "{pinned}"
     );
 
@@ -229,7 +229,7 @@ async fn payload_schema_is_fixed_per_version() {
     );
     let (_kept, broken) = package("ledger-2", &json!(7));
     let refused = line.fails(6, &["app", "upgrade", "ledger", &broken]);
-    assert!(refused.contains("an object, or true or false"), "{refused}");
+    assert!(refused.contains("an object or a boolean"), "{refused}");
     let (_kept, error) = package(
         "ledger-2",
         &amount(json!({"type": "integer", "description": "whole units"})),

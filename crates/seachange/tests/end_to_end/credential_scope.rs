@@ -213,7 +213,7 @@ async fn source_cluster_receives_token_only_after_takeover() {
     // A cluster lists every foreign token that it has rejected.
     let refused = at_blue.ok(&["audit", "--refused", "--here"]);
     assert!(
-        refused.contains("anonymous") && !refused.contains("is of cluster"),
+        refused.contains("anonymous") && !refused.contains("belongs to cluster"),
         "{refused}"
     );
 
@@ -387,7 +387,7 @@ async fn estimate_sends_only_the_sources_own_token() {
     at_blue.fails(&elsewhere, "--from-token-file");
     for admin in [&at_blue, &at_green] {
         let refused = admin.ok(&["audit", "--refused"]);
-        assert!(!refused.contains("is of cluster"), "{refused}");
+        assert!(!refused.contains("belongs to cluster"), "{refused}");
     }
 }
 

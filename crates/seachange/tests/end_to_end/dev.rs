@@ -19,7 +19,10 @@ async fn each_build_replaces_the_previous_one() {
     let dev = |build: &str| line.run(&["app", "dev", &path, "--once", "--build", build]);
     copy("ledger-1");
     let failed = dev("exit 3");
-    assert!(failed.code != 0 && failed.err.contains("has failed"), "{failed:?}");
+    assert!(
+        failed.code != 0 && failed.err.contains("failed: exit status"),
+        "{failed:?}"
+    );
     for version in 1..3 {
         let result = dev("cp built ledger.wasm");
         assert_eq!(result.code, 0, "{result:?}");

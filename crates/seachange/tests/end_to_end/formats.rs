@@ -154,7 +154,7 @@ fn released_backups_and_recordings_are_read() {
 
         let (package, recording) = (app("ledger-1").display().to_string(), fixtures.file("ledger.recording"));
         let tested = ok(program(), &["app", "test", &package, &recording]);
-        assert!(tested.contains("0 would have been answered otherwise"), "{tested}");
+        assert!(tested.contains(": 0 replies would differ"), "{tested}");
     }
 }
 

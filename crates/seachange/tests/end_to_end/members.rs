@@ -17,7 +17,7 @@ async fn removing_lost_member_restores_health() {
     );
     assert!(
         line.fails(1, &["members", "remove", "nobody"])
-            .contains("no member is called")
+            .contains("no member is named")
     );
     assert!(line.fails(1, &["members", "set", "a,b,d"]).contains("no member \"d\""));
     cluster.kill(2).unwrap();
@@ -57,24 +57,21 @@ async fn members_can_lead_drain_and_be_removed() {
         "{outlook}"
     );
     let refused = line.fails(6, &["members", "remove", "c", "--dry-run"]);
-    assert!(
-        refused.contains("it would be refused: now 1 more may fail"),
-        "{refused}"
-    );
+    assert!(refused.contains("would be rejected: now 1 more may fail"), "{refused}");
     let refused = line.fails(
         6,
         &["members", "set", "a", "--one-step", "--allow-degraded", "--dry-run"],
     );
     assert!(refused.contains("2 voters differ"), "{refused}");
     let twice = line.fails(1, &["members", "set", "a,a,b", "--allow-degraded"]);
-    assert!(twice.contains("a member is named twice"), "{twice}");
+    assert!(twice.contains("a member is specified twice"), "{twice}");
     assert!(
         line.fails(1, &["members", "replace", "c", "b"])
-            .contains("b votes already")
+            .contains("b is already a voter")
     );
     assert_eq!(line.ok(&["members", "lead", "b"]), "b leads");
     assert!(line.ok(&["members", "drain", "b"]).starts_with("b can be stopped"));
-    assert!(line.ok(&["members", "list"]).contains("is about to be stopped"));
+    assert!(line.ok(&["members", "list"]).contains("drained"));
     assert!(line.fails(1, &["members", "drain", "c"]).contains("members_degrade"));
     line.ok(&["members", "drain", "b", "--end"]);
     line.ok(&["members", "demote", "c", "--allow-degraded"]);
@@ -83,10 +80,7 @@ async fn members_can_lead_drain_and_be_removed() {
     let error = line.fails(1, &["members", "set", "a,b,c,d=127.0.0.1:0"]);
     assert!(error.contains("--join-first"), "{error}");
     let added = line.ok(&["members", "add", "d=127.0.0.1:0", "--join-first", "--allow-degraded"]);
-    assert!(
-        added.contains("d votes, and counts as failed until it has the data"),
-        "{added}"
-    );
+    assert!(added.contains("d is a voter, and counts as failed"), "{added}");
     assert!(line.ok(&["status"]).contains("No voter may fail"));
     line.ok(&["members", "remove", "d"]);
     line.ok(&["members", "remove", "c", "--one-step", "--allow-degraded"]);
@@ -116,7 +110,7 @@ async fn cluster_recovers_from_one_of_three() {
     };
     let survivor = file("a.json", line.ok(&["recover", "collect", "--data", &data]));
     let error = line.fails(1, &["recover", "plan", &survivor, "--destroyed", "b"]);
-    assert!(error.contains("it is not said what became of it"), "{error}");
+    assert!(error.contains("neither a survivor nor destroyed"), "{error}");
     let plan = line.ok(&["recover", "plan", &survivor, "--destroyed", "b", "--destroyed", "c"]);
     let refused = line.fails(1, &["recover", "apply", &survivor, "--data", &data]);
     assert!(refused.contains("is refused"), "{refused}");

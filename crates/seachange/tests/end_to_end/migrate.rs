@@ -34,11 +34,11 @@ async fn migration_copies_then_follows_across_leader_change() {
     let with = |more: &[&'static str]| [&start[..], more].concat();
     let estimate = target.ok(&with(&["--estimate", "--rows-per-second", "100"]));
     assert!(
-        estimate.ends_with("2,500 rows would come, in 25 s at least; nothing was done."),
+        estimate.ends_with("2,500 rows would be copied, in at least 25 s; nothing was done."),
         "{estimate}"
     );
     let late = target.fails(1, &with(&["--rows-per-second", "100", "--within", "1s"]));
-    assert!(late.contains("stopped before all rows had come"), "{late}");
+    assert!(late.contains("stopped before all rows were copied"), "{late}");
     let done = target.ok(&start);
     assert!(done.contains("done") && done.contains("2,500 read"), "{done}");
     let again = target.ok(&start);
@@ -48,7 +48,7 @@ async fn migration_copies_then_follows_across_leader_change() {
     );
 
     let follows = target.ok(&[&start[..], &["--follow"]].concat());
-    assert!(follows.contains("changes come as they happen"), "{follows}");
+    assert!(follows.contains("following changes"), "{follows}");
     let twice = target.fails(1, &start);
     assert!(twice.contains("brings rows to table \"resources\" already"), "{twice}");
     let id = migrations(&target).last().unwrap()["id"].to_string();
@@ -56,7 +56,7 @@ async fn migration_copies_then_follows_across_leader_change() {
     source.ok(&["send", "resources", "remove", r#"{"id":"r0007"}"#]);
     // The comparison may be made before or after the removal, and must match either way.
     let alike = target.ok(&compare);
-    assert!(alike.ends_with("rows are alike in both clusters."), "{alike}");
+    assert!(alike.ends_with("rows are identical in both clusters."), "{alike}");
 
     let leader = green.leader().await.unwrap();
     green.kill(leader).unwrap();
@@ -67,7 +67,7 @@ async fn migration_copies_then_follows_across_leader_change() {
         "set",
         r#"{"id":"r0008","name":"zone","value":"east"}"#,
     ]);
-    assert_eq!(target.ok(&compare), "2,599 rows are alike in both clusters.");
+    assert_eq!(target.ok(&compare), "2,599 rows are identical in both clusters.");
     let row = target.ok(&["get", "resources", "resources", "r0008"]);
     assert!(row.contains("east"), "{row}");
 
@@ -98,7 +98,7 @@ async fn transform_failure_blocks_later_rows() {
 
     const PROGRAM: &str = r#"if .key == "r0001" then null elif .key == "r0003" then error("no room") else .document | .kind |= ascii_upcase end"#;
     let stuck = target.fails(1, &start(&["--table", "resources", "--transform", PROGRAM]));
-    assert!(stuck.contains("a row cannot be taken"), "{stuck}");
+    assert!(stuck.contains("a row cannot be imported"), "{stuck}");
     let migration = migrations(&target).pop().unwrap();
     let table = &migration["tables"][0];
     assert_eq!(
@@ -137,7 +137,7 @@ async fn transform_failure_blocks_later_rows() {
     assert!(itself.contains("from this very cluster"), "{itself}");
     let unknown = target.fails(1, &start(&["--table", "accounts"]));
     assert!(
-        unknown.contains("has no table \"accounts\": it has resources"),
+        unknown.contains("has no table \"accounts\" in the other cluster; its tables are resources"),
         "{unknown}"
     );
     let missing = target.fails(1, &start(&["--table", "resources=accounts"]));
@@ -146,7 +146,7 @@ async fn transform_failure_blocks_later_rows() {
     assert!(absent.contains("in the other cluster"), "{absent}");
     blue.stop().await;
     let silent = target.fails(1, &start(&[]));
-    assert!(silent.contains("the other cluster gave no answer"), "{silent}");
+    assert!(silent.contains("the request to the other cluster failed"), "{silent}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -180,7 +180,7 @@ async fn migration_creates_collections_in_target() {
         .await
         .unwrap();
     let alike = target.ok(&["migrate", "compare", &id]);
-    assert!(alike.contains("rows are alike"), "{alike}");
+    assert!(alike.contains("rows are identical"), "{alike}");
     assert_eq!(target.ok(&["scan", "documents", "pieces"]).lines().count(), 1);
 
     // Expiry times are copied to the target.

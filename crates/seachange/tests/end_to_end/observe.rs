@@ -257,7 +257,7 @@ async fn trace_shows_stages_and_doctor_finds_frozen_node() {
             .count()
     };
     assert_eq!(
-        (logged("a peer does not answer"), logged("a peer answers again")),
+        (logged("peer is not responding"), logged("peer is responding again")),
         (1, 1),
         "{log}"
     );

@@ -53,9 +53,9 @@ async fn application_is_installed_upgraded_and_reverted() {
         "from version 1 to version 2",
         "not yet  the module is not in the cluster yet",
         "yes      the module (",
-        "answers and applies",
+        "is responding and applying",
         "accounts from shape 1 to 2",
-        "undone by: revert it: version 1 answers",
+        "to undo: revert it: version 1 answers",
     ] {
         assert!(dry_run.contains(expected), "{expected}: {dry_run}");
     }
@@ -65,7 +65,7 @@ async fn application_is_installed_upgraded_and_reverted() {
     assert_eq!(shown["in_force"], 1, "a dry run changes nothing");
 
     let upgrade = line.ok(&["app", "upgrade", "ledger", &next]);
-    assert!(upgrade.contains("ledger version 2 answers"), "{upgrade}");
+    assert!(upgrade.contains("ledger version 2 is active"), "{upgrade}");
     assert_eq!(
         account(&line, "ada"),
         json!({"first": "Ada", "last": "Lovelace", "balance": {"amount": 1000, "currency": "USD"}})
@@ -118,7 +118,7 @@ async fn removed_application_keeps_data_until_purged() {
     line.ok(&["app", "remove", "ledger"]);
     line.fails(2, &["app", "purge", "ledger"]);
     let gone = line.ok(&["app", "purge", "ledger", "--for-good"]);
-    assert!(gone.contains("ledger is gone, in 1 piece"), "{gone}");
+    assert!(gone.contains("ledger was purged in 1 step"), "{gone}");
     let list = line.ok(&["app", "list", "--json"]);
     assert!(!list.contains("ledger"), "{list}");
     line.ok(&["app", "install", &package]);
@@ -154,7 +154,7 @@ async fn dropped_table_is_listed_until_purged() {
     assert!(used.contains("uses table airports"), "{used}");
     let arguments: Vec<&str> = purge.split(' ').skip(1).collect();
     let gone = line.ok(&arguments);
-    assert!(gone.contains("table routes of flights is gone"), "{gone}");
+    assert!(gone.contains("table routes of flights was purged"), "{gone}");
     let shown = line.ok(&["app", "show", "flights"]);
     assert!(!shown.contains("purge"), "{shown}");
     cluster.stop().await;
@@ -289,7 +289,7 @@ async fn version_is_rehearsed_before_switch() {
     // The new version charges a fee, which was not declared as an expected difference.
     let stuck = while_transferring(&line, || line.fails(1, &request));
     assert!(
-        stuck.contains("commands came out otherwise in its rehearsal")
+        stuck.contains("commands had different results in its rehearsal")
             && stuck.contains("reply:transfer/fee: none → 1"),
         "{stuck}"
     );
@@ -307,7 +307,7 @@ async fn version_is_rehearsed_before_switch() {
     let only = [&request[..], &["--only-rehearse"]].concat();
     let tried = while_transferring(&line, || line.fails(5, &only));
     assert!(
-        tried.contains("commands came out otherwise; nothing was switched"),
+        tried.contains("commands had different results; the version was not activated"),
         "{tried}"
     );
     assert_eq!(transfer(&line, 1)["fee"], Value::Null, "version 1 is still active");
@@ -339,7 +339,7 @@ async fn version_is_rehearsed_before_switch() {
     assert!(dry_run.contains(compiled), "{dry_run}");
     let done = while_transferring(&line, || line.ok(&expecting));
     assert!(
-        done.contains("rehearsed: of ") && done.contains("ledger version 2 answers"),
+        done.contains("rehearsed: of ") && done.contains("ledger version 2 is active"),
         "{done}"
     );
     let shown = line.ok(&["app", "show", "ledger", "--json"]);
@@ -370,7 +370,7 @@ async fn failing_version_is_blocked_or_reverted_with_reason() {
     }
     let stuck = while_transferring(&line, || line.fails(1, &request));
     assert!(
-        stuck.contains("only the new version failed, the first so: failure:migration_failed: ")
+        stuck.contains("only the new version failed; the first difference: failure:migration_failed: ")
             && stuck.contains("could not be brought from shape 1 to shape 2: version 3 trapped on it"),
         "{stuck}"
     );
@@ -438,12 +438,14 @@ async fn rows_are_converted_after_finalize() {
     let id = json_of(changes.lines().last().unwrap_or_default())["id"].to_string();
     let shown = line.ok(&["change", "show", &id]);
     assert!(
-        shown.contains("2 stored rows brought into the new shape and back"),
+        shown.contains("2 stored rows converted to the new shape and back"),
         "{shown}"
     );
     let waits = line.ok(&["app", "convert", "ledger"]);
     assert!(
-        waits.starts_with(&format!("accounts: to shape 2 once change {id} is finalized")),
+        waits.starts_with(&format!(
+            "accounts: will be converted to shape 2 once change {id} is finalized"
+        )),
         "{waits}"
     );
     line.ok(&["change", "finalize", &id]);
@@ -460,8 +462,8 @@ async fn rows_are_converted_after_finalize() {
     );
     let shown = line.ok(&["app", "convert", "ledger", "--rows-per-second", "500"]);
     assert!(
-        shown.contains("accounts: to shape 2, done; 2 rows looked at: 2 converted, 0 had that shape")
-            && shown.contains("500 a second"),
+        shown.contains("accounts: to shape 2, done; 2 rows checked: 2 converted, 0 already had that shape")
+            && shown.contains("500 per second"),
         "{shown}"
     );
     assert_eq!(account(&line, "alan")["last"], "Turing");

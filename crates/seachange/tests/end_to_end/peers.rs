@@ -51,10 +51,10 @@ async fn peer_port_accepts_only_matching_node_certificates() {
         "node.crt",
         &["--name", "d", "--join", cluster.nodes()[0].peer()],
     );
-    assert!(error.contains("does not take the caller's certificate"), "{error}");
+    assert!(error.contains("rejected the caller's certificate"), "{error}");
     let log = std::fs::read_to_string(cluster.nodes()[0].log_path()).unwrap();
     assert!(
-        log.contains("is not marked as a node's") && log.contains("give each node one of its own"),
+        log.contains("is not marked as a node certificate") && log.contains("give each node a separate certificate"),
         "{log}"
     );
     assert_eq!(cluster.statuses().await[0].as_ref().unwrap().members.len(), 1);
@@ -96,6 +96,6 @@ async fn peer_names_restrict_node_certificates() {
     plain.send(&HttpRequest::get("/healthz")).await.unwrap();
     line.fails(
         &["tls", "require", "--dry-run"],
-        "client 127.0.0.1 still speaks plaintext, ",
+        "client 127.0.0.1 connected without TLS",
     );
 }

@@ -42,7 +42,7 @@ async fn lost_contact_reports_that_change_continues() {
     let left = upgrade.ended();
     assert_eq!(left.code, 4, "{left:?}");
     assert!(
-        left.err.contains("is planned and goes on by itself") && !left.err.contains("nothing was done"),
+        left.err.contains("is planned, and continues") && !left.err.contains("nothing was done"),
         "{left:?}"
     );
     let change = left.err.split("seachange change watch ").nth(1).unwrap().trim();
@@ -66,10 +66,7 @@ async fn dry_run_without_quorum_exits_with_3() {
         result = line.run(&dry_run_arguments);
     }
     assert_eq!(result.code, 3, "{result:?}");
-    assert!(
-        result.err.contains("it cannot be told what it would come to"),
-        "{result:?}"
-    );
+    assert!(result.err.contains("the plan could not be checked"), "{result:?}");
     let refused = line.fails(3, &install);
     assert!(refused.contains("nothing was planned"), "{refused}");
     cluster.stop().await;

@@ -97,7 +97,7 @@ async fn stopped_after(live: impl FnOnce(&CommandLine)) -> (LocalCluster, Comman
     let data = cluster.nodes()[0].data();
     let running = line.run(&["replay", "--data", &data.display().to_string()]);
     assert!(
-        running.code == 1 && running.err.contains("belongs to a node that runs") && running.err.contains("copy"),
+        running.code == 1 && running.err.contains("belongs to a running node") && running.err.contains("copy"),
         "{running:?}"
     );
     assert!(cluster.stop_node(0).await.unwrap().success());
@@ -160,7 +160,7 @@ async fn replay_verifies_digests_and_shows_past_state() {
     assert_eq!(offsets, [json!(1), json!(2)]);
     let one = replays.run(&["--at-index", &last, "--table", "ledger/accounts", "--limit", "1"]);
     assert!(one.out.contains("ada\t") && !one.out.contains("alan\t"), "{one:?}");
-    assert!(one.err.contains("more rows"), "{one:?}");
+    assert!(one.err.contains("--limit"), "{one:?}");
 
     // Entries outside the log, and invalid combinations of flags.
     let past_end = (end["index"].as_u64().unwrap() + 1000).to_string();
@@ -181,7 +181,7 @@ async fn replay_verifies_digests_and_shows_past_state() {
     let elsewhere = tempfile::tempdir().unwrap();
     let nothing = line.run(&["replay", "--data", &elsewhere.path().display().to_string()]);
     assert!(
-        nothing.code == 1 && nothing.err.contains("no data directory"),
+        nothing.code == 1 && nothing.err.contains("neither a node's data directory"),
         "{nothing:?}"
     );
     assert_eq!(files(elsewhere.path()).len(), 0);
@@ -228,17 +228,14 @@ async fn candidate_version_is_compared_on_past_commands() {
     let text = replays.run(&["--at-index", &at, "--use", &package]);
     assert_eq!(text.code, 0, "{text:?}");
     assert!(
-        text.out.contains("of 3 commands 3 would have been answered otherwise"),
+        text.out.contains("compared 3 commands: 3 replies would differ"),
         "{}",
         text.out
     );
     let old = app("ledger-1").display().to_string();
     let warned = replays.run(&["--at-index", &at, "--use", &old]);
     assert!(
-        warned.code == 0
-            && warned
-                .err
-                .contains("would be refused (version_not_newer): ledger is at version 1"),
+        warned.code == 0 && warned.err.contains("would be rejected (version_not_newer)"),
         "{warned:?}"
     );
     let upgraded = of(&all, "first_command")[1]["index"].to_string();
@@ -312,7 +309,7 @@ async fn recording_is_tested_without_cluster() {
     let recorded = replays.json(&["--from-index", &first, "--to-index", &before, "--record", &file]);
     assert_eq!(of(&recorded, "recorded")[0]["commands"], 3);
     let again = replays.fails(1, &["--from-index", &first, "--record", &file]);
-    assert!(again.contains("exists already"), "{again}");
+    assert!(again.contains("already exists"), "{again}");
     replays.fails(2, &["--record", &file]);
     cluster.stop().await;
 
@@ -320,7 +317,7 @@ async fn recording_is_tested_without_cluster() {
     let same = line.run(&["app", "test", &packages[0], &file]);
     assert_eq!(same.code, 0, "{same:?}");
     assert!(
-        same.out.contains("of 3 commands 0 would have been answered otherwise"),
+        same.out.contains("compared 3 commands: 0 replies would differ"),
         "{}",
         same.out
     );
@@ -394,11 +391,11 @@ async fn removal_is_reported_and_shown_in_replay() {
         }
         assert!(
             line.ok(&["app", "purge", "ledger", "--for-good"])
-                .contains("in 2 pieces")
+                .contains("in 2 steps")
         );
         assert!(
             line.fails(1, &["get", "ledger", "accounts", "a1"])
-                .contains("there is no application")
+                .contains("unknown_application")
         );
     })
     .await;
@@ -420,7 +417,7 @@ async fn removal_is_reported_and_shown_in_replay() {
         shown,
         [
             ("removed", Some(1), None),
-            ("its purge began", None, None),
+            ("purge started", None, None),
             ("purged", None, None)
         ]
     );
@@ -434,7 +431,7 @@ async fn removal_is_reported_and_shown_in_replay() {
     assert_eq!(failed["code"], "unknown_application");
     let text = replays.run(&[]).out;
     assert!(
-        text.contains(": ledger: [version 1 → none] removed: ") && text.contains("the first that failed: entry "),
+        text.contains(": ledger: [version 1 → none] removed: ") && text.contains("first failure: entry "),
         "{text}"
     );
     cluster.stop().await;
@@ -491,9 +488,9 @@ async fn running_follower_is_copied_and_replayed() {
     // A retained copy can be replayed without the node, but cannot be used to serve.
     let keep = kept.display().to_string();
     let text = replay(&["--from", &url, "--keep", &keep]);
-    assert!(text.code == 0 && text.out.contains("kept in"), "{text:?}");
+    assert!(text.code == 0 && text.out.contains(&keep), "{text:?}");
     assert!(
-        text.out.contains("as the node said when it was copied: equal"),
+        text.out.contains("reported by the node when it was copied: equal"),
         "{text:?}"
     );
     let again = replay(&["--from", &url, "--keep", &keep]);
@@ -518,7 +515,7 @@ async fn running_follower_is_copied_and_replayed() {
         "{error:?}"
     );
     assert!(
-        error.err.contains("is damaged at byte ") && error.err.contains("copy anew with seachange replay --from"),
+        error.err.contains("is damaged at byte ") && error.err.contains("copy again with seachange replay --from"),
         "{error:?}"
     );
     std::fs::write(&log, whole).unwrap();
@@ -535,14 +532,14 @@ async fn running_follower_is_copied_and_replayed() {
         .output()
         .unwrap();
     let error = String::from_utf8_lossy(&served.stderr).into_owned();
-    assert!(
-        !served.status.success() && error.contains("nobody may serve"),
-        "{error}"
-    );
+    assert!(!served.status.success() && error.contains("cannot serve"), "{error}");
 
     // The node is no longer running.
     let gone = replay(&["--from", &url, "--json"]);
-    assert!(gone.code == 3 && gone.err.contains("Name the HTTP address"), "{gone:?}");
+    assert!(
+        gone.code == 3 && gone.err.contains("Specify the HTTP address"),
+        "{gone:?}"
+    );
     assert_eq!(entry_count(&scratch), 0, "a failed copy must be removed");
 }
 
@@ -561,7 +558,7 @@ async fn failed_copy_is_reported_and_cleaned_up() {
         refused.code == 1 && refused.err.contains("copy_under_way"),
         "{refused:?}"
     );
-    assert!(refused.err.contains("Copy off another member"), "{refused:?}");
+    assert!(refused.err.contains("Copy from another member"), "{refused:?}");
     assert_eq!(entry_count(directory.path().join("kept").as_path()), 0);
     admin.end_copy(&other.copy).await.unwrap();
     line.ok(&["replay", "--from", &address, "--keep", &keep]);

@@ -23,7 +23,7 @@ async fn grants_are_enforced_and_audited() {
     let at = cluster.nodes()[0].http().to_owned();
     anonymous.fails(
         &["access", "begin", "--data", data.as_str(), "--at", at.as_str()],
-        "there is an administrator already",
+        "an administrator already exists",
     );
     admin.ok(&["app", "install", &crate::binary::app("ledger-1").display().to_string()]);
     admin.ok(&[
@@ -140,19 +140,19 @@ async fn tls_is_required_and_ca_rotated_under_load() {
     let line = AuthenticatedCli::new(&cluster, &[("--ca", &ca)]);
     assert!(
         line.ok(&["tls", "require", "--dry-run"])
-            .contains("could do with TLS alone")
+            .contains("are ready for TLS to be required")
     );
-    assert!(
-        line.ok(&["tls", "require", "--finalize"])
-            .contains("nothing but TLS is taken")
-    );
+    assert!(line.ok(&["tls", "require", "--finalize"]).contains("now requires TLS"));
     let plain = CommandLine::of(&cluster);
     let refused = plain.run(&["status"]);
     assert!(refused.code != 0 && refused.err.contains("TLS"), "{refused:?}");
 
     let other = Certificates::new();
     let eve = AuthenticatedCli::new(&cluster, &[("--ca", &ca), ("--certificate", &other.path("ada.crt"))]);
-    eve.fails(&["status", "--timeout", "6"], "it does not trust the authority");
+    eve.fails(
+        &["status", "--timeout", "6"],
+        "it does not trust the certificate authority",
+    );
     let https = format!("https://{}", cluster.addresses()[0]);
     assert!(plain.fails(2, &["status", "--at", &https]).contains("--ca"));
     line.ok(&["status", "--at", &https]);
@@ -189,7 +189,10 @@ async fn tls_is_required_and_ca_rotated_under_load() {
     for node in cluster.nodes() {
         new.ok(&["scan", "ledger", "accounts", "--at", node.http()]);
     }
-    ada.fails(&["status", "--timeout", "6"], "it does not trust the authority");
+    ada.fails(
+        &["status", "--timeout", "6"],
+        "it does not trust the certificate authority",
+    );
     let audit = new.ok(&["audit"]);
     for expected in ["refuse plaintext", " trust ", " distrust "] {
         assert!(audit.contains(expected), "{expected}: {audit}");
@@ -212,7 +215,7 @@ async fn certificates_are_rolled_out_without_failed_requests() {
     // TLS and plaintext clients are served at the same time.
     let secure = Load::start(&cluster, certificates.environment(Some("ada")), "secure");
     let line = AuthenticatedCli::new(&cluster, &[("--ca", &certificates.path("ca.crt"))]);
-    line.fails(&["tls", "require", "--dry-run"], "127.0.0.1 speaks plaintext");
+    line.fails(&["tls", "require", "--dry-run"], "127.0.0.1 uses plaintext");
     let sent = plain.end().await + secure.end().await;
     let rows = line.ok(&["scan", "ledger", "accounts", "--all"]);
     assert_eq!(rows.lines().count() as u64, sent);
@@ -291,8 +294,8 @@ async fn jwt_contexts_and_access_recovery_work() {
         let data = node.data().display().to_string();
         anonymous.ok(&["access", "recover", "--data", &data, "--at", node.http()])
     };
-    assert!(recovers(0).starts_with("1 of the 2 voters"));
-    assert!(recovers(2).starts_with("a majority has said it"));
+    assert!(recovers(0).starts_with("1 of the 2 required voters"));
+    assert!(recovers(2).starts_with("a majority of the voters has confirmed"));
     let next = certificates.administrator(&cluster, 1, "next");
     next.ok(&["token", "list"]);
 }

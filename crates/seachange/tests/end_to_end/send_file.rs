@@ -205,7 +205,7 @@ async fn common_file_formats_are_accepted() {
         ]);
         assert_eq!(sent.code, 0, "{at}: {sent:?}");
         assert!(sent.out.starts_with("1 sent: 1 applied"), "{at}: {sent:?}");
-        assert_eq!(sent.err.contains("is read as"), at != 1, "{at}: {sent:?}");
+        assert_eq!(sent.err.contains("reading "), at != 1, "{at}: {sent:?}");
     }
     let counted: Value = serde_json::from_str(&line.ok(&["get", "flights", "airports", "DTW"])).unwrap();
     assert_eq!(counted, json!({"flights": 3, "delay_minutes": 198}));

@@ -17,11 +17,11 @@ async fn setting_applies_until_unset() {
     assert!(node.ok(&["settings", "list"]).contains("720"));
     assert!(
         line.fails(1, &["settings", "set", "scan-seconds", "0"])
-            .contains("may be 1 to")
+            .contains("must be between 1 and")
     );
     assert!(
         line.fails(2, &["settings", "set", "scan-minutes", "5"])
-            .contains("cannot be set for the cluster")
+            .contains("not a cluster-wide setting")
     );
     line.ok(&["settings", "unset", "stream-retain-hours"]);
     assert!(!node.ok(&["settings", "list"]).contains("720"));

@@ -87,7 +87,7 @@ async fn field_move_and_revert_preserve_writes() {
     let next = app("resources-2").display().to_string();
     let ahead = line.ok(&["app", "upgrade", "resources", &next, "--dry-run"]);
     assert!(
-        ahead.contains("4 rows are written to new tables, 1 s at 10000 a second"),
+        ahead.contains("4 rows will be written to new tables, which takes 1 s at 10000 rows per second"),
         "{ahead}"
     );
     line.ok(&["app", "upgrade", "resources", &next]);
@@ -108,7 +108,7 @@ async fn field_move_and_revert_preserve_writes() {
     );
     let shown = line.ok(&["app", "convert", "resources"]);
     assert!(
-        shown.contains("resources to properties: rows move, done; what is written there is carried back"),
+        shown.contains("resources to properties: moving rows, done; writes are copied back"),
         "{shown}"
     );
     let changes = line.ok(&["change", "list", "--json"]);
@@ -168,14 +168,14 @@ async fn any_application_can_store_blobs() {
     assert_eq!(pieces(), BLOB_BYTES_MAX / edge::limits::CHUNK_BYTES);
 
     let unnamed = line.fails(1, &["get", "resources", "files", "db", "--blob", "id"]);
-    assert!(unnamed.contains("refers to no large value"), "{unnamed}");
+    assert!(unnamed.contains("does not reference a blob"), "{unnamed}");
     let more = attach(&[whole, vec![0]].concat());
     let large = line.fails(1, &["send", "resources", "attach", r#"{"id":"db"}"#, "--blob", &more]);
     assert!(large.contains("more than 16777216 bytes"), "{large}");
     line.install("counter-wat");
     let small = attach(b"small");
     let without = line.fails(1, &["send", "counter", "count", "--blob", &small]);
-    assert!(without.contains("needs the command \"piece\""), "{without}");
+    assert!(without.contains("must declare the command \"piece\""), "{without}");
     line.ok(&["send", "resources", "remove", r#"{"id":"db"}"#]);
     assert_eq!(pieces(), 0);
 }
@@ -315,9 +315,9 @@ async fn feed_starts_with_rows_and_resumes_elsewhere() {
     assert_eq!(from.lines().count(), 2, "{from}");
 
     let gone = line.fails(1, &["watch", "ledger", "accounts", "--from", "1", "--once"]);
-    assert!(gone.contains("changes_gone") && gone.contains("begin again"), "{gone}");
+    assert!(gone.contains("changes_gone") && gone.contains("start again"), "{gone}");
     let ahead = line.fails(1, &["watch", "ledger", "accounts", "--from", "100000", "--once"]);
-    assert!(ahead.contains("there is no entry 100000 yet"), "{ahead}");
+    assert!(ahead.contains("entry 100000 does not exist yet"), "{ahead}");
     line.ok(&["watch", "ledger", "accounts", "--off"]);
     let unknown = line.fails(1, &["watch", "ledger", "books", "--once"]);
     assert!(unknown.contains("unknown_table"), "{unknown}");

@@ -154,7 +154,7 @@ async fn failed_timer_fails_status_but_not_roll() {
     assert!(roll.code == 0 && !format!("{roll:?}").contains("timer"), "{roll:?}");
 
     line.ok(&["app", "timers", "cancel", "alarm", "1"]);
-    assert!(line.ok(&["status", "--check"]).ends_with("All is well."));
+    assert!(line.ok(&["status", "--check"]).ends_with("The cluster is healthy."));
 }
 
 #[tokio::test(flavor = "multi_thread")]

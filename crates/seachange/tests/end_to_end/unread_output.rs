@@ -121,9 +121,8 @@ async fn closed_stdout_logs_listening_addresses() {
     let mut log = BufReader::new(node.0.stderr.take().unwrap()).lines();
     let logged = log.find_map(|line| {
         let line: Value = serde_json::from_str(&line.unwrap()).unwrap();
-        let message = line["fields"]["message"].as_str().unwrap();
-        let logged = message.starts_with("standard output did not take where this node serves");
-        logged.then(|| line["fields"]["http"].as_str().unwrap().to_owned())
+        let http = line["fields"]["http"].as_str().filter(|_| line["level"] == "WARN");
+        http.map(str::to_owned)
     });
     CommandLine::at(logged.unwrap()).install("ledger-1");
     node.assert_stops_cleanly().await;

@@ -365,7 +365,7 @@ mod tests {
         }
         for (level, linked, said) in [
             (1, None, "would wait"),
-            (2, None, "go on without it"),
+            (2, None, "proceed without it"),
             (2, Some(&wanted), "would wait"),
         ] {
             let cluster = Status {

@@ -149,7 +149,7 @@ mod tests {
         new("counters").unwrap();
         assert!(directory.path().join("counters/src/lib.rs").exists());
         assert!(directory.path().join("counters/sdk/Cargo.toml").exists());
-        assert!(new("counters").unwrap_err().to_string().contains("exists already"));
+        assert!(new("counters").unwrap_err().to_string().contains("already exists"));
         assert!(new("Counters").is_err());
     }
 }

@@ -356,16 +356,18 @@ mod tests {
         let manifest: &[u8] = b"application = \"a\"\nversion = 1\nmodule = \"a.wasm\"";
         assert!(refused(&[]).contains("manifest.toml"));
         assert!(refused(&[("manifest.toml", b"application = 1")]).contains("manifest"));
-        assert!(refused(&[("manifest.toml", b"application = \"a\"\nversion = 1")]).contains("names no module"));
+        assert!(
+            refused(&[("manifest.toml", b"application = \"a\"\nversion = 1")]).contains("does not specify a module")
+        );
         assert!(refused(&[("manifest.toml", b"\xff\xfea\0")]).contains("UTF-16"));
-        assert!(refused(&[]).contains("Name the directory"));
+        assert!(refused(&[]).contains("Specify the directory"));
         assert!(refused(&[("manifest.toml", manifest)]).contains("a.wasm"));
-        assert!(refused(&[("manifest.toml", manifest), ("a.wasm", b"#!/bin/sh")]).contains("no WASM module"));
+        assert!(refused(&[("manifest.toml", manifest), ("a.wasm", b"#!/bin/sh")]).contains("not a WASM module"));
         let schema =
             b"application = \"a\"\nversion = 1\n[[commands]]\nname = \"a\"\n[[commands.schemas]]\nfile = \"a.json\"";
         assert!(refused(&[("manifest.toml", schema)]).contains("a.json"));
         assert!(refused(&[("manifest.toml", schema), ("a.json", b"{")]).contains("a.json"));
         let long = vec![b' '; SCHEMA_BYTES_MAX as usize + 1];
-        assert!(refused(&[("manifest.toml", schema), ("a.json", &long)]).contains("are the most"));
+        assert!(refused(&[("manifest.toml", schema), ("a.json", &long)]).contains("exceeds the limit"));
     }
 }

@@ -367,10 +367,10 @@ mod tests {
         );
         expect_test::expect![[r#"
             command   version  sent  last
-            transfer  2        7     2s ago, taken by an upcast into version 4
-            transfer  3        0     never, taken by an upcast into version 4
+            transfer  2        7     2s ago, upcast to version 4
+            transfer  3        0     never, upcast to version 4
             transfer  4        7     2s ago
-            transfer  1        7     2s ago, not taken any more"#]]
+            transfer  1        7     2s ago, no longer accepted"#]]
         .assert_eq(&describe_usage(&app, &usage, 3000));
     }
 }

@@ -170,7 +170,7 @@ mod tests {
         };
         let well = report(Findings::default(), true, 0);
         assert!(
-            well.ok && well.table().contains("2,000 in 0.5 s, 4,000 a second"),
+            well.ok && well.table().contains("2,000 in 0.5 s, 4,000 per second"),
             "{}",
             well.table()
         );
@@ -186,7 +186,7 @@ mod tests {
             report(Findings::default(), false, 0),
             report(Findings::default(), true, 1),
         ] {
-            assert!(!wrong.ok && wrong.table().contains("NOT WELL"), "{wrong:?}");
+            assert!(!wrong.ok && wrong.table().contains("FAILED"), "{wrong:?}");
         }
     }
 }

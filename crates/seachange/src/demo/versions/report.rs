@@ -402,7 +402,7 @@ mod tests {
         report.conclude(&Findings::default());
         assert!(report.ok);
         assert!(
-            report.table().contains("1,234,567 (12,345 a second)"),
+            report.table().contains("1,234,567 (12,345 per second)"),
             "{}",
             report.table()
         );
@@ -435,7 +435,7 @@ mod tests {
             spoil(&mut report);
             report.conclude(&Findings::default());
             assert!(!report.ok, "{report:?}");
-            assert!(report.table().contains("NOT WELL"));
+            assert!(report.table().contains("FAILED"));
         }
         let mut twice = report();
         twice.conclude(&Findings {

@@ -69,7 +69,7 @@ async fn level_rises_from_1_to_3() {
 /// Waits until node 0 refuses a raise because a member knows only `level`. Members register after they have started.
 async fn assert_raise_is_blocked(cluster: &LocalCluster, environment: &Environment, level: u16) {
     let line = CommandLine::at(cluster.nodes()[0].http().to_owned());
-    let reason = format!("knows levels up to {level}");
+    let reason = format!("levels up to {level}");
     let is_blocked = || line.run(&["level", "raise", "--dry-run"]).err.contains(&reason);
     assert!(
         becomes_true(environment, is_blocked).await,
@@ -111,7 +111,7 @@ async fn assert_locked_out(cluster: &mut LocalCluster, old: &Path, level: u16) {
     newcomer.args(["serve", "--name", "d", "--http", "127.0.0.1:0", "--peer", "127.0.0.1:0"]);
     newcomer.arg("--data").arg(data.path());
     let refused = run(newcomer.args(["--join", cluster.nodes()[0].peer()]));
-    let reason = format!("knows levels up to {level}");
+    let reason = format!("levels up to {level}");
     assert!(refused.code != 0 && refused.err.contains(&reason), "{refused:?}");
 
     assert!(cluster.stop_node(1).await.unwrap().success());

@@ -225,7 +225,7 @@ async fn new_collections_are_migrated_in_both_directions() {
         .await
         .unwrap();
     let answers = at_blue.fails(1, &["migrate", "reopen"]);
-    assert!(answers.contains("answers at"), "{answers}");
+    assert!(answers.contains("is reachable at"), "{answers}");
     at_green.ok(&["migrate", "revert"]);
     let note = at_blue.ok(&["get", "documents", "notes", "first", "--here"]);
     assert!(note.contains("made there"), "{note}");

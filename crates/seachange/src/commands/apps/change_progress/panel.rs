@@ -169,7 +169,7 @@ mod tests {
                 "  [preparing] > ready > switched > finalized",
                 "  [#############-------] 2 of 3 nodes ready: one, two",
                 "  waits  three has not reported: start it",
-                "  give it up: seachange change abort 15",
+                "  to abort: seachange change abort 15",
             ]
         );
     }
@@ -181,9 +181,9 @@ mod tests {
             shown[1..],
             [
                 "  preparing > ready > [switched] > finalized",
-                "  goes back by itself in 8m 52s, unless confirmed: seachange change confirm 15",
-                "  goes back by itself at the first command on which only the new version traps",
-                "  back: seachange change revert 15    for good: seachange change finalize 15",
+                "  reverts automatically in 8m 52s, unless confirmed: seachange change confirm 15",
+                "  reverts automatically at the first command on which only the new version traps",
+                "  to revert: seachange change revert 15    to make permanent: seachange change finalize 15",
             ]
         );
     }

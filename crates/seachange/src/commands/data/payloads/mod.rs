@@ -255,7 +255,7 @@ mod tests {
         let zstd = ruzstd::encoding::compress_to_vec(&text[..], ruzstd::encoding::CompressionLevel::Fastest);
         // A skippable frame may appear between data frames.
         let both = [&zstd[..], b"\x50\x2a\x4d\x18\x03\0\0\0abc", &zstd[..]].concat();
-        assert_eq!(read(&both).0, "NDJSON, packed with zstd");
+        assert_eq!(read(&both).0, "NDJSON, compressed with zstd");
         assert_eq!(read(&both).1.len(), 4);
         assert!(refused(&gzipped[..gzipped.len() - 9]).contains("gzip"));
     }
@@ -284,14 +284,14 @@ mod tests {
         let (_, payloads) = read(format!("{{\"a\":1}}\n\"{long}\"\n{{\"a\":2}}\n").as_bytes());
         assert_eq!(payloads.len(), 3);
         assert!(
-            payloads[1].starts_with("2 ! it has more than"),
+            payloads[1].starts_with("2 ! it exceeds the limit"),
             "{}",
             &payloads[1][..40]
         );
         let (taken_for, payloads) = read(format!("[{{\"a\":1}},\"{long}\",{{\"a\":2}}]").as_bytes());
         assert_eq!((taken_for.as_str(), payloads.len()), ("JSON", 3));
         assert!(
-            payloads[1].starts_with("2 ! it has more than"),
+            payloads[1].starts_with("2 ! it exceeds the limit"),
             "{}",
             &payloads[1][..40]
         );

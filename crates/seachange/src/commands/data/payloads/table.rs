@@ -180,7 +180,7 @@ mod tests {
             [
                 r#"2 {"date":"2001/01/01","delay":66,"in, out":"a"}"#,
                 r#"3 {"date":"two\nlines","in, out":"\"b\""}"#,
-                "5 ! the row has 2 cells, and the header 3",
+                "5 ! the row has 2 cells, but the header has 3",
                 r#"6 {"date":"x","delay":3,"in, out":"y"}"#,
             ]
         );

@@ -234,14 +234,14 @@ mod tests {
     fn unnecessary_or_incomplete_plan_is_rejected() {
         let one = || survivor(1, (100, 4), 3);
         let refused = |survivors: &[Survivor], destroyed: &[&str]| plan(survivors, destroyed).unwrap_err();
-        assert!(refused(&[one(), survivor(2, (100, 4), 3)], &["n3"]).contains("a majority of the voters is there"));
+        assert!(refused(&[one(), survivor(2, (100, 4), 3)], &["n3"]).contains("a majority of the voters has survived"));
         assert!(refused(&[one()], &["n3"]).contains("n2 (node 2) is a member"));
-        assert!(refused(&[one()], &["n1", "n2", "n3"]).contains("cannot be destroyed and a survivor"));
-        assert!(refused(&[one()], &["x"]).contains("no member is called \"x\""));
+        assert!(refused(&[one()], &["n1", "n2", "n3"]).contains("cannot be both destroyed and a survivor"));
+        assert!(refused(&[one()], &["x"]).contains("no member is named \"x\""));
         let other = Survivor {
             cluster: "2".into(),
             ..survivor(2, (1, 1), 3)
         };
-        assert!(refused(&[one(), other], &["n3"]).contains("of cluster 2"));
+        assert!(refused(&[one(), other], &["n3"]).contains("cluster 2"));
     }
 }

@@ -438,7 +438,7 @@ mod tests {
         assert_eq!(start(&listing(31, &[20, 30, 80]), None), Ok(30), "entry 21 is gone");
         assert_eq!(start(&listing(31, &[30, 80]), Some(80)), Ok(30));
         let none = start(&listing(31, &[20, 101]), None).unwrap_err();
-        assert!(none.contains("begins with entry 31"), "{none}");
+        assert!(none.contains("entry 31"), "{none}");
         assert!(start(&listing(31, &[30]), Some(30)).unwrap_err().contains("entry 30"));
         assert!(
             start(&listing(1, &[]), Some(101))

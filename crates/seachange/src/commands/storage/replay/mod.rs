@@ -509,10 +509,7 @@ mod tests {
         assert_eq!(conclusion(vec![]), None);
         assert_eq!(conclusion(vec![proof(5, 7)]), None);
         let error = conclusion(vec![proof(5, 7), proof(6, 8), proof(7, 8)]).expect("they differ");
-        assert!(
-            error.contains("2 of 3 digests differ, the first as of entry 6"),
-            "{error}"
-        );
+        assert!(error.contains("2 of 3 digests differ, the first at entry 6"), "{error}");
         let mut streams = proof(5, 7);
         streams.streams_equal = false;
         assert!(
