@@ -169,7 +169,7 @@ mod tests {
                 "  [preparing] > ready > switched > finalized",
                 "  [#############-------] 2 of 3 nodes ready: one, two",
                 "  waits  three has not reported: start it",
-                "  to abort: seachange change abort 15",
+                "  abort: seachange change abort 15",
             ]
         );
     }
