@@ -2,7 +2,7 @@
 
 use std::io::Write;
 
-use credentials::{Certificate, Files, JwtRules, Jwts, Keeper, TokenText};
+use credentials::{Certificate, Files, JwtRules, Jwts, TlsReloader, TokenText};
 use machine::{ClusterId, LEVEL_MAX, Machine, RegisterNode};
 use node::replay::Recording;
 use store::format::Format;
@@ -93,7 +93,7 @@ pub fn certificates(bytes: &[u8]) {
         certificate: path(),
         key: path(),
     };
-    let _ = Keeper::open(&ENVIRONMENT, files);
+    let _ = TlsReloader::open(&ENVIRONMENT, files);
     let text = String::from_utf8_lossy(bytes);
     assert!(TokenText::read(&text).is_none_or(|token| token.reveal() == text));
     for keys in [given, file(PROVIDER.as_bytes())] {

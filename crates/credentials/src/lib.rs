@@ -12,24 +12,32 @@ mod distinguished_name;
 mod explain;
 mod files;
 mod jwt;
-mod keeper;
 mod make;
 mod network;
 mod peer_names;
 mod peer_stream;
+mod prefixed_stream;
 mod proof;
 mod recent_clients;
-mod rewound;
 pub mod scram;
+mod tls_reloader;
 mod token;
 
 pub use certificate::{Certificate, EXPIRES_SOON_DAYS};
 pub use files::{Error, Files, Material, authorities_in, read_text};
 pub use jwt::{JwtHolder, JwtRules, Jwts};
-pub use keeper::{Accepted, Keeper, Purpose};
 pub use make::{Authority, Made, days_max};
 pub use network::{Plaintext, SecureNetwork};
 pub use peer_names::PeerNames;
+pub use prefixed_stream::{PrefixedStream, TLS_FIRST_BYTE};
 pub use proof::Proof;
-pub use rewound::{Rewound, TLS_FIRST_BYTE};
+pub use tls_reloader::{Accepted, Purpose, TlsReloader};
 pub use token::{ANY_CLUSTER, TokenText, hash};
+
+// The names of release 0.2.0. cargo-semver-checks counts a hidden item as public API only if it is also deprecated.
+#[doc(hidden)]
+#[deprecated(note = "renamed to `PrefixedStream`")]
+pub use prefixed_stream::PrefixedStream as Rewound;
+#[doc(hidden)]
+#[deprecated(note = "renamed to `TlsReloader`")]
+pub use tls_reloader::TlsReloader as Keeper;

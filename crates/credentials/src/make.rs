@@ -11,7 +11,7 @@ use time::{Duration, OffsetDateTime};
 
 use crate::certificate::{GROUP_URI, NODES_GROUP};
 use crate::files::{self, Error};
-use crate::keeper::read_all;
+use crate::tls_reloader::read_all;
 use crate::{Certificate, Files};
 
 /// The time by which certificates are backdated, to allow for machines whose clocks lag.

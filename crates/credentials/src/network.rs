@@ -10,9 +10,9 @@ use std::time::Duration;
 use environment::{BoxFuture, Clock, Environment, Listener, Moment, Network, Security, Stream, Welcomed};
 use parking_lot::Mutex;
 
-use crate::keeper::host_of;
 use crate::peer_stream::PeerStream;
-use crate::{Accepted, Keeper, Purpose};
+use crate::tls_reloader::host_of;
+use crate::{Accepted, Purpose, TlsReloader};
 
 /// The time for which TLS is not attempted again with an address that did not support it.
 const PLAINTEXT_CACHE_TTL: Duration = Duration::from_secs(10);
@@ -32,7 +32,7 @@ pub enum Plaintext {
 /// A [`Network`] that adds TLS and a token to another network.
 pub struct SecureNetwork {
     inner: Arc<dyn Network>,
-    keeper: Option<Arc<Keeper>>,
+    tls: Option<Arc<TlsReloader>>,
     plaintext: Plaintext,
     token: Option<Arc<str>>,
     clock: Arc<dyn Clock>,
@@ -45,13 +45,13 @@ impl SecureNetwork {
     #[must_use]
     pub fn around(
         environment: Environment,
-        keeper: Option<Arc<Keeper>>,
+        tls: Option<Arc<TlsReloader>>,
         plaintext: Plaintext,
         token: Option<Arc<str>>,
     ) -> Environment {
         let network = SecureNetwork {
             inner: environment.network.clone(),
-            keeper,
+            tls,
             plaintext,
             token,
             clock: environment.clock.clone(),
@@ -64,7 +64,7 @@ impl SecureNetwork {
     }
 
     async fn connect_securely(&self, address: &str) -> io::Result<Box<dyn Stream>> {
-        let Some(keeper) = &self.keeper else {
+        let Some(tls) = &self.tls else {
             if self.token.is_some() && !is_loopback(address) {
                 let why = "a token requires TLS unless the node is on this machine: pass the certificate of the node's \
                      certificate authority with --ca";
@@ -80,7 +80,7 @@ impl SecureNetwork {
                 .map(|stream| self.while_allowed(stream));
         }
         let stream = self.inner.connect(address).await?;
-        match keeper.connect(stream, address).await {
+        match tls.connect(stream, address).await {
             Err(error) if self.plaintext() == Plaintext::Accepted && indicates_plaintext(&error) => {
                 self.remember(address);
                 self.inner
@@ -94,7 +94,7 @@ impl SecureNetwork {
 
     async fn accept_peer(&self, stream: Box<dyn Stream>) -> io::Result<Welcomed> {
         let refused = |why: &str| io::Error::new(io::ErrorKind::PermissionDenied, why);
-        let Some(keeper) = &self.keeper else {
+        let Some(tls) = &self.tls else {
             return Ok((stream, None));
         };
         let Accepted {
@@ -102,7 +102,7 @@ impl SecureNetwork {
             is_secure,
             certificate,
             proof,
-        } = keeper.take(stream, Purpose::Nodes).await?;
+        } = tls.take(stream, Purpose::Nodes).await?;
         if !is_secure {
             return match self.plaintext() {
                 Plaintext::Accepted => Ok((self.while_allowed(stream), None)),
@@ -112,25 +112,25 @@ impl SecureNetwork {
             };
         }
         let certificate = certificate.ok_or_else(|| refused("it presented no certificate"))?;
-        keeper.peer_names().admit(&certificate).map_err(|why| refused(&why))?;
-        let (keeper, names) = (keeper.clone(), certificate.names().cloned().collect());
-        Ok((Box::new(PeerStream { stream, keeper, proof }), Some(names)))
+        tls.peer_names().admit(&certificate).map_err(|why| refused(&why))?;
+        let (tls, names) = (tls.clone(), certificate.names().cloned().collect());
+        Ok((Box::new(PeerStream { stream, tls, proof }), Some(names)))
     }
 
     /// Returns whether plaintext connections are currently allowed.
     fn plaintext(&self) -> Plaintext {
-        match &self.keeper {
-            Some(keeper) if keeper.takes_tls_only() => Plaintext::Refused,
+        match &self.tls {
+            Some(tls) if tls.takes_tls_only() => Plaintext::Refused,
             Some(_) | None => self.plaintext,
         }
     }
 
     /// Wraps a plaintext connection so that it fails as soon as the cluster requires TLS.
     fn while_allowed(&self, stream: Box<dyn Stream>) -> Box<dyn Stream> {
-        match self.keeper.clone() {
-            Some(keeper) => Box::new(PeerStream {
+        match self.tls.clone() {
+            Some(tls) => Box::new(PeerStream {
                 stream,
-                keeper,
+                tls,
                 proof: None,
             }),
             None => stream,
@@ -183,18 +183,18 @@ impl Network for SecureNetwork {
     }
 
     fn certificate_number(&self) -> u64 {
-        self.keeper.as_ref().map_or(0, |keeper| keeper.generation())
+        self.tls.as_ref().map_or(0, |tls| tls.generation())
     }
 
     fn secure(&self, security: &Security) {
-        if let Some(keeper) = &self.keeper {
-            keeper.secure(security);
+        if let Some(tls) = &self.tls {
+            tls.secure(security);
         }
     }
 
     fn stands_against(&self, security: &Security) -> Option<String> {
-        match &self.keeper {
-            Some(keeper) => keeper.stands_against(security),
+        match &self.tls {
+            Some(tls) => tls.stands_against(security),
             None => self.inner.stands_against(security),
         }
     }

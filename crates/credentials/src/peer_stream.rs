@@ -6,13 +6,13 @@ use std::task::{Context, Poll};
 use environment::Stream;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use crate::{Keeper, Proof};
+use crate::{Proof, TlsReloader};
 
 /// A connection between two members that fails as soon as the cluster's security settings no longer allow it. Members
 /// then reconnect immediately.
 pub(crate) struct PeerStream {
     pub(crate) stream: Box<dyn Stream>,
-    pub(crate) keeper: Arc<Keeper>,
+    pub(crate) tls: Arc<TlsReloader>,
     /// The certificate that the caller presented. `None` for a plaintext connection.
     pub(crate) proof: Option<Proof>,
 }
@@ -22,7 +22,7 @@ impl PeerStream {
     /// their responses.
     fn may_read(&self) -> io::Result<()> {
         match &self.proof {
-            Some(proof) if !self.keeper.accepts(proof) => Err(aborted("its certificate is no longer accepted")),
+            Some(proof) if !self.tls.accepts(proof) => Err(aborted("its certificate is no longer accepted")),
             Some(_) | None => Ok(()),
         }
     }
@@ -30,7 +30,7 @@ impl PeerStream {
     /// Fails if the connection is plaintext and the cluster now requires TLS. Checking on writes is sufficient, because
     /// members write to each other constantly.
     fn may_write(&self) -> io::Result<()> {
-        if self.proof.is_none() && self.keeper.takes_tls_only() {
+        if self.proof.is_none() && self.tls.takes_tls_only() {
             Err(aborted("the cluster now requires TLS"))
         } else {
             Ok(())

@@ -4,7 +4,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use credentials::{Accepted, Authority, Certificate, Error, Files, Keeper, Made, Plaintext, Purpose, SecureNetwork};
+use credentials::{
+    Accepted, Authority, Certificate, Error, Files, Made, Plaintext, Purpose, SecureNetwork, TlsReloader,
+};
 use environment::{Clock, Environment, Security, real};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
@@ -53,26 +55,26 @@ impl Fixture {
         self.write(name, self.authority().node(name, &hosts, days).unwrap());
     }
 
-    fn open(&self, name: &str) -> Arc<Keeper> {
+    fn open(&self, name: &str) -> Arc<TlsReloader> {
         let files = Files::in_directory(self.directory.path(), name);
-        Keeper::open(&self.environment, files).unwrap()
+        TlsReloader::open(&self.environment, files).unwrap()
     }
 
-    fn anonymous(&self) -> Arc<Keeper> {
+    fn anonymous(&self) -> Arc<TlsReloader> {
         let files = Files {
             authorities: Some(self.path("ca.crt")),
             ..Files::default()
         };
-        Keeper::open(&self.environment, files).unwrap()
+        TlsReloader::open(&self.environment, files).unwrap()
     }
 }
 
 /// Connects a client to a server at `address`, and echoes a message. Returns the client certificate that the server
 /// saw, or the errors of the client and the server.
 async fn connect(
-    client: &Keeper,
+    client: &TlsReloader,
     address: &str,
-    (server, purpose): (&Keeper, Purpose),
+    (server, purpose): (&TlsReloader, Purpose),
 ) -> Result<Option<Certificate>, (String, String)> {
     let (client_end, server_end) = tokio::io::duplex(1 << 16);
     let client_side = async {
@@ -217,7 +219,7 @@ async fn common_file_formats_are_accepted() {
     let opened = |text: &[u8]| {
         std::fs::write(&certificate, text).unwrap();
         let files = Files::in_directory(fixture.directory.path(), "a");
-        Keeper::open(&fixture.environment, files).map(|keeper| keeper.own().unwrap().name.clone())
+        TlsReloader::open(&fixture.environment, files).map(|tls| tls.own().unwrap().name.clone())
     };
     let around = format!(
         "\u{feff}Bag Attributes\r\n  friendlyName: a\r\n{}\r\n",
@@ -295,17 +297,12 @@ async fn distrusting_ca_invalidates_open_connections() {
 async fn distrusting_ca_disconnects_peers() {
     let (fixture, next) = (Fixture::new(), Fixture::new());
     fixture.node("a", 365);
-    let keeper = fixture.open("a");
-    let network = SecureNetwork::around(
-        fixture.environment.clone(),
-        Some(keeper.clone()),
-        Plaintext::Refused,
-        None,
-    )
-    .network;
+    let tls = fixture.open("a");
+    let network =
+        SecureNetwork::around(fixture.environment.clone(), Some(tls.clone()), Plaintext::Refused, None).network;
     let (client_end, server_end) = tokio::io::duplex(1 << 16);
     let (caller, called) = tokio::join!(
-        keeper.connect(Box::new(client_end), "a:1"),
+        tls.connect(Box::new(client_end), "a:1"),
         network.welcome(Box::new(server_end))
     );
     let (mut caller, (mut called, _)) = (caller.unwrap(), called.unwrap());

@@ -5,17 +5,17 @@ use crate::Moment;
 
 /// A rate limiter for logging an event that can occur repeatedly.
 #[derive(Debug)]
-pub struct Rarely {
+pub struct LogThrottle {
     every: Duration,
     /// Time of the last report, and the number of occurrences suppressed since then.
     last_report: Mutex<(Option<Moment>, u64)>,
 }
 
-impl Rarely {
+impl LogThrottle {
     /// Creates a limiter that allows at most one report per interval.
     #[must_use]
-    pub fn every(every: Duration) -> Rarely {
-        Rarely {
+    pub fn every(every: Duration) -> LogThrottle {
+        LogThrottle {
             every,
             last_report: Mutex::default(),
         }
@@ -45,8 +45,8 @@ mod tests {
 
     #[test]
     fn suppressed_occurrences_are_counted() {
-        let rarely = Rarely::every(Duration::from_secs(10));
-        let at = |seconds| rarely.happened(Moment(Duration::from_secs(seconds)));
+        let throttle = LogThrottle::every(Duration::from_secs(10));
+        let at = |seconds| throttle.happened(Moment(Duration::from_secs(seconds)));
         let state = [at(1), at(2), at(10), at(11), at(12), at(30), at(40)];
         assert_eq!(state, [Some(0), None, None, Some(2), None, Some(1), Some(0)]);
     }

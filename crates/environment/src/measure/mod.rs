@@ -10,7 +10,10 @@ mod page;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 pub use histogram::Histogram;
-pub use log_throttle::Rarely;
+pub use log_throttle::LogThrottle;
+#[doc(hidden)]
+#[deprecated(note = "renamed to `LogThrottle`")]
+pub use log_throttle::LogThrottle as Rarely;
 pub use page::{Number, Page, Samples};
 
 /// A monotonically increasing counter.

@@ -22,7 +22,7 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 use crate::explain::{Explaining, Remote, explained};
 use crate::files::Error;
 use crate::recent_clients::RecentClients;
-use crate::{Certificate, Files, Material, PeerNames, Proof, Rewound, TLS_FIRST_BYTE};
+use crate::{Certificate, Files, Material, PeerNames, PrefixedStream, Proof, TLS_FIRST_BYTE};
 
 /// The minimum interval between checks of the files for changes. The files are small, so a check is cheap.
 const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
@@ -57,7 +57,7 @@ pub struct Accepted {
 }
 
 /// The TLS configuration of a process, which reloads its files when they change. Create one per process and share it.
-pub struct Keeper {
+pub struct TlsReloader {
     files: Files,
     peer_names: PeerNames,
     clock: Arc<dyn Clock>,
@@ -87,29 +87,33 @@ struct TlsConfigs {
     authorities: Vec<Certificate>,
 }
 
-impl fmt::Debug for Keeper {
+impl fmt::Debug for TlsReloader {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter
-            .debug_struct("Keeper")
+            .debug_struct("TlsReloader")
             .field("files", &self.files)
             .finish_non_exhaustive()
     }
 }
 
-impl Keeper {
+impl TlsReloader {
     /// Loads the TLS files.
     ///
     /// # Errors
     /// Fails if the files cannot be read or used for TLS.
-    pub fn open(environment: &Environment, files: Files) -> Result<Arc<Keeper>, Error> {
-        Keeper::open_among(environment, files, PeerNames::default())
+    pub fn open(environment: &Environment, files: Files) -> Result<Arc<TlsReloader>, Error> {
+        TlsReloader::open_among(environment, files, PeerNames::default())
     }
 
     /// Loads the TLS files for a node. `peer_names` determines which certificates belong to its peers.
     ///
     /// # Errors
     /// Fails if the files cannot be read or used for TLS.
-    pub fn open_among(environment: &Environment, files: Files, peer_names: PeerNames) -> Result<Arc<Keeper>, Error> {
+    pub fn open_among(
+        environment: &Environment,
+        files: Files,
+        peer_names: PeerNames,
+    ) -> Result<Arc<TlsReloader>, Error> {
         let bytes = files.bytes()?;
         let clock = environment.clock.clone();
         let security = Security::default();
@@ -121,7 +125,7 @@ impl Keeper {
             last_error: None,
             current: Arc::new(now),
         };
-        Ok(Arc::new(Keeper {
+        Ok(Arc::new(TlsReloader {
             files,
             peer_names,
             clock,
@@ -235,7 +239,7 @@ impl Keeper {
     /// Fails if the connection closes or the handshake fails. The error has a human-readable explanation.
     pub async fn take(&self, mut stream: Box<dyn Stream>, purpose: Purpose) -> io::Result<Accepted> {
         let first = stream.read_u8().await?;
-        let stream = Box::new(Rewound::new([first], stream));
+        let stream = Box::new(PrefixedStream::new([first], stream));
         match first {
             TLS_FIRST_BYTE => self.accept(stream, purpose).await,
             _ => Ok(Accepted {

@@ -10,18 +10,18 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 pub const TLS_FIRST_BYTE: u8 = 0x16;
 
 /// A stream that returns some already consumed bytes again before it continues with the underlying stream.
-pub struct Rewound {
+pub struct PrefixedStream {
     prefix: Vec<u8>,
     /// The number of prefix bytes that have been returned.
     read: usize,
     stream: Box<dyn Stream>,
 }
 
-impl Rewound {
+impl PrefixedStream {
     /// Creates a stream that returns the given bytes first.
     #[must_use]
     pub fn new(prefix: impl Into<Vec<u8>>, stream: Box<dyn Stream>) -> Self {
-        Rewound {
+        PrefixedStream {
             prefix: prefix.into(),
             read: 0,
             stream,
@@ -29,7 +29,7 @@ impl Rewound {
     }
 }
 
-impl AsyncRead for Rewound {
+impl AsyncRead for PrefixedStream {
     fn poll_read(mut self: Pin<&mut Self>, context: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         if self.read < self.prefix.len() {
             let count = (self.prefix.len() - self.read).min(into.remaining());
@@ -41,7 +41,7 @@ impl AsyncRead for Rewound {
     }
 }
 
-impl AsyncWrite for Rewound {
+impl AsyncWrite for PrefixedStream {
     fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.stream).poll_write(context, bytes)
     }
