@@ -1,6 +1,6 @@
 //! Conversion of errors to HTTP responses with problem details (RFC 9457).
 
-use axum::http::{HeaderValue, StatusCode, header};
+use axum::http::{HeaderValue, Method, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
 use client::wire::{Code, PROBLEM_MEDIA_TYPE, Problem, Retry};
 
@@ -37,4 +37,26 @@ pub(crate) fn raw_response(detail: &str) -> Vec<u8> {
         body.len()
     );
     [head.into_bytes(), body].concat()
+}
+
+/// Responds to a request whose path matches no route.
+pub(crate) async fn no_such_path(uri: Uri) -> ApiError {
+    ApiError::new(
+        Code::NotFound,
+        format!(
+            "there is no route {:?}: API paths begin with /v1, and `GET /v1/openapi.json` lists them",
+            uri.path()
+        ),
+    )
+}
+
+/// Responds to a request whose route does not support its method.
+pub(crate) async fn no_such_method(method: Method, uri: Uri) -> ApiError {
+    ApiError::new(
+        Code::MethodNotAllowed,
+        format!(
+            "{:?} does not support {method}: the Allow header lists the supported methods",
+            uri.path()
+        ),
+    )
 }

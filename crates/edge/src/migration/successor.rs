@@ -131,6 +131,14 @@ async fn connect(
 }
 
 /// Proxies an HTTP request to the successor, streaming both the request and the response.
+pub(crate) async fn forward(
+    environment: &Environment,
+    cluster: &Arc<dyn Cluster>,
+    request: Request,
+) -> Result<Response, ApiError> {
+    proxy(environment, (cluster, false), request).await
+}
+
 pub(crate) async fn proxy(
     environment: &Environment,
     (cluster, is_gateway): (&Arc<dyn Cluster>, bool),
