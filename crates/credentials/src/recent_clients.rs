@@ -68,20 +68,20 @@ mod tests {
 
     #[test]
     fn recent_clients_are_reported_and_bounded() {
-        let (lately, at) = (RecentClients::default(), |seconds| Moment(Duration::from_secs(seconds)));
+        let (recent, at) = (RecentClients::default(), |seconds| Moment(Duration::from_secs(seconds)));
         for number in 0..ENTRIES_MAX as u32 + 1 {
-            lately.record_plaintext(IpAddr::from(number.to_be_bytes()), at(1));
+            recent.record_plaintext(IpAddr::from(number.to_be_bytes()), at(1));
         }
-        assert_eq!(lately.plaintext.lock().len(), ENTRIES_MAX);
-        lately.record_plaintext(IpAddr::from([10, 0, 0, 7]), at(70));
-        assert_eq!(lately.plaintext.lock().len(), 1);
+        assert_eq!(recent.plaintext.lock().len(), ENTRIES_MAX);
+        recent.record_plaintext(IpAddr::from([10, 0, 0, 7]), at(70));
+        assert_eq!(recent.plaintext.lock().len(), 1);
         assert_eq!(
-            lately.without_tls(at(100)),
+            recent.without_tls(at(100)),
             [(IpAddr::from([10, 0, 0, 7]), Duration::from_secs(30))]
         );
-        assert_eq!(lately.without_tls(at(130)), []);
-        lately.record_certificate("ada", &[], at(70));
-        assert_eq!(lately.first_rejected(at(100), |_| false).as_deref(), Some("ada"));
-        assert_eq!(lately.first_rejected(at(100), |_| true), None);
+        assert_eq!(recent.without_tls(at(130)), []);
+        recent.record_certificate("ada", &[], at(70));
+        assert_eq!(recent.first_rejected(at(100), |_| false).as_deref(), Some("ada"));
+        assert_eq!(recent.first_rejected(at(100), |_| true), None);
     }
 }

@@ -373,7 +373,7 @@ impl TlsReloader {
                         .is_ok_and(|passes| !passes(&material.chain))
                 {
                     tracing::warn!(
-                        trouble = OWN_CERTIFICATE_REJECTED,
+                        reason = OWN_CERTIFICATE_REJECTED,
                         "new connections to members will be refused"
                     );
                 }
@@ -384,8 +384,8 @@ impl TlsReloader {
         match read {
             Ok(Some((bytes, ready))) => {
                 let own = ready.own.as_ref().filter(|_| self.has_node_certificate(&state.current));
-                if let Some(Err(trouble)) = own.map(|own| self.peer_names.admit(own)) {
-                    tracing::warn!(trouble, "new connections to members will be refused");
+                if let Some(Err(reason)) = own.map(|own| self.peer_names.admit(own)) {
+                    tracing::warn!(reason, "new connections to members will be refused");
                 }
                 let expires = ready.own.as_ref().map_or(0, |own| own.expires_ms);
                 tracing::info!(

@@ -26,13 +26,13 @@ impl Drop for RestoreGuard {
     }
 }
 
-/// Calls `look` with the current environment: the one set by [`enter`], or otherwise the process-wide production
+/// Calls `work` with the current environment: the one set by [`enter`], or otherwise the process-wide production
 /// environment.
-pub fn with_current<R>(look: impl FnOnce(&Environment) -> R) -> R {
+pub fn with_current<R>(work: impl FnOnce(&Environment) -> R) -> R {
     static REAL: OnceLock<Environment> = OnceLock::new();
     // Clone the environment to release the borrow, so that the callback can enter another environment.
     match ENTERED.with_borrow(Clone::clone) {
-        Some(entered) => look(&entered),
-        None => look(REAL.get_or_init(real::anywhere)),
+        Some(entered) => work(&entered),
+        None => work(REAL.get_or_init(real::anywhere)),
     }
 }

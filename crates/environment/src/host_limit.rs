@@ -19,12 +19,9 @@ pub struct HostPermit {
 impl HostLimit {
     /// Creates a limit with the given number of permits per host.
     #[must_use]
-    pub fn new(most: usize) -> HostLimit {
+    pub fn new(max_per_host: usize) -> HostLimit {
         let taken = Arc::default();
-        HostLimit {
-            max_per_host: most,
-            taken,
-        }
+        HostLimit { max_per_host, taken }
     }
 
     /// Acquires a permit for `host`, or returns `None` if the host is at its limit.
@@ -61,12 +58,12 @@ mod tests {
     fn permits_are_counted_per_host() {
         let limit = HostLimit::new(2);
         let take = |host: &str| limit.take(host.parse().unwrap());
-        let mut held = vec![take("10.0.0.1").unwrap(), take("::ffff:10.0.0.1").unwrap()];
+        let mut permits = vec![take("10.0.0.1").unwrap(), take("::ffff:10.0.0.1").unwrap()];
         assert!(take("10.0.0.1").is_none() && take("10.0.0.2").is_some());
-        held.pop();
-        held.push(take("10.0.0.1").unwrap());
+        permits.pop();
+        permits.push(take("10.0.0.1").unwrap());
         assert!(take("10.0.0.1").is_none());
-        drop(held);
+        drop(permits);
         assert!(limit.taken().is_empty());
     }
 }

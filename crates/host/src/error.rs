@@ -29,13 +29,13 @@ pub enum PrepareError {
     Module(#[from] ModuleError),
     /// The module requires a version of the fuel meter that this binary does not have.
     #[error(
-        "the change requires meter {asked}, but this binary has meter {}: run a binary that has the required \
+        "the change requires meter {required}, but this binary has meter {}: run a binary that has the required \
              meter on this node",
         meter::METER
     )]
     UnknownMeter {
         /// The required meter version.
-        asked: MeterNumber,
+        required: MeterNumber,
     },
     /// The module uses an unsupported ABI version.
     #[error(

@@ -142,7 +142,7 @@ impl Registry {
             return Ok(ready.instrumented());
         }
         if meter != self.meter() {
-            return Err(PrepareError::UnknownMeter { asked: meter });
+            return Err(PrepareError::UnknownMeter { required: meter });
         }
         let Some(bytes) = module else {
             return Err(PrepareError::ModuleMissing { module: expected });

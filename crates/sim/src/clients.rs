@@ -77,17 +77,17 @@ impl Sender {
         shared: &Arc<Shared>,
         environment: Environment,
         number: u64,
-        mut dice: Rng,
+        mut rng: Rng,
         pause: Duration,
     ) -> Result<Sender, Error> {
-        let known = if dice.flip() {
+        let known = if rng.flip() {
             shared.addresses.clone()
         } else {
-            let picked = dice.pick(&shared.addresses).into_iter();
+            let picked = rng.pick(&shared.addresses).into_iter();
             let known: BTreeSet<&String> = picked.chain(shared.addresses.first()).collect();
             known.into_iter().cloned().collect()
         };
-        let deadline = Duration::from_secs(dice.between(2, 40));
+        let deadline = Duration::from_secs(rng.between(2, 40));
         let options = Options::new(known).named(format!("client-{number}")).deadline(deadline);
         Ok(Sender {
             client: Client::connect(environment.clone(), options.clone())?,
@@ -95,7 +95,7 @@ impl Sender {
             shared: shared.clone(),
             environment,
             number,
-            rng: dice,
+            rng,
             sent: 0,
             pause,
         })

@@ -98,7 +98,7 @@ pub struct Machine {
     pub disk: SimDisk,
     pub clock: NodeClock,
     /// The running process, if there is one.
-    pub life: Option<Incarnation>,
+    pub incarnation: Option<Incarnation>,
     /// The observable state of the current process.
     pub observed: Arc<Mutex<Observed>>,
     /// Whether the machine is powered off.
@@ -108,7 +108,7 @@ pub struct Machine {
     /// The simulated time that compiling a module takes.
     compile_time: Duration,
     /// The number of processes that have been started on the machine.
-    pub lives: u64,
+    pub incarnations: u64,
     /// The reason for the last exit that was not requested.
     last_exit: Option<String>,
     stop: Arc<Notify>,
@@ -129,8 +129,8 @@ pub struct Fleet {
 }
 
 impl Fleet {
-    /// Creates `nodes` machines for the first cluster and `beside` machines for a second one. None is running yet, and
-    /// their binaries support `level_max`.
+    /// Creates `nodes` machines for the first cluster and `second_nodes` machines for a second one. None is running
+    /// yet, and their binaries support `level_max`.
     ///
     /// # Errors
     /// Fails if the configuration is invalid, which is a bug in the simulator.
@@ -138,10 +138,10 @@ impl Fleet {
         world: &World,
         network: &SimNetwork,
         rng: &Rng,
-        ([nodes, beside], level_max): ([Number; 2], Level),
+        ([nodes, second_nodes], level_max): ([Number; 2], Level),
         sizes: Sizes,
     ) -> anyhow::Result<Fleet> {
-        let machines = (1..=nodes + beside).map(|number| {
+        let machines = (1..=nodes + second_nodes).map(|number| {
             let founder = if number <= nodes { FIRST } else { nodes + 1 };
             let machine = Machine::new(world, rng, (number, founder), sizes)?;
             Ok(Machine { level_max, ..machine })
@@ -182,20 +182,20 @@ impl Fleet {
     pub fn start(&mut self, number: Number) {
         let kafka = self.serves_kafka.then(|| Host(number).address(KAFKA_PORT).to_string());
         let (world, network) = (self.world.clone(), self.network.clone());
-        let Some(machine) = self.machine_mut(number).filter(|machine| machine.life.is_none()) else {
+        let Some(machine) = self.machine_mut(number).filter(|machine| machine.incarnation.is_none()) else {
             return;
         };
         machine.config.kafka = kafka.and_then(|address| address.parse().ok());
         machine.powered_off = false;
         network.set_powered_off(Host(number), false);
-        machine.lives += 1;
+        machine.incarnations += 1;
         machine.stop = Arc::new(Notify::new());
         *machine.observed.lock() = Observed::default();
-        let life = Incarnation::start(
+        let incarnation = Incarnation::start(
             &world,
             ProcessResources {
                 host: Host(number),
-                rng: machine.rng.split(machine.lives),
+                rng: machine.rng.split(machine.incarnations),
                 clock: machine.clock.clone(),
                 disk: &machine.disk,
                 network: &network,
@@ -203,12 +203,12 @@ impl Fleet {
         );
         let process = process(
             (machine.config.clone(), machine.level_max),
-            crate::world::with_compile_time(&life.environment, machine.compile_time),
+            crate::world::with_compile_time(&incarnation.environment, machine.compile_time),
             machine.observed.clone(),
             machine.stop.clone(),
         );
-        life.environment.spawn("process", process);
-        machine.life = Some(life);
+        incarnation.environment.spawn("process", process);
+        machine.incarnation = Some(incarnation);
         world.trace(format_args!("start {number}"));
     }
 
@@ -229,17 +229,19 @@ impl Fleet {
         }
     }
 
-    fn end(&mut self, number: Number, farewell: Disconnect) {
+    fn end(&mut self, number: Number, disconnect: Disconnect) {
         let (world, network) = (self.world.clone(), self.network.clone());
         let Some(machine) = self.machine_mut(number) else {
             return;
         };
-        let Some(life) = machine.life.take() else { return };
-        world.trace(format_args!("end {number} {farewell:?}"));
+        let Some(incarnation) = machine.incarnation.take() else {
+            return;
+        };
+        world.trace(format_args!("end {number} {disconnect:?}"));
         // An interrupted sync fails, but a real process would not live to log that.
-        logged_errors::ignoring(|| life.end());
+        logged_errors::ignoring(|| incarnation.end());
         machine.last_exit = machine.unrequested_exit().or(machine.last_exit.take());
-        network.close_all(life.id, farewell);
+        network.close_all(incarnation.id, disconnect);
         machine.disk.release_locks();
         let observed = std::mem::take(&mut *machine.observed.lock());
         machine.observed.lock().ended = observed.ended.clone();
@@ -263,10 +265,10 @@ impl Fleet {
         }
     }
 
-    /// Cleans up after the process `life` if it has exited, or if its disk has triggered a power loss. In either case,
+    /// Cleans up after the process `incarnation` if it has exited, or if its disk has triggered a power loss. In either case,
     /// returns its machine's number.
-    pub fn reap(&mut self, life: IncarnationId) -> Option<Number> {
-        let is_of = |machine: &&mut Machine| machine.life.as_ref().is_some_and(|it| it.id == life);
+    pub fn reap(&mut self, incarnation: IncarnationId) -> Option<Number> {
+        let is_of = |machine: &&mut Machine| machine.incarnation.as_ref().is_some_and(|it| it.id == incarnation);
         let machine = self.machines.iter_mut().find(is_of)?;
         let number = machine.number;
         if machine.disk.take_power_loss() {
@@ -281,10 +283,10 @@ impl Fleet {
         None
     }
 
-    /// Returns the machine on which the process `life` runs.
+    /// Returns the machine on which the process `incarnation` runs.
     #[must_use]
-    pub fn of_life(&self, life: IncarnationId) -> Option<&Machine> {
-        let is_of = |machine: &&Machine| machine.life.as_ref().is_some_and(|it| it.id == life);
+    pub fn of_incarnation(&self, incarnation: IncarnationId) -> Option<&Machine> {
+        let is_of = |machine: &&Machine| machine.incarnation.as_ref().is_some_and(|it| it.id == incarnation);
         self.machines.iter().find(is_of)
     }
 
@@ -347,12 +349,12 @@ impl Machine {
             founder,
             disk: SimDisk::new(world, rng.split(1)),
             clock: NodeClock::new(world.clone(), drift),
-            life: None,
+            incarnation: None,
             observed: Arc::default(),
             powered_off: false,
             level_max: LEVEL_MAX,
             compile_time: Duration::ZERO,
-            lives: 0,
+            incarnations: 0,
             last_exit: None,
             stop: Arc::new(Notify::new()),
             config,
@@ -379,7 +381,7 @@ impl Machine {
     /// Explains why the node is not serving, quoting its last warning and exit reason.
     #[must_use]
     pub fn why_not_serving(&self) -> String {
-        let state = if self.life.is_some() {
+        let state = if self.incarnation.is_some() {
             "it is starting"
         } else {
             "it is not running"

@@ -368,8 +368,8 @@ impl Operator {
     /// Fails if the cluster rejects the request or does not respond.
     pub async fn abort_membership_change(&self) -> anyhow::Result<()> {
         let changes = self.admin.all_changes().await?.changes;
-        let under_way = |change: &&AnyChange| change.kind == "members" && !change.stage.is_final();
-        if let Some(change) = changes.iter().find(under_way) {
+        let in_progress = |change: &&AnyChange| change.kind == "members" && !change.stage.is_final();
+        if let Some(change) = changes.iter().find(in_progress) {
             self.admin.abort(change.id, None).await?;
         }
         Ok(())

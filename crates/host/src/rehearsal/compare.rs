@@ -658,18 +658,21 @@ mod tests {
             wrote: bytes("5"),
             reads: Err(machine::Failure::new(FailureCode::MigrationFailed, cause.clone())),
         };
-        let told = format!("failure:migration_failed: wrote 5 → {cause}");
+        let reported = format!("failure:migration_failed: wrote 5 → {cause}");
         for expected in [&[][..], &["way-back:accounts"]] {
             assert_eq!(
                 check_trial(applied(""), applied(""), vec![lossy("ada")], expected),
-                told
+                reported
             );
         }
         // Failures are listed before other differences, regardless of how many there are of each.
         let all = check_trial(applied("1"), applied("2"), vec![lossy("ada")], &[]);
-        assert_eq!(all, format!("{told}; reply:put: 1 → 2"));
+        assert_eq!(all, format!("{reported}; reply:put: 1 → 2"));
         let many = (0..9).map(|key| lossy(&key.to_string())).collect();
         let all = check_trial(applied("1"), applied("2"), many, &[]);
-        assert!(all.starts_with(&told) && all.len() <= limits::SAMPLE_BYTES_MAX, "{all}");
+        assert!(
+            all.starts_with(&reported) && all.len() <= limits::SAMPLE_BYTES_MAX,
+            "{all}"
+        );
     }
 }

@@ -198,12 +198,12 @@ fn judge_trial(trial: &Trial<'_>, expected: &[Expected], conditions: &mut Host) 
     }
     let mut stopped = None;
     let spent_before = conditions.total_fuel_spent();
-    let mut judge = |condition: &str, both: &Value| {
+    let mut judge = |condition: &str, input: &Value| {
         let spent = conditions.total_fuel_spent().saturating_sub(spent_before);
         if spent >= CONDITIONS_FUEL {
             return Err("all the conditions of one command have used up their fuel".to_owned());
         }
-        evaluate_condition(trial.transform, conditions, (condition, both)).map_err(|error| match error {
+        evaluate_condition(trial.transform, conditions, (condition, input)).map_err(|error| match error {
             TransformError::Failed(why) => why.to_string(),
             TransformError::Stop(stop) => stopped.insert(stop).reason().to_owned(),
         })
@@ -216,14 +216,14 @@ fn judge_trial(trial: &Trial<'_>, expected: &[Expected], conditions: &mut Host) 
 /// unexpected.
 const CONDITIONS_FUEL: u64 = 200_000_000;
 
-/// Evaluates a jq condition on `both`, which contains the old and the new value.
+/// Evaluates a jq condition on `input`, which contains the old and the new value.
 fn evaluate_condition(
     transform: Option<&ApplicationVersion>,
     applications: &mut Host,
-    (condition, both): (&str, &Value),
+    (condition, input): (&str, &Value),
 ) -> Result<bool, TransformError> {
     let transform = transform.ok_or_else(|| TransformError::message("there is nothing that runs it"))?;
-    let answer = machine::transform(transform, applications, condition, both.to_string().as_bytes())?;
+    let answer = machine::transform(transform, applications, condition, input.to_string().as_bytes())?;
     match &answer[..] {
         b"true" => Ok(true),
         b"false" => Ok(false),
@@ -423,11 +423,11 @@ mod tests {
     #[test]
     fn declared_difference_is_expected_if_condition_holds() {
         let replies = || (end(r#"{"sum":5,"fee":0}"#), end(r#"{"sum":4,"fee":1}"#));
-        let check = |at: &str, when: &str, says: &str| {
+        let check = |at: &str, when: &str, message: &str| {
             let found = declared(at, when, replies());
-            let says_so = found.samples.first().map_or("", |sample| &sample.what);
-            assert_eq!((found.commands, says_so), (1, says), "{at} {when}");
-            assert_eq!(found.expected, u64::from(says.is_empty()), "{at} {when}");
+            let reported = found.samples.first().map_or("", |sample| &sample.what);
+            assert_eq!((found.commands, reported), (1, message), "{at} {when}");
+            assert_eq!(found.expected, u64::from(message.is_empty()), "{at} {when}");
         };
         check("reply:put", "", "");
         check(
@@ -452,12 +452,12 @@ mod tests {
         for (when, why) in [("def f: f; f", "fuel"), (".old | error", "5"), ("(", "compile")] {
             let found = declared("reply:put", when, replies());
             assert_eq!((found.differed, found.expected), (1, 0), "{when}");
-            let told = &found.samples[0].what;
+            let reported = &found.samples[0].what;
             assert!(
-                told.starts_with("the condition of the expected difference reply:put: "),
-                "{told}"
+                reported.starts_with("the condition of the expected difference reply:put: "),
+                "{reported}"
             );
-            assert!(told.contains(why), "{when}: {told}");
+            assert!(reported.contains(why), "{when}: {reported}");
         }
     }
 

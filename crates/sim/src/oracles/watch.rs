@@ -19,7 +19,7 @@ const KIND_MEMBERSHIP: u8 = 2;
 /// The last observed state of one process.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 struct Seen {
-    life: Option<IncarnationId>,
+    incarnation: Option<IncarnationId>,
     began: u64,
     applied: Index,
     compared: Index,
@@ -79,12 +79,12 @@ impl Watch {
             (cluster, log, shown.starts)
         };
         let number = machine.number;
-        let life = machine.life.as_ref().map(|life| life.id);
+        let incarnation = machine.incarnation.as_ref().map(|incarnation| incarnation.id);
         let seen = self.seen.entry(number).or_default();
-        let started = (seen.life, seen.began) != (life, began);
+        let started = (seen.incarnation, seen.began) != (incarnation, began);
         if started {
             *seen = Seen {
-                life,
+                incarnation,
                 began,
                 ..Seen::default()
             };

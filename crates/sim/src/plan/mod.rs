@@ -25,8 +25,8 @@ pub fn plan(seed: u64) -> Script {
 }
 
 fn of_one_cluster(seed: u64) -> Script {
-    let mut dice = Rng::new(seed, "plan");
-    let nodes = if dice.per_mille(700) { 3 } else { 5 };
+    let mut rng = Rng::new(seed, "plan");
+    let nodes = if rng.per_mille(700) { 3 } else { 5 };
     let mut size = Rng::new(seed, "size");
     let nodes = if size.per_mille(250) {
         [1, 2, 4, 6, 7][size.index(5)]
@@ -35,10 +35,10 @@ fn of_one_cluster(seed: u64) -> Script {
     };
     let mut plan = Plan {
         nodes,
-        victims: victims(&mut dice, nodes),
-        length: length(&mut dice),
+        victims: victims(&mut rng, nodes),
+        length: length(&mut rng),
         acts: Vec::new(),
-        rng: dice,
+        rng,
     };
     plan.draw(&Fault::ALL);
     plan.draw_changes(seed);
@@ -90,36 +90,32 @@ struct Plan {
 }
 
 impl Plan {
-    fn into_script(self, seed: u64, (nodes, beside): (Number, Number), level: Option<u16>) -> Script {
+    fn into_script(self, seed: u64, (nodes, second_nodes): (Number, Number), level: Option<u16>) -> Script {
         let Plan {
             mut acts,
-            rng: mut dice,
+            mut rng,
             length,
             ..
         } = self;
         acts.sort_by_key(|(at, _)| *at);
-        let sizes = sizes(&mut dice);
-        let clients = if dice.per_mille(150) {
-            dice.between(12, 48)
+        let sizes = sizes(&mut rng);
+        let clients = if rng.per_mille(150) {
+            rng.between(12, 48)
         } else {
-            dice.between(1, 5)
+            rng.between(1, 5)
         };
         // The cost of a run grows with its requests, so their number is drawn, and the clients' pauses follow from it.
-        let requests = if dice.per_mille(50) {
-            2000
-        } else {
-            dice.between(80, 300)
-        };
+        let requests = if rng.per_mille(50) { 2000 } else { rng.between(80, 300) };
         let rest_ms = 2 * clients * (length / MILLISECOND) / requests;
         Script {
             comments: Vec::new(),
             seed,
             nodes,
-            beside,
+            second_nodes,
             level,
             clients,
             rest_ms,
-            workloads: crate::workloads::draw(seed, beside > 0),
+            workloads: crate::workloads::draw(seed, second_nodes > 0),
             sizes,
             statements: acts.into_iter().map(|(at, act)| Statement::At(at, act)).collect(),
         }
@@ -134,8 +130,8 @@ impl Plan {
         let mut at = 0;
         while at < self.length {
             at += self.rng.between(gap / 10, 2 * gap);
-            if let Some(trouble) = self.rng.pick(&picked).copied() {
-                self.add(trouble, at);
+            if let Some(fault) = self.rng.pick(&picked).copied() {
+                self.add(fault, at);
             }
         }
     }

@@ -11,38 +11,38 @@ use crate::world::{MILLISECOND, Nanos, Rng, SECOND};
 
 /// Returns the script of a seed that has two clusters, and `None` for all other seeds.
 pub fn plan(seed: u64) -> Option<Script> {
-    let mut dice = Rng::new(seed, "two clusters");
-    if !dice.per_mille(150) {
+    let mut rng = Rng::new(seed, "two clusters");
+    if !rng.per_mille(150) {
         return None;
     }
-    if dice.flip() {
-        return Some(repeated(seed, dice));
+    if rng.flip() {
+        return Some(repeated(seed, rng));
     }
-    let (nodes, beside) = [(3, 3), (3, 3), (3, 1), (1, 3), (1, 1)][dice.index(5)];
+    let (nodes, second_nodes) = [(3, 3), (3, 3), (3, 1), (1, 3), (1, 1)][rng.index(5)];
     let mut plan = Plan {
-        nodes: nodes + beside,
+        nodes: nodes + second_nodes,
         victims: Vec::new(),
-        length: dice.between(6, 20) * SECOND,
+        length: rng.between(6, 20) * SECOND,
         acts: Vec::new(),
-        rng: dice,
+        rng,
     };
     plan.draw(&Fault::between_clusters());
     plan.draw_compile_times();
     plan.draw_takeovers(nodes);
     plan.draw_follower(seed);
-    Some(plan.into_script(seed, (nodes, beside), None))
+    Some(plan.into_script(seed, (nodes, second_nodes), None))
 }
 
 /// Draws takeovers in both directions, each as soon as the previous one has ended. The only faults are restarts, because with more
 /// faults few takeovers complete. Checkpoints are rare, so a restarted node replays earlier takeovers.
-fn repeated(seed: u64, mut dice: Rng) -> Script {
-    let (nodes, beside) = [(1, 1), (1, 1), (3, 1), (1, 3)][dice.index(4)];
+fn repeated(seed: u64, mut rng: Rng) -> Script {
+    let (nodes, second_nodes) = [(1, 1), (1, 1), (3, 1), (1, 3)][rng.index(4)];
     let mut plan = Plan {
-        nodes: nodes + beside,
+        nodes: nodes + second_nodes,
         victims: Vec::new(),
         length: 0,
         acts: Vec::new(),
-        rng: dice,
+        rng,
     };
     plan.draw_compile_times();
     plan.push(0, Action::Migrate);
@@ -65,7 +65,7 @@ fn repeated(seed: u64, mut dice: Rng) -> Script {
     let mut script = Script {
         seed,
         nodes,
-        beside,
+        second_nodes,
         clients: plan.rng.between(1, 3),
         statements,
         ..Script::default()

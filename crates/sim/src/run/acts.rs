@@ -29,7 +29,10 @@ impl Run {
             NodeSelector::Marked(rank) => self.triggers.marked.get(usize::from(rank)).copied(),
             NodeSelector::Follower => {
                 let leader = self.fleet.leader(FIRST);
-                let runs = self.fleet.of_cluster(FIRST).filter(|machine| machine.life.is_some());
+                let runs = self
+                    .fleet
+                    .of_cluster(FIRST)
+                    .filter(|machine| machine.incarnation.is_some());
                 runs.map(|machine| machine.number)
                     .find(|number| Some(*number) != leader)
             }
@@ -65,9 +68,9 @@ impl Run {
             Action::Start(who) => self.resolve(*who).map(|number| self.fleet.start(number)),
             Action::Stop(who) => self.resolve(*who).map(|number| self.fleet.ask_to_stop(number)),
             Action::Rebuild(who) => self.resolve(*who).map(|number| self.rebuild(number)),
-            Action::Pause(who) => self.on_life(*who, Incarnation::pause),
-            Action::Resume(who) => self.on_life(*who, Incarnation::resume),
-            Action::Slow(who, ms) => self.on_life(*who, |life| life.set_lag(ms * MILLISECOND)),
+            Action::Pause(who) => self.on_incarnation(*who, Incarnation::pause),
+            Action::Resume(who) => self.on_incarnation(*who, Incarnation::resume),
+            Action::Slow(who, ms) => self.on_incarnation(*who, |incarnation| incarnation.set_lag(ms * MILLISECOND)),
             Action::ClockSkew(who, ms) => self.set_date(*who, *ms),
             Action::PowerLossDuringIo(who, operations) => {
                 self.on_faulty_disk(*who, |disk| disk.lose_power_after(*operations))
@@ -149,9 +152,9 @@ impl Run {
         }
     }
 
-    fn on_life(&self, who: NodeSelector, change: impl FnOnce(&Incarnation)) -> Option<()> {
+    fn on_incarnation(&self, who: NodeSelector, change: impl FnOnce(&Incarnation)) -> Option<()> {
         let number = self.resolve(who)?;
-        self.fleet.machine(number)?.life.as_ref().map(change)
+        self.fleet.machine(number)?.incarnation.as_ref().map(change)
     }
 
     fn on_disk(&self, who: NodeSelector, change: impl FnOnce(&SimDisk)) -> Option<()> {
@@ -179,7 +182,7 @@ impl Run {
     }
 
     fn burst(&mut self, clients: u64, ms: u64, value_bytes_max: u64) -> Option<()> {
-        let (life, rng) = &mut self.bursts;
+        let (incarnation, rng) = &mut self.bursts;
         let addresses = &self.shared.addresses;
         for number in 0..usize::try_from(clients).ok()? {
             let writes = (number / addresses.len()).is_multiple_of(2);
@@ -190,7 +193,9 @@ impl Run {
                 until: self.world.now() + ms * MILLISECOND,
                 rng: rng.fork(),
             };
-            life.environment.spawn("client", client.run(life.environment.clone()));
+            incarnation
+                .environment
+                .spawn("client", client.run(incarnation.environment.clone()));
         }
         Some(())
     }
@@ -288,8 +293,8 @@ impl Run {
         let number = self.resolve(who)?;
         let machine = self.fleet.machine(number)?;
         let cluster = machine.observed.lock().cluster.clone()?;
-        let life = machine.life.as_ref()?;
-        life.environment.spawn("operator's question", ask(cluster));
+        let incarnation = machine.incarnation.as_ref()?;
+        incarnation.environment.spawn("operator's question", ask(cluster));
         Some(())
     }
 
@@ -301,7 +306,10 @@ impl Run {
 
     fn remove(&mut self, who: NodeSelector, area: Area) -> Option<()> {
         let number = self.resolve(who)?;
-        let machine = self.fleet.machine(number).filter(|machine| machine.life.is_none())?;
+        let machine = self
+            .fleet
+            .machine(number)
+            .filter(|machine| machine.incarnation.is_none())?;
         let disk = machine.offline_disk();
         self.excuse_damage(number, area);
         let part = directory(area).trim_matches('/');
@@ -318,7 +326,11 @@ impl Run {
 
     /// Orders a rebuild of a stopped node, as `seachange rebuild` does.
     pub(super) fn rebuild(&mut self, number: Number) {
-        let Some(machine) = self.fleet.machine(number).filter(|machine| machine.life.is_none()) else {
+        let Some(machine) = self
+            .fleet
+            .machine(number)
+            .filter(|machine| machine.incarnation.is_none())
+        else {
             return;
         };
         let ordered = request_rebuild(&machine.offline_disk(), &data(), "the simulation's operator");
@@ -336,9 +348,9 @@ impl Run {
             };
             machine.disk.heal();
             machine.clock.set_wall_offset(0);
-            if let Some(life) = &machine.life {
-                life.set_lag(0);
-                life.resume();
+            if let Some(incarnation) = &machine.incarnation {
+                incarnation.set_lag(0);
+                incarnation.resume();
             }
             if !self.removed.contains(&number) {
                 self.fleet.start(number);

@@ -61,21 +61,21 @@ impl Run {
     }
 
     /// Checks the Raft state of the node that ran last.
-    pub(super) fn check_node(&mut self, life: IncarnationId, is_raft_task: bool) -> Result<(), Finding> {
-        let Some(machine) = self.fleet.of_life(life) else {
+    pub(super) fn check_node(&mut self, incarnation: IncarnationId, is_raft_task: bool) -> Result<(), Finding> {
+        let Some(machine) = self.fleet.of_incarnation(incarnation) else {
             return Ok(());
         };
         let watch = self.watches.entry(machine.founder).or_default();
         if is_raft_task && !watch.has_raft_changed(machine) {
             return Ok(());
         }
-        let news = watch.check(machine)?;
-        for (happened, event) in [(news.started, Event::Start), (news.elected, Event::Election)] {
-            if happened {
+        let changes = watch.check(machine)?;
+        for (occurred, event) in [(changes.started, Event::Start), (changes.elected, Event::Election)] {
+            if occurred {
                 self.triggers.fire(event, || Some(machine.number));
             }
         }
-        if let Some(commit) = news.commit {
+        if let Some(commit) = changes.commit {
             self.durability.check_commit(&self.fleet, machine.founder, commit)?;
         }
         self.staleness.check(machine)?;
@@ -100,8 +100,8 @@ impl Run {
     }
 
     /// Checks the warnings and errors that the last step has logged.
-    pub(super) fn check_logged_errors(&mut self, life: IncarnationId) -> Result<(), Finding> {
-        let node = || self.fleet.of_life(life);
+    pub(super) fn check_logged_errors(&mut self, incarnation: IncarnationId) -> Result<(), Finding> {
+        let node = || self.fleet.of_incarnation(incarnation);
         if let Some(warning) = logged_errors::take_warning()
             && let Some(machine) = node()
         {

@@ -20,11 +20,11 @@ impl Run {
         if self.copied.is_some() {
             return None;
         }
-        let life = start_client_machine(&self.world, &self.network, &Rng::new(1, "follower"), FOLLOWER);
+        let incarnation = start_client_machine(&self.world, &self.network, &Rng::new(1, "follower"), FOLLOWER);
         let copied = Arc::default();
-        let following = follower::follow(&life.environment, self.addresses.clone(), Arc::clone(&copied)).ok()?;
-        life.environment.spawn("follower", following);
-        self.clients.push(life);
+        let following = follower::follow(&incarnation.environment, self.addresses.clone(), Arc::clone(&copied)).ok()?;
+        incarnation.environment.spawn("follower", following);
+        self.clients.push(incarnation);
         self.copied = Some(copied);
         Some(())
     }

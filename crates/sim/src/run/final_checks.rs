@@ -65,7 +65,10 @@ impl Run {
     }
 
     fn agrees_in(&self, founder: Number) -> bool {
-        let running = self.fleet.of_cluster(founder).filter(|machine| machine.life.is_some());
+        let running = self
+            .fleet
+            .of_cluster(founder)
+            .filter(|machine| machine.incarnation.is_some());
         let mut seen = Vec::new();
         for machine in running {
             let Some(status) = machine.status() else { return false };
@@ -173,7 +176,7 @@ impl Run {
     fn check_changes(&mut self) -> Result<(), Finding> {
         let operator = match self.serving() {
             Some(FIRST) | None => &self.operator,
-            Some(_) => &self.operator_beside,
+            Some(_) => &self.second_operator,
         };
         let admin = operator.admin().clone();
         match self.run_as_operator(SETTLE_MAX, async move { admin.changes().await })? {

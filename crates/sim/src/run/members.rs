@@ -124,12 +124,14 @@ impl Run {
     /// Returns the node's machine if the node is not running.
     fn stopped_machine(&self, who: NodeSelector) -> Option<&Machine> {
         let machine = self.fleet.machine(self.resolve(who)?);
-        machine.filter(|machine| machine.life.is_none())
+        machine.filter(|machine| machine.incarnation.is_none())
     }
 
     /// Recovers the cluster from the data of a stopped node.
     fn recover(&self, number: Number) -> Option<()> {
-        self.fleet.machine(number).filter(|machine| machine.life.is_none())?;
+        self.fleet
+            .machine(number)
+            .filter(|machine| machine.incarnation.is_none())?;
         self.workloads.abandon();
         self.operate(recover_from(self.data_directories(&[number]), true))
     }

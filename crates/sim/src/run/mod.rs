@@ -80,7 +80,7 @@ struct Run {
     fleet: Fleet,
     operator: Operator,
     /// The operator's client for the second cluster.
-    operator_beside: Operator,
+    second_operator: Operator,
     /// The process in which the operator's tasks run.
     operator_process: Incarnation,
     shared: Arc<Shared>,
@@ -152,7 +152,7 @@ fn known_addresses(script: &Script, fleet: &Fleet) -> Vec<String> {
             Statement::Now(Action::JoinAsLearner) | Statement::At(_, Action::JoinAsLearner)
         )
     };
-    let later = (script.nodes + script.beside + 1..).zip(script.statements.iter().filter(follows));
+    let later = (script.nodes + script.second_nodes + 1..).zip(script.statements.iter().filter(follows));
     let later = later.map(|(number, _)| Host(number).address(HTTP_PORT).to_string());
     fleet.addresses(FIRST).into_iter().chain(later).collect()
 }
@@ -166,16 +166,19 @@ impl Run {
             &world,
             &network,
             &Rng::new(script.seed, "nodes"),
-            ([script.nodes, script.beside], script.level.map_or(LEVEL_MAX, Level)),
+            (
+                [script.nodes, script.second_nodes],
+                script.level.map_or(LEVEL_MAX, Level),
+            ),
             script.sizes,
         )?;
         let outside = start_client_machine(&world, &network, &Rng::new(script.seed, "operator"), OPERATOR);
         let operator = Operator::new(outside.environment.clone(), known_addresses(script, &fleet))?;
-        let beside = fleet.addresses(script.nodes + 1);
-        let operator_beside = if beside.is_empty() {
+        let second_addresses = fleet.addresses(script.nodes + 1);
+        let second_operator = if second_addresses.is_empty() {
             operator.clone()
         } else {
-            Operator::new(outside.environment.clone(), beside)?
+            Operator::new(outside.environment.clone(), second_addresses)?
         };
         let shared = Arc::new(Shared {
             world: world.clone(),
@@ -192,7 +195,7 @@ impl Run {
             network,
             fleet,
             operator,
-            operator_beside,
+            second_operator,
             operator_process: outside,
             shared,
             clients: Vec::new(),
@@ -253,19 +256,19 @@ impl Run {
 
     fn set_up(&mut self, script: &Script) -> Result<(), Finding> {
         self.fleet.serves_kafka = script.workloads.contains(&Workload::Kafka);
-        for number in 1..=script.nodes + script.beside {
+        for number in 1..=script.nodes + script.second_nodes {
             self.fleet.start(number);
             // The first node of each cluster founds it, and the others join through that node.
             self.advance(self.world.now() + SECOND / 10)?;
         }
         let operator = self.operator.clone();
         let voters = usize::from(script.nodes);
-        let (beside, voters_beside) = (self.operator_beside.clone(), usize::from(script.beside));
+        let (second_operator, second_voters) = (self.second_operator.clone(), usize::from(script.second_nodes));
         let set_up = async move {
             operator.set_up(voters).await?;
-            match voters_beside {
+            match second_voters {
                 0 => Ok(()),
-                count => beside.install(count).await,
+                count => second_operator.install(count).await,
             }
         };
         let done = self.run_as_operator(SET_UP_MAX, set_up)?;
@@ -278,19 +281,25 @@ impl Run {
         for number in 0..script.clients {
             let host = Host(OPERATOR.0 + 1 + u8::try_from(number).unwrap_or(u8::MAX) % 100);
             let rng = Rng::new(script.seed, "clients").split(number);
-            let life = start_client_machine(&self.world, &self.network, &rng, host);
+            let incarnation = start_client_machine(&self.world, &self.network, &rng, host);
             let rest = Duration::from_millis(script.rest_ms);
-            let sender = Sender::new(&self.shared, life.environment.clone(), number, rng.split(3), rest);
+            let sender = Sender::new(
+                &self.shared,
+                incarnation.environment.clone(),
+                number,
+                rng.split(3),
+                rest,
+            );
             let sender = sender.map_err(|error| ("set-up", error.to_string()))?;
-            life.environment.spawn("client", sender.run());
-            self.clients.push(life);
+            incarnation.environment.spawn("client", sender.run());
+            self.clients.push(incarnation);
         }
-        let life = start_client_machine(&self.world, &self.network, &Rng::new(script.seed, "reader"), READER);
+        let incarnation = start_client_machine(&self.world, &self.network, &Rng::new(script.seed, "reader"), READER);
         let addresses = known_addresses(script, &self.fleet);
-        let reading = reader::read(&life.environment, addresses, self.consumed.clone());
+        let reading = reader::read(&incarnation.environment, addresses, self.consumed.clone());
         let reading = reading.map_err(|error| ("set-up", error.to_string()))?;
-        life.environment.spawn("reader", reading);
-        self.clients.push(life);
+        incarnation.environment.spawn("reader", reading);
+        self.clients.push(incarnation);
         self.began = self.world.now();
         self.term_shown = self.term();
         Ok(())
@@ -345,8 +354,8 @@ impl Run {
             self.start_due();
         }
         self.check_panics()?;
-        if let Step::Ran(life, name) = stepped {
-            self.check_after_step(life, name)?;
+        if let Step::Ran(incarnation, name) = stepped {
+            self.check_after_step(incarnation, name)?;
         }
         self.run_due_acts();
         Ok(stepped != Step::Nothing || self.world.now() < end)
@@ -370,16 +379,20 @@ impl Run {
     }
 
     /// Checks the process whose task has just run.
-    fn check_after_step(&mut self, life: crate::world::IncarnationId, name: &'static str) -> Result<(), Finding> {
+    fn check_after_step(
+        &mut self,
+        incarnation: crate::world::IncarnationId,
+        name: &'static str,
+    ) -> Result<(), Finding> {
         self.check_messages()?;
-        self.check_logged_errors(life)?;
-        if let Some(number) = self.fleet.reap(life) {
+        self.check_logged_errors(incarnation)?;
+        if let Some(number) = self.fleet.reap(incarnation) {
             self.triggers.fire(Event::Exit, || Some(number));
             return self.handle_exit(number);
         }
         // Other tasks do not change the state that these oracles check.
         match name {
-            "applier" | "raft" | "process" => self.check_node(life, name == "raft")?,
+            "applier" | "raft" | "process" => self.check_node(incarnation, name == "raft")?,
             "sessions" => self.sessions.lock().check()?,
             "client" => self.check_client()?,
             _ => {}
@@ -438,8 +451,8 @@ impl Run {
         for machine in 1..=u8::try_from(self.fleet.machines.len()).unwrap_or(u8::MAX) {
             self.fleet.kill(machine);
         }
-        for life in self.clients.drain(..) {
-            life.end();
+        for incarnation in self.clients.drain(..) {
+            incarnation.end();
         }
         self.operator_process.end();
         self.bursts.0.end();

@@ -22,12 +22,12 @@ const OPENER_DEADLINE: Duration = Duration::from_secs(2);
 impl Run {
     /// Starts a client that opens sessions until the run ends, and reports their ids to the oracle.
     pub(super) fn open_sessions(&mut self) -> Option<()> {
-        let life = start_client_machine(&self.world, &self.network, &Rng::new(1, "sessions"), OPENER);
+        let incarnation = start_client_machine(&self.world, &self.network, &Rng::new(1, "sessions"), OPENER);
         let options = Options::new(self.addresses.clone()).named("sessions");
-        let client = Client::connect(life.environment.clone(), options.deadline(OPENER_DEADLINE)).ok()?;
-        let (environment, shared) = (life.environment.clone(), Arc::clone(&self.shared));
+        let client = Client::connect(incarnation.environment.clone(), options.deadline(OPENER_DEADLINE)).ok()?;
+        let (environment, shared) = (incarnation.environment.clone(), Arc::clone(&self.shared));
         let issued = Arc::clone(&self.sessions);
-        life.environment.spawn("sessions", async move {
+        incarnation.environment.spawn("sessions", async move {
             while !shared.stop.load(Ordering::Relaxed) {
                 if let Ok(session) = client.open_session().await {
                     let now = shared.world.now();
@@ -37,7 +37,7 @@ impl Run {
                 environment.sleep(OPENER_PAUSE).await;
             }
         });
-        self.clients.push(life);
+        self.clients.push(incarnation);
         Some(())
     }
 

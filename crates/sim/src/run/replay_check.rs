@@ -31,7 +31,11 @@ impl Run {
             return Ok(());
         };
         self.fleet.ask_to_stop(number);
-        let is_gone = |run: &Run| run.fleet.machine(number).is_none_or(|machine| machine.life.is_none());
+        let is_gone = |run: &Run| {
+            run.fleet
+                .machine(number)
+                .is_none_or(|machine| machine.incarnation.is_none())
+        };
         if !self.until(STOP_MAX, is_gone)? {
             return Err(("liveness", format!("node {number} did not stop when asked to")));
         }
@@ -44,7 +48,7 @@ impl Run {
         let is_sound = |machine: &&Machine| !self.excused.contains(&machine.number);
         let serving = self.fleet.machines.iter().filter(is_sound).filter_map(|machine| {
             let cluster = machine.observed.lock().cluster.clone()?;
-            let mut environment = machine.life.as_ref()?.environment.clone();
+            let mut environment = machine.incarnation.as_ref()?.environment.clone();
             environment.disk = machine.offline_disk();
             let (catalog, status) = (cluster.catalog(), cluster.status());
             // This binary cannot replay a log at a level that the node only pretends to support.

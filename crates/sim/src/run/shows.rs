@@ -38,8 +38,8 @@ impl Run {
                 last.is_some_and(|(name, _)| name == stage.name())
             }
             Condition::Agreement => self.agrees(),
-            Condition::ServedBeside(beside) => {
-                self.serving() == Some(if *beside { self.second_founder() } else { None }.unwrap_or(FIRST))
+            Condition::ServedBySecond(is_second) => {
+                self.serving() == Some(if *is_second { self.second_founder() } else { None }.unwrap_or(FIRST))
             }
             Condition::Workloads(count) => self.workloads.have_completed(*count),
             Condition::Following => self.follows(),
@@ -103,7 +103,7 @@ impl Run {
                 let request = async move { status::problems(&admin, &environment).await };
                 match self.run_as_operator(STATUS_MAX, request)? {
                     Some(Ok(problems)) if problems.is_empty() => vec!["nothing is wrong".to_owned()],
-                    Some(Ok(problems)) => problems.iter().map(|wrong| without_numbers(wrong)).collect(),
+                    Some(Ok(problems)) => problems.iter().map(|problem| without_numbers(problem)).collect(),
                     Some(Err(error)) => vec![without_numbers(&format!("{error:#}").replace('\n', " "))],
                     None => vec!["it gives no answer".to_owned()],
                 }

@@ -23,12 +23,12 @@ impl Run {
 
     /// Returns the founder of the cluster that serves the first cluster's clients, or `None` while that is undecided.
     pub(super) fn serving(&self) -> Option<Number> {
-        let Some(beside) = self.second_founder() else {
+        let Some(second) = self.second_founder() else {
             return Some(FIRST);
         };
         match self.newest(FIRST)?.catalog().cluster.service.serving {
             Serving::Here => Some(FIRST),
-            Serving::HandedOver { .. } => self.newest(beside)?.catalog().serves().then_some(beside),
+            Serving::HandedOver { .. } => self.newest(second)?.catalog().serves().then_some(second),
             Serving::Fenced { .. } | Serving::TakingOver { .. } | Serving::Unresolved { .. } => None,
         }
     }
@@ -42,8 +42,8 @@ impl Run {
 
     /// Returns a node of the cluster that is not serving the clients, if there is one.
     fn idle(&self) -> Option<Arc<dyn Cluster>> {
-        let (beside, serving) = (self.second_founder()?, self.serving()?);
-        self.newest(if serving == FIRST { beside } else { FIRST })
+        let (second, serving) = (self.second_founder()?, self.serving()?);
+        self.newest(if serving == FIRST { second } else { FIRST })
     }
 
     /// Returns whether all migrations to the idle cluster have caught up and are following the serving cluster.
@@ -54,7 +54,7 @@ impl Run {
     pub(super) fn between_clusters(&self, act: &Action) -> Option<()> {
         match act {
             Action::PartitionClusters => self.partition_clusters(),
-            Action::RaiseSecond => self.raise(&self.operator_beside),
+            Action::RaiseSecond => self.raise(&self.second_operator),
             Action::Migrate => self.migrate(),
             Action::Switch(hold_ms) => self.switch(*hold_ms),
             Action::Reopen => self.reopen(),
@@ -64,10 +64,10 @@ impl Run {
 
     /// Cuts every link between the two clusters.
     fn partition_clusters(&self) -> Option<()> {
-        let beside = self.second_founder()?;
+        let second = self.second_founder()?;
         let numbers = |founder| self.fleet.of_cluster(founder).map(|machine| machine.number);
         for one in numbers(FIRST) {
-            for other in numbers(beside) {
+            for other in numbers(second) {
                 for (from, to) in [(one, other), (other, one)] {
                     self.network.set_link(Host(from), Host(to), |link| link.cut = true);
                 }
@@ -79,13 +79,13 @@ impl Run {
     /// Starts migrations from the first cluster to the second.
     fn migrate(&self) -> Option<()> {
         self.second_founder()?;
-        let (here, there) = (self.operator.clone(), self.operator_beside.clone());
+        let (here, there) = (self.operator.clone(), self.second_operator.clone());
         self.operate(async move { there.follow(&here).await })
     }
 
     /// Starts a takeover by the cluster that is not serving.
     fn switch(&self, hold_ms: u64) -> Option<()> {
-        let (here, there) = (self.operator.clone(), self.operator_beside.clone());
+        let (here, there) = (self.operator.clone(), self.second_operator.clone());
         let is_first = self.serving()? == FIRST;
         self.second_founder()?;
         self.operate(async move {
@@ -121,23 +121,23 @@ impl Run {
     /// Checks that all takeovers have ended, that exactly one cluster serves, and that the other one converges if it
     /// follows.
     pub(super) fn check_clusters(&mut self) -> Result<(), Finding> {
-        let Some(beside) = self.second_founder() else {
+        let Some(second) = self.second_founder() else {
             return Ok(());
         };
         let is_decided = |run: &Run| {
             let of = |founder| run.newest(founder).map(|cluster| cluster.catalog());
             let none_is_between = |catalog: &Arc<Catalog>| catalog.takeover().is_none();
-            run.serving().is_some() && [FIRST, beside].map(of).iter().flatten().all(none_is_between)
+            run.serving().is_some() && [FIRST, second].map(of).iter().flatten().all(none_is_between)
         };
         if !self.until(SETTLE_MAX, is_decided)? {
             let states =
-                [FIRST, beside].map(|founder| self.newest(founder).map(|it| it.catalog().cluster.service.clone()));
+                [FIRST, second].map(|founder| self.newest(founder).map(|it| it.catalog().cluster.service.clone()));
             return Err((
                 "liveness",
                 format!("the serving cluster is still undecided: {states:?}"),
             ));
         }
-        let (Some(first), Some(other)) = (self.newest(FIRST), self.newest(beside)) else {
+        let (Some(first), Some(other)) = (self.newest(FIRST), self.newest(second)) else {
             return Ok(());
         };
         let (first, other) = (first.catalog(), other.catalog());

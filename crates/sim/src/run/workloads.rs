@@ -19,7 +19,7 @@ impl Run {
         if script.workloads.is_empty() {
             return Ok(());
         }
-        if script.beside > 0
+        if script.second_nodes > 0
             && let Some(workload) = script.workloads.iter().find(|it| !it.supports_takeover())
         {
             return Err((
@@ -37,10 +37,12 @@ impl Run {
         };
         for &workload in &script.workloads {
             let rng = Rng::new(script.seed, &workload.to_string());
-            let life = start_client_machine(&self.world, &self.network, &rng, Host(HOST_FIRST + workload as u8));
-            let started = self.workloads.start(workload, &life.environment, target.clone(), rng);
+            let incarnation = start_client_machine(&self.world, &self.network, &rng, Host(HOST_FIRST + workload as u8));
+            let started = self
+                .workloads
+                .start(workload, &incarnation.environment, target.clone(), rng);
             started.map_err(|error| ("set-up", error.to_string()))?;
-            self.clients.push(life);
+            self.clients.push(incarnation);
         }
         // At a lower level, the workloads set themselves up later, during the faults.
         if self.supports_workloads() && !self.until(SET_UP_MAX, |run| run.workloads.have_completed(1))? {

@@ -41,7 +41,7 @@ pub struct Script {
     pub nodes: Number,
     /// The number of nodes in the second cluster, which may take over. They are numbered after the nodes of the first
     /// cluster.
-    pub beside: Number,
+    pub second_nodes: Number,
     /// The highest level that the initial binaries support. `None` means every level of this build.
     pub level: Option<u16>,
     /// The number of clients that send requests.
@@ -93,7 +93,7 @@ pub enum Condition {
     /// Every running node has the same state as the other nodes of its cluster.
     Agreement,
     /// The second cluster (`true`) or the first cluster (`false`) serves the clients.
-    ServedBeside(bool),
+    ServedBySecond(bool),
     /// All migrations from the other cluster have reached the phase in which they follow its writes.
     Following,
     /// This many additional commands have been acknowledged.
@@ -137,7 +137,7 @@ impl Default for Script {
             comments: Vec::new(),
             seed: 1,
             nodes: 3,
-            beside: 0,
+            second_nodes: 0,
             level: None,
             clients: 3,
             rest_ms: 200,

@@ -23,8 +23,8 @@ impl fmt::Display for Condition {
             Condition::Stopped(who) => write!(out, "stopped {who}"),
             Condition::Change(name, stage) => write!(out, "change {name} {stage}"),
             Condition::Agreement => out.write_str("agreement"),
-            Condition::ServedBeside(false) => out.write_str("served here"),
-            Condition::ServedBeside(true) => out.write_str("served beside"),
+            Condition::ServedBySecond(false) => out.write_str("served here"),
+            Condition::ServedBySecond(true) => out.write_str("served beside"),
             Condition::Workloads(count) => write!(out, "workloads {count}"),
             Condition::Following => out.write_str("following"),
             Condition::Acknowledged(count) => write!(out, "acknowledged {count}"),
@@ -74,8 +74,8 @@ impl fmt::Display for Script {
             writeln!(out, "#{comment}")?;
         }
         writeln!(out, "seed {}\nnodes {}", self.seed, self.nodes)?;
-        if self.beside > 0 {
-            writeln!(out, "beside {}", self.beside)?;
+        if self.second_nodes > 0 {
+            writeln!(out, "beside {}", self.second_nodes)?;
         }
         if let Some(level) = self.level {
             writeln!(out, "level {level}")?;

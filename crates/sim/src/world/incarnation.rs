@@ -27,14 +27,14 @@ pub struct Incarnation {
 
 struct ProcessTasks {
     world: World,
-    life: IncarnationId,
+    incarnation: IncarnationId,
     disk: SimDisk,
     workers: Mutex<Vec<Weak<Mutex<Worker>>>>,
 }
 
 impl Tasks for ProcessTasks {
     fn spawn(&self, name: &'static str, future: BoxFuture<'static, ()>) {
-        self.world.spawn(self.life, name, future);
+        self.world.spawn(self.incarnation, name, future);
     }
 
     fn spawn_worker(&self, name: &'static str, future: BoxFuture<'static, ()>) {
@@ -92,7 +92,7 @@ impl Incarnation {
         let ended = Arc::new(AtomicBool::new(false));
         let tasks = Arc::new(ProcessTasks {
             world: world.clone(),
-            life: id,
+            incarnation: id,
             disk: resources.disk.clone(),
             workers: Mutex::default(),
         });
@@ -169,7 +169,7 @@ impl World {
             lag_max: LAG_MAX,
             paused: None,
         };
-        core.lives.insert(id, state);
+        core.incarnations.insert(id, state);
         id
     }
 
@@ -178,7 +178,7 @@ impl World {
     }
 
     fn with_incarnation<R>(&self, id: IncarnationId, change: impl FnOnce(&mut IncarnationState) -> R) -> Option<R> {
-        self.0.core.lock().lives.get_mut(&id).map(change)
+        self.0.core.lock().incarnations.get_mut(&id).map(change)
     }
 
     fn run_now(&self, task: TaskId) {
@@ -189,11 +189,11 @@ impl World {
 
     fn end_incarnation(&self, id: IncarnationId) {
         let mut core = self.0.core.lock();
-        let state = core.lives.remove(&id);
+        let state = core.incarnations.remove(&id);
         let ended: Vec<TaskId> = core
             .tasks
             .iter()
-            .filter(|(_, task)| task.life == id)
+            .filter(|(_, task)| task.incarnation == id)
             .map(|(task, _)| *task)
             .collect();
         let tasks: Vec<_> = ended.iter().filter_map(|task| core.tasks.remove(task)).collect();

@@ -79,14 +79,14 @@ struct Core {
     rng: Rng,
     queue: BTreeMap<EventKey, Event>,
     tasks: BTreeMap<TaskId, Task>,
-    lives: BTreeMap<IncarnationId, IncarnationState>,
+    incarnations: BTreeMap<IncarnationId, IncarnationState>,
     /// The messages of panics that unwound out of a task.
     panics: Vec<String>,
     steps: u64,
 }
 
 struct Task {
-    life: IncarnationId,
+    incarnation: IncarnationId,
     name: &'static str,
     /// `None` while the task is being polled.
     future: Option<BoxFuture<'static, ()>>,
@@ -131,7 +131,7 @@ impl World {
                 rng: Rng::new(seed, "order"),
                 queue: BTreeMap::new(),
                 tasks: BTreeMap::new(),
-                lives: BTreeMap::new(),
+                incarnations: BTreeMap::new(),
                 panics: Vec::new(),
                 steps: 0,
             }),
@@ -190,7 +190,7 @@ impl World {
         let left = (
             std::mem::take(&mut core.queue),
             std::mem::take(&mut core.tasks),
-            std::mem::take(&mut core.lives),
+            std::mem::take(&mut core.incarnations),
         );
         drop(core);
         drop(left);
@@ -232,12 +232,14 @@ impl World {
     fn run(&self, id: TaskId) -> Step {
         let mut core = self.0.core.lock();
         let now = core.now;
-        let Core { tasks, lives, .. } = &mut *core;
+        let Core {
+            tasks, incarnations, ..
+        } = &mut *core;
         let Some(task) = tasks.get_mut(&id) else {
             return Step::Other;
         };
-        let (life, name, free_at) = (task.life, task.name, task.free_at);
-        let Some(state) = lives.get_mut(&life) else {
+        let (incarnation, name, free_at) = (task.incarnation, task.name, task.free_at);
+        let Some(state) = incarnations.get_mut(&incarnation) else {
             return Step::Other;
         };
         if let Some(paused) = &mut state.paused {
@@ -256,13 +258,16 @@ impl World {
         core.ahead = 0;
         core.steps += 1;
         drop(core);
-        self.0.trace.lock().add_numbers(now, ["run", name], &[life.0, id.0]);
+        self.0
+            .trace
+            .lock()
+            .add_numbers(now, ["run", name], &[incarnation.0, id.0]);
         let mut context = Context::from_waker(&waker);
         let polled = enter(&environment, || {
             catch_unwind(AssertUnwindSafe(|| future.as_mut().poll(&mut context)))
         });
         self.after_run(id, future, polled);
-        Step::Ran(life, name)
+        Step::Ran(incarnation, name)
     }
 
     fn after_run(&self, id: TaskId, future: BoxFuture<'static, ()>, polled: Result<Poll<()>, Box<dyn Any + Send>>) {
@@ -300,8 +305,8 @@ impl World {
         let mut core = self.0.core.lock();
         let Core {
             tasks,
-            lives,
-            rng: dice,
+            incarnations,
+            rng,
             now,
             ahead,
             ..
@@ -310,16 +315,18 @@ impl World {
         if task.due {
             return;
         }
-        let Some(life) = lives.get(&task.life) else { return };
+        let Some(incarnation) = incarnations.get(&task.incarnation) else {
+            return;
+        };
         task.due = true;
-        let at = (*now + *ahead + dice.below(life.lag_max + 1)).max(task.free_at);
+        let at = (*now + *ahead + rng.below(incarnation.lag_max + 1)).max(task.free_at);
         core.insert(at, Event::Run(id));
     }
 
     /// Starts a task in an incarnation. Does nothing if the incarnation has ended.
-    fn spawn(&self, life: IncarnationId, name: &'static str, future: BoxFuture<'static, ()>) {
+    fn spawn(&self, incarnation: IncarnationId, name: &'static str, future: BoxFuture<'static, ()>) {
         let mut core = self.0.core.lock();
-        if !core.lives.contains_key(&life) {
+        if !core.incarnations.contains_key(&incarnation) {
             drop(core);
             drop(future);
             return;
@@ -331,7 +338,7 @@ impl World {
             task: id,
         }));
         let task = Task {
-            life,
+            incarnation,
             name,
             future: Some(future),
             waker,

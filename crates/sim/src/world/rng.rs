@@ -86,14 +86,14 @@ mod tests {
     #[test]
     fn seed_and_purpose_determine_the_sequence() {
         let throws = |seed, name: &str| {
-            let mut dice = Rng::new(seed, name);
-            [dice.draw(), dice.draw(), dice.below(10), dice.between(3, 4)]
+            let mut rng = Rng::new(seed, name);
+            [rng.draw(), rng.draw(), rng.below(10), rng.between(3, 4)]
         };
         assert_eq!(throws(1, "network"), throws(1, "network"));
         assert_ne!(throws(1, "network"), throws(2, "network"));
         assert_ne!(throws(1, "network"), throws(1, "disk"));
-        let dice = Rng::new(1, "clients");
-        assert_ne!(dice.split(1).draw(), dice.split(2).draw());
+        let rng = Rng::new(1, "clients");
+        assert_ne!(rng.split(1).draw(), rng.split(2).draw());
         assert_eq!(Rng::new(1, "none").pick::<u8>(&[]), None);
         assert_eq!(Rng::new(1, "none").below(0), 0);
     }

@@ -94,25 +94,25 @@ mod tests {
 
     /// Starts a write and a sync of a stalled log segment, and runs until `end`.
     fn write_stalled(end: u64) -> (Incarnation, SimDisk) {
-        let (world, dice) = (World::new(1, Trace::new(false)), Rng::new(1, "test"));
-        let disk = SimDisk::new(&world, dice.clone());
+        let (world, rng) = (World::new(1, Trace::new(false)), Rng::new(1, "test"));
+        let disk = SimDisk::new(&world, rng.clone());
         let birth = ProcessResources {
             host: Host(1),
-            rng: dice.clone(),
+            rng: rng.clone(),
             clock: NodeClock::new(world.clone(), 0),
             disk: &disk,
-            network: &SimNetwork::new(&world, dice),
+            network: &SimNetwork::new(&world, rng),
         };
-        let life = Incarnation::start(&world, birth);
-        let files = &life.environment.disk;
+        let incarnation = Incarnation::start(&world, birth);
+        let files = &incarnation.environment.disk;
         files.create_dir_all(Path::new("/log")).expect("a directory");
         let file = files.create_new(Path::new("/log/1.log")).expect("a file");
         disk.stall(FileKind::Log, SECOND);
-        life.environment.spawn_worker("log-writer", async move {
+        incarnation.environment.spawn_worker("log-writer", async move {
             file.write_all_at(b"entry", 0).and_then(|()| file.sync_data()).ok();
         });
         while world.step(end) != Step::Nothing {}
-        (life, disk)
+        (incarnation, disk)
     }
 
     fn durable(disk: &SimDisk) -> Vec<u8> {
@@ -127,8 +127,8 @@ mod tests {
 
     #[test]
     fn crash_during_sync_leaves_cached_write() {
-        let (life, disk) = write_stalled(500 * MILLISECOND);
-        life.end();
+        let (incarnation, disk) = write_stalled(500 * MILLISECOND);
+        incarnation.end();
         let file = disk.for_process(Arc::default()).open(Path::new("/log/1.log"));
         assert_eq!(file.and_then(|file| file.len()).expect("the file"), 5);
         assert_eq!(durable(&disk), b"");

@@ -303,8 +303,8 @@ fn non_json_document_or_result_is_refused() {
 
 #[test]
 fn manifest_matches_checked_in_file() {
-    let kept = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../apps/transform/manifest.toml");
-    let kept = std::fs::read_to_string(kept).expect("the manifest is checked in");
+    let checked_in = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../apps/transform/manifest.toml");
+    let checked_in = std::fs::read_to_string(checked_in).expect("the manifest is checked in");
     let manifest = manifest();
     for line in [
         format!("application = \"{}\"", manifest.application),
@@ -312,12 +312,12 @@ fn manifest_matches_checked_in_file() {
         format!("about = \"{}\"", manifest.about),
         format!("[[queries]]\nname = \"{TRANSFORM}\""),
     ] {
-        assert!(kept.contains(&line), "{line}");
+        assert!(checked_in.contains(&line), "{line}");
     }
     assert!(
         !["commands", "tables", "streams"]
             .iter()
-            .any(|items| kept.contains(items))
+            .any(|items| checked_in.contains(items))
     );
     assert_eq!(manifest.check(), Ok(()));
 }

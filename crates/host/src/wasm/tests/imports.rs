@@ -36,8 +36,8 @@ fn refusal_is_distinguished_from_reply() {
 
 #[test]
 fn get_copies_document_if_it_fits() {
-    let get = |room: u32| {
-        let get = format!("(call $get (i32.const 0) (i32.const 1) {PAYLOAD} (i32.const 40009) (i32.const {room}))");
+    let get = |capacity: u32| {
+        let get = format!("(call $get (i32.const 0) (i32.const 1) {PAYLOAD} (i32.const 40009) (i32.const {capacity}))");
         result_and(&get, 2)
     };
     assert_eq!(run(&get(2), b"b", &mut three_rows()), answer(2, b"b!"));
@@ -68,12 +68,12 @@ fn put_and_delete_change_rows() {
     );
 }
 
-fn scan(range: &str, limit: u32, reverse: u32, room: u32) -> String {
+fn scan(range: &str, limit: u32, reverse: u32, capacity: u32) -> String {
     let scan = format!(
         "(call $scan (i32.const 0) (i32.const 1) {range} (i32.const {limit}) (i32.const {reverse}) (i32.const 40009) \
-         (i32.const {room}))"
+         (i32.const {capacity}))"
     );
-    result_and(&scan, room)
+    result_and(&scan, capacity)
 }
 
 fn pair(key: &str) -> Vec<u8> {
@@ -104,7 +104,7 @@ fn scan_writes_pairs_in_order() {
 #[test]
 fn scan_writes_as_many_pairs_as_fit() {
     const ALL: &str = "(i32.const 0) (i32.const 0) (i32.const 0) (i32.const -1)";
-    let run = |room: u32| run(&scan(ALL, 10, 0, room), b"", &mut three_rows());
+    let run = |capacity: u32| run(&scan(ALL, 10, 0, capacity), b"", &mut three_rows());
     assert_eq!(run(32), answer(22, &[pair("a"), pair("b"), vec![0; 10]].concat()));
     assert_eq!(run(11), answer(11, &pair("a")));
     assert_eq!(run(10), answer(-11, &[0; 10]), "not even the first fits");

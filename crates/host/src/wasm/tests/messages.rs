@@ -19,44 +19,48 @@ fn run(text: &str) -> (CallOutcome, Diagnostics) {
     with_guest_stack(|| {
         let mut instance = Instance::fresh(&module).expect("instantiates");
         let outcome = instance.call(&apply(b""), &mut Memory::default()).expect("called");
-        let told = instance.diagnostics(&outcome, &module);
-        (outcome, told)
+        let diagnostics = instance.diagnostics(&outcome, &module);
+        (outcome, diagnostics)
     })
 }
 
 #[test]
 fn panic_reports_message_and_backtrace() {
-    let (outcome, told) = run(&guest_with("(call $charge) (i64.const 0)", MESSAGES));
+    let (outcome, diagnostics) = run(&guest_with("(call $charge) (i64.const 0)", MESSAGES));
     let why = "panicked at src/lib.rs:7:9: out of fees";
     assert_eq!(outcome, CallOutcome::Trapped(Trap::Panic(why.into())));
     let Some(TrapDetails {
-        reason: told_why,
+        reason: reason,
         functions,
-    }) = told.trap
+    }) = diagnostics.trap
     else {
         panic!("no trap details were reported");
     };
-    assert_eq!((told_why.as_str(), functions[0].as_str()), (why, "charge"));
-    assert_eq!(told.lines, "one\ntwo\u{1b}[1m\n");
+    assert_eq!((reason.as_str(), functions[0].as_str()), (why, "charge"));
+    assert_eq!(diagnostics.lines, "one\ntwo\u{1b}[1m\n");
 }
 
 #[test]
 fn successful_call_reports_only_log_lines() {
-    let (outcome, told) = run(&guest_with("(call $done (i32.const 0))", MESSAGES));
+    let (outcome, diagnostics) = run(&guest_with("(call $done (i32.const 0))", MESSAGES));
     assert!(matches!(outcome, CallOutcome::Done(_)));
-    assert_eq!((told.trap, told.lines.lines().count()), (None, 2));
+    assert_eq!((diagnostics.trap, diagnostics.lines.lines().count()), (None, 2));
 }
 
 #[test]
 fn trap_without_message_reports_engine_reason() {
-    let (outcome, told) = run(&guest("(drop (i32.div_u (i32.const 1) (local.get $i))) unreachable"));
+    let (outcome, diagnostics) = run(&guest("(drop (i32.div_u (i32.const 1) (local.get $i))) unreachable"));
     assert_eq!(outcome, CallOutcome::Trapped(Trap::Guest));
     assert!(
-        told.trap
+        diagnostics
+            .trap
             .is_some_and(|trap| trap.reason.contains("integer divide by zero"))
     );
     // An out-of-bounds address yields no messages.
     let outside = r#"(global (export "app_1_messages") i32 (i32.const -4))"#;
-    let (outcome, told) = run(&guest_with("unreachable", outside));
-    assert_eq!((outcome, told.lines.as_str()), (CallOutcome::Trapped(Trap::Guest), ""));
+    let (outcome, diagnostics) = run(&guest_with("unreachable", outside));
+    assert_eq!(
+        (outcome, diagnostics.lines.as_str()),
+        (CallOutcome::Trapped(Trap::Guest), "")
+    );
 }

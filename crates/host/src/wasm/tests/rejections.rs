@@ -70,7 +70,7 @@ fn unsupported_abi_version_is_rejected() {
 
 #[test]
 fn self_test_failure_rejects_module() {
-    for (fields, says) in [
+    for (fields, message) in [
         (
             "(func $start unreachable) (start $start)",
             "starting it trapped: it panicked",
@@ -90,7 +90,7 @@ fn self_test_failure_rejects_module() {
     ] {
         let refused = refused(&guest_with("(i64.const 0)", fields));
         assert_eq!(refused.code(), "module_self_test_failed");
-        assert!(refused.to_string().contains(says), "{refused}");
+        assert!(refused.to_string().contains(message), "{refused}");
     }
     let far = guest("(i64.const 0)").replace("(result i32) (i32.const 1024))", "(result i32) (i32.const 131000))");
     assert!(refused(&far).to_string().contains("buffer gave a place outside"));

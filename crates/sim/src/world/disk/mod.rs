@@ -133,11 +133,11 @@ pub struct SimDisk {
 impl SimDisk {
     /// Creates an empty disk.
     #[must_use]
-    pub fn new(world: &World, dice: Rng) -> SimDisk {
+    pub fn new(world: &World, rng: Rng) -> SimDisk {
         SimDisk {
             world: world.clone(),
             state: Arc::new(Mutex::new(State {
-                rng: dice,
+                rng,
                 image: Image::default(),
                 last_id: 0,
                 faults: BTreeSet::new(),
@@ -200,12 +200,12 @@ impl SimDisk {
     pub fn lose_power(&self) {
         let mut state = self.state.lock();
         state.epoch += 1;
-        let State { rng: dice, image, .. } = &mut *state;
-        image.names.lose_power(dice);
+        let State { rng, image, .. } = &mut *state;
+        image.names.lose_power(rng);
         let surviving: BTreeSet<u64> = image.names.files().map(|(_, file)| file).collect();
         image.files.retain(|file, _| surviving.contains(file));
         for content in image.files.values_mut() {
-            content.lose_power(dice);
+            content.lose_power(rng);
         }
     }
 
@@ -227,17 +227,17 @@ impl SimDisk {
     pub fn flip_bit(&self, within: &str) -> Option<(PathBuf, usize)> {
         let mut state = self.state.lock();
         state.epoch += 1;
-        let State { rng: dice, image, .. } = &mut *state;
+        let State { rng, image, .. } = &mut *state;
         let candidates = image.names.files();
         let candidates: Vec<_> = candidates
             .filter(|(path, _)| path.to_string_lossy().contains(within))
             .collect();
-        let (path, file) = dice.pick(&candidates)?;
+        let (path, file) = rng.pick(&candidates)?;
         let content = image.files.get_mut(file)?;
         // Avoid the preallocated zeros at the end of the file.
         let used = content.bytes.iter().rposition(|byte| *byte != 0)? + 1;
-        let at = usize::try_from(dice.below(used as u64)).ok()?;
-        content.bytes[at] ^= 1 << dice.below(8);
+        let at = usize::try_from(rng.below(used as u64)).ok()?;
+        content.bytes[at] ^= 1 << rng.below(8);
         Some(((*path).clone(), at))
     }
 

@@ -60,7 +60,7 @@ impl Channel {
 pub struct Side {
     pub host: Host,
     /// The incarnation that owns this side. `None` if it has ended or has closed the connection.
-    pub life: Option<IncarnationId>,
+    pub incarnation: Option<IncarnationId>,
 }
 
 pub struct Connection {
@@ -111,8 +111,8 @@ impl Connection {
     }
 
     fn is_over(&self) -> bool {
-        self.client.life.is_none()
-            && self.server.life.is_none()
+        self.client.incarnation.is_none()
+            && self.server.incarnation.is_none()
             && self.channels.iter().all(|way| way.in_flight.is_empty() || way.reset)
     }
 
@@ -185,7 +185,7 @@ impl State {
         &mut self,
         world: &World,
         id: ConnectionId,
-        life: IncarnationId,
+        incarnation: IncarnationId,
         disconnect: Disconnect,
         wakers: &mut Vec<Waker>,
     ) {
@@ -193,10 +193,10 @@ impl State {
             let Some(connection) = self.connections.get_mut(&id) else {
                 return;
             };
-            if connection.sender(direction).life != Some(life) {
+            if connection.sender(direction).incarnation != Some(incarnation) {
                 continue;
             }
-            connection.sender(direction).life = None;
+            connection.sender(direction).incarnation = None;
             let way = &mut connection.channels[direction.index()];
             way.shut = true;
             way.wake(wakers);
@@ -268,7 +268,7 @@ impl SimNetwork {
             let mut wakers = Vec::new();
             let mut state = network.state.lock();
             for connection in state.connections.values_mut() {
-                let gone = |side: &Side| side.host == host && side.life.is_none();
+                let gone = |side: &Side| side.host == host && side.incarnation.is_none();
                 if gone(&connection.client) || gone(&connection.server) {
                     connection.reset(&mut wakers);
                 }
@@ -292,7 +292,10 @@ impl State {
         };
         connection.channels[direction.index()].scheduled = false;
         let (from, to) = connection.ends(direction);
-        let (hangs, gone) = (connection.hangs, connection.sender(direction.reverse()).life.is_none());
+        let (hangs, gone) = (
+            connection.hangs,
+            connection.sender(direction.reverse()).incarnation.is_none(),
+        );
         let passes = !hangs && self.is_reachable(from, to) && !withheld;
         let resend = if passes {
             self.retransmit_delay(from, to)

@@ -22,18 +22,18 @@ const CONNECT_TIMEOUT: Nanos = 60 * SECOND;
 pub struct HostNetwork {
     network: SimNetwork,
     host: Host,
-    life: IncarnationId,
+    incarnation: IncarnationId,
     ended: Arc<AtomicBool>,
 }
 
 impl HostNetwork {
     /// Creates the handle for an incarnation on a host.
     #[must_use]
-    pub fn new(network: SimNetwork, host: Host, life: IncarnationId, ended: Arc<AtomicBool>) -> HostNetwork {
+    pub fn new(network: SimNetwork, host: Host, incarnation: IncarnationId, ended: Arc<AtomicBool>) -> HostNetwork {
         HostNetwork {
             network,
             host,
-            life,
+            incarnation,
             ended,
         }
     }
@@ -64,7 +64,7 @@ impl HostNetwork {
             return Err(io::ErrorKind::AddrInUse.into());
         }
         let listening = Listening {
-            life: self.life,
+            incarnation: self.incarnation,
             number,
             backlog: Vec::new(),
             waker: None,
@@ -111,8 +111,15 @@ impl HostNetwork {
         let Some(listening) = state.listening.get(&address).filter(|_| is_open) else {
             return Err(io::ErrorKind::ConnectionRefused.into());
         };
-        let side = |host, life| Side { host, life: Some(life) };
-        let connection = Connection::new(side(self.host, self.life), side(host, listening.life), address);
+        let side = |host, incarnation| Side {
+            host,
+            incarnation: Some(incarnation),
+        };
+        let connection = Connection::new(
+            side(self.host, self.incarnation),
+            side(host, listening.incarnation),
+            address,
+        );
         let (id, waker) = state.add(address, connection);
         drop(state);
         self.network
@@ -145,7 +152,7 @@ impl SimNetwork {
     pub fn repeat(&self, host: Host, port: u16) -> usize {
         let address = host.address(port);
         let mut state = self.state.lock();
-        let Some(life) = state.listening.get(&address).map(|listening| listening.life) else {
+        let Some(incarnation) = state.listening.get(&address).map(|listening| listening.incarnation) else {
             return 0;
         };
         let known: Vec<ConnectionId> = state
@@ -160,8 +167,14 @@ impl SimNetwork {
         };
         let (from, sent) = (original.client.host, original.sent.clone());
         let bytes = sent.len();
-        let client = Side { host: from, life: None };
-        let server = Side { host, life: Some(life) };
+        let client = Side {
+            host: from,
+            incarnation: None,
+        };
+        let server = Side {
+            host,
+            incarnation: Some(incarnation),
+        };
         let (id, waker) = state.add(address, Connection::new(client, server, address));
         state.send(&self.world, id, Direction::Out, Packet::Data(sent.into()));
         state.send(&self.world, id, Direction::Out, Packet::End);

@@ -71,7 +71,7 @@ impl Direction {
 struct ConnectionId(u64);
 
 struct Listening {
-    life: IncarnationId,
+    incarnation: IncarnationId,
     /// Distinguishes this listener from an earlier one at the same address.
     number: u64,
     backlog: Vec<ConnectionId>,
@@ -111,11 +111,11 @@ pub struct SimNetwork {
 impl SimNetwork {
     /// Creates a network without faults.
     #[must_use]
-    pub fn new(world: &World, dice: Rng) -> SimNetwork {
+    pub fn new(world: &World, rng: Rng) -> SimNetwork {
         SimNetwork {
             world: world.clone(),
             state: Arc::new(Mutex::new(State {
-                rng: dice,
+                rng,
                 listening: BTreeMap::new(),
                 connections: BTreeMap::new(),
                 links: BTreeMap::new(),
@@ -197,13 +197,15 @@ impl SimNetwork {
     }
 
     /// Closes all listeners and connections of an incarnation.
-    pub fn close_all(&self, life: IncarnationId, disconnect: Disconnect) {
+    pub fn close_all(&self, incarnation: IncarnationId, disconnect: Disconnect) {
         let mut state = self.state.lock();
-        state.listening.retain(|_, listening| listening.life != life);
+        state
+            .listening
+            .retain(|_, listening| listening.incarnation != incarnation);
         let ids: Vec<ConnectionId> = state.connections.keys().copied().collect();
         let mut wakers = Vec::new();
         for id in ids {
-            state.leave(&self.world, id, life, disconnect, &mut wakers);
+            state.leave(&self.world, id, incarnation, disconnect, &mut wakers);
         }
         drop(state);
         wakers.into_iter().for_each(Waker::wake);

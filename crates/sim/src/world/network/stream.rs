@@ -141,7 +141,7 @@ impl Drop for SimStream {
         self.network.shut(self.id, self.writes);
         let mut state = self.network.state.lock();
         if let Some(connection) = state.connections.get_mut(&self.id) {
-            connection.sender(self.writes).life = None;
+            connection.sender(self.writes).incarnation = None;
         }
     }
 }

@@ -9,13 +9,13 @@ use super::{BUDGET, Call, Ending, metered};
 /// budgets at and below the total.
 fn check(text: &str, calls: &[&[i32]], expected: Expect) {
     let module = metered(text).expect("accepted");
-    let twin = instrument_reference(&wat::parse_str(text).expect("text"));
+    let reference = instrument_reference(&wat::parse_str(text).expect("text"));
     let mut seen = String::new();
     for args in calls {
         let outcome = Call::new(&module, "run", args).run();
         let expected_outcome = Call {
             is_reference: true,
-            ..Call::new(&twin, "run", args)
+            ..Call::new(&reference, "run", args)
         }
         .run();
         assert_eq!(
@@ -23,7 +23,7 @@ fn check(text: &str, calls: &[&[i32]], expected: Expect) {
             "{args:?} differs from the reference implementation"
         );
         if let Ending::Returned(_) = outcome.ending {
-            check_edge(&module, &twin, args, outcome.spent);
+            check_edge(&module, &reference, args, outcome.spent);
         }
         seen += &format!(
             "{args:?}: {:?}, fuel {}, host calls {}\n",
@@ -34,7 +34,7 @@ fn check(text: &str, calls: &[&[i32]], expected: Expect) {
 }
 
 /// Asserts that exactly `total` fuel is enough, and that one unit less is not.
-fn check_edge(module: &[u8], twin: &[u8], args: &[i32], total: i64) {
+fn check_edge(module: &[u8], reference: &[u8], args: &[i32], total: i64) {
     for (budget, enough) in [(total, true), (total - 1, false), (total / 2, false), (0, false)] {
         let outcome = Call {
             budget,
@@ -44,7 +44,7 @@ fn check_edge(module: &[u8], twin: &[u8], args: &[i32], total: i64) {
         let expected_outcome = Call {
             budget,
             is_reference: true,
-            ..Call::new(twin, "run", args)
+            ..Call::new(reference, "run", args)
         }
         .run();
         assert_eq!(outcome.ending, expected_outcome.ending, "budget {budget} of {total}");

@@ -126,53 +126,53 @@ impl Generated {
             self.types(declared)
         );
         self.put(&head);
-        let most = [1, 1, 3, 12][self.below(4) as usize];
-        let steps = self.below(most);
-        let held = self.steps(0, steps, 3);
-        let held = self.call(held);
-        self.settle(held, results);
+        let steps_max = [1, 1, 3, 12][self.below(4) as usize];
+        let steps = self.below(steps_max);
+        let stack_height = self.steps(0, steps, 3);
+        let stack_height = self.call(stack_height);
+        self.settle(stack_height, results);
         self.put(")\n");
     }
 
-    /// Emits `steps` random steps. `held` is the operand stack height before them, and the return value is the height
+    /// Emits `steps` random steps. `stack_height` is the operand stack height before them, and the return value is the height
     /// after them.
-    fn steps(&mut self, mut held: u64, steps: u64, nesting: u32) -> u64 {
+    fn steps(&mut self, mut stack_height: u64, steps: u64, nesting: u32) -> u64 {
         for _ in 0..steps {
-            held = match self.below(8) {
-                0..=2 => self.call(held),
-                3 if nesting > 0 => self.nested(held, nesting - 1),
+            stack_height = match self.below(8) {
+                0..=2 => self.call(stack_height),
+                3 if nesting > 0 => self.nested(stack_height, nesting - 1),
                 4 if self.locals > 0 => {
                     let count = self.below(self.locals);
-                    (0..count.min(held)).for_each(|local| self.put(&format!("local.set {local}")));
-                    held - count.min(held)
+                    (0..count.min(stack_height)).for_each(|local| self.put(&format!("local.set {local}")));
+                    stack_height - count.min(stack_height)
                 }
                 5 if self.locals > 0 => {
                     let count = self.below(self.locals);
                     (0..count).for_each(|local| self.put(&format!("local.get {local}")));
-                    held + count
+                    stack_height + count
                 }
                 6 => {
                     let count = self.below(100);
                     (0..count).for_each(|at| self.put(&format!("({}.load (i32.const {}))", self.ty, 8 * at)));
-                    held + count
+                    stack_height + count
                 }
-                _ => held,
+                _ => stack_height,
             };
         }
-        held
+        stack_height
     }
 
-    fn call(&mut self, held: u64) -> u64 {
+    fn call(&mut self, stack_height: u64) -> u64 {
         let callee = self.below(self.functions.len() as u64) as usize;
         let (params, results) = self.functions[callee];
-        let held = self.fill(held, params);
+        let stack_height = self.fill(stack_height, params);
         self.put(&format!("call $f{callee}"));
-        held - params + results
+        stack_height - params + results
     }
 
     /// Emits a loop or block with random parameter and result counts.
-    fn nested(&mut self, held: u64, nesting: u32) -> u64 {
-        let (taken, given) = (self.arity().min(held), self.arity());
+    fn nested(&mut self, stack_height: u64, nesting: u32) -> u64 {
+        let (taken, given) = (self.arity().min(stack_height), self.arity());
         let is_loop = self.below(2) == 0;
         let kind = if is_loop { "loop" } else { "block" };
         self.put(&format!(
@@ -191,21 +191,21 @@ impl Generated {
             self.put("(br_if 0 (global.get $go))");
         }
         self.put(")");
-        held - taken + given
+        stack_height - taken + given
     }
 
     /// Pushes values until the stack holds at least `wanted`.
-    fn fill(&mut self, held: u64, wanted: u64) -> u64 {
-        for at in held..wanted {
+    fn fill(&mut self, stack_height: u64, wanted: u64) -> u64 {
+        for at in stack_height..wanted {
             self.put(&format!("({}.load (i32.const {}))", self.ty, 8 * at));
         }
-        held.max(wanted)
+        stack_height.max(wanted)
     }
 
     /// Adjusts the stack to exactly `wanted` values. Excess values are consumed rather than dropped, so that the
     /// compiler must keep them live.
-    fn settle(&mut self, held: u64, wanted: u64) {
-        let mut held = self.fill(held, wanted);
+    fn settle(&mut self, stack_height: u64, wanted: u64) {
+        let mut stack_height = self.fill(stack_height, wanted);
         // A call consumes many values at once, and costs very few depth units.
         let sink = self
             .functions
@@ -213,15 +213,15 @@ impl Generated {
             .position(|(params, results)| *params > results + 16);
         if let Some(sink) = sink {
             let (params, results) = self.functions[sink];
-            while held >= wanted + params - results && held >= params {
+            while stack_height >= wanted + params - results && stack_height >= params {
                 self.put(&format!("call $f{sink}"));
-                held = held - params + results;
+                stack_height = stack_height - params + results;
             }
         }
-        for _ in wanted..held {
+        for _ in wanted..stack_height {
             self.put(&format!("{}.add", self.ty));
         }
-        if wanted == 0 && held > 0 {
+        if wanted == 0 && stack_height > 0 {
             // The last value has no second operand, so drop it.
             let add = self.text.rfind(&format!("{}.add", self.ty)).expect("just written");
             self.text.replace_range(add.., "drop ");
