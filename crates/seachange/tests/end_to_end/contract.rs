@@ -69,7 +69,7 @@ async fn old_payload_version_is_upcast() {
     ] {
         assert!(dry_run.contains(expected), "{expected}: {dry_run}");
     }
-    line.ok(&["app", "upgrade", "ledger", &next, "--stay-on-trap"]);
+    line.ok(&["app", "upgrade", "ledger", &next, "--no-revert-on-trap"]);
     // Each transfer has a fee of 1. The balance of 1,000 first pays 2 dollars, and then 2 cents.
     assert_eq!(transfer(&line, &json!(2), "1")["from"], 799);
     assert_eq!(transfer(&line, &json!(2), "2")["from"], 796);

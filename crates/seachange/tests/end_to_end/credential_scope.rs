@@ -190,7 +190,7 @@ async fn source_cluster_receives_token_only_after_takeover() {
     let at_green = certificates.administrator(&green, 0, "green");
     for admin in [&at_blue, &at_green] {
         admin.ok(&["app", "install", &app("ledger-1").display().to_string()]);
-        admin.ok(&["role", "give", "cluster", "group:nodes"]);
+        admin.ok(&["role", "grant", "cluster", "group:nodes"]);
         admin.ok(&["access", "require"]);
     }
     let (from, blue_token) = (blue.addresses().join(","), certificates.text("blue"));
@@ -326,7 +326,7 @@ async fn gateway_without_vouch_cannot_relay_certificates() {
         line.ok(&["app", "list", "--at", &at]);
     }
 
-    admin.ok(&["role", "give", "gateway", "front"]);
+    admin.ok(&["role", "grant", "gateway", "front"]);
     assert_eq!(ada_at(&certificates, &at, &who).await, Ok("ada".into()));
     ada.ok(&send);
 
@@ -364,7 +364,7 @@ async fn predecessor_without_vouch_cannot_relay_certificates() {
     let who = HttpRequest::get("/v1/access");
     assert_eq!(ada_at(&certificates, from, &who).await, Err(Code::Unauthenticated));
     let admin = certificates.administrator(&green, 0, "admin");
-    admin.ok(&["role", "give", "cluster", "group:nodes"]);
+    admin.ok(&["role", "grant", "cluster", "group:nodes"]);
     assert_eq!(ada_at(&certificates, from, &who).await, Ok("ada".into()));
 }
 
@@ -429,11 +429,11 @@ async fn restore_keeps_tls_settings_unless_reset() {
     let repeated = admin.ok(&["tls", "require", "--finalize", "--json", "--at", kept.http()]);
     assert_eq!(json_of(&repeated)["unchanged"], true);
     // The old cluster's change was not finalized, and must not block the next one.
-    admin.ok(&["tls", "relax", "--finalize", "--at", kept.http()]);
+    admin.ok(&["tls", "allow-plaintext", "--finalize", "--at", kept.http()]);
 
     let warnings = restore("reset", &["--reset-tls"]);
     assert_eq!(warnings.len(), 3, "{warnings:?}");
-    for (warning, expected) in warnings.iter().zip(["tls require", fingerprint, "access begin"]) {
+    for (warning, expected) in warnings.iter().zip(["tls require", fingerprint, "access bootstrap"]) {
         assert!(warning.contains(expected), "{warning}");
     }
     let shown = serve("reset").run(&["tls", "show", "--json"]);

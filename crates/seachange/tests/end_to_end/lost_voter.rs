@@ -20,9 +20,9 @@ async fn returning_voter_runs_missed_installation() {
         .lines()
         .find_map(|line| line.trim().split("  planned").next()?.parse::<u64>().ok());
     let change = change.expect("the line starts with the change id").to_string();
-    let error = line.fails(1, &["change", "without", &change, "c"]);
+    let error = line.fails(1, &["change", "proceed-without", &change, "c"]);
     assert!(error.contains("waits for no voter"), "{error}");
-    let error = line.fails(1, &["change", "without", &change, "nobody"]);
+    let error = line.fails(1, &["change", "proceed-without", &change, "nobody"]);
     assert!(error.contains("no member \"nobody\""), "{error}");
     cluster.restart(2).await.unwrap();
     let back = CommandLine::at(cluster.nodes()[2].http().to_owned());

@@ -69,11 +69,11 @@ async fn members_can_lead_drain_and_be_removed() {
         line.fails(1, &["members", "replace", "c", "b"])
             .contains("b is already a voter")
     );
-    assert_eq!(line.ok(&["members", "lead", "b"]), "b leads");
+    assert_eq!(line.ok(&["members", "transfer-leadership", "b"]), "b leads");
     assert!(line.ok(&["members", "drain", "b"]).starts_with("b can be stopped"));
     assert!(line.ok(&["members", "list"]).contains("drained"));
     assert!(line.fails(1, &["members", "drain", "c"]).contains("members_degrade"));
-    line.ok(&["members", "drain", "b", "--end"]);
+    line.ok(&["members", "drain", "b", "--cancel"]);
     line.ok(&["members", "demote", "c", "--allow-degraded"]);
     line.ok(&["members", "promote", "c"]);
     // Add a member whose node does not exist, and never will.

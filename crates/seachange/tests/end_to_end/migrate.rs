@@ -37,7 +37,7 @@ async fn migration_copies_then_follows_across_leader_change() {
         estimate.ends_with("2,500 rows would be copied, in at least 25 s; nothing was done."),
         "{estimate}"
     );
-    let late = target.fails(1, &with(&["--rows-per-second", "100", "--within", "1s"]));
+    let late = target.fails(1, &with(&["--rows-per-second", "100", "--time-limit", "1s"]));
     assert!(late.contains("stopped before all rows were copied"), "{late}");
     let done = target.ok(&start);
     assert!(done.contains("done") && done.contains("2,500 read"), "{done}");

@@ -102,7 +102,7 @@ async fn removed_application_keeps_data_until_purged() {
     let line = CommandLine::of(&cluster);
     with_two_accounts(&line);
     let package = app("ledger-1").display().to_string();
-    let early = line.fails(1, &["app", "purge", "ledger", "--for-good"]);
+    let early = line.fails(1, &["app", "purge", "ledger", "--permanent"]);
     assert!(early.contains("is in service: remove it first"), "{early}");
     line.ok(&["app", "remove", "ledger", "--reason", "moved away"]);
     let refused = line.fails(1, &["get", "ledger", "accounts", "ada"]);
@@ -117,7 +117,7 @@ async fn removed_application_keeps_data_until_purged() {
     assert_eq!(account(&line, "ada"), json!({"owner": "Ada Lovelace", "balance": 1050}));
     line.ok(&["app", "remove", "ledger"]);
     line.fails(2, &["app", "purge", "ledger"]);
-    let gone = line.ok(&["app", "purge", "ledger", "--for-good"]);
+    let gone = line.ok(&["app", "purge", "ledger", "--permanent"]);
     assert!(gone.contains("ledger was purged in 1 step"), "{gone}");
     let list = line.ok(&["app", "list", "--json"]);
     assert!(!list.contains("ledger"), "{list}");
@@ -147,10 +147,10 @@ async fn dropped_table_is_listed_until_purged() {
     let next = next.path().display().to_string();
     line.ok(&["app", "upgrade", "flights", &next, "--finalize"]);
     let shown = line.ok(&["app", "show", "flights"]);
-    let purge = "seachange app purge flights --table routes --for-good";
+    let purge = "seachange app purge flights --table routes --permanent";
     assert!(shown.contains(purge), "{shown}");
     line.fails(2, &["app", "purge", "flights", "--table", "routes"]);
-    let used = line.fails(1, &["app", "purge", "flights", "--table", "airports", "--for-good"]);
+    let used = line.fails(1, &["app", "purge", "flights", "--table", "airports", "--permanent"]);
     assert!(used.contains("uses table airports"), "{used}");
     let arguments: Vec<&str> = purge.split(' ').skip(1).collect();
     let gone = line.ok(&arguments);
@@ -261,7 +261,7 @@ fn only_readers_see_samples(line: &CommandLine, data: &std::path::Path, change: 
     admin(&["access", "require"]);
     for (grant, sees) in [("read ledger other", false), ("read ledger", true)] {
         admin(&["role", "set", "some", "--grant", grant]);
-        admin(&["role", "give", "some", "anonymous"]);
+        admin(&["role", "grant", "some", "anonymous"]);
         for request in [&["change", "show", change, "--json"][..], &["change", "list", "--json"]] {
             let shown = line.ok(request);
             assert_eq!(shown.contains("events:ledger.transfers/fee"), sees, "{shown}");

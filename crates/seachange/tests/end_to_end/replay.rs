@@ -390,7 +390,7 @@ async fn removal_is_reported_and_shown_in_replay() {
             assert!(error.contains("(unknown_application)"), "{request:?}: {error}");
         }
         assert!(
-            line.ok(&["app", "purge", "ledger", "--for-good"])
+            line.ok(&["app", "purge", "ledger", "--permanent"])
                 .contains("in 2 steps")
         );
         assert!(

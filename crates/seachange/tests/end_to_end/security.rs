@@ -22,7 +22,7 @@ async fn grants_are_enforced_and_audited() {
     let data = cluster.nodes()[0].data().display().to_string();
     let at = cluster.nodes()[0].http().to_owned();
     anonymous.fails(
-        &["access", "begin", "--data", data.as_str(), "--at", at.as_str()],
+        &["access", "bootstrap", "--data", data.as_str(), "--at", at.as_str()],
         "an administrator already exists",
     );
     admin.ok(&["app", "install", &crate::binary::app("ledger-1").display().to_string()]);
@@ -35,7 +35,7 @@ async fn grants_are_enforced_and_audited() {
         "--grant",
         "read ledger",
     ]);
-    admin.ok(&["role", "give", "clerk", "group:ops"]);
+    admin.ok(&["role", "grant", "clerk", "group:ops"]);
     anonymous.ok(&["status"]);
     assert!(admin.ok(&["access", "require", "--dry-run"]).contains("anonymous"));
     admin.ok(&["access", "require"]);
@@ -101,7 +101,7 @@ async fn missing_grants_are_listed_and_rejected_before_log() {
     let admin = certificates.administrator(&cluster, 0, "admin");
     admin.ok(&["app", "install", &crate::binary::app("ledger-1").display().to_string()]);
     admin.ok(&["role", "set", "clerk", "--grant", "send ledger open"]);
-    admin.ok(&["role", "give", "clerk", "ada"]);
+    admin.ok(&["role", "grant", "clerk", "ada"]);
     let ada = Client::connect(certificates.environment(Some("ada")), Options::new(cluster.addresses())).unwrap();
     let send = |command| ada.submit("ledger", command, 1, ADA);
     send("transfer").await.unwrap();
@@ -234,7 +234,7 @@ async fn jwt_contexts_and_access_recovery_work() {
         .cluster(3, &[&["--jwt-keys", &keys], &issuer[..]].concat())
         .await;
     let admin = certificates.administrator(&cluster, 0, "admin");
-    admin.ok(&["role", "give", "reader", "group:audit"]);
+    admin.ok(&["role", "grant", "reader", "group:audit"]);
     admin.ok(&["access", "require"]);
     let expires = environment::real::environment().clock.wall_ms() / 1000 + 600;
     let claims = serde_json::json!({
@@ -310,11 +310,11 @@ async fn credentials_work_across_takeover_and_gateway() {
     );
     for admin in [&source, &target] {
         admin.ok(&["app", "install", &crate::binary::app("ledger-1").display().to_string()]);
-        admin.ok(&["role", "give", "cluster", "group:nodes"]);
+        admin.ok(&["role", "grant", "cluster", "group:nodes"]);
         admin.ok(&["access", "require"]);
     }
-    source.ok(&["role", "give", "client", "group:ops"]);
-    source.ok(&["role", "give", "gateway", "front"]);
+    source.ok(&["role", "grant", "client", "group:ops"]);
+    source.ok(&["role", "grant", "gateway", "front"]);
     source.ok(&["send", "ledger", "open", ADA]);
     let token = certificates.file("bob", &source.ok(&["token", "create", "bob", "--role", "reader"]));
     let (ca, certificate) = (certificates.path("ca.crt"), certificates.path("ada.crt"));
@@ -415,6 +415,6 @@ async fn restored_secured_node_drops_tokens() {
         ])
     };
     assert!(read("admin").err.contains("unauthenticated"));
-    certificates.file("next", &line.ok(&["access", "begin", "--data", &data]));
+    certificates.file("next", &line.ok(&["access", "bootstrap", "--data", &data]));
     assert!(read("next").out.contains("Ada"));
 }

@@ -124,7 +124,7 @@ async fn field_move_and_revert_preserve_writes() {
     // Version 1 does not know the field `changed_ms`, and leaves it unchanged.
     let set = r#"{"id":"db","name":"zone","value":"east"}"#;
     line.ok(&["send", "resources", "set", set]);
-    line.ok(&["app", "upgrade", "resources", &next, "--no-way-back"]);
+    line.ok(&["app", "upgrade", "resources", &next, "--finalize"]);
     assert_eq!(line.ok(&["scan", "resources", "properties"]).lines().count(), 2);
     assert_eq!(
         row(),
@@ -202,7 +202,7 @@ async fn rekeying_works_unless_keys_collide() {
         one_way.contains("`back_key` says under which key such a row lay"),
         "{one_way}"
     );
-    let clash = line.fails(1, &["app", "upgrade", "ledger", &by_owner, "--no-way-back"]);
+    let clash = line.fails(1, &["app", "upgrade", "ledger", &by_owner, "--finalize"]);
     let alike = "1 row wants a place that another one has (\"c\", like \"a\")";
     assert!(clash.contains(alike), "{clash}");
     let changes = line.ok(&["change", "list", "--json"]);
@@ -318,7 +318,7 @@ async fn feed_starts_with_rows_and_resumes_elsewhere() {
     assert!(gone.contains("changes_gone") && gone.contains("start again"), "{gone}");
     let ahead = line.fails(1, &["watch", "ledger", "accounts", "--from", "100000", "--once"]);
     assert!(ahead.contains("entry 100000 does not exist yet"), "{ahead}");
-    line.ok(&["watch", "ledger", "accounts", "--off"]);
+    line.ok(&["watch", "ledger", "accounts", "--disable-feed"]);
     let unknown = line.fails(1, &["watch", "ledger", "books", "--once"]);
     assert!(unknown.contains("unknown_table"), "{unknown}");
 }

@@ -51,15 +51,15 @@ pub struct UpgradeArguments {
     #[arg(long)]
     pub native: bool,
     /// Finalize as soon as the new version is active, so that the upgrade cannot be reverted
-    #[arg(long, visible_alias = "no-way-back")]
+    #[arg(long, alias = "no-way-back")]
     pub finalize: bool,
     /// Revert automatically unless `change confirm` or `change finalize` is run within this time after the switch, such
     /// as 90s, 10m or 2h
     #[arg(long, value_name = "TIME", value_parser = humantime::parse_duration, conflicts_with = "finalize")]
     pub confirm_within: Option<Duration>,
     /// Do not revert automatically when the new version traps on a command and the old one does not
-    #[arg(long, conflicts_with = "finalize")]
-    pub stay_on_trap: bool,
+    #[arg(long, alias = "stay-on-trap", conflicts_with = "finalize")]
+    pub no_revert_on_trap: bool,
     /// Revert automatically if the new version refuses more than N commands that the old one would have applied
     #[arg(long, value_name = "N", conflicts_with = "finalize")]
     pub refusals_max: Option<u64>,
@@ -141,7 +141,7 @@ impl UpgradeArguments {
         let options = PlanOptions {
             finalize: self.finalize,
             confirm_within: self.confirm_within,
-            stay_on_trap: self.stay_on_trap,
+            no_revert_on_trap: self.no_revert_on_trap,
             refusals_max: self.refusals_max,
             allow_breaking: self.allow_breaking,
             rehearse: self.rehearsal.into_request(),

@@ -18,8 +18,8 @@ pub struct Arguments {
     /// Name of the application, and of the directory that is created
     pub name: String,
     /// Parent directory of the new project
-    #[arg(long, default_value = ".", value_name = "DIRECTORY")]
-    pub within: PathBuf,
+    #[arg(long, alias = "within", default_value = ".", value_name = "DIRECTORY")]
+    pub parent: PathBuf,
     /// Directory of the SDK's sources [default: a copy of the bundled sources, written into the project]
     #[arg(long, value_name = "DIRECTORY")]
     pub sdk: Option<PathBuf>,
@@ -56,11 +56,11 @@ impl Arguments {
             let what = format!("an application cannot be named {:?}", self.name);
             return Err(CliError::usage(what, "Use 1 to 64 of a-z 0-9 - _, starting with a letter.").into());
         }
-        let directory = self.within.join(&self.name);
+        let directory = self.parent.join(&self.name);
         if directory.exists() {
             let what = format!("{} already exists", directory.display());
             return Err(
-                CliError::failed(what, "Choose another name, or another parent directory with --within.").into(),
+                CliError::failed(what, "Choose another name, or another parent directory with --parent.").into(),
             );
         }
         let sdk = match &self.sdk {
@@ -141,7 +141,7 @@ mod tests {
         let new = |name: &str| {
             let arguments = Arguments {
                 name: name.into(),
-                within: directory.path().to_path_buf(),
+                parent: directory.path().to_path_buf(),
                 sdk: None,
             };
             arguments.run()

@@ -46,7 +46,7 @@ pub struct PlanOptions {
     /// Revert the change unless it is confirmed within this time after the switch.
     pub confirm_within: Option<Duration>,
     /// Do not revert the change if the new version traps.
-    pub stay_on_trap: bool,
+    pub no_revert_on_trap: bool,
     /// Revert the change if the new version refuses more than this many commands that the previous version would have
     /// applied.
     pub refusals_max: Option<u64>,
@@ -63,7 +63,7 @@ impl PlanOptions {
     pub const FINALIZE: PlanOptions = PlanOptions {
         finalize: true,
         confirm_within: None,
-        stay_on_trap: false,
+        no_revert_on_trap: false,
         refusals_max: None,
         allow_breaking: None,
         rehearse: None,
@@ -217,7 +217,7 @@ impl Package {
         let PlanOptions {
             finalize,
             confirm_within,
-            stay_on_trap,
+            no_revert_on_trap,
             refusals_max,
             allow_breaking,
             rehearse,
@@ -228,7 +228,7 @@ impl Package {
             code,
             finalize: *finalize,
             confirm_within_ms: confirm_within.map(|within| u64::try_from(within.as_millis()).unwrap_or(u64::MAX)),
-            revert_on_trap: stay_on_trap.then_some(false),
+            revert_on_trap: no_revert_on_trap.then_some(false),
             refusals_max: *refusals_max,
             allow_breaking: allow_breaking.clone(),
             rehearse: rehearse.clone(),

@@ -30,8 +30,8 @@ pub struct RemoveArguments {
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
 Examples:
-  seachange app purge flights --for-good
-  seachange app purge flights --table delays --for-good")]
+  seachange app purge flights --permanent
+  seachange app purge flights --table delays --permanent")]
 pub struct PurgeArguments {
     /// Name of the application; it must have been removed, unless --table is given
     pub app: String,
@@ -39,8 +39,8 @@ pub struct PurgeArguments {
     #[arg(long, value_name = "TABLE")]
     pub table: Option<String>,
     /// Confirm that the data is to be deleted permanently
-    #[arg(long)]
-    pub for_good: bool,
+    #[arg(long, alias = "for-good")]
+    pub permanent: bool,
     #[command(flatten)]
     pub cluster: ClusterFlags,
 }
@@ -69,7 +69,7 @@ impl RemoveArguments {
         output::line(format!("{app} is out of service since index {index}; its data is kept"))?;
         output::line(format!(
             "to restore: seachange app install DIRECTORY    to delete the data: seachange app purge {app} \
-                 --for-good"
+                 --permanent"
         ))
     }
 }
@@ -78,9 +78,9 @@ impl PurgeArguments {
     /// Deletes the data in batches until none is left.
     ///
     /// # Errors
-    /// Fails without `--for-good`, or if the cluster rejects the request or does not respond.
+    /// Fails without `--permanent`, or if the cluster rejects the request or does not respond.
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
-        if !self.for_good {
+        if !self.permanent {
             let what = match &self.table {
                 Some(table) => format!("a purge permanently deletes all rows of table {table} of {}", self.app),
                 None => format!(
@@ -88,7 +88,7 @@ impl PurgeArguments {
                     self.app
                 ),
             };
-            return Err(CliError::usage(what, "To confirm, add --for-good.").into());
+            return Err(CliError::usage(what, "To confirm, add --permanent.").into());
         }
         let admin = self.cluster.admin(&environment)?;
         let mut steps = 0_u64;

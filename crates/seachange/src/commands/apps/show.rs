@@ -262,7 +262,7 @@ fn describe(app: &ApplicationInfo) -> String {
     for table in &app.kept_tables {
         lines.push(format!(
             "table {table}: no longer declared; its rows are kept until they are purged: seachange app purge {} \
-                 --table {table} --for-good",
+                 --table {table} --permanent",
             app.name
         ));
     }
@@ -343,7 +343,7 @@ mod tests {
         });
         let text = describe(&serde_json::from_value(app).unwrap());
         assert!(
-            text.contains("seachange app purge ledger --table totals --for-good"),
+            text.contains("seachange app purge ledger --table totals --permanent"),
             "{text}"
         );
     }

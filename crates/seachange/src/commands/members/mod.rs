@@ -44,8 +44,8 @@ pub enum Command {
     #[command(after_help = "Example:\n  seachange members set d,e,f")]
     Set(SetArguments),
     /// Transfer leadership to a member
-    #[command(after_help = "Example:\n  seachange members lead b")]
-    Lead(LeadArguments),
+    #[command(alias = "lead", after_help = "Example:\n  seachange members transfer-leadership b")]
+    TransferLeadership(TransferArguments),
     /// Prepare a member to be stopped: move leadership away and fail /readyz until it restarts. Rejected if the quorum
     /// needs it
     #[command(after_help = "Example:\n  seachange members drain b")]
@@ -121,9 +121,9 @@ pub struct SetArguments {
     pub flags: ChangeFlags,
 }
 
-/// Flags of `members lead`.
+/// Flags of `members transfer-leadership`.
 #[derive(Debug, clap::Args)]
-pub struct LeadArguments {
+pub struct TransferArguments {
     /// Name or id of the member
     pub member: String,
     #[command(flatten)]
@@ -136,8 +136,8 @@ pub struct DrainArguments {
     /// Name or id of the member
     pub member: String,
     /// Cancel the drain
-    #[arg(long)]
-    pub end: bool,
+    #[arg(long, alias = "end")]
+    pub cancel: bool,
     #[command(flatten)]
     pub cluster: ClusterFlags,
 }
@@ -203,10 +203,14 @@ impl Command {
             Command::Set(SetArguments { members, flags }) => {
                 change(flags, &environment, |_| Ok(voters_request(members))).await
             }
-            Command::Lead(LeadArguments { member, cluster }) => lead(&member, &cluster, &environment).await,
-            Command::Drain(DrainArguments { member, end, cluster }) => {
-                drain(&member, !end, &cluster, &environment).await
+            Command::TransferLeadership(TransferArguments { member, cluster }) => {
+                lead(&member, &cluster, &environment).await
             }
+            Command::Drain(DrainArguments {
+                member,
+                cancel,
+                cluster,
+            }) => drain(&member, !cancel, &cluster, &environment).await,
         }
     }
 }

@@ -91,8 +91,8 @@ pub struct StartArguments {
     #[arg(long, value_name = "JQ", requires = "tables")]
     pub transform: Option<String>,
     /// jq program that reverses --transform, for replicating writes back after a switch
-    #[arg(long, value_name = "JQ", requires = "transform")]
-    pub undo: Option<String>,
+    #[arg(long, value_name = "JQ", requires = "transform", alias = "undo")]
+    pub reverse_transform: Option<String>,
     /// Import each row with this command of the application; the payload is {"key", "document"}, or the result of
     /// --transform
     #[arg(long, value_name = "COMMAND", requires = "tables")]
@@ -107,8 +107,8 @@ pub struct StartArguments {
     #[arg(long, value_name = "N")]
     pub rows_per_second: Option<u64>,
     /// Stop the migration if the rows are not all copied within this time, such as 30m; the copied data is kept
-    #[arg(long, value_name = "TIME", value_parser = quantity::seconds)]
-    pub within: Option<u64>,
+    #[arg(long, value_name = "TIME", value_parser = quantity::seconds, alias = "within")]
+    pub time_limit: Option<u64>,
     /// Count the rows that would be copied from the other cluster, without copying them
     #[arg(long)]
     pub estimate: bool,
@@ -257,8 +257,8 @@ impl Command {
 }
 
 impl StartArguments {
-    fn within_ms(&self) -> Option<u64> {
-        self.within.map(|seconds| seconds.saturating_mul(1000))
+    fn time_limit_ms(&self) -> Option<u64> {
+        self.time_limit.map(|seconds| seconds.saturating_mul(1000))
     }
 
     /// Rejects flags that do not apply to the kind of source. `None` stands for a cluster.
@@ -293,7 +293,7 @@ impl StartArguments {
         if self.transform.is_some() {
             install_transform(&admin).await?;
         }
-        if self.undo.is_some() && source.is_none() {
+        if self.reverse_transform.is_some() && source.is_none() {
             install_transform(&remote.cluster_at(&admin, &self.from).await?).await?;
         }
         if let Some(source) = source {
@@ -307,7 +307,7 @@ impl StartArguments {
                 from: from.to_owned(),
                 to: Some(to.to_owned()),
                 program: self.transform.clone(),
-                undo: self.undo.clone(),
+                undo: self.reverse_transform.clone(),
                 command: self.as_command.clone(),
             }
         };
@@ -319,7 +319,7 @@ impl StartArguments {
             follow: self.follow,
             events: self.no_events.then_some(false),
             rows_per_second: self.rows_per_second,
-            within_ms: self.within_ms(),
+            within_ms: self.time_limit_ms(),
         };
         let id = admin.plan_migration(&request).await.map_err(explain)?.change;
         let progress = Progress::new(None, self.cluster.json);

@@ -84,9 +84,9 @@ fn check_flags(source: &Source, arguments: &StartArguments) -> anyhow::Result<()
         let remedy = "Omit --follow: a file is imported once.";
         return Err(CliError::usage("a file cannot be followed", remedy).into());
     }
-    if arguments.follow && arguments.within.is_some() {
-        let remedy = "Omit --within: the import runs until Ctrl-C.";
-        return Err(CliError::usage("--within cannot be used with --follow", remedy).into());
+    if arguments.follow && arguments.time_limit.is_some() {
+        let remedy = "Omit --time-limit: the import runs until Ctrl-C.";
+        return Err(CliError::usage("--time-limit cannot be used with --follow", remedy).into());
     }
     Ok(())
 }
@@ -117,7 +117,7 @@ pub(super) async fn run(
     let request = MigrationRequest {
         application: arguments.app.clone(),
         tables: tables.iter().map(spec).collect(),
-        within_ms: arguments.within_ms(),
+        within_ms: arguments.time_limit_ms(),
         ..MigrationRequest::default()
     };
     let id = admin.plan_migration(&request).await.map_err(explain)?.change;

@@ -27,7 +27,7 @@ const SILENCE_MAX: Duration = Duration::from_secs(15);
 \
 Examples:
   seachange migrate switch --from blue:7070 --at green:7070
-  seachange migrate switch --from blue:7070 --at green:7070 --leave ledger.audit
+  seachange migrate switch --from blue:7070 --at green:7070 --exclude ledger.audit
 
 --at specifies the cluster that takes over. It must already follow all tables and streams of the other one: `seachange migrate start --follow`.
 The other cluster pauses briefly, and then forwards all requests. `seachange migrate revert` switches back.")]
@@ -52,8 +52,8 @@ pub struct TakeoverFlags {
     #[arg(long, default_value_t = 5, value_name = "SECONDS", value_parser = seconds_within::<1, 8>)]
     pub hold: u32,
     /// Table, stream or whole application of the other cluster to exclude from the takeover; can be repeated
-    #[arg(long = "leave", value_name = "APP[.NAME]")]
-    pub leave: Vec<String>,
+    #[arg(long, alias = "leave", value_name = "APP[.NAME]")]
+    pub exclude: Vec<String>,
 }
 
 impl TakeoverFlags {
@@ -61,7 +61,7 @@ impl TakeoverFlags {
         TakeoverRequest {
             from: addresses,
             hold_ms: Some(u64::from(self.hold) * 1000),
-            leave_behind: self.leave,
+            leave_behind: self.exclude,
         }
     }
 }

@@ -21,8 +21,8 @@ pub enum Command {
     #[command(after_help = "Example:\n  seachange access show")]
     Show(Arguments),
     /// Create the first administrator and print its token; run this on a member's machine
-    #[command(after_help = BEGIN_HELP)]
-    Begin(BeginArguments),
+    #[command(alias = "begin", after_help = BOOTSTRAP_HELP)]
+    Bootstrap(BootstrapArguments),
     /// Recover from lost administrator credentials; run this on the machines of a majority of the voters
     #[command(after_help = RECOVER_HELP)]
     Recover(RecoverArguments),
@@ -34,10 +34,10 @@ pub enum Command {
     Open(Arguments),
 }
 
-const BEGIN_HELP: &str = "\
+const BOOTSTRAP_HELP: &str = "\
 \
 Example:
-  seachange access begin --data ./seachange-data --write admin.token
+  seachange access bootstrap --data ./seachange-data --write admin.token
 
 Until there is an administrator, any user who can read a member's data directory is treated as the cluster's owner on that
 machine.";
@@ -47,8 +47,8 @@ const RECOVER_HELP: &str = "\
 Example:
   seachange access recover --data ./seachange-data --at 10.0.0.1:7070
 
-Run this on each of those machines within one hour, as the user that runs the node. Then create an administrator with
-seachange access begin.";
+Run this on the machines of a majority of the voters within one hour, as the user that runs the node. Then create an administrator with
+seachange access bootstrap.";
 
 /// Flags of `access recover`.
 #[derive(Debug, clap::Args)]
@@ -67,9 +67,9 @@ pub struct Arguments {
     pub cluster: ClusterFlags,
 }
 
-/// Flags of `access begin`.
+/// Flags of `access bootstrap`.
 #[derive(Debug, clap::Args)]
-pub struct BeginArguments {
+pub struct BootstrapArguments {
     /// Data directory of the member given by --at
     #[arg(long, env = "SEACHANGE_DATA", default_value = "./seachange-data", value_name = "DIRECTORY", value_parser = home::path())]
     pub data: PathBuf,
@@ -108,7 +108,7 @@ impl Command {
                     output::line(describe(&info))
                 }
             }
-            Command::Begin(arguments) => begin(arguments, &environment).await,
+            Command::Bootstrap(arguments) => bootstrap(arguments, &environment).await,
             Command::Recover(arguments) => recover(arguments, &environment).await,
             Command::Require(arguments) => require(arguments, &environment).await,
             Command::Open(Arguments { cluster }) => {
@@ -145,8 +145,8 @@ fn describe(info: &AccessInfo) -> String {
     format!("You are {}{groups}.\n{required}", output::one_line(&info.you))
 }
 
-async fn begin(arguments: BeginArguments, environment: &Environment) -> anyhow::Result<()> {
-    let BeginArguments {
+async fn bootstrap(arguments: BootstrapArguments, environment: &Environment) -> anyhow::Result<()> {
+    let BootstrapArguments {
         data,
         principal,
         write,
@@ -213,7 +213,7 @@ async fn recover(arguments: RecoverArguments, environment: &Environment) -> anyh
     if recovery.recovered {
         output::line(
             "a majority of the voters has confirmed the recovery: create an administrator here with seachange \
-                 access begin, and then revoke the lost tokens",
+                 access bootstrap, and then revoke the lost tokens",
         )
     } else {
         output::line(format!(

@@ -19,12 +19,15 @@ pub enum Command {
     /// Remove a role; its holders lose its grants
     #[command(after_help = "Example:\n  seachange role remove clerk")]
     Remove(RemoveArguments),
-    /// Assign a role to a principal or a group
-    #[command(after_help = "Examples:\n  seachange role give clerk ada\n  seachange role give reader group:audit")]
-    Give(HolderArguments),
+    /// Grant a role to a principal or a group
+    #[command(
+        alias = "give",
+        after_help = "Examples:\n  seachange role grant clerk ada\n  seachange role grant reader group:audit"
+    )]
+    Grant(HolderArguments),
     /// Revoke a role from a principal or a group
-    #[command(after_help = "Example:\n  seachange role take clerk ada")]
-    Take(HolderArguments),
+    #[command(alias = "take", after_help = "Example:\n  seachange role revoke clerk ada")]
+    Revoke(HolderArguments),
     /// Check whether a principal has a permission, and show which role grants it
     #[command(after_help = "Example:\n  seachange role check ada send ledger transfer")]
     Check(CheckArguments),
@@ -47,7 +50,8 @@ A grant is a permission followed by the names it applies to. A trailing * matche
   manage TOPIC                 configure, trim and delete plain topics
   change APP                   install, upgrade and remove applications
   operate                      manage members, the level, settings, backups and migrations
-  administer                   manage access control and read the audit log";
+  administer                   manage access control and read the audit log
+  vouch                        forward requests on behalf of other principals, as a gateway does";
 
 /// Flags of `role list`.
 #[derive(Debug, clap::Args)]
@@ -77,7 +81,7 @@ pub struct RemoveArguments {
     pub cluster: ClusterFlags,
 }
 
-/// Flags of `role give` and `role take`.
+/// Flags of `role grant` and `role revoke`.
 #[derive(Debug, clap::Args)]
 pub struct HolderArguments {
     /// Name of the role
@@ -135,11 +139,11 @@ impl Command {
                 let removed = cluster.admin(&environment)?.remove_role(&role).await;
                 (cluster, removed, format!("removed the role {role}"))
             }
-            Command::Give(HolderArguments { role, holder, cluster }) => {
+            Command::Grant(HolderArguments { role, holder, cluster }) => {
                 let given = cluster.admin(&environment)?.give_role(&role, &holder, true).await;
                 (cluster, given, format!("{holder} has the role {role}"))
             }
-            Command::Take(HolderArguments { role, holder, cluster }) => {
+            Command::Revoke(HolderArguments { role, holder, cluster }) => {
                 let taken = cluster.admin(&environment)?.give_role(&role, &holder, false).await;
                 (cluster, taken, format!("{holder} no longer has the role {role}"))
             }

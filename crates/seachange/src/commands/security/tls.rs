@@ -28,8 +28,8 @@ pub enum Command {
     #[command(after_help = REQUIRE_HELP)]
     Require(RequireArguments),
     /// Accept plaintext connections again
-    #[command(after_help = "Example:\n  seachange tls relax")]
-    Relax(ChangeArguments),
+    #[command(alias = "relax", after_help = "Example:\n  seachange tls allow-plaintext")]
+    AllowPlaintext(ChangeArguments),
     /// Trust an additional certificate authority on all nodes
     #[command(after_help = "Example:\n  seachange tls trust new-ca.crt --finalize")]
     Trust(AuthorityArguments),
@@ -96,7 +96,7 @@ impl Command {
                 dry_run(&change.cluster, &environment).await
             }
             Command::Require(RequireArguments { change, .. }) => change.submit(&environment, only(true)).await,
-            Command::Relax(change) => change.submit(&environment, only(false)).await,
+            Command::AllowPlaintext(change) => change.submit(&environment, only(false)).await,
             Command::Trust(AuthorityArguments { file, change }) => {
                 let pem = credentials::read_text(&file)
                     .map_err(|error| CliError::usage(error.to_string(), "Specify a CA certificate in PEM format."))?;

@@ -15,7 +15,7 @@ use crate::cli::output;
 Example:
   seachange verify --at 127.0.0.1:7072
 
-Nodes also run this check periodically (serve --scan-seconds). A node that finds corruption stops serving and is rebuilt.
+Nodes also run this check periodically (serve --scrub-interval). A node that finds corruption stops serving and is rebuilt.
 After the check, all members compare their data. The exit code is 1 if any member differs.")]
 pub struct Arguments {
     #[command(flatten)]

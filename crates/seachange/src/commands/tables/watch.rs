@@ -29,8 +29,8 @@ pub struct Arguments {
     #[arg(long)]
     pub once: bool,
     /// Disable the table's feed, so that its changes are no longer retained
-    #[arg(long, conflicts_with_all = ["prefix", "from", "cursor", "once"])]
-    pub off: bool,
+    #[arg(long, conflicts_with_all = ["prefix", "from", "cursor", "once"], alias = "off")]
+    pub disable_feed: bool,
     #[command(flatten)]
     pub cluster: ClusterFlags,
 }
@@ -42,7 +42,7 @@ Examples:
 
 Prints the log index, key and document of each row, and then the same for each change, with the command that made it. A deleted row
 has no document. Watching a table for the first time enables its feed. From then on, its changes are retained for as long as stream
-events are, and each row write costs slightly more. Use --off to disable the feed.";
+events are, and each row write costs slightly more. Use --disable-feed to disable it.";
 
 impl Arguments {
     /// Prints rows and changes until interrupted.
@@ -51,7 +51,7 @@ impl Arguments {
     /// The table does not exist, the requested changes are no longer retained, or the cluster did not respond.
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
         let admin = self.cluster.admin(&environment)?;
-        if self.off {
+        if self.disable_feed {
             let switched = admin
                 .switch_feed(&self.app, &self.table, false)
                 .await

@@ -309,15 +309,15 @@ async fn revert_undoes_row_transform() {
     let programs = [
         "--transform",
         ".document | .since = 2026",
-        "--undo",
+        "--reverse-transform",
         ".document | del(.since)",
     ];
     at_green.ok(&[&start[..], &programs].concat());
-    at_green.ok(&["migrate", "switch", "--from", from, "--leave", "ledger.transfers"]);
+    at_green.ok(&["migrate", "switch", "--from", from, "--exclude", "ledger.transfers"]);
     at_green.ok(&["send", "ledger", "transfer", TRANSFER]);
     let row = ["get", "ledger", "accounts", "alan"];
     assert!(at_green.ok(&row).contains("2026"));
-    at_green.ok(&["migrate", "revert", "--leave", "ledger.transfers"]);
+    at_green.ok(&["migrate", "revert", "--exclude", "ledger.transfers"]);
     assert_eq!(balance(&at_blue, "alan"), BALANCE + 1);
     assert!(!at_blue.ok(&row).contains("2026"), "the transform was not undone");
 }

@@ -37,8 +37,8 @@ pub enum Command {
     #[command(after_help = "Example:\n  seachange change confirm 15")]
     Confirm(StepArguments),
     /// Proceed without voters that are down; they prepare the change when they return
-    #[command(after_help = "Example:\n  seachange change without 15 c")]
-    Without(WithoutArguments),
+    #[command(alias = "without", after_help = "Example:\n  seachange change proceed-without 15 c")]
+    ProceedWithout(WithoutArguments),
     /// Cancel a change before its switch
     #[command(after_help = "Example:\n  seachange change abort 15 --reason 'planned too early'")]
     Abort(StepArguments),
@@ -67,7 +67,7 @@ pub struct ShowArguments {
     pub cluster: ClusterFlags,
 }
 
-/// Flags of `change without`.
+/// Flags of `change proceed-without`.
 #[derive(Debug, clap::Args)]
 pub struct WithoutArguments {
     /// The change's id
@@ -112,7 +112,7 @@ impl Command {
             Command::Revert(arguments) => step(arguments, Step::Revert, environment).await,
             Command::Finalize(arguments) => step(arguments, Step::Finalize, environment).await,
             Command::Confirm(arguments) => step(arguments, Step::Confirm, environment).await,
-            Command::Without(arguments) => without(arguments, environment).await,
+            Command::ProceedWithout(arguments) => proceed_without(arguments, environment).await,
             Command::Abort(arguments) => step(arguments, Step::Abort, environment).await,
         }
     }
@@ -127,7 +127,7 @@ enum Step {
     Abort,
 }
 
-async fn without(arguments: WithoutArguments, environment: Environment) -> anyhow::Result<()> {
+async fn proceed_without(arguments: WithoutArguments, environment: Environment) -> anyhow::Result<()> {
     let WithoutArguments { change, nodes, cluster } = arguments;
     let names = nodes.join(" and ");
     let result = cluster.admin(&environment)?.go_on_without(change, nodes).await;

@@ -28,7 +28,7 @@ Then start the first node with: seachange serve --data ./restored
 The restored cluster has a new id, so nodes of the old cluster cannot mix with it. Add more nodes in the usual way:
 seachange serve --join HOST:PORT.
 
-The old cluster's tokens are not accepted. Run seachange access begin to create an administrator token. Roles are restored, and
+The old cluster's tokens are not accepted. Run seachange access bootstrap to create an administrator token. Roles are restored, and
 certificates are still accepted.
 
 The settings of seachange tls require, trust and distrust are restored, unless you pass --reset-tls.

@@ -13,7 +13,7 @@ pub fn warnings(old: &Catalog, options: RestoreOptions<'_>) -> Vec<String> {
     if !options.keep_tokens && (access.has_administrator() || !access.tokens.is_empty()) {
         warnings.push(
             "the restored cluster will not accept the old cluster's tokens, and any user who can read a node's data directory will be \
-             able to create an administrator. Run `seachange access begin` as soon as the node has started, or restore with \
+             able to create an administrator. Run `seachange access bootstrap` as soon as the node has started, or restore with \
              --keep-tokens."
                 .to_owned(),
         );
