@@ -421,7 +421,7 @@ impl TlsConfigs {
             None => (out.with_no_client_auth(), None, None, None),
             Some(key) => {
                 let with_own = out.with_client_auth_cert(material.chain.clone(), key.clone_key());
-                let server = |purpose| server(material, (&provider, &time), &roots, purpose);
+                let server = |purpose| server(material, &provider, &time, &roots, purpose);
                 (
                     with_own.map_err(|error| unusable(&error))?,
                     material.chain.first().map(Certificate::read).transpose()?,
@@ -485,7 +485,8 @@ fn chain_verifier(
 
 fn server(
     material: &Material,
-    (provider, time): (&Arc<CryptoProvider>, &Arc<Time>),
+    provider: &Arc<CryptoProvider>,
+    time: &Arc<Time>,
     roots: &Arc<RootCertStore>,
     purpose: Purpose,
 ) -> Result<Arc<ServerConfig>, Error> {

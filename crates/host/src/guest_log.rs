@@ -66,7 +66,8 @@ impl GuestLogger {
         &mut self,
         manifest: &Manifest,
         call: &Call<'_>,
-        (index, time): (Index, TimeMs),
+        index: Index,
+        time: TimeMs,
         diagnostics: &Diagnostics,
     ) {
         let Manifest {

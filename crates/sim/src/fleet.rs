@@ -18,6 +18,7 @@ use store::log::Log;
 use store::state::Backend;
 
 use crate::oracles::logged_errors;
+use crate::script::Script;
 use crate::world::{
     Disconnect, Host, Incarnation, IncarnationId, JournalBackend, NodeClock, ProcessResources, Rng, SimDisk,
     SimNetwork, World,
@@ -129,30 +130,26 @@ pub struct Fleet {
 }
 
 impl Fleet {
-    /// Creates `nodes` machines for the first cluster and `second_nodes` machines for a second one. None is running
-    /// yet, and their binaries support `level_max`.
+    /// Creates the machines of the script's first and second cluster, without starting them.
     ///
     /// # Errors
     /// Fails if the configuration is invalid, which is a bug in the simulator.
-    pub fn new(
-        world: &World,
-        network: &SimNetwork,
-        rng: &Rng,
-        ([nodes, second_nodes], level_max): ([Number; 2], Level),
-        sizes: Sizes,
-    ) -> anyhow::Result<Fleet> {
-        let machines = (1..=nodes + second_nodes).map(|number| {
+    pub fn new(world: &World, network: &SimNetwork, script: &Script) -> anyhow::Result<Fleet> {
+        let rng = Rng::new(script.seed, "nodes");
+        let (nodes, sizes) = (script.nodes, script.sizes);
+        let level_max = script.level.map_or(LEVEL_MAX, Level);
+        let machines = (1..=nodes + script.second_nodes).map(|number| {
             let founder = if number <= nodes { FIRST } else { nodes + 1 };
-            let machine = Machine::new(world, rng, (number, founder), sizes)?;
+            let machine = Machine::new(world, &rng, number, founder, sizes)?;
             Ok(Machine { level_max, ..machine })
         });
         Ok(Fleet {
             world: world.clone(),
             network: network.clone(),
-            rng: rng.clone(),
+            machines: machines.collect::<anyhow::Result<_>>()?,
+            rng,
             sizes,
             serves_kafka: false,
-            machines: machines.collect::<anyhow::Result<_>>()?,
         })
     }
 
@@ -162,7 +159,7 @@ impl Fleet {
         let number = Number::try_from(self.machines.len() + 1)
             .ok()
             .filter(|number| *number < 50)?;
-        let mut machine = Machine::new(&self.world, &self.rng, (number, FIRST), self.sizes).ok()?;
+        let mut machine = Machine::new(&self.world, &self.rng, number, FIRST, self.sizes).ok()?;
         machine.config.learner = learner;
         self.machines.push(machine);
         Some(number)
@@ -202,7 +199,8 @@ impl Fleet {
             },
         );
         let process = process(
-            (machine.config.clone(), machine.level_max),
+            machine.config.clone(),
+            machine.level_max,
             crate::world::with_compile_time(&incarnation.environment, machine.compile_time),
             machine.observed.clone(),
             machine.stop.clone(),
@@ -324,7 +322,7 @@ impl Fleet {
 }
 
 impl Machine {
-    fn new(world: &World, rng: &Rng, (number, founder): (Number, Number), sizes: Sizes) -> anyhow::Result<Machine> {
+    fn new(world: &World, rng: &Rng, number: Number, founder: Number, sizes: Sizes) -> anyhow::Result<Machine> {
         let mut rng = rng.split(number.into());
         let drift = i64::try_from(rng.between(0, 400)).unwrap_or_default() - 200;
         let host = Host(number);
@@ -423,7 +421,8 @@ pub fn data() -> PathBuf {
 
 /// The main function of a node's process. It behaves like `seachange serve`, but uses a different state store.
 async fn process(
-    (config, level_max): (Config, Level),
+    config: Config,
+    level_max: Level,
     environment: Environment,
     observed: Arc<Mutex<Observed>>,
     stop: Arc<Notify>,

@@ -74,7 +74,8 @@ impl Fixture {
 async fn connect(
     client: &TlsReloader,
     address: &str,
-    (server, purpose): (&TlsReloader, Purpose),
+    server: &TlsReloader,
+    purpose: Purpose,
 ) -> Result<Option<Certificate>, (String, String)> {
     let (client_end, server_end) = tokio::io::duplex(1 << 16);
     let client_side = async {
@@ -118,17 +119,17 @@ async fn both_sides_authenticate_with_certificates() {
     let groups = ["ops".to_owned(), "audit".to_owned()];
     fixture.write("ada", fixture.authority().client("ada", &groups, 90).unwrap());
     let (a, ada) = (fixture.open("a"), fixture.open("ada"));
-    let shown = connect(&ada, "127.0.0.1:7070", (&a, Purpose::Clients))
+    let shown = connect(&ada, "127.0.0.1:7070", &a, Purpose::Clients)
         .await
         .unwrap()
         .unwrap();
     assert_eq!(shown.name, "ada");
     assert_eq!(shown.groups, groups.into());
     assert!(!shown.is_servers);
-    let anonymous = connect(&fixture.anonymous(), "[::1]:7070", (&a, Purpose::Clients)).await;
+    let anonymous = connect(&fixture.anonymous(), "[::1]:7070", &a, Purpose::Clients).await;
     assert_eq!(anonymous, Ok(None));
     fixture.node("b", 365);
-    let b = connect(&fixture.open("b"), "a:7071", (&a, Purpose::Nodes))
+    let b = connect(&fixture.open("b"), "a:7071", &a, Purpose::Nodes)
         .await
         .unwrap()
         .unwrap();
@@ -154,14 +155,15 @@ async fn rejected_handshakes_report_the_cause() {
     elsewhere.write("eve", elsewhere.authority().client("eve", &[], 10).unwrap());
     elsewhere.write("own", Authority::make("own", 10, START_MS).unwrap());
     std::fs::copy(fixture.path("ca.crt"), elsewhere.path("ca.crt")).unwrap();
-    let foreign = why(connect(&elsewhere.open("eve"), "127.0.0.1:1", (&a, Purpose::Clients)).await);
+    let foreign = why(connect(&elsewhere.open("eve"), "127.0.0.1:1", &a, Purpose::Clients).await);
     assert!(foreign.contains("not issued by a trusted"), "{foreign}");
-    let self_signed = why(connect(&elsewhere.open("own"), "127.0.0.1:1", (&a, Purpose::Clients)).await);
+    let self_signed = why(connect(&elsewhere.open("own"), "127.0.0.1:1", &a, Purpose::Clients).await);
     assert!(self_signed.contains("it is self-signed"), "{self_signed}");
     let impostor = why(connect(
         &fixture.open("ada"),
         "127.0.0.1:1",
-        (&elsewhere.open("a"), Purpose::Clients),
+        &elsewhere.open("a"),
+        Purpose::Clients,
     )
     .await);
     assert!(
@@ -169,14 +171,14 @@ async fn rejected_handshakes_report_the_cause() {
         "{impostor}"
     );
 
-    let host = why(connect(&fixture.open("ada"), "10.1.2.3:1", (&a, Purpose::Clients)).await);
+    let host = why(connect(&fixture.open("ada"), "10.1.2.3:1", &a, Purpose::Clients).await);
     assert!(host.contains("it is valid for a, 127.0.0.1"), "{host}");
-    let none = why(connect(&fixture.anonymous(), "127.0.0.1:1", (&a, Purpose::Nodes)).await);
+    let none = why(connect(&fixture.anonymous(), "127.0.0.1:1", &a, Purpose::Nodes).await);
     assert!(none.contains("the client presented no certificate"), "{none}");
 
     let ada = fixture.open("ada");
     fixture.clock.0.store(11 * DAY_MS, Ordering::Relaxed);
-    let expired = why(connect(&ada, "127.0.0.1:1", (&a, Purpose::Clients)).await);
+    let expired = why(connect(&ada, "127.0.0.1:1", &a, Purpose::Clients).await);
     assert!(
         expired.contains("the client's certificate was rejected: it has expired"),
         "{expired}"
@@ -190,7 +192,7 @@ async fn rejected_handshakes_report_the_cause() {
         std::fs::copy(fixture.path(file), early.path(file)).unwrap();
     }
     early.write("ada", early.authority().client("ada", &[], 10).unwrap());
-    let early = why(connect(&early.open("ada"), "127.0.0.1:1", (&a, Purpose::Clients)).await);
+    let early = why(connect(&early.open("ada"), "127.0.0.1:1", &a, Purpose::Clients).await);
     assert!(early.contains("it is not valid yet"), "{early}");
 }
 
@@ -200,14 +202,14 @@ async fn certificate_is_replaced_without_restart() {
     fixture.node("a", 10);
     let (a, client) = (fixture.open("a"), fixture.anonymous());
     fixture.clock.0.store(11 * DAY_MS, Ordering::Relaxed);
-    let expired = connect(&client, "127.0.0.1:1", (&a, Purpose::Clients)).await;
+    let expired = connect(&client, "127.0.0.1:1", &a, Purpose::Clients).await;
     assert!(expired.unwrap_err().0.contains("it has expired"));
     std::fs::write(fixture.path("a.crt"), "half a file").unwrap();
     fixture.clock.0.fetch_add(2000, Ordering::Relaxed);
     assert_eq!(a.own().unwrap().name, "a", "the previous certificate stays in use");
     fixture.node("a", 10);
     fixture.clock.0.fetch_add(2000, Ordering::Relaxed);
-    assert_eq!(connect(&client, "127.0.0.1:1", (&a, Purpose::Clients)).await, Ok(None));
+    assert_eq!(connect(&client, "127.0.0.1:1", &a, Purpose::Clients).await, Ok(None));
 }
 
 #[tokio::test]

@@ -66,7 +66,8 @@ pub(super) fn compare(trial: &Trial<'_>, expected: &[Expected], judge: &mut Judg
             differences.add(
                 &mut location,
                 "",
-                (describe_outcome(&real.outcome), describe_outcome(&new.outcome)),
+                &describe_outcome(&real.outcome),
+                &describe_outcome(&new.outcome),
             );
         }
     } else {
@@ -175,7 +176,7 @@ impl Differences<'_, '_> {
                 let all = |events: &[(_, Bytes)]| Some(events.iter().map(|(_, value)| value_of(value)).collect());
                 let mut location = Location::of(Aspect::Events, stream, "");
                 location.both = (all(&old), all(&new));
-                self.add(&mut location, "", (count(&old), count(&new)));
+                self.add(&mut location, "", &count(&old), &count(&new));
                 continue;
             }
             for ((old_key, old), (new_key, new)) in old.iter().zip(&new) {
@@ -185,7 +186,7 @@ impl Differences<'_, '_> {
                         |key: &Option<Bytes>| Some(serde_json::json!({"key": key.as_deref().map(lossy_string)}));
                     let mut location = Location::of(Aspect::Events, stream, "");
                     location.both = (keyed(old_key), keyed(new_key));
-                    self.add(&mut location, "", (key(old_key), key(new_key)));
+                    self.add(&mut location, "", &key(old_key), &key(new_key));
                 }
                 self.documents(Location::of(Aspect::Events, stream, ""), Some(old), Some(new));
             }
@@ -193,10 +194,10 @@ impl Differences<'_, '_> {
     }
 
     fn rows(&mut self, real: &TrialResult, new: &TrialResult) {
-        let places: BTreeSet<&(String, Bytes)> = real.rows.keys().chain(new.rows.keys()).collect();
-        for place in places {
-            let (table, key) = (&place.0, lossy_string(&place.1));
-            match (real.rows.get(place), new.rows.get(place)) {
+        let row_ids: BTreeSet<&(String, Bytes)> = real.rows.keys().chain(new.rows.keys()).collect();
+        for row_id in row_ids {
+            let (table, key) = (&row_id.0, lossy_string(&row_id.1));
+            match (real.rows.get(row_id), new.rows.get(row_id)) {
                 (Some(old), Some(new)) => {
                     self.documents(Location::of(Aspect::Rows, table, &key), old.as_ref(), new.as_ref());
                 }
@@ -208,7 +209,7 @@ impl Differences<'_, '_> {
                     let value = |row: Option<&Option<Bytes>>| row?.as_deref().map(value_of);
                     let mut location = Location::of(Aspect::Rows, table, &key);
                     location.both = (value(old), value(new));
-                    self.add(&mut location, "", (what(old), what(new)));
+                    self.add(&mut location, "", &what(old), &what(new));
                 }
             }
         }
@@ -224,16 +225,16 @@ impl Differences<'_, '_> {
                 new,
             );
         }
-        for (place, old) in &real.schedule.expiries {
+        for (row_id, old) in &real.schedule.expiries {
             // A deleted row has no expiry to compare. A row that one version does not write keeps its expiry under that version.
-            let deletes = |end: &TrialResult| end.rows.get(place).is_some_and(Option::is_none);
+            let deletes = |end: &TrialResult| end.rows.get(row_id).is_some_and(Option::is_none);
             if deletes(real) || deletes(new) {
                 continue;
             }
-            let new = new.schedule.expiries.get(place).copied().flatten();
+            let new = new.schedule.expiries.get(row_id).copied().flatten();
             let [old, new] = [*old, new].map(|at| at.map(|at| Bytes::from(at.0.to_string())));
             self.documents(
-                Location::of(Aspect::Expiry, &place.0, &lossy_string(&place.1)),
+                Location::of(Aspect::Expiry, &row_id.0, &lossy_string(&row_id.1)),
                 old.as_ref(),
                 new.as_ref(),
             );
@@ -248,16 +249,16 @@ impl Differences<'_, '_> {
         let parsed = |document: Option<&Bytes>| json::parse(document?).ok();
         if let (Some(old), Some(new)) = (parsed(old), parsed(new)) {
             location.both = (Some(old.clone()), Some(new.clone()));
-            self.values(&mut location, &mut String::new(), (&old, &new));
+            self.values(&mut location, &mut String::new(), &old, &new);
         } else {
             let what = |document: Option<&Bytes>| document.map_or("none".into(), |document| shown(document));
             let value = |document: Option<&Bytes>| document.map(|document| value_of(document));
             location.both = (value(old), value(new));
-            self.add(&mut location, "", (what(old), what(new)));
+            self.add(&mut location, "", &what(old), &what(new));
         }
     }
 
-    fn values(&mut self, location: &mut Location<'_>, pointer: &mut String, (old, new): (&Value, &Value)) {
+    fn values(&mut self, location: &mut Location<'_>, pointer: &mut String, old: &Value, new: &Value) {
         let end = pointer.len();
         match (old, new) {
             _ if old == new => {}
@@ -266,27 +267,27 @@ impl Differences<'_, '_> {
                 for field in fields {
                     let _ = write!(pointer, "/{}", field.replace('~', "~0").replace('/', "~1"));
                     match (old.get(field), new.get(field)) {
-                        (Some(old), Some(new)) => self.values(location, pointer, (old, new)),
+                        (Some(old), Some(new)) => self.values(location, pointer, old, new),
                         (old, new) => {
                             let what = |value: Option<&Value>| value.map_or("none".into(), text);
-                            self.add(location, pointer, (what(old), what(new)));
+                            self.add(location, pointer, &what(old), &what(new));
                         }
                     }
                     pointer.truncate(end);
                 }
             }
             (Value::Array(old), Value::Array(new)) if old.len() == new.len() => {
-                for (place, both) in old.iter().zip(new).enumerate() {
-                    let _ = write!(pointer, "/{place}");
-                    self.values(location, pointer, both);
+                for (position, (old, new)) in old.iter().zip(new).enumerate() {
+                    let _ = write!(pointer, "/{position}");
+                    self.values(location, pointer, old, new);
                     pointer.truncate(end);
                 }
             }
-            _ => self.add(location, pointer, (text(old), text(new))),
+            _ => self.add(location, pointer, &text(old), &text(new)),
         }
     }
 
-    fn add(&mut self, location: &mut Location<'_>, pointer: &str, (old, new): (String, String)) {
+    fn add(&mut self, location: &mut Location<'_>, pointer: &str, old: &str, new: &str) {
         if self.is_expected(location, pointer) {
             self.as_expected += 1;
         } else if self.reported.len() < REPORTED_MAX {
@@ -294,8 +295,8 @@ impl Differences<'_, '_> {
                 "" => String::new(),
                 key => format!(" {}", clipped(key, SHOWN_BYTES)),
             };
-            let place = format!("{}:{}{pointer}", location.aspect.word(), location.name);
-            self.reported.push(format!("{place}{row}: {old} → {new}"));
+            let path = format!("{}:{}{pointer}", location.aspect.word(), location.name);
+            self.reported.push(format!("{path}{row}: {old} → {new}"));
         } else {
             self.more += 1;
         }
@@ -332,11 +333,11 @@ impl Differences<'_, '_> {
         {
             return true;
         }
-        for (place, declared) in self.trial.declared.iter().enumerate() {
+        for (position, declared) in self.trial.declared.iter().enumerate() {
             if !location.is_covered_by(&declared.at, pointer) {
                 continue;
             }
-            let known = location.condition_results.get(&place).copied();
+            let known = location.condition_results.get(&position).copied();
             let holds = declared.when.is_empty()
                 || known.unwrap_or_else(|| {
                     if self.condition_error.is_some() {
@@ -350,7 +351,7 @@ impl Differences<'_, '_> {
                         false
                     })
                 });
-            location.condition_results.insert(place, holds);
+            location.condition_results.insert(position, holds);
             if holds {
                 return true;
             }
@@ -587,8 +588,8 @@ mod tests {
     fn expiry_times_are_compared_by_row() {
         let until = |document, at: Option<u64>| {
             let mut end = wrote(applied(""), "ada", document);
-            let place = ("accounts".to_owned(), bytes("ada"));
-            end.schedule.expiries.insert(place, at.map(machine::TimeMs));
+            let row_id = ("accounts".to_owned(), bytes("ada"));
+            end.schedule.expiries.insert(row_id, at.map(machine::TimeMs));
             end
         };
         let old = || until(Some("1"), Some(60));
@@ -611,8 +612,8 @@ mod tests {
     #[test]
     fn expected_write_does_not_excuse_expiry() {
         let until = |mut end: TrialResult, at: Option<u64>| {
-            let place = ("accounts".to_owned(), bytes("ada"));
-            end.schedule.expiries.insert(place, at.map(machine::TimeMs));
+            let row_id = ("accounts".to_owned(), bytes("ada"));
+            end.schedule.expiries.insert(row_id, at.map(machine::TimeMs));
             end
         };
         let reads = |at| until(applied(""), at);

@@ -203,7 +203,7 @@ fn judge_trial(trial: &Trial<'_>, expected: &[Expected], conditions: &mut Host) 
         if spent >= CONDITIONS_FUEL {
             return Err("all the conditions of one command have used up their fuel".to_owned());
         }
-        evaluate_condition(trial.transform, conditions, (condition, input)).map_err(|error| match error {
+        evaluate_condition(trial.transform, conditions, condition, input).map_err(|error| match error {
             TransformError::Failed(why) => why.to_string(),
             TransformError::Stop(stop) => stopped.insert(stop).reason().to_owned(),
         })
@@ -220,7 +220,8 @@ const CONDITIONS_FUEL: u64 = 200_000_000;
 fn evaluate_condition(
     transform: Option<&ApplicationVersion>,
     applications: &mut Host,
-    (condition, input): (&str, &Value),
+    condition: &str,
+    input: &Value,
 ) -> Result<bool, TransformError> {
     let transform = transform.ok_or_else(|| TransformError::message("there is nothing that runs it"))?;
     let answer = machine::transform(transform, applications, condition, input.to_string().as_bytes())?;
@@ -395,7 +396,7 @@ mod tests {
 
     /// Returns the findings for the results `old` and `new`, if the version declares a difference at `at` with the
     /// condition `when`.
-    fn declared(at: &str, when: &str, (old, new): (TrialResult, TrialResult)) -> Findings {
+    fn declared(at: &str, when: &str, old: TrialResult, new: TrialResult) -> Findings {
         let registry = Registry::new(Vec::new());
         let transform = ApplicationVersion {
             manifest: transform::manifest(),
@@ -424,7 +425,8 @@ mod tests {
     fn declared_difference_is_expected_if_condition_holds() {
         let replies = || (end(r#"{"sum":5,"fee":0}"#), end(r#"{"sum":4,"fee":1}"#));
         let check = |at: &str, when: &str, message: &str| {
-            let found = declared(at, when, replies());
+            let (old, new) = replies();
+            let found = declared(at, when, old, new);
             let reported = found.samples.first().map_or("", |sample| &sample.what);
             assert_eq!((found.commands, reported), (1, message), "{at} {when}");
             assert_eq!(found.expected, u64::from(message.is_empty()), "{at} {when}");
@@ -450,7 +452,8 @@ mod tests {
              → 1; reply:put/sum: 5 → 4",
         );
         for (when, why) in [("def f: f; f", "fuel"), (".old | error", "5"), ("(", "compile")] {
-            let found = declared("reply:put", when, replies());
+            let (old, new) = replies();
+            let found = declared("reply:put", when, old, new);
             assert_eq!((found.differed, found.expected), (1, 0), "{when}");
             let reported = &found.samples[0].what;
             assert!(
@@ -463,14 +466,13 @@ mod tests {
 
     #[test]
     fn condition_sees_outcome_and_missing_values() {
-        let is_expected =
-            |at: &str, when: &str, ends: (TrialResult, TrialResult)| declared(at, when, ends).expected == 1;
+        let is_expected = |at: &str, when: &str, old, new| declared(at, when, old, new).expected == 1;
         let refused = TrialResult {
             outcome: Outcome::Refused(Bytes::from_static(b"no")),
             ..end("")
         };
         let ended = r#".old.applied.sum == 5 and .new.refused == "no""#;
-        assert!(is_expected("reply:put", ended, (end(r#"{"sum":5}"#), refused)));
+        assert!(is_expected("reply:put", ended, end(r#"{"sum":5}"#), refused));
         let wrote = |document: Option<&'static str>| {
             let mut end = end("1");
             if let Some(document) = document {
@@ -483,12 +485,14 @@ mod tests {
         assert!(is_expected(
             "rows:accounts",
             is_new,
-            (wrote(None), wrote(Some(r#"{"fee":1}"#)))
+            wrote(None),
+            wrote(Some(r#"{"fee":1}"#))
         ));
         assert!(!is_expected(
             "rows:accounts",
             is_new,
-            (wrote(None), wrote(Some(r#"{"fee":2}"#)))
+            wrote(None),
+            wrote(Some(r#"{"fee":2}"#))
         ));
         let emitted = |key: Option<&'static str>, values: &[&'static str]| {
             let events = values
@@ -503,13 +507,15 @@ mod tests {
         assert!(is_expected(
             "events:log",
             more,
-            (emitted(None, &["1"]), emitted(None, &["1", "2"]))
+            emitted(None, &["1"]),
+            emitted(None, &["1", "2"])
         ));
         let keyed = r#".old.key == null and .new.key == "k""#;
         assert!(is_expected(
             "events:log",
             keyed,
-            (emitted(None, &["1"]), emitted(Some("k"), &["1"]))
+            emitted(None, &["1"]),
+            emitted(Some("k"), &["1"])
         ));
     }
 

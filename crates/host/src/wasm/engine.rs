@@ -89,12 +89,13 @@ impl Engine {
     /// Returns the process-wide engine, creating it on the first call.
     ///
     /// # Errors
-    /// Returns the engine's error message if it cannot run on this machine.
-    pub(super) fn shared() -> Result<Engine, String> {
+    /// Fails if the engine cannot run on this machine.
+    pub(super) fn shared() -> Result<Engine, crate::PrepareError> {
         static SHARED: OnceLock<Result<Engine, String>> = OnceLock::new();
         SHARED
             .get_or_init(|| Engine::fastest_available().map_err(|error| format!("{error:#}")))
             .clone()
+            .map_err(crate::PrepareError::Engine)
     }
 
     /// Creates the fastest engine for which this process has enough address space.

@@ -42,7 +42,7 @@ impl Module {
     /// Fails if the module is invalid, does not compile, or fails its self-test.
     pub(crate) fn prepare(source: &[u8]) -> Result<Module, PrepareError> {
         let instrumented = instrument(source)?;
-        let engine = Engine::shared().map_err(PrepareError::Engine)?;
+        let engine = Engine::shared()?;
         let mut module = Module::compile(&engine, &instrumented)?;
         module.names = Names::of(source);
         with_guest_stack(|| Instance::self_test(&module))?;

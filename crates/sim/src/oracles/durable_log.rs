@@ -77,7 +77,8 @@ impl DurableLog {
 
     /// Returns whether the log holds the entry, or was purged past it because a snapshot covers it.
     #[must_use]
-    pub fn holds(&self, (index, term): (Index, Term)) -> bool {
+    pub fn holds(&self, entry: (Index, Term)) -> bool {
+        let (index, term) = entry;
         index <= self.purged || self.entries.get(&index) == Some(&term)
     }
 

@@ -50,7 +50,7 @@ fn of_one_cluster(seed: u64) -> Script {
     }
     plan.draw_follower(seed);
     plan.spare_disks();
-    plan.into_script(seed, (nodes, 0), level)
+    plan.into_script(seed, nodes, 0, level)
 }
 
 /// Draws the length of a run. Most runs are short, because several short runs try more combinations of faults than one
@@ -90,7 +90,7 @@ struct Plan {
 }
 
 impl Plan {
-    fn into_script(self, seed: u64, (nodes, second_nodes): (Number, Number), level: Option<u16>) -> Script {
+    fn into_script(self, seed: u64, nodes: Number, second_nodes: Number, level: Option<u16>) -> Script {
         let Plan {
             mut acts,
             mut rng,

@@ -30,7 +30,7 @@ pub fn plan(seed: u64) -> Option<Script> {
     plan.draw_compile_times();
     plan.draw_takeovers(nodes);
     plan.draw_follower(seed);
-    Some(plan.into_script(seed, (nodes, second_nodes), None))
+    Some(plan.into_script(seed, nodes, second_nodes, None))
 }
 
 /// Draws takeovers in both directions, each as soon as the previous one has ended. The only faults are restarts, because with more

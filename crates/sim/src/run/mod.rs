@@ -18,7 +18,6 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
-use machine::{LEVEL_MAX, Level};
 use parking_lot::Mutex;
 
 use crate::clients::{REGISTERS_MIN, Sender, Shared};
@@ -162,16 +161,7 @@ impl Run {
         let world = World::new(script.seed, Trace::new(keep_trace));
 
         let network = SimNetwork::new(&world, Rng::new(script.seed, "network"));
-        let fleet = Fleet::new(
-            &world,
-            &network,
-            &Rng::new(script.seed, "nodes"),
-            (
-                [script.nodes, script.second_nodes],
-                script.level.map_or(LEVEL_MAX, Level),
-            ),
-            script.sizes,
-        )?;
+        let fleet = Fleet::new(&world, &network, script)?;
         let outside = start_client_machine(&world, &network, &Rng::new(script.seed, "operator"), OPERATOR);
         let operator = Operator::new(outside.environment.clone(), known_addresses(script, &fleet))?;
         let second_addresses = fleet.addresses(script.nodes + 1);

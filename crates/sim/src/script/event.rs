@@ -103,15 +103,20 @@ impl fmt::Display for Event {
     }
 }
 
-impl FromStr for Event {
-    type Err = String;
+/// A word that is not the name of an [`Event`].
+#[derive(Debug, thiserror::Error)]
+#[error("{0:?} is not an event")]
+pub struct UnknownEvent(String);
 
-    fn from_str(word: &str) -> Result<Event, String> {
+impl FromStr for Event {
+    type Err = UnknownEvent;
+
+    fn from_str(word: &str) -> Result<Event, UnknownEvent> {
         let mut all = Event::TAKEOVER
             .into_iter()
             .chain(Event::MEMBERS)
             .chain(Event::CONSENSUS);
         all.find(|event| event.name() == word)
-            .ok_or_else(|| format!("{word:?} is not an event"))
+            .ok_or_else(|| UnknownEvent(word.to_owned()))
     }
 }

@@ -57,7 +57,7 @@ impl Script {
             ["level", value] => self.level = Some(number(value)?),
             ["clients", value] => self.clients = number(value)?,
             ["rest-ms", value] => self.rest_ms = number(value)?,
-            ["workload", name] => self.workloads.push(name.parse()?),
+            ["workload", name] => self.workloads.push(named(name)?),
             ["log-segment-bytes", value] => self.sizes.log_segment_bytes = number(value)?,
             ["snapshot-log-bytes", value] => self.sizes.snapshot_log_bytes = number(value)?,
             ["log-keep-entries", value] => self.sizes.log_keep_entries = number(value)?,
@@ -87,7 +87,7 @@ impl Script {
             [] => return Ok(()),
             ["at", time, rest @ ..] => Statement::At(seconds(time)?, act(rest)?),
             ["wait", time] => Statement::Wait(seconds(time)?),
-            ["await", name, limit] => Statement::Await(name.parse()?, seconds(limit)?),
+            ["await", name, limit] => Statement::Await(named(name)?, seconds(limit)?),
             ["until", rest @ ..] => Statement::Until(condition(rest)?),
             ["show", rest @ ..] => Statement::Show(topic(rest)?, Vec::new()),
             rest => Statement::Now(act(rest)?),
@@ -95,6 +95,10 @@ impl Script {
         self.statements.push(statement);
         Ok(())
     }
+}
+
+fn named<T: FromStr<Err: ToString>>(word: &str) -> ParseResult<T> {
+    word.parse().map_err(|error: T::Err| error.to_string())
 }
 
 fn number<T: FromStr>(word: &str) -> ParseResult<T> {
@@ -169,7 +173,7 @@ fn act(words: &[&str]) -> ParseResult<Action> {
         ["binary", node, level] => Action::Binary(who(node)?, number(level)?),
         ["rebuild", node] => Action::Rebuild(who(node)?),
         ["wipe", node] => Action::Wipe(who(node)?),
-        ["on", event, ref rest @ ..] => Action::On(event.parse()?, Box::new(act(rest)?)),
+        ["on", event, ref rest @ ..] => Action::On(named(event)?, Box::new(act(rest)?)),
         ["restart", node, ms] => Action::Restart(who(node)?, number(ms)?),
         ["compile-time", node, ms] => Action::CompileTime(who(node)?, number(ms)?),
         ["join"] => Action::Join,

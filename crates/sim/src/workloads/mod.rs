@@ -105,14 +105,17 @@ impl fmt::Display for Workload {
     }
 }
 
-impl FromStr for Workload {
-    type Err = String;
+/// A word that is not the name of a [`Workload`].
+#[derive(Debug, thiserror::Error)]
+#[error("unknown workload {0:?}: use kafka, tokens, documents, timers, indexes or expiry")]
+pub struct UnknownWorkload(String);
 
-    fn from_str(name: &str) -> Result<Workload, String> {
+impl FromStr for Workload {
+    type Err = UnknownWorkload;
+
+    fn from_str(name: &str) -> Result<Workload, UnknownWorkload> {
         let found = Workload::ALL.into_iter().find(|workload| workload.name() == name);
-        found.ok_or_else(|| {
-            format!("unknown workload {name:?}: use kafka, tokens, documents, timers, indexes or expiry")
-        })
+        found.ok_or_else(|| UnknownWorkload(name.to_owned()))
     }
 }
 
