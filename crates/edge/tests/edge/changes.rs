@@ -376,7 +376,7 @@ async fn new_node_catches_up_before_showing_catalog() {
         served.fake.change_with(|state| {
             state.catalog.changes.insert(ChangeId(9), change(Stage::Finalized));
             for _ in 0..2 {
-                let unconfirmed = ReadError::Unconfirmed("nobody leads yet".into());
+                let unconfirmed = ReadError::Unconfirmed("no leader yet".into());
                 state.confirmations.push_back(Err(unconfirmed));
             }
         });

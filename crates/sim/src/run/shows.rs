@@ -70,10 +70,10 @@ impl Run {
             Topic::Change(application) => match self.last_change(application) {
                 Some((stage, blockers)) => {
                     let mut lines = vec![stage];
-                    lines.extend(blockers.into_iter().map(|blocker| format!("waits: {blocker}")));
+                    lines.extend(blockers.into_iter().map(|blocker| format!("blocked: {blocker}")));
                     lines
                 }
-                None => vec!["there is none".to_owned()],
+                None => vec!["no change".to_owned()],
             },
             Topic::Streams => self.each(|run, number| {
                 let cluster = run.fleet.machine(number)?.observed.lock().cluster.clone()?;
@@ -87,14 +87,14 @@ impl Run {
             Topic::Leader => vec![
                 self.fleet
                     .leader(FIRST)
-                    .map_or("nobody leads", |_| "a node leads")
+                    .map_or("no leader", |_| "a leader exists")
                     .to_owned(),
             ],
             Topic::Takeovers => self.takeovers(),
             Topic::Elections => {
                 let term = self.term();
                 let elected = std::mem::replace(&mut self.term_shown, term) != term;
-                vec![if elected { "there was one" } else { "none" }.to_owned()]
+                vec![if elected { "an election occurred" } else { "none" }.to_owned()]
             }
             Topic::Levels => self.of_each(|catalog| catalog.cluster.level.to_string()),
             Topic::Errors => self.shared.history.lock().errors.keys().cloned().collect(),
@@ -102,15 +102,15 @@ impl Run {
                 let (admin, environment) = (self.operator.admin().clone(), self.operator_process.environment.clone());
                 let request = async move { status::problems(&admin, &environment).await };
                 match self.run_as_operator(STATUS_MAX, request)? {
-                    Some(Ok(problems)) if problems.is_empty() => vec!["nothing is wrong".to_owned()],
+                    Some(Ok(problems)) if problems.is_empty() => vec!["no problems".to_owned()],
                     Some(Ok(problems)) => problems.iter().map(|problem| without_numbers(problem)).collect(),
                     Some(Err(error)) => vec![without_numbers(&format!("{error:#}").replace('\n', " "))],
-                    None => vec!["it gives no answer".to_owned()],
+                    None => vec!["no response".to_owned()],
                 }
             }
             Topic::Verdict => {
                 self.settle_and_check()?;
-                vec!["all is well".to_owned()]
+                vec!["all checks passed".to_owned()]
             }
         };
         Ok(lines)

@@ -272,7 +272,7 @@ impl fmt::Display for Action {
             Action::Slow(who, ms) => write!(out, "slow {who} {ms}"),
             Action::Cut(from, to) => write!(out, "cut {from} {to}"),
             Action::Withhold(from, to) => write!(out, "withhold {from} {to}"),
-            Action::HealLink(from, to) => write!(out, "mend {from} {to}"),
+            Action::HealLink(from, to) => write!(out, "heal {from} {to}"),
             Action::Lossy(from, to, per_mille) => write!(out, "lossy {from} {to} {per_mille}"),
             Action::Latency(from, to, ms) => write!(out, "latency {from} {to} {ms}"),
             Action::WideArea(ms) => write!(out, "apart {ms}"),

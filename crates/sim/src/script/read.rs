@@ -188,7 +188,7 @@ fn network_act(words: &[&str]) -> ParseResult<Action> {
     let act = match *words {
         ["cut", from, to] => Action::Cut(who(from)?, who(to)?),
         ["withhold", from, to] => Action::Withhold(who(from)?, who(to)?),
-        ["mend", from, to] => Action::HealLink(who(from)?, who(to)?),
+        ["heal", from, to] => Action::HealLink(who(from)?, who(to)?),
         ["lossy", from, to, per_mille] => Action::Lossy(who(from)?, who(to)?, number(per_mille)?),
         ["latency", from, to, ms] => Action::Latency(who(from)?, who(to)?, number(ms)?),
         ["delay", from, to, ms] => Action::Delay(who(from)?, who(to)?, number(ms)?),
