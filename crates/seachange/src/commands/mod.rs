@@ -8,6 +8,7 @@ pub mod context;
 pub mod data;
 pub mod demo;
 mod gateway;
+mod help;
 pub mod kafka;
 pub mod members;
 pub mod migration;
@@ -20,7 +21,7 @@ pub mod tables;
 use std::ffi::OsString;
 
 use clap::builder::Resettable;
-use clap::{ColorChoice, CommandFactory, FromArgMatches, ValueEnum};
+use clap::{ColorChoice, FromArgMatches, ValueEnum};
 use environment::Environment;
 
 use crate::cli::contexts;
@@ -77,17 +78,25 @@ pub struct Arguments {
     )]
     pub context: Option<String>,
     /// When to use colored output; NO_COLOR is also respected
-    #[arg(long, global = true, value_enum, default_value_t, value_name = "WHEN")]
+    #[arg(long, global = true, value_enum, default_value_t, value_name = "WHEN", help_heading = None)]
     pub color: ColorWhen,
 }
 
 const AFTER_HELP: &str = "\
-\
 Example:
   seachange demo --seconds 10
 
-Exit codes: 0 success; 1 rejected or failed; 2 invalid command line; 3 no node could be reached;
-4 outcome unknown: the operation may have been applied; 5 a dry run has warnings; 6 an installation or upgrade is or would be rejected.
+Run `seachange COMMAND --help` for the flags of a command.
+
+Exit codes:
+  0  success
+  1  the request was rejected or failed
+  2  invalid command line
+  3  no node could be reached
+  4  outcome unknown: the operation may have been applied
+  5  a dry run has warnings
+  6  an installation or upgrade was rejected, or would be
+
 With --json, an error is one JSON object on standard error, with code, exit, detail and, if there is one, remedy.";
 
 /// The top-level subcommands.
@@ -102,7 +111,7 @@ pub enum Command {
     Bench(bench::Command),
     /// Show the status and health of the cluster
     Status(status::Arguments),
-    /// Diagnose which node is slow, and whether the cause is its disk, apply or network
+    /// Find slow nodes, and whether the cause is the disk, the application or the network
     Doctor(doctor::Arguments),
     /// Send commands to an application
     Send(send::Arguments),
@@ -126,12 +135,11 @@ pub enum Command {
         after_help = "Example:\n  seachange recover collect --data ./a > a.json\n  seachange recover plan a.json --destroyed b --destroyed c > plan.json\n  seachange recover apply plan.json --data ./a"
     )]
     Recover(recover::Command),
-    /// Make a node read and verify all data on its disk
+    /// Check the integrity of all data on a node's disk
     Verify(verify::Arguments),
     /// Make a stopped node rebuild its data from the other members at its next start
     Rebuild(rebuild::Arguments),
-    /// Replay a log in memory, from a running node or a directory, to verify its digests, inspect past state, or try
-    /// another version
+    /// Replay a node's log to verify its digests, inspect past state, or test another version
     Replay(replay::Arguments),
     /// Show and trim streams
     #[command(subcommand, after_help = "Example:\n  seachange stream list")]
@@ -151,10 +159,10 @@ pub enum Command {
     /// List and skip log entries that crash the server
     #[command(subcommand, after_help = "Example:\n  seachange entry skipped")]
     Entry(entry::Command),
-    /// Show, raise and hold the level: the features that the cluster enables once every binary supports them
+    /// Show, raise and hold the cluster's feature level
     #[command(subcommand, after_help = "Example:\n  seachange level show")]
     Level(level::Command),
-    /// List, remove and replace members
+    /// Add, remove and replace members, and transfer leadership
     #[command(subcommand, after_help = "Example:\n  seachange members list")]
     Members(members::Command),
     /// Migrate data from a running cluster
@@ -180,7 +188,7 @@ pub enum Command {
     Context(context::Command),
     /// Show the audit log of requests and their outcomes
     Audit(audit::Arguments),
-    /// Run a proxy that forwards requests to whichever cluster is serving, as one stable address for several clusters
+    /// Run a proxy that gives clients one stable address during a cluster migration
     Gateway(gateway::Arguments),
     /// List and change cluster-wide settings
     #[command(subcommand, after_help = "Example:\n  seachange settings list")]
@@ -327,7 +335,7 @@ fn parse_in_context(words: &[OsString], options: OutputOptions) -> Result<(Argum
         ColorWhen::Always => ColorChoice::Always,
         ColorWhen::Never => ColorChoice::Never,
     };
-    let command = without_empty_variables(Arguments::command().color(choice));
+    let command = without_empty_variables(help::command().color(choice));
     let try_parse = |command: clap::Command| -> Result<(Arguments, bool), clap::Error> {
         let matches = command.try_get_matches_from(words)?;
         let mut arguments = Arguments::from_arg_matches(&matches)?;
@@ -487,7 +495,7 @@ mod tests {
     #[test]
     fn every_command_has_a_valid_example() {
         let mut found = Vec::new();
-        commands(&Arguments::command(), "seachange", &mut found);
+        commands(&help::command(), "seachange", &mut found);
         assert!(found.len() > 20, "{found:?}");
         for (words, help) in found {
             let examples = examples(&help);
@@ -506,7 +514,7 @@ mod tests {
                         .into_iter()
                         .flat_map(|rest| rest.split_whitespace().map(str::to_owned)),
                 );
-                let understood = Arguments::command().try_get_matches_from(&line);
+                let understood = help::command().try_get_matches_from(&line);
                 assert!(understood.is_ok(), "{words}: {example}: {understood:?}");
             }
         }
