@@ -319,13 +319,16 @@ pub fn parse(words: &[OsString], options: OutputOptions) -> Result<Arguments, Ex
 
 /// Returns whether the address of a node that this process connects to begins with `https://`.
 fn names_https(matches: &clap::ArgMatches) -> bool {
-    let given = ["at", "to"]
-        .into_iter()
-        .filter_map(|flag| matches.try_get_raw(flag).ok()?);
+    let Some((command, matches)) = matches.subcommand() else {
+        return false;
+    };
+    // In other commands, `--from` names a file or a cluster that the nodes connect to.
+    let flags: &[&str] = if command == "replay" { &["from"] } else { &["at", "to"] };
+    let given = flags.iter().filter_map(|flag| matches.try_get_raw(flag).ok()?);
     given
         .flatten()
         .any(|address| address.as_encoded_bytes().trim_ascii().starts_with(b"https://"))
-        || matches.subcommand().is_some_and(|(_, matches)| names_https(matches))
+        || names_https(matches)
 }
 
 /// Returns the parsed arguments, and whether they [use an https address](names_https).

@@ -133,6 +133,20 @@ async fn missing_grants_are_listed_and_rejected_before_log() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn replay_copies_over_https() {
+    let certificates = Certificates::new();
+    let cluster = certificates.cluster(1, &[]).await;
+    let url = format!("https://{}/", cluster.addresses()[0]);
+    let replay = ["replay", "--from", &url];
+    // The node still accepts plaintext, but an https URL must never fall back to it.
+    assert!(CommandLine::of(&cluster).fails(2, &replay).contains("--ca"));
+    let line = AuthenticatedCli::new(&cluster, &[("--ca", &certificates.path("ca.crt"))]);
+    line.ok(&["tls", "require", "--finalize"]);
+    line.ok(&replay);
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn tls_is_required_and_ca_rotated_under_load() {
     let certificates = Certificates::new();
     let cluster = certificates.cluster(3, &[]).await;

@@ -102,13 +102,9 @@ pub struct Copied {
 
 /// Parses the value of `--from`, a URL or a bare `HOST:PORT`, into an address.
 pub fn address(url: &str) -> Result<String, String> {
-    if url.starts_with("https://") {
-        return Err("https:// URLs are not supported here: use http://HOST:PORT".to_owned());
-    }
-    let address = url.strip_prefix("http://").unwrap_or(url);
-    let address = address.strip_suffix('/').unwrap_or(address);
-    Options::new([address]).check().map_err(|error| error.to_string())?;
-    Ok(address.to_owned())
+    let address = connection::address(url)?;
+    Options::new([&address]).check().map_err(|error| error.to_string())?;
+    Ok(address)
 }
 
 /// Copies the data needed to replay the entries from `from` through at least `to`, into `keep` or a temporary
@@ -379,17 +375,15 @@ mod tests {
 
     #[test]
     fn address_scheme_is_optional() {
-        for good in ["http://127.0.0.1:7070", "http://127.0.0.1:7070/", "127.0.0.1:7070"] {
-            assert_eq!(address(good).as_deref(), Ok("127.0.0.1:7070"), "{good}");
-        }
-        for bad in [
-            "",
-            "http://",
+        for url in [
             "https://127.0.0.1:7070",
-            "http://host:70/v1",
-            "ftp://host:70",
-            "host",
+            "http://127.0.0.1:7070",
+            "http://127.0.0.1:7070/",
+            "127.0.0.1:7070",
         ] {
+            assert_eq!(address(url).as_deref(), Ok("127.0.0.1:7070"), "{url}");
+        }
+        for bad in ["", "http://", "http://host:70/v1", "ftp://host:70", "host"] {
             assert!(address(bad).is_err(), "{bad}");
         }
     }
