@@ -122,6 +122,15 @@ impl RunningCommand {
         }
     }
 
+    /// Reads standard error until a line contains `expected`.
+    pub fn until_error(&mut self, expected: &str) {
+        let mut lines = BufReader::new(self.child.stderr.as_mut().unwrap()).lines();
+        assert!(
+            lines.any(|line| line.unwrap().contains(expected)),
+            "the command never printed {expected:?}"
+        );
+    }
+
     /// Reads one line of output.
     pub fn line(&mut self) -> String {
         let mut read = String::new();

@@ -1,8 +1,11 @@
 //! Removing and replacing members with the CLI.
 
+use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use crate::binary::{CommandLine, app, cluster};
+use client::wire::Member;
+
+use crate::binary::{CommandLine, app, cluster, program};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn removing_lost_member_restores_health() {
@@ -69,7 +72,7 @@ async fn members_can_lead_drain_and_be_removed() {
         line.fails(1, &["members", "replace", "c", "b"])
             .contains("b is already a voter")
     );
-    assert_eq!(line.ok(&["members", "transfer-leadership", "b"]), "b leads");
+    assert_eq!(line.ok(&["members", "transfer-leadership", "b"]), "b is the leader");
     assert!(line.ok(&["members", "drain", "b"]).starts_with("b can be stopped"));
     assert!(line.ok(&["members", "list"]).contains("drained"));
     assert!(line.fails(1, &["members", "drain", "c"]).contains("members_degrade"));
@@ -86,6 +89,42 @@ async fn members_can_lead_drain_and_be_removed() {
     line.ok(&["members", "remove", "c", "--one-step", "--allow-degraded"]);
     let status = cluster.ended(2).await.unwrap();
     assert!(status.success(), "a removed node should exit successfully: {status}");
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn member_commands_print_json() {
+    let (cluster, _) = cluster(2).await;
+    let line = CommandLine::of(&cluster);
+    let member = |arguments: &[&str]| -> Member {
+        serde_json::from_str(&line.ok(&[&["members"], arguments, &["--json"]].concat())).unwrap()
+    };
+    let mut add = line.follow(&["members", "add", "c", "--json"]);
+    add.until_error("--join");
+    let data = tempfile::tempdir().unwrap();
+    let mut node = Command::new(program());
+    node.args(["serve", "--name", "c", "--http", "127.0.0.1:0", "--peer", "127.0.0.1:0"]);
+    node.args(["--until-stdin-ends", "--log-segment-bytes", "8388608"]);
+    node.args(["--join", cluster.nodes()[0].peer(), "--data"])
+        .arg(data.path());
+    let mut node = node
+        .stdin(Stdio::piped())
+        .stdout(Stdio::null())
+        .stderr(Stdio::null())
+        .spawn()
+        .unwrap();
+    let added: Member = serde_json::from_str(&add.ended().out).unwrap();
+    assert!(added.name == "c" && added.voter, "{added:?}");
+    // The installation is committed after the entry that made the node a voter.
+    line.install("ledger-1");
+
+    let leader = member(&["transfer-leadership", "b"]);
+    assert!(leader.name == "b" && leader.leader, "{leader:?}");
+    let drained = member(&["drain", "b"]);
+    assert!(drained.name == "b" && drained.drained && !drained.leader, "{drained:?}");
+    assert!(!member(&["drain", "b", "--cancel"]).drained);
+    node.kill().unwrap();
+    node.wait().unwrap();
     cluster.stop().await;
 }
 
@@ -113,7 +152,7 @@ async fn cluster_recovers_from_one_of_three() {
     assert!(error.contains("neither a survivor nor destroyed"), "{error}");
     let plan = line.ok(&["recover", "plan", &survivor, "--destroyed", "b", "--destroyed", "c"]);
     let refused = line.fails(1, &["recover", "apply", &survivor, "--data", &data]);
-    assert!(refused.contains("is refused"), "{refused}");
+    assert!(refused.contains(&survivor), "{refused}");
     let plan = file("plan.json", plan);
     line.ok(&["recover", "apply", &plan, "--data", &data]);
     let error = line.fails(1, &["recover", "apply", &plan, "--data", &data]);

@@ -337,8 +337,8 @@ async fn members_from_leader(admin: &Admin) -> anyhow::Result<MemberList> {
 async fn add(name: &str, cluster: &ClusterFlags, environment: &Environment) -> anyhow::Result<()> {
     let admin = cluster.admin(environment)?.here();
     let list = admin.members().await.map_err(explain)?;
-    let is_voter = |list: &MemberList| list.members.iter().any(|member| member.name == name && member.voter);
-    if is_voter(&list) {
+    let is_voter = |member: &&Member| member.name == name && member.voter;
+    if list.members.iter().any(|member| is_voter(&member)) {
         let remedy =
             format!("If it is lost, start it in an empty directory: seachange serve --name {name} --join HOST:PORT");
         return Err(CliError::failed(format!("a member named {name:?} is already a voter"), remedy).into());
@@ -354,17 +354,35 @@ async fn add(name: &str, cluster: &ClusterFlags, environment: &Environment) -> a
         .or(list.members.first());
     if let Some(member) = to_join.filter(|_| !list.members.iter().any(|member| member.name == name)) {
         let peer = &member.peer_address;
-        output::line(format!(
-            "on the new machine run: seachange serve --name {name} --join {peer}\nwaiting until it is a voter"
-        ))?;
+        let hint = format!(
+            "on the new machine run: seachange serve --name {name} --join {peer}
+waiting until it is a voter"
+        );
+        if cluster.json {
+            output::progress(hint);
+        } else {
+            output::line(hint)?;
+        }
     }
-    while !is_voter(&admin.members().await.map_err(explain)?) {
+    loop {
+        let list = admin.members().await.map_err(explain)?;
+        if let Some(member) = list.members.iter().find(is_voter) {
+            return report(cluster, member, &format!("{name} is a voter"));
+        }
         environment.sleep(POLL_INTERVAL).await;
     }
-    output::line(format!("{name} is a voter"))
 }
 
-async fn lead(name: &str, cluster: &ClusterFlags, environment: &Environment) -> anyhow::Result<()> {
+/// Prints the result of a command that concerns one member: the member with `--json`, and otherwise the message.
+fn report(cluster: &ClusterFlags, member: &Member, message: &str) -> anyhow::Result<()> {
+    if cluster.json {
+        output::json(member)
+    } else {
+        output::line(message)
+    }
+}
+
+async fn transfer_leadership(name: &str, cluster: &ClusterFlags, environment: &Environment) -> anyhow::Result<()> {
     let admin = cluster.admin(environment)?.here();
     let lead = MemberRequest {
         lead: Some(true),
@@ -373,8 +391,9 @@ async fn lead(name: &str, cluster: &ClusterFlags, environment: &Environment) -> 
     admin.note_member(name, &lead).await.map_err(explain)?;
     for _ in 0..POLLS_MAX {
         let list = admin.members().await.map_err(explain)?;
-        if find_member(&list.members, name)?.leader {
-            return output::line(format!("{name} is the leader"));
+        let member = find_member(&list.members, name)?;
+        if member.leader {
+            return report(cluster, member, &format!("{name} is the leader"));
         }
         environment.sleep(POLL_INTERVAL).await;
     }
@@ -386,25 +405,41 @@ async fn lead(name: &str, cluster: &ClusterFlags, environment: &Environment) -> 
     .into())
 }
 
-async fn drain(name: &str, is: bool, cluster: &ClusterFlags, environment: &Environment) -> anyhow::Result<()> {
+async fn drain(arguments: DrainArguments, environment: &Environment) -> anyhow::Result<()> {
+    let (name, cluster) = (&arguments.member, &arguments.cluster);
     let admin = cluster.admin(environment)?.here();
-    let set_drained = async |is: bool| {
+    let set_drained = async |drained: bool| {
         let request = MemberRequest {
-            drained: Some(is),
+            drained: Some(drained),
             ..MemberRequest::default()
         };
         admin.note_member(name, &request).await.map_err(explain)
     };
-    if !is {
-        set_drained(false).await?;
-        return output::line(format!("{name} is no longer drained"));
-    }
+    let drained = !arguments.cancel;
+    // The member list may come from a node that has not yet applied the request.
+    let updated = |member: &Member| Member {
+        drained,
+        ..member.clone()
+    };
     let before = admin.members().await.map_err(explain)?.members;
-    set_drained(true).await?;
+    set_drained(drained).await?;
+    if arguments.cancel {
+        let member = updated(find_member(&before, name)?);
+        return report(cluster, &member, &format!("{name} is no longer drained"));
+    }
     for _ in 0..POLLS_MAX {
         let list = admin.members().await.map_err(explain)?;
-        if list.leader.is_some() && !find_member(&list.members, name)?.leader {
-            return output::line(drained_message(name, &before));
+        let member = find_member(&list.members, name)?;
+        if list.leader.is_some() && !member.leader {
+            let message = if leader_checks_quorum(&before) {
+                format!("{name} can be stopped; it serves again after it restarts")
+            } else {
+                output::progress(
+                    "warning: the leader may not have checked that a quorum remains. Run seachange status before you stop the member.",
+                );
+                format!("{name} is drained")
+            };
+            return report(cluster, &updated(member), &message);
         }
         environment.sleep(POLL_INTERVAL).await;
     }
@@ -413,16 +448,10 @@ async fn drain(name: &str, is: bool, cluster: &ClusterFlags, environment: &Envir
     Err(CliError::failed(what, "Run seachange status to check the other voters.").into())
 }
 
-/// Promises that the member can be stopped only if the leader's release has checked the quorum.
-fn drained_message(name: &str, members: &[Member]) -> String {
+/// Returns whether the leader's release rejects a drain that would leave no quorum.
+fn leader_checks_quorum(members: &[Member]) -> bool {
     let leader = members.iter().find(|member| member.leader);
-    if leader.is_none_or(|leader| leader.binary.starts_with("0.2.")) {
-        return format!(
-            "{name} is drained, but the leader may not have checked that a majority remains without it. Run seachange status before \
-             you stop it"
-        );
-    }
-    format!("{name} can be stopped; it serves again after it restarts")
+    leader.is_some_and(|leader| !leader.binary.starts_with("0.2."))
 }
 
 async fn change(
