@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use client::wire::{Code, Health, Member, Status};
+use client::wire::{Code, Health, Member, Problem, Status};
 use client::{Admin, Client, HttpRequest};
 use environment::Environment;
 use futures::FutureExt;
@@ -271,7 +271,7 @@ pub fn explain(error: client::Error) -> CliError {
         (Exit::OutcomeUnknown, _) => "Check whether the request took effect before you send it again.",
         (_, Code::UnknownApplication) => "`seachange app list` shows the installed and removed applications.",
         (_, Code::UnknownCommand | Code::UnknownTable | Code::UnknownQuery | Code::UnknownStream) => {
-            "seachange app show APP lists commands, queries, tables and streams."
+            "`seachange app show APP` lists the commands, queries, tables and streams."
         }
         (_, Code::EventsTrimmed) => {
             "`seachange stream list` shows the first offset of each stream, and tail starts there if you omit \
@@ -285,7 +285,32 @@ pub fn explain(error: client::Error) -> CliError {
         }
         _ => "",
     };
-    CliError::new(exit, error.to_string(), remedy).with_code(code.name())
+    let message = match &error {
+        client::Error::Problem(problem) => describe(problem),
+        other => other.to_string(),
+    };
+    CliError::new(exit, message, remedy).with_code(code.name())
+}
+
+/// Formats a problem with exactly one error code.
+///
+/// If the API has no code for a rejection by the state machine, the node responds with a general code and appends the
+/// specific one to the detail. The specific code is the more useful one to show.
+fn describe(problem: &Problem) -> String {
+    let is_general = matches!(
+        problem.code,
+        Code::ChangeRefused | Code::TooLarge | Code::ModuleIncomplete | Code::Unavailable
+    );
+    let is_code = |word: &str| word.contains('_') && word.bytes().all(|byte| byte.is_ascii_lowercase() || byte == b'_');
+    let suffix = problem
+        .detail
+        .strip_suffix(')')
+        .and_then(|detail| detail.rsplit_once(" ("));
+    if is_general && suffix.is_some_and(|(_, word)| is_code(word)) {
+        problem.detail.clone()
+    } else {
+        problem.to_string()
+    }
 }
 
 /// Returns the cause of an error without the client's statement about the outcome, for callers that report the outcome
@@ -294,7 +319,7 @@ pub fn explain(error: client::Error) -> CliError {
 pub fn reason(error: &client::Error) -> String {
     match error {
         client::Error::Unavailable(cause) | client::Error::OutcomeUnknown(cause) => cause.clone(),
-        client::Error::Problem(problem) => problem.to_string(),
+        client::Error::Problem(problem) => describe(problem),
         client::Error::Unreadable { .. } | client::Error::Invalid(_) => error.to_string(),
     }
 }
@@ -331,8 +356,6 @@ pub fn explain_plan(error: client::Error) -> CliError {
 
 #[cfg(test)]
 mod tests {
-    use client::wire::Problem;
-
     use super::*;
 
     #[test]
@@ -345,6 +368,22 @@ mod tests {
             "https://127.0.0.1:7070/",
         ] {
             assert_eq!(address(text).as_deref(), Ok("127.0.0.1:7070"), "{text}");
+        }
+    }
+
+    #[test]
+    fn message_shows_one_error_code() {
+        for (code, detail, expected) in [
+            (Code::ChangeRefused, "no (members_degrade)", "no (members_degrade)"),
+            (Code::ChangeRefused, "no (--force)", "no (--force) (change_refused)"),
+            (
+                Code::UnknownApplication,
+                "removed (not_needed)",
+                "removed (not_needed) (unknown_application)",
+            ),
+        ] {
+            let error = explain(client::Error::Problem(Box::new(Problem::new(code, detail))));
+            assert_eq!((error.code, error.what.as_str()), (code.name(), expected));
         }
     }
 

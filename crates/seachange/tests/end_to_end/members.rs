@@ -15,7 +15,7 @@ async fn removing_lost_member_restores_health() {
     assert!(line.ok(&["status"]).contains("One more voter may fail."));
     let error = line.fails(1, &["members", "remove", "c"]);
     assert!(
-        error.contains("with that plan 0") && error.contains("--allow-degraded"),
+        error.trim_end().ends_with("(members_degrade)") && error.contains("--allow-degraded"),
         "{error}"
     );
     assert!(
@@ -38,11 +38,14 @@ async fn removing_lost_member_restores_health() {
         }
     });
     let removed = removed.await.unwrap();
-    assert!(removed.contains("finalized"), "{removed}");
+    assert!(
+        removed.ends_with("voters from a, b, c to a, b, finalized\n"),
+        "{removed}"
+    );
     assert!(!line.ok(&["members", "list"]).contains(" c "));
     line.ok(&["status", "--check"]);
-    let list = line.ok(&["change", "list"]);
-    assert!(list.contains("the voters from 1, 2, 3 to 1, 2"), "{list}");
+    let list = line.ok(&["change", "list", "--json", "--all"]);
+    assert!(list.contains(r#""kind":"members""#), "{list}");
     // Changes no longer wait for the removed member.
     line.ok(&["app", "upgrade", "ledger", &app("ledger-2").display().to_string()]);
     cluster.stop().await;

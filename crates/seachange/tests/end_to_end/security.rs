@@ -79,8 +79,8 @@ async fn grants_are_enforced_and_audited() {
     let audit = admin.ok(&["audit"]);
     for expected in [
         "owner from 127.0.0.1",
-        "give clerk to group:ops",
-        "for bob, give client",
+        "grant clerk to group:ops",
+        "for bob, grant client",
         "ada from",
         "scan-seconds 60  refused",
     ] {

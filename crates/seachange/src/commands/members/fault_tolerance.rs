@@ -26,7 +26,7 @@ fn text(outlook: &MembersOutlook) -> String {
         let voters = step.voters.iter().map(|voters| voters.join(" ")).collect::<Vec<_>>();
         let may_fail = match step.may_fail {
             Some(more) => format!("{more} more may fail"),
-            None => "commands wait: no majority".to_owned(),
+            None => "unavailable: no quorum".to_owned(),
         };
         vec![step.when.clone(), voters.join(" and "), may_fail]
     };
@@ -67,7 +67,7 @@ mod tests {
             refused: None,
         };
         let expected = "before  a b c            0 more may fail\n\
-                        during  a b c and a b d  commands wait: no majority\n\
+                        during  a b c and a b d  unavailable: no quorum\n\
                         after   a b d            1 more may fail\n\
                         mind the zones";
         assert_eq!(text(&outlook), expected);

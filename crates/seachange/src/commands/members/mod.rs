@@ -230,7 +230,7 @@ fn ids<'m>(members: impl Iterator<Item = &'m Member>) -> Vec<String> {
 fn find_member<'m>(members: &'m [Member], name: &str) -> Result<&'m Member, CliError> {
     let is_meant = |member: &&Member| member.name == name || member.node.to_string() == name;
     let found: Vec<&Member> = members.iter().filter(is_meant).collect();
-    let remedy = "seachange members list shows names and ids";
+    let remedy = "`seachange members list` shows the names and ids.";
     match found[..] {
         [one] => Ok(one),
         [] => Err(CliError::failed(format!("no member is named {name:?}"), remedy)),
@@ -488,8 +488,9 @@ async fn change(
         None => admin,
     };
     let change = wait_for_change(&admin, environment, id).await?;
+    let summary = summarize(&members, &request);
     if change.stage == Stage::Aborted {
-        let what = format!("change {id}, {}, was aborted: nothing has changed", change.subject);
+        let what = format!("change {id}, {summary}, was aborted: nothing has changed");
         return Err(CliError::failed(what, format!("seachange change show {id} shows why.")).into());
     }
     if cluster.json {
@@ -500,7 +501,7 @@ async fn change(
     } else {
         format!("; it continues in the background: seachange change show {id}")
     };
-    output::line(format!("change {id}: {}, {}{suffix}", change.subject, change.stage))?;
+    output::line(format!("change {id}: {summary}, {}{suffix}", change.stage))?;
     let known = members.iter().find(|member| member.leader).or(members.first());
     for (name, address) in request.voters.iter().filter_map(|voter| address_of(voter)) {
         let join = known.map_or("HOST:PORT", |member| &member.peer_address);
@@ -510,6 +511,25 @@ async fn change(
         ))?;
     }
     Ok(())
+}
+
+/// Describes a membership change with the members' names. The cluster's own description uses node ids.
+fn summarize(members: &[Member], request: &MembersRequest) -> String {
+    let names = |specified: &[String]| {
+        let names = specified.iter().map(|member| match find_member(members, member) {
+            Ok(member) => member.name.as_str(),
+            Err(_) => address_of(member).map_or(member.as_str(), |(name, _)| name),
+        });
+        let mut names: Vec<&str> = names.collect();
+        names.sort_unstable();
+        names.join(", ")
+    };
+    if request.remove.is_empty() {
+        let before = names(request.before.as_deref().unwrap_or_default());
+        format!("voters from {before} to {}", names(&request.voters))
+    } else {
+        format!("removal of {}", names(&request.remove))
+    }
 }
 
 /// Waits for a change to end, and returns it. After a timeout, returns its current state.

@@ -84,6 +84,18 @@ impl Arguments {
     }
 }
 
+/// Rewords a record's description to match the commands. The stored text is replicated state, so it cannot change.
+fn translate(entry: &str, what: &str) -> String {
+    match (entry, what.split_once(' ')) {
+        ("ChangeAccess", Some(("give", rest))) => format!("grant {rest}"),
+        ("ChangeAccess", Some(("take", rest))) => format!("revoke {rest}"),
+        ("ChangeAccess", Some(("token", _))) => what.replace(", give ", ", grant "),
+        ("ChangeAccess", Some(("require", "none"))) => "stop requiring credentials".to_owned(),
+        ("PlanSecurity", Some(("take", rest))) => format!("allow {rest}"),
+        _ => what.to_owned(),
+    }
+}
+
 fn describe(record: &AuditRecord) -> String {
     let AuditRecord {
         by,
@@ -95,7 +107,7 @@ fn describe(record: &AuditRecord) -> String {
     let what = if what.is_empty() {
         record.entry.clone()
     } else {
-        format!("{} {what}", record.entry)
+        format!("{} {}", record.entry, translate(&record.entry, what))
     };
     let ended = match &record.code {
         Some(code) => format!("{outcome} ({code})"),

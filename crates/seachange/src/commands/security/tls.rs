@@ -149,7 +149,7 @@ impl ChangeArguments {
         let last = change.history.last().map_or("", |event| event.what.as_str()).to_owned();
         match change.stage {
             Stage::Switched => output::line(format!(
-                "change {0}: {last} (seachange change revert {0}), until seachange change finalize {0}",
+                "change {0}: {last}\n  to revert: seachange change revert {0}    to make permanent: seachange change finalize {0}",
                 change.id
             )),
             Stage::Finalized => output::line(format!("change {}: {last}", change.id)),
@@ -170,8 +170,8 @@ async fn wait(admin: &Admin, environment: &Environment, id: u64, is_quiet: bool)
             return Ok(change);
         }
         for blocker in &change.blockers {
-            // A blocker without a detail only means that a member has not responded yet, which is not worth printing.
-            if !is_quiet && blocker.what.contains(':') && reported.insert(blocker.what.clone()) {
+            // Blockers that concern no particular member resolve themselves within moments.
+            if !is_quiet && blocker.node.is_some() && reported.insert(blocker.what.clone()) {
                 output::progress(format!("change {id} is waiting: {}", blocker.what));
             }
         }
@@ -216,7 +216,7 @@ async fn show(cluster: &ClusterFlags, environment: &Environment) -> anyhow::Resu
     output::line(output::columns(
         &std::iter::once(heading).chain(rows).collect::<Vec<_>>(),
     ))?;
-    let heading = ["trusted authority", "expires", "SHA-256"].map(str::to_owned).to_vec();
+    let heading = ["trusted CA", "expires", "SHA-256"].map(str::to_owned).to_vec();
     let row = |authority: &CertificateRecord| {
         let name = output::one_line(&authority.name).into_owned();
         vec![name, output::date(authority.expires_ms), authority.fingerprint.clone()]

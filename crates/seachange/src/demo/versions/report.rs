@@ -206,7 +206,7 @@ impl Report {
     pub fn table(&self) -> String {
         let verdict = match self.problems().as_slice() {
             [] => {
-                "Nothing lost, nothing applied twice, no request noticed the rehearsal, the switch or the broken version."
+                "Nothing lost, nothing applied twice, no request failed during the rehearsal, the switch or the revert."
                     .to_owned()
             }
             problems => format!("FAILED: {}.", problems.join("; ")),
@@ -410,7 +410,7 @@ mod tests {
         assert!(
             report
                 .table()
-                .ends_with("no request noticed the rehearsal, the switch or the broken version.")
+                .ends_with("no request failed during the rehearsal, the switch or the revert.")
         );
         assert!(report.table().contains("trapped on command 17 of entry 9,000"));
     }

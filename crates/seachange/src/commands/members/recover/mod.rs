@@ -80,7 +80,8 @@ impl Command {
         match self {
             Command::Collect(CollectArguments { data }) => {
                 let survivor = node::collect(&environment, backend, &data).await;
-                let survivor = survivor.map_err(|error| CliError::failed(format!("cannot collect: {error}"), ""))?;
+                let survivor = survivor
+                    .map_err(|error| CliError::failed(format!("cannot read the survivor's data: {error}"), ""))?;
                 output::json(&Survivor::from(survivor))
             }
             Command::Plan(PlanArguments {

@@ -50,11 +50,8 @@ impl Plan {
         let names: BTreeMap<u64, String> = known.collect();
         let dead = resolve_members(&names, destroyed)?;
         let alive: BTreeSet<u64> = survivors.iter().map(|survivor| survivor.node).collect();
-        if let Some(node) = alive.iter().find(|node| dead.contains_key(node)) {
-            return Err(refused(
-                format!("node {node} cannot be both destroyed and a survivor"),
-                "",
-            ));
+        if let Some(name) = alive.iter().find_map(|node| dead.get(node)) {
+            return Err(refused(format!("{name} cannot be both destroyed and a survivor"), ""));
         }
         let is_majority = |nodes: &BTreeSet<u64>, voters: &BTreeSet<u64>| (voters & nodes).len() * 2 > voters.len();
         if best.voters.iter().all(|voters| is_majority(&alive, voters)) {

@@ -42,7 +42,7 @@ impl Printer {
             ),
         };
         let kept = keep
-            .map(|keep| format!("; kept in {}", keep.display()))
+            .map(|keep| format!("; saved in {}", keep.display()))
             .unwrap_or_default();
         output::line(format!(
             "copied from {} at {address}: {snapshot}{} entries up to entry {}{kept}",
