@@ -1,4 +1,4 @@
-/** The application declined the command; `reply` says why. */
+/** The application refused the command. `reply` contains its reason. */
 export class Refused extends Error {
   reply: unknown;
   constructor(reply: unknown) {
@@ -7,7 +7,7 @@ export class Refused extends Error {
   }
 }
 
-/** What was asked was not done, or nobody knows: `code` is explained at /v1/errors/CODE of every node. */
+/** The request failed, or its outcome is unknown. Every node documents `code` at /v1/errors/CODE. */
 export class Failed extends Error {
   code: string;
   constructor(code: string, detail: string) {
@@ -16,7 +16,7 @@ export class Failed extends Error {
   }
 }
 
-/** Sends commands in a session: each is applied once, however often it has to be sent. */
+/** Sends commands in a session: each is applied exactly once, even if it is retried. */
 class Connection {
   private bases: string[];
   private milliseconds: number;
@@ -24,14 +24,14 @@ class Connection {
   private sequence = 0;
   private used = 0;
 
-  /** `at`: where nodes serve HTTP, as in `http://127.0.0.1:7070`. */
+  /** `at` lists the HTTP addresses of the nodes, such as `http://127.0.0.1:7070`. */
   constructor(at: string | string[] = "http://127.0.0.1:7070", seconds = 30) {
     this.bases = typeof at === "string" ? [at] : at;
     this.milliseconds = seconds * 1000;
   }
 
   private async claim(): Promise<Record<string, string>> {
-    // Sessions are forgotten after half an hour without use.
+    // A session expires after 30 idle minutes.
     if (Date.now() - this.used > 1_200_000) this.session = undefined;
     this.used = Date.now();
     this.session ??= this.ask("POST", "/v1/sessions").then((answer) => answer.session);
@@ -47,7 +47,7 @@ class Connection {
     const path = `/v1/apps/${app}/commands/${name}?version=${version}`;
     const claim = await this.claim();
     const answer = await this.ask("POST", path, payload, claim).catch((error) => {
-      // Nobody knows whether it was done. The next command has a session of its own.
+      // The outcome is unknown. The next command opens a new session.
       if (error instanceof Failed && error.code === "session_expired") this.session = undefined;
       throw error;
     });
@@ -90,7 +90,7 @@ class Connection {
         if (answer.ok) return text ? JSON.parse(text) : undefined;
         const problem = JSON.parse(text);
         failed = new Failed(problem.type.split("/").pop(), problem.detail ?? "");
-        // Nothing was done, or what was done is not done again: another node may know more.
+        // Retrying on another node is safe, because the session deduplicates commands.
         if (![502, 503, 504].includes(answer.status)) throw failed;
       }
       if (Date.now() > until) throw failed;
