@@ -204,13 +204,9 @@ impl Command {
                 change(flags, &environment, |_| Ok(voters_request(members))).await
             }
             Command::TransferLeadership(TransferArguments { member, cluster }) => {
-                lead(&member, &cluster, &environment).await
+                transfer_leadership(&member, &cluster, &environment).await
             }
-            Command::Drain(DrainArguments {
-                member,
-                cancel,
-                cluster,
-            }) => drain(&member, !cancel, &cluster, &environment).await,
+            Command::Drain(arguments) => drain(arguments, &environment).await,
         }
     }
 }
