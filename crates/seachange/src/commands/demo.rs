@@ -68,7 +68,7 @@ impl Arguments {
                 let accounts = self.accounts;
                 let (report, cluster) =
                     unless_interrupted(demo::run(demo::Plan { length, accounts }, &environment)).await?;
-                self.end(&report, (report.table(), report.problems()), [cluster].into())
+                self.end(&report, report.table(), report.problems(), [cluster].into())
                     .await
             }
             Scene::Tables | Scene::SideBySide => {
@@ -85,7 +85,7 @@ impl Arguments {
                         (report, vec![cluster])
                     }
                 };
-                self.end(&report, (report.table(), report.problems()), clusters).await
+                self.end(&report, report.table(), report.problems(), clusters).await
             }
         }
     }
@@ -93,7 +93,8 @@ impl Arguments {
     async fn end(
         self,
         report: &impl serde::Serialize,
-        (table, problems): (String, Vec<String>),
+        table: String,
+        problems: Vec<String>,
         clusters: Vec<LocalCluster>,
     ) -> anyhow::Result<()> {
         if self.json {

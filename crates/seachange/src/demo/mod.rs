@@ -113,7 +113,8 @@ async fn wait_for_catch_up(cluster: &LocalCluster, node: usize, environment: &En
 /// Calls `take` for every row of a table, in key order.
 async fn each_row(
     admin: &Admin,
-    (application, table): (&str, &str),
+    application: &str,
+    table: &str,
     mut take: impl FnMut(&Row) -> anyhow::Result<()>,
 ) -> anyhow::Result<()> {
     let mut parameters = RowsParameters {

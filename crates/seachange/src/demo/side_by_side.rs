@@ -45,7 +45,7 @@ pub async fn run(plan: Plan, environment: &Environment) -> anyhow::Result<(Repor
     let (mut old, mut new) = (old, new);
     let copied = scene.play(&plan, &mut old, &mut new).await?;
     let Scenario { load, phases, .. } = scene;
-    let report = conclude(&plan, load, (&phases, vec![copied]), &new.cluster, environment).await?;
+    let report = conclude(&plan, load, &phases, vec![copied], &new.cluster, environment).await?;
     Ok((report, vec![new.cluster, old.cluster]))
 }
 

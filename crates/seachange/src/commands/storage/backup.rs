@@ -103,7 +103,7 @@ async fn take(to: &Path, cluster: &ClusterFlags, environment: &Environment) -> a
     let progress = Progress::new(Some(total), cluster.json);
     let mut copied = 0;
     for file in &snapshot.files {
-        copy(disk, to, (&file.name, file.bytes), async |at| {
+        copy(disk, to, &file.name, file.bytes, async |at| {
             let chunk = node
                 .snapshot_piece(snapshot.index, &file.name, at)
                 .await
@@ -129,7 +129,8 @@ async fn take(to: &Path, cluster: &ClusterFlags, environment: &Environment) -> a
 pub(crate) async fn copy(
     disk: &dyn Disk,
     to: &Path,
-    (name, bytes): (&str, u64),
+    name: &str,
+    bytes: u64,
     mut chunk_at: impl AsyncFnMut(u64) -> anyhow::Result<bytes::Bytes>,
 ) -> anyhow::Result<()> {
     let path = local_path(to, name)?;

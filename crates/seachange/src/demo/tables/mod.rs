@@ -78,7 +78,7 @@ pub async fn run(plan: Plan, environment: &Environment) -> anyhow::Result<(Repor
     let Scenario {
         load, phases, moved, ..
     } = scene;
-    let report = conclude(&plan, load, (&phases, moved), &cluster, environment).await?;
+    let report = conclude(&plan, load, &phases, moved, &cluster, environment).await?;
     Ok((report, cluster))
 }
 
@@ -86,7 +86,8 @@ pub async fn run(plan: Plan, environment: &Environment) -> anyhow::Result<(Repor
 pub(super) async fn conclude(
     plan: &Plan,
     load: Load<Sets>,
-    (phases, moved): (&[Phase], Vec<MovedReport>),
+    phases: &[Phase],
+    moved: Vec<MovedReport>,
     cluster: &LocalCluster,
     environment: &Environment,
 ) -> anyhow::Result<Report> {
@@ -154,13 +155,13 @@ async fn verify_rows(
         expected.check_resource(parse_id(&row.key), &serde_json::from_slice(&row.document)?);
         anyhow::Ok(())
     };
-    each_row(&admin, ("resources", "resources"), take).await?;
+    each_row(&admin, "resources", "resources", take).await?;
     let take = |row: &Row| {
         let properties = serde_json::from_slice(&row.document)?;
         expected.check_properties(parse_id(&row.key), &properties, plan.clients);
         anyhow::Ok(())
     };
-    each_row(&admin, ("resources", "properties"), take).await?;
+    each_row(&admin, "resources", "properties", take).await?;
     Ok(expected.conclude())
 }
 

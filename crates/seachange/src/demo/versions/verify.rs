@@ -72,6 +72,6 @@ async fn accounts(admin: &Admin) -> anyhow::Result<BTreeMap<String, Account>> {
         accounts.insert(id.clone(), account.with_context(|| format!("account {id} is invalid"))?);
         anyhow::Ok(())
     };
-    each_row(admin, ("ledger", "accounts"), take).await?;
+    each_row(admin, "ledger", "accounts", take).await?;
     Ok(accounts)
 }

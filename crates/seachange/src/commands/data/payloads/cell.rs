@@ -29,10 +29,10 @@ impl Types {
     pub fn of_schema(schema: &Value) -> Types {
         let mut types = Types::default();
         let mut left = PARTS_MAX;
-        visit_subschemas(schema, schema, (&mut left, 0), &mut |part, left| {
+        visit_subschemas(schema, schema, &mut left, 0, &mut |part, left| {
             for (name, field) in part["properties"].as_object().into_iter().flatten() {
                 let kinds = types.0.entry(name.clone()).or_default();
-                visit_subschemas(schema, field, (left, 0), &mut |part, _| kinds.add(part));
+                visit_subschemas(schema, field, left, 0, &mut |part, _| kinds.add(part));
             }
         });
         types
@@ -116,7 +116,8 @@ impl Kinds {
 fn visit_subschemas(
     root: &Value,
     schema: &Value,
-    (left, depth): (&mut usize, usize),
+    left: &mut usize,
+    depth: usize,
     visit: &mut dyn FnMut(&Value, &mut usize),
 ) {
     if *left == 0 || depth > DEPTH_MAX {
@@ -124,11 +125,11 @@ fn visit_subschemas(
     }
     *left -= 1;
     if let Some(target) = resolve_ref(root, schema) {
-        visit_subschemas(root, target, (&mut *left, depth + 1), visit);
+        visit_subschemas(root, target, left, depth + 1, visit);
     }
     for part in ["allOf", "anyOf", "oneOf"] {
         for part in schema[part].as_array().into_iter().flatten() {
-            visit_subschemas(root, part, (&mut *left, depth + 1), visit);
+            visit_subschemas(root, part, left, depth + 1, visit);
         }
     }
     visit(schema, left);

@@ -89,8 +89,7 @@ pub(super) async fn send(arguments: &Arguments, path: &Path, environment: &Envir
     };
     run.report.summary.format = std::mem::take(&mut reading.format);
     let started = environment.clock.now();
-    run.send_all(&mut reading, &mut interrupts, (environment, started))
-        .await;
+    run.send_all(&mut reading, &mut interrupts, environment, started).await;
     run.conclude(path, environment.clock.now() - started)
 }
 
@@ -100,13 +99,13 @@ async fn begin(
     selection: Selection,
     environment: &Environment,
 ) -> anyhow::Result<Reading> {
-    let file = reading::open(path)?;
+    let (file, bytes_total) = reading::open(path)?;
     let expected = ReadOptions {
         format: arguments.format,
         text: arguments.text.iter().map(|column| column.trim().to_owned()).collect(),
         types: types(arguments, environment).await?,
     };
-    let reading = reading::begin(file, expected, selection, environment).await;
+    let reading = reading::begin(file, bytes_total, expected, selection, environment).await;
     reading.map_err(|unreadable| {
         let what = format!(
             "cannot read {}, and nothing was sent: {}",
@@ -152,8 +151,13 @@ async fn types(arguments: &Arguments, environment: &Environment) -> anyhow::Resu
 }
 
 impl Run<'_> {
-    async fn send_all(&mut self, reading: &mut Reading, interrupts: &mut Interrupts, clock: (&Environment, Moment)) {
-        let (environment, started) = clock;
+    async fn send_all(
+        &mut self,
+        reading: &mut Reading,
+        interrupts: &mut Interrupts,
+        environment: &Environment,
+        started: Moment,
+    ) {
         let progress = Progress::new(reading.bytes_total, self.arguments.cluster.json);
         let mut in_flight = FuturesUnordered::new();
         loop {
@@ -174,7 +178,7 @@ impl Run<'_> {
                         in_flight.push(submit(self.client.clone(), self.arguments, key, payload));
                     }
                     Next::Reject(line, reason_text) => {
-                        let written = self.report.failed(line, ("unreadable", reason_text), None);
+                        let written = self.report.failed(line, "unreadable", reason_text, None);
                         self.stop_on_write_error(written);
                     }
                 }
@@ -293,7 +297,7 @@ impl Run<'_> {
             }
             Exit::Done | Exit::Failed | Exit::Usage | Exit::Warnings | Exit::Blocked => {
                 self.dispatch.complete(number);
-                let written = self.report.failed(number, (stopped.code, stopped.what), Some(payload));
+                let written = self.report.failed(number, stopped.code, stopped.what, Some(payload));
                 self.stop_on_write_error(written);
             }
         }

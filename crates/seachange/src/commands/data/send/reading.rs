@@ -68,7 +68,8 @@ pub(super) fn open(path: &Path) -> Result<(Option<File>, Option<u64>), CliError>
 
 /// Starts the thread that reads the selected lines.
 pub(super) async fn begin(
-    (file, bytes_total): (Option<File>, Option<u64>),
+    file: Option<File>,
+    bytes_total: Option<u64>,
     expected: ReadOptions,
     selection: Selection,
     environment: &Environment,

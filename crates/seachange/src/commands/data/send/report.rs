@@ -103,7 +103,8 @@ impl Report {
     pub(super) fn failed(
         &mut self,
         line: u64,
-        (code, detail): (&'static str, String),
+        code: &'static str,
+        detail: String,
         payload: Option<&Bytes>,
     ) -> std::io::Result<()> {
         self.summary.failed += 1;
@@ -233,7 +234,7 @@ mod tests {
         for line in 1..=20 {
             let payload = Bytes::from_static(if line == 1 { b"no json" } else { b"{\"a\": 1}" });
             report
-                .failed(line, ("malformed", "because".into()), Some(&payload))
+                .failed(line, "malformed", "because".into(), Some(&payload))
                 .unwrap();
         }
         assert_eq!((report.errors.len(), report.error_count), (LISTED_MAX, 20));

@@ -117,7 +117,8 @@ pub async fn copy(
     environment: &Environment,
     address: &str,
     keep: Option<&Path>,
-    (from, to): (Option<Index>, Option<Index>),
+    from: Option<Index>,
+    to: Option<Index>,
     json: bool,
 ) -> anyhow::Result<Copied> {
     let admin = connection::admin_at(&[address.to_owned()], environment)?;

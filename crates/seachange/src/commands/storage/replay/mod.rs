@@ -220,8 +220,8 @@ impl Arguments {
     /// interrupted.
     async fn replay_copy(self, address: &str, environment: &Environment) -> anyhow::Result<()> {
         let last = self.at_index.or(self.to_index).map(Index);
-        let wanted = (self.from_index.map(Index), last);
-        let copied = copying::copy(environment, address, self.keep.as_deref(), wanted, self.json).await?;
+        let first = self.from_index.map(Index);
+        let copied = copying::copy(environment, address, self.keep.as_deref(), first, last, self.json).await?;
         Printer { json: self.json }.copied(address, &copied, self.keep.as_deref())?;
         let data = copied.directory.directory().to_owned();
         let (done, replayed) = oneshot::channel();

@@ -82,7 +82,7 @@ async fn take_snapshot(environment: &Environment, node: &dyn Cluster, to: &Path)
     };
     for file in &snapshot.files {
         let read_chunk = async |at| Ok(node.snapshot_chunk(snapshot.index, file.name.clone(), at).await?);
-        backup::copy(&*environment.disk, to, (&file.name, file.bytes), read_chunk).await?;
+        backup::copy(&*environment.disk, to, &file.name, file.bytes, read_chunk).await?;
     }
     Ok(())
 }
