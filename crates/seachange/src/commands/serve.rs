@@ -60,7 +60,7 @@ impl Arguments {
     /// The node could not start, or stopped because of a fatal error.
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
         let config = Config::load(&self.flags).map_err(|error| CliError::usage(error.to_string(), ""))?;
-        start_log(&config, &environment)?;
+        start_log(&config.log, config.log_json, &environment)?;
         raise_files_max();
         if let DataState::Deleted = purge_if_removed(&config, &environment)? {
             return Ok(());
@@ -204,20 +204,20 @@ fn raise_files_max() {
     }
 }
 
-fn start_log(config: &Config, environment: &Environment) -> anyhow::Result<()> {
-    let LogLevels { directives, unknown } = &config.log;
+pub(super) fn start_log(levels: &LogLevels, json: bool, environment: &Environment) -> anyhow::Result<()> {
+    let LogLevels { directives, unknown } = levels;
     let filter = EnvFilter::try_new(directives).map_err(|error| {
         let remedy =
             "Specify a level (error, warn, info, debug, trace), or levels per component, such as info,node=debug.";
         CliError::usage(format!("invalid --log {directives:?}: {error}"), remedy)
     })?;
-    let log = crate::server::log::start(environment, config.log_json);
+    let log = crate::server::log::start(environment, json);
     let lines = tracing_subscriber::fmt()
         .with_env_filter(filter)
         // The subscriber would write its internal errors directly to standard error.
         .log_internal_errors(false)
         .with_writer(move || log.clone());
-    let started = if config.log_json {
+    let started = if json {
         lines.json().try_init()
     } else {
         lines.with_ansi(crate::cli::style::on_stderr()).try_init()

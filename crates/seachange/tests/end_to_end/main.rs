@@ -14,6 +14,7 @@ mod demo;
 mod dev;
 mod flights;
 mod formats;
+mod gateway;
 mod identifiers;
 mod kafka;
 mod killed;
