@@ -9,16 +9,16 @@ use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use client::wire;
 use client::wire::{
-    AnyChange, AnyChangeList, ChangeKind, ChangeList, ChangeRecord, Code, CodeSource, NodeReadiness, PlanRequest,
-    Planned, StepRequest, StepTaken, WithoutRequest,
+    AnyChange, AnyChangeList, ChangeKind, ChangeList, ChangeRecord, Code, NodeReadiness, PlanRequest, Planned,
+    StepRequest, StepTaken, WithoutRequest,
 };
 use futures::FutureExt;
 use machine::{
-    Blocker, Body, Caller, Catalog, Change, ChangeEvent, ChangeId, ChangeStep, Digest, GoOnWithout, Index, MeterNumber,
-    NodeId, PlanApplication, PlanGuarded, Readiness, RevertCause, Safeguards, Stage, Step, Upgrade,
+    Blocker, Body, Caller, Catalog, Change, ChangeEvent, ChangeId, ChangeStep, GoOnWithout, Index, NodeId,
+    PlanApplication, PlanGuarded, Readiness, RevertCause, Safeguards, Stage, Step, Upgrade,
 };
 
-use super::{programs, rehearsal};
+use super::{convert, programs, rehearsal};
 use crate::codes::ApiError;
 use crate::http::body;
 use crate::http::body::Media;
@@ -28,10 +28,10 @@ use crate::http::json::{parse, parse_optional};
 use crate::http::openapi::problems::{ANY, WRITE, problems};
 use crate::http::{Api, Now, check_numbers};
 use crate::limits::{DOCUMENT_BODY_BYTES_MAX, FOLLOW_PAUSE};
+use crate::members;
 use crate::security::authenticate::principal_of;
 use crate::security::redact;
 use crate::tables::conversion;
-use crate::{apps, members};
 
 problems!(ListProblems: ANY, &[Code::Unavailable]);
 problems!(ShowProblems: ANY, &[Code::UnknownChange, Code::Unavailable]);
@@ -335,7 +335,7 @@ pub(crate) fn read_plan(plan: PlanRequest, api: &Api) -> Result<(PlanApplication
             requested.differences_max,
         ])?;
     }
-    let contract = apps::read_contract(&plan.manifest)
+    let contract = convert::read_contract(&plan.manifest)
         .map_err(|reason| ApiError::malformed(format!("invalid manifest: {reason}; the request had no effect")))?;
     let mut safeguards = Safeguards {
         confirm_within_ms: plan.confirm_within_ms,
@@ -350,25 +350,11 @@ pub(crate) fn read_plan(plan: PlanRequest, api: &Api) -> Result<(PlanApplication
     // The flag matters only for a change that is rehearsed or can revert automatically.
     safeguards.thorough = safeguards.rehearse.is_some() || safeguards.may_revert();
     let plan = PlanApplication {
-        manifest: apps::read_manifest(plan.manifest),
-        code: read_code(plan.code, api.meter)?,
+        manifest: convert::read_manifest(plan.manifest),
+        code: convert::read_code(plan.code, api.meter)?,
         finalize: plan.finalize,
     };
     Ok((plan, safeguards))
-}
-
-fn read_code(code: CodeSource, meter_default: MeterNumber) -> Result<machine::Code, ApiError> {
-    match code {
-        CodeSource::Native => Ok(machine::Code::Native),
-        CodeSource::Module { digest, meter } => Ok(machine::Code::Wasm {
-            module: Digest::parse(&digest).ok_or_else(|| {
-                ApiError::malformed(format!(
-                    "{digest:?} is not a SHA-256 digest: specify 64 hexadecimal digits; the request had no effect"
-                ))
-            })?,
-            meter: meter.map_or(meter_default, MeterNumber),
-        }),
-    }
 }
 
 /// Builds the API record of a change as of `now`. Application data is redacted unless the caller `to` may read it.

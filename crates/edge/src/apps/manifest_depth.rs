@@ -57,7 +57,7 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::apps::read_contract;
+    use crate::apps::convert::read_contract;
 
     /// Returns manifests with a schema, and with a `config` value, of that depth.
     fn manifests(depth: usize) -> [Manifest; 2] {

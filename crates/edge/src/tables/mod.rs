@@ -20,7 +20,7 @@ use client::wire::{
 use machine::limits::SCAN_ROWS_MAX;
 use machine::{Consistency, Read, ReadValue, RowHash, Shape, TableId};
 
-use super::apps;
+use crate::apps::convert;
 use crate::codes::{self, ApiError};
 use crate::http::cursor;
 use crate::http::cursor::Range;
@@ -65,8 +65,8 @@ pub(super) async fn list(
             Ok(Json(TableList {
                 index: index.0,
                 version: version.manifest.version.0,
-                tables: tables.map(apps::show_table).collect(),
-                indexes: apps::show_indexes(contract),
+                tables: tables.map(convert::show_table).collect(),
+                indexes: convert::show_indexes(contract),
                 application,
             }))
         }

@@ -1,139 +1,15 @@
-//! Conversion of a manifest's table moves between their API form and their form in the log.
+//! The progress and the estimated size of table moves.
 
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use client::wire::{self, Check, MoveRecord, MoveSpec, Verdict};
+use client::wire::{Check, MoveRecord, Verdict};
 use machine::limits::{CONVERSION_RATE_DEFAULT, SCAN_ROWS_MAX};
-use machine::{Catalog, Contract, Direction, MoveProgram, PlanApplication, Read, ReadValue, TableMove, Version};
+use machine::{Catalog, PlanApplication, Read, ReadValue};
 
 use crate::codes::{self, ApiError};
 use crate::http::Api;
 use crate::limits::MOVE_COUNT_TIME_MAX;
-
-/// Converts a manifest's moves. If fields move out of a table that the version still declares, this adds an implicit
-/// move of the remaining fields to the new table of the same name.
-///
-/// # Errors
-/// Returns a human-readable message if a move has conflicting options.
-pub(crate) fn read(manifest: &wire::Manifest) -> Result<Vec<TableMove>, String> {
-    let since = |spec: &MoveSpec| Version(spec.since.unwrap_or(manifest.version));
-    let mut moves = Vec::new();
-    for spec in &manifest.moves {
-        let is_still_declared = manifest.tables.iter().any(|table| table.name == spec.from);
-        let has_explicit_move = manifest
-            .moves
-            .iter()
-            .any(|other| other.from == spec.from && other.to == spec.from);
-        let is_first = !moves
-            .iter()
-            .any(|known: &TableMove| known.from == spec.from && known.to == spec.from);
-        if !spec.fields.is_empty() && is_still_declared && !has_explicit_move && is_first {
-            let leaving = manifest.moves.iter().filter(|other| other.from == spec.from);
-            let fields = pointers(leaving.flat_map(|other| &other.fields));
-            let rest = by(MoveProgram::Keep { fields });
-            let leaving = manifest.moves.iter().filter(|other| other.from == spec.from);
-            moves.push(TableMove {
-                from: spec.from.clone(),
-                to: spec.from.clone(),
-                // The remaining fields must move whenever any move out of this table applies.
-                since: leaving.map(since).max().unwrap_or(since(spec)),
-                forward: rest.clone(),
-                back: rest,
-            });
-        }
-        moves.push(read_one(spec, since(spec))?);
-    }
-    Ok(moves)
-}
-
-fn read_one(spec: &MoveSpec, since: Version) -> Result<TableMove, String> {
-    let MoveSpec { from, to, .. } = spec;
-    let refuse = |reason: &str| Err(format!("the move from table {from} to table {to}: {reason}"));
-    let programs = [&spec.document, &spec.query, &spec.back, &spec.back_query];
-    if !spec.fields.is_empty() && programs.iter().any(|programs| programs.is_some()) {
-        return refuse("specify either fields or programs, not both");
-    }
-    if (spec.document.is_some() && spec.query.is_some()) || (spec.back.is_some() && spec.back_query.is_some()) {
-        return refuse("specify either a program or a query, not both");
-    }
-    let (forward, back) = if spec.fields.is_empty() {
-        (
-            program(spec.document.as_ref(), spec.query.as_ref()),
-            program(spec.back.as_ref(), spec.back_query.as_ref()),
-        )
-    } else {
-        // Both directions move the same fields.
-        let fields = pointers(&spec.fields);
-        let picked = Some(MoveProgram::Pick { fields });
-        (picked.clone(), picked)
-    };
-    let key = |text: &Option<String>| program(text.as_ref(), None);
-    Ok(TableMove {
-        from: from.clone(),
-        to: to.clone(),
-        since,
-        forward: Direction {
-            key: key(&spec.key),
-            document: forward,
-        },
-        back: Direction {
-            key: key(&spec.back_key),
-            document: back,
-        },
-    })
-}
-
-fn program(text: Option<&String>, query: Option<&String>) -> Option<MoveProgram> {
-    let jq = text.map(|text| MoveProgram::Jq { text: text.clone() });
-    jq.or(query.map(|name| MoveProgram::Query { name: name.clone() }))
-}
-
-fn by(program: MoveProgram) -> Direction {
-    Direction {
-        key: None,
-        document: Some(program),
-    }
-}
-
-/// Returns the fields as deduplicated JSON pointers with a leading slash.
-fn pointers<'f>(fields: impl IntoIterator<Item = &'f String>) -> Vec<String> {
-    let pointer = |field: &String| format!("/{}", field.strip_prefix('/').unwrap_or(field));
-    let all: BTreeSet<String> = fields.into_iter().map(pointer).collect();
-    all.into_iter().collect()
-}
-
-/// Returns a version's moves as they were declared in its manifest.
-pub(crate) fn show(contract: Option<&Contract>) -> Vec<MoveSpec> {
-    let moves = contract.into_iter().flat_map(|contract| &contract.moves);
-    let is_rest = |one: &&TableMove| matches!(one.forward.document, Some(MoveProgram::Keep { .. }));
-    let jq = |program: &Option<MoveProgram>| match program {
-        Some(MoveProgram::Jq { text }) => Some(text.clone()),
-        _ => None,
-    };
-    let query = |program: &Option<MoveProgram>| match program {
-        Some(MoveProgram::Query { name }) => Some(name.clone()),
-        _ => None,
-    };
-    let fields = |program: &Option<MoveProgram>| match program {
-        Some(MoveProgram::Pick { fields }) => fields.clone(),
-        _ => Vec::new(),
-    };
-    // Omit the implicit moves of remaining fields, which the manifest did not declare.
-    let shown = moves.filter(|one| !is_rest(one)).map(|one| MoveSpec {
-        from: one.from.clone(),
-        to: one.to.clone(),
-        since: Some(one.since.0),
-        fields: fields(&one.forward.document),
-        key: jq(&one.forward.key),
-        document: jq(&one.forward.document),
-        query: query(&one.forward.document),
-        back_key: jq(&one.back.key),
-        back: jq(&one.back.document),
-        back_query: query(&one.back.document),
-    });
-    shown.collect()
-}
 
 /// Returns the progress of an application's moves.
 pub(crate) fn records(catalog: &Catalog, application: &str) -> Vec<MoveRecord> {
@@ -221,48 +97,5 @@ fn in_units(bytes: usize) -> String {
         0..0x2800 => format!("{bytes} bytes"),
         0x2800..0xa0_0000 => format!("{} KiB", bytes >> 10),
         _ => format!("{} MiB", bytes >> 20),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn manifest(moves: &str) -> wire::Manifest {
-        let tables = "[[tables]]\nname = \"resources\"\n[[tables]]\nname = \"properties\"\n";
-        wire::Manifest::from_toml(&format!("application = \"heat\"\nversion = 2\n{tables}{moves}")).unwrap()
-    }
-
-    #[test]
-    fn field_move_retains_remaining_fields() {
-        let split =
-            manifest("[[moves]]\nfrom = \"resources\"\nto = \"properties\"\nfields = [\"properties\", \"/a~1b/0\"]");
-        let moves = read(&split).unwrap();
-        let pairs: Vec<(&str, &str)> = moves.iter().map(|one| (one.from.as_str(), one.to.as_str())).collect();
-        assert_eq!(pairs, [("resources", "resources"), ("resources", "properties")]);
-        let fields = ["/a~1b/0", "/properties"].map(str::to_owned).to_vec();
-        assert_eq!(moves[1].forward, by(MoveProgram::Pick { fields }));
-        let contract = Contract {
-            moves,
-            ..Contract::default()
-        };
-        let mut shown = manifest("");
-        shown.moves = show(Some(&contract));
-        assert_eq!(read(&shown), Ok(contract.moves));
-    }
-
-    #[test]
-    fn conflicting_move_options_are_rejected() {
-        for both in [
-            "fields = [\"a\"]\ndocument = \".\"",
-            "document = \".\"\nquery = \"a\"",
-            "back = \".\"\nback_query = \"a\"",
-        ] {
-            let programs = manifest(&format!("[[moves]]\nfrom = \"resources\"\nto = \"properties\"\n{both}"));
-            assert!(
-                read(&programs).is_err_and(|reason| reason.contains("not both")),
-                "{both}"
-            );
-        }
     }
 }

@@ -9,7 +9,7 @@ use machine::{Catalog, Digest, Feature, TIMERS};
 use serde_json::{Map, Value};
 
 use super::{APPLICATION, expiry, has};
-use crate::apps;
+use crate::apps::convert;
 use crate::codes::ApiError;
 use crate::http::Api;
 
@@ -107,10 +107,10 @@ impl Documents {
             return Ok(None);
         };
         let contract = catalog.contract(APPLICATION, active.manifest.version);
-        let mut indexes = apps::show_indexes(contract);
+        let mut indexes = convert::show_indexes(contract);
         let tables = active.manifest.tables.iter().map(|table| TableSpec {
             indexes: indexes.remove(&table.name).unwrap_or_default(),
-            ..apps::show_table(table)
+            ..convert::show_table(table)
         });
         let mut config = parse_config(contract.map_or("", |contract| &contract.config))?;
         // Timers are set once, when their version becomes active.
