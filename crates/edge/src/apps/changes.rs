@@ -14,11 +14,13 @@ use client::wire::{
 };
 use futures::FutureExt;
 use machine::{
-    Blocker, Body, Caller, Catalog, Change, ChangeEvent, ChangeId, ChangeStep, GoOnWithout, Index, NodeId,
-    PlanApplication, PlanGuarded, Readiness, RevertCause, Safeguards, Stage, Step, Upgrade,
+    Blocker, Body, Caller, Catalog, Change, ChangeEvent, ChangeId, GoOnWithout, Index, NodeId, Readiness, RevertCause,
+    Stage, Upgrade,
 };
 
-use super::{convert, programs, rehearsal};
+use super::rehearsal;
+pub(crate) use super::service::step_named;
+use super::service::{self, StepChange, StepResponse};
 use crate::codes::ApiError;
 use crate::http::body;
 use crate::http::body::Media;
@@ -26,11 +28,12 @@ use crate::http::extract::UrlPath;
 use crate::http::feed::{Feed, FeedFormat, last_event_id};
 use crate::http::json::{parse, parse_optional};
 use crate::http::openapi::problems::{ANY, WRITE, problems};
-use crate::http::{Api, Now, check_numbers};
+use crate::http::{Api, Now};
 use crate::limits::{DOCUMENT_BODY_BYTES_MAX, FOLLOW_PAUSE};
 use crate::members;
 use crate::security::authenticate::principal_of;
 use crate::security::redact;
+use crate::service::{Call, Written};
 use crate::tables::conversion;
 
 problems!(ListProblems: ANY, &[Code::Unavailable]);
@@ -142,21 +145,11 @@ pub(crate) async fn show(
     })),
     responses((status = 200, description = "The change's id.", body = Planned), PlanProblems),
 )]
-pub(crate) async fn plan(State(api): State<Arc<Api>>, request: Request) -> Result<Response, ApiError> {
+pub(crate) async fn plan(State(api): State<Arc<Api>>, request: Request) -> Result<Written<Planned>, ApiError> {
     body::check_media(request.headers(), Media::Json)?;
     let request = api.buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a plan").await?;
-    let (plan, safeguards) = super::internal_commands::parse_plan(&request.body, &api)?;
-    // Apply repeats this check on every node. Checking here keeps an invalid manifest out of the log.
-    plan.manifest
-        .check()
-        .map_err(|error| ApiError::new(Code::ManifestInvalid, format!("{error}; the request had no effect")))?;
-    programs::require(&api, &plan.manifest, safeguards.contract.as_deref()).await?;
-    let body = if safeguards.is_none() {
-        Body::PlanApplication(plan)
-    } else {
-        Body::PlanGuarded(PlanGuarded { plan, safeguards })
-    };
-    api.propose_plan(request, body).await
+    let input = service::parse_plan(&request.body)?;
+    service::plan(&api, Call { input, request }).await
 }
 
 /// Approve, abort, revert, confirm or finalize a change
@@ -177,56 +170,17 @@ pub(crate) async fn step(
     State(api): State<Arc<Api>>,
     UrlPath((id, step)): UrlPath<(u64, String)>,
     request: Request,
-) -> Result<Response, ApiError> {
+) -> Result<Written<StepResponse>, ApiError> {
     let step = step_named(&step)?;
     body::check_media(request.headers(), Media::Json)?;
     let request = api.buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a step").await?;
     let requested: StepRequest = parse_optional(&request.body, "a step, {\"reason\"} or an empty body")?;
-    let body = Body::ChangeStep(ChangeStep {
+    let input = StepChange {
         change: ChangeId(id),
         step,
-        reason: requested.reason.unwrap_or_default(),
-    });
-    // The leader builds the response, so its catalog is the one that matters.
-    let warnings = if step == Step::Revert {
-        api.cluster.catalog().untracked_split_warnings(ChangeId(id))
-    } else {
-        Vec::new()
+        reason: requested.reason,
     };
-    api.propose_and_respond(request, body, false, |index| StepResponse {
-        change: id,
-        index: index.0,
-        warnings,
-    })
-    .await
-}
-
-/// The result of a step.
-#[derive(serde::Serialize, utoipa::ToSchema)]
-pub(crate) struct StepResponse {
-    /// The id of the change.
-    change: u64,
-    /// The log index of the step.
-    index: u64,
-    /// After a revert, a warning for each table that may contain partial rows which the cluster cannot find. Omitted if empty.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    #[schema(required = false)]
-    warnings: Vec<String>,
-}
-
-/// Returns the step that a client may request under `name`.
-pub(crate) fn step_named(name: &str) -> Result<Step, ApiError> {
-    match name {
-        "revert" => Ok(Step::Revert),
-        "finalize" => Ok(Step::Finalize),
-        "confirm" => Ok(Step::Confirm),
-        "approve" => Ok(Step::Approve),
-        "abort" => Ok(Step::Abort),
-        other => Err(ApiError::new(
-            Code::NotFound,
-            format!("unknown step {other:?}: the steps are approve, revert, finalize, confirm and abort"),
-        )),
-    }
+    service::step(&api, Call { input, request }).await
 }
 
 /// Continue a change without unavailable voters
@@ -308,53 +262,6 @@ fn unknown(id: u64) -> ApiError {
         Code::UnknownChange,
         format!("change {id} does not exist or is no longer retained: `GET /v1/changes` lists the changes"),
     )
-}
-
-/// The expected form of a plan, for error messages.
-pub(crate) const PLAN_FORM: &str = "a plan, {\"manifest\", \"code\", \"finalize\", \"confirm_within_ms\", \"revert_on_trap\", \"refusals_max\", \
-     \"allow_breaking\", \"rehearse\", \"verify_data\"}";
-
-pub(crate) fn read_plan(plan: PlanRequest, api: &Api) -> Result<(PlanApplication, Safeguards), ApiError> {
-    super::manifest_depth::check(&api.cluster.catalog(), &plan.manifest)?;
-    for command in &plan.manifest.commands {
-        let is_schema = |spec: &wire::SchemaSpec| spec.schema.is_object() || spec.schema.is_boolean();
-        if let Some(spec) = command.schemas.iter().find(|spec| !is_schema(spec)) {
-            return Err(ApiError::malformed(format!(
-                "the schema of version {} of command {} is invalid: `schema` must be an object or a boolean; the \
-                     request had no effect",
-                spec.version, command.name
-            )));
-        }
-    }
-    check_numbers([plan.confirm_within_ms, plan.refusals_max])?;
-    if let Some(requested) = &plan.rehearse {
-        check_numbers([
-            requested.commands,
-            requested.for_ms,
-            requested.one_in,
-            requested.differences_max,
-        ])?;
-    }
-    let contract = convert::read_contract(&plan.manifest)
-        .map_err(|reason| ApiError::malformed(format!("invalid manifest: {reason}; the request had no effect")))?;
-    let mut safeguards = Safeguards {
-        confirm_within_ms: plan.confirm_within_ms,
-        revert_on_trap: plan.revert_on_trap.unwrap_or(!plan.finalize),
-        refusals_max: plan.refusals_max,
-        allow_breaking: plan.allow_breaking,
-        rehearse: plan.rehearse.map(rehearsal::read).transpose()?,
-        verify_data: plan.verify_data,
-        contract: contract.map(Box::new),
-        thorough: false,
-    };
-    // The flag matters only for a change that is rehearsed or can revert automatically.
-    safeguards.thorough = safeguards.rehearse.is_some() || safeguards.may_revert();
-    let plan = PlanApplication {
-        manifest: convert::read_manifest(plan.manifest),
-        code: convert::read_code(plan.code, api.meter)?,
-        finalize: plan.finalize,
-    };
-    Ok((plan, safeguards))
 }
 
 /// Builds the API record of a change as of `now`. Application data is redacted unless the caller `to` may read it.

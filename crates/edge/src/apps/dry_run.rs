@@ -7,7 +7,7 @@ use axum::extract::{Request, State};
 use client::wire::{Check, Code, DryRun, Forecast, PlanRequest, StepAhead, Verdict};
 use machine::change::{self, Preview};
 
-use super::{internal_commands, programs, usage};
+use super::{programs, service, usage};
 use crate::codes::{self, ApiError};
 use crate::http::Api;
 use crate::http::body;
@@ -39,7 +39,7 @@ pub(crate) async fn look(State(api): State<Arc<Api>>, request: Request) -> Resul
     body::check_media(request.headers(), Media::Json)?;
     let request = api.buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a plan").await?;
     let principal = request.principal();
-    let (plan, safeguards) = internal_commands::parse_plan(&request.body, &api)?;
+    let (plan, safeguards) = service::read_plan(&api, service::parse_plan(&request.body)?)?;
     let index = api.read_barrier(machine::Consistency::Linearizable).await?;
     let permission = machine::Action::with(machine::Right::Change, &plan.manifest.application);
     api.require(&api.cluster.catalog(), &principal, &permission)?;

@@ -1,18 +1,15 @@
-//! `GET /v1/apps/{app}/internal-commands`, and the `internal` field of the commands in a plan.
+//! `GET /v1/apps/{app}/internal-commands`
 
 use std::sync::Arc;
 
 use axum::Json;
 use axum::extract::State;
-use bytes::Bytes;
-use client::wire::{Code, ExtendedPlanRequest, InternalCommands};
-use machine::{PlanApplication, ReadError, Safeguards};
+use client::wire::{Code, InternalCommands};
+use machine::ReadError;
 
-use super::changes;
 use crate::codes::{self, ApiError};
 use crate::http::Api;
 use crate::http::extract::UrlPath;
-use crate::http::json::parse;
 use crate::http::openapi::problems::{ANY, problems};
 
 problems!(Problems: ANY, &[Code::UnknownApplication, Code::Unavailable]);
@@ -41,18 +38,4 @@ pub(crate) async fn list(
         }
     }
     Ok(Json(response))
-}
-
-/// Parses the body of a plan or a dry run.
-pub(crate) fn parse_plan(body: &Bytes, api: &Api) -> Result<(PlanApplication, Safeguards), ApiError> {
-    read_plan(parse(body, changes::PLAN_FORM)?, api)
-}
-
-/// Converts a plan to the form that the log stores.
-pub(crate) fn read_plan(request: ExtendedPlanRequest, api: &Api) -> Result<(PlanApplication, Safeguards), ApiError> {
-    let (plan, mut safeguards) = changes::read_plan(request.plan, api)?;
-    if !request.internal_commands.is_empty() {
-        safeguards.contract.get_or_insert_default().internal = request.internal_commands;
-    }
-    Ok((plan, safeguards))
 }

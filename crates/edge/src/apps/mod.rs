@@ -12,6 +12,7 @@ pub(crate) mod programs;
 pub(crate) mod queries;
 pub(crate) mod rehearsal;
 pub(crate) mod removal;
+pub(crate) mod service;
 pub(crate) mod sessions;
 pub(crate) mod usage;
 

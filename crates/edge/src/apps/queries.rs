@@ -53,7 +53,7 @@ pub(crate) async fn ask(
         let answer = run_locally(&api, query, &parameters, &request).await?;
         if api.router.successor(&request).is_some() {
             // The query started after another cluster took over, but before this node learned of the takeover.
-            return successor::proxy(&api.environment, (&api.cluster, false), request.to_original_request()?).await;
+            return successor::forward(&api.environment, &api.cluster, request.to_original_request()?).await;
         }
         if accepts_local_state || api.cluster.catalog().cluster.service.is_latest(fences) {
             return Ok(Json(answer).into_response());

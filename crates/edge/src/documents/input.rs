@@ -7,7 +7,7 @@ use axum::http::{HeaderMap, header};
 use client::wire::{Code, CollectionRules, DocumentHow, DocumentWrite};
 use machine::limits::KEY_BYTES_MAX;
 
-use super::collections;
+use super::collections::manifest;
 use crate::codes::ApiError;
 use crate::http::Api;
 use crate::limits::{BULK_WRITES_MAX, CONTENT_TYPE_BYTES_MAX, DOCUMENT_DEPTH_MAX, EXPIRES_AT_MS_MIN, SCHEMA_DEPTH_MAX};
@@ -95,7 +95,7 @@ pub(super) fn check_documents<'a>(
         has_duplicate_key |= structure.has_duplicate_key;
     }
     if has_duplicate_key
-        && let Some(rules) = collections::rules_of(api, &api.cluster.catalog(), collection)?
+        && let Some(rules) = manifest::rules_of(api, &api.cluster.catalog(), collection)?
         && (rules.schema.is_some() || !rules.indexes.is_empty())
     {
         return Err(invalid(

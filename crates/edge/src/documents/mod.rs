@@ -1,28 +1,27 @@
 //! `/v1/collections/{collection}/documents`
 
 pub(crate) mod collections;
-mod first_write;
 pub(super) mod input;
 pub(super) mod preconditions;
+pub(crate) mod service;
 mod versions;
-mod write;
 
 use std::sync::Arc;
 
-use axum::Json;
 use axum::extract::{Request, State};
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
-use bytes::Bytes;
+use axum::{Json, RequestExt};
 use client::wire::{
-    Blob, Code, Consistency, DocumentHow, DocumentParameters, DocumentReadParameters, DocumentValue, DocumentWrite,
-    DocumentWrites, DocumentWritten, DocumentsParameters, IndexRowsParameters, Rows, RowsParameters,
+    Code, Consistency, DocumentHow, DocumentParameters, DocumentReadParameters, DocumentWrite, DocumentWrites,
+    DocumentWritten, DocumentsParameters,
 };
-use machine::{EXPIRY, Index, Read, ReadValue};
-use serde::{Deserialize, Serialize};
+use machine::Index;
+use serde::Deserialize;
 use serde_json::value::RawValue;
 
-use super::tables;
+use self::collections::APPLICATION;
+use self::service::{DocumentList, Stored, expires_at, missing, read_row};
 use crate::codes::{self, ApiError};
 use crate::http::body;
 use crate::http::body::Media;
@@ -30,10 +29,8 @@ use crate::http::extract::{Parameters, UrlPath, UrlQuery, parameter_bytes};
 use crate::http::json::parse;
 use crate::http::openapi::problems::{CALL, READ, WRITE, problems};
 use crate::http::{Api, INDEX_HEADER, consistency};
-use crate::tables::blobs;
-use crate::tables::blobs::Upload;
-use crate::tables::indexes;
-use collections::{APPLICATION, permanent_drop};
+use crate::service::RequestContext;
+use crate::tables::{self, blobs};
 
 /// The expiry time of the document that was read, in milliseconds since the Unix epoch.
 const EXPIRES_HEADER: HeaderName = HeaderName::from_static("seachange-expires-at-ms");
@@ -89,83 +86,6 @@ impl Parameters for VersionsParameters {
     const NUMBERS: &'static [&'static str] = &["limit"];
 }
 
-/// A document with its metadata.
-// This type and the next extend the released types of `client::wire`, which cannot gain fields.
-#[derive(Serialize, utoipa::ToSchema)]
-pub(super) struct Document {
-    /// The document's id.
-    id: String,
-    /// The number of times that the document has been written.
-    version: u64,
-    /// The entity tag of this version.
-    etag: String,
-    /// The time of the write, in milliseconds since the Unix epoch.
-    changed_ms: u64,
-    /// The expiry time, in milliseconds since the Unix epoch. Absent if the document does not expire, and for earlier versions.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    expires_at_ms: Option<u64>,
-    /// The document as it was sent.
-    #[schema(value_type = Value)]
-    document: Box<RawValue>,
-    /// The content type and length, if the document is a file.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    value: Option<DocumentValue>,
-}
-
-/// A page of documents or versions.
-#[derive(Serialize, utoipa::ToSchema)]
-pub(super) struct DocumentList {
-    /// The log index as of which the page was read.
-    index: u64,
-    /// The documents, in the requested order.
-    documents: Vec<Document>,
-    /// Whether another page follows.
-    more: bool,
-    /// The `cursor` of the next page.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    next: Option<String>,
-}
-
-/// A row of a collection, as the application writes it.
-#[derive(Deserialize)]
-pub(super) struct Stored {
-    pub version: u64,
-    etag: String,
-    changed_ms: u64,
-    document: Box<RawValue>,
-    #[serde(default)]
-    value: Option<Blob>,
-}
-
-impl Stored {
-    pub fn read(row: &[u8]) -> Result<Stored, ApiError> {
-        serde_json::from_slice(row).map_err(|error| {
-            let detail = format!("a row of the documents application is not a valid document: {error}");
-            ApiError::new(Code::Internal, detail)
-        })
-    }
-
-    /// Returns whether the row contains exactly this JSON document, and no file.
-    pub fn has_document(&self, document: &RawValue) -> bool {
-        self.value.is_none() && self.document.get() == document.get()
-    }
-
-    fn show(self, id: String, expires_at_ms: Option<u64>) -> Document {
-        Document {
-            id,
-            version: self.version,
-            etag: self.etag,
-            changed_ms: self.changed_ms,
-            expires_at_ms,
-            document: self.document,
-            value: self.value.map(|value| DocumentValue {
-                media: value.media,
-                bytes: value.bytes,
-            }),
-        }
-    }
-}
-
 /// Get a document
 ///
 /// Returns the document as it was written, with its content type. The `ETag` identifies this version of the document.
@@ -206,53 +126,6 @@ pub(super) async fn get_one(
     let expires = expires_at(&api, &collection, &id).await?;
     let expires = expires.map(|at_ms| [(EXPIRES_HEADER, HeaderValue::from(at_ms))]);
     Ok((expires, show_one(api, index, stored, &headers)?).into_response())
-}
-
-async fn read_row(
-    api: &Api,
-    table: &str,
-    key: &str,
-    consistency: machine::Consistency,
-) -> Result<(Index, Option<Stored>), ApiError> {
-    let read = Read::Get {
-        application: APPLICATION.to_owned(),
-        table: table.to_owned(),
-        key: Bytes::from(key.to_owned()),
-    };
-    let answer = api.read(read, consistency).await;
-    let answer = answer.map_err(|refusal| as_unknown_collection(refusal, table))?;
-    reject_dropped(api, table)?;
-    let ReadValue::Document(row) = answer.value else {
-        return Err(codes::wrong_value());
-    };
-    Ok((answer.index, row.map(|row| Stored::read(&row)).transpose()?))
-}
-
-/// Fails for a collection that is being deleted. Call it after a read, so that the catalog is at least as fresh as the rows.
-fn reject_dropped(api: &Api, collection: &str) -> Result<(), ApiError> {
-    if permanent_drop::is_pending(&api.cluster.catalog(), collection) {
-        return Err(collections::unknown(collection));
-    }
-    Ok(())
-}
-
-/// Returns the expiry time of a document that this node has just read.
-async fn expires_at(api: &Api, collection: &str, id: &str) -> Result<Option<u64>, ApiError> {
-    let catalog = api.cluster.catalog();
-    let application = catalog.applications.get(APPLICATION);
-    let table = application.and_then(|application| application.tables.get(collection));
-    if table.is_some_and(|table| !catalog.expiring.contains(table)) {
-        return Ok(None);
-    }
-    let read = Read::Get {
-        application: APPLICATION.to_owned(),
-        table: format!("{EXPIRY}{collection}"),
-        key: Bytes::from(id.to_owned()),
-    };
-    let ReadValue::Document(at_ms) = api.read(read, machine::Consistency::Stale).await?.value else {
-        return Err(codes::wrong_value());
-    };
-    Ok(at_ms.and_then(|at_ms| std::str::from_utf8(&at_ms).ok()?.parse().ok()))
 }
 
 fn show_one(api: Arc<Api>, index: Index, stored: Stored, headers: &HeaderMap) -> Result<Response, ApiError> {
@@ -298,68 +171,8 @@ pub(super) async fn list(
 ) -> Result<Json<DocumentList>, ApiError> {
     // A list has no ETag, so `If-None-Match` never matches.
     preconditions::reject_others(&headers, &[header::IF_NONE_MATCH])?;
-    let DocumentsParameters {
-        by,
-        equals,
-        prefix,
-        start,
-        end,
-        limit,
-        reverse,
-        cursor,
-        consistency,
-    } = parameters;
-    let application = APPLICATION.to_owned();
-    let page = match by {
-        Some(index) => {
-            let names = UrlPath((application, collection.clone(), index));
-            let parameters = UrlQuery(IndexRowsParameters {
-                equals,
-                prefix,
-                start,
-                end,
-                limit,
-                reverse,
-                cursor,
-                consistency,
-            });
-            indexes::rows(State(api.clone()), names, parameters).await
-        }
-        None if equals.is_some() => {
-            return Err(ApiError::malformed("`equals` requires an index: specify one with `by`"));
-        }
-        None => {
-            let names = UrlPath((application, collection.clone()));
-            let parameters = UrlQuery(RowsParameters {
-                prefix,
-                start,
-                end,
-                limit,
-                reverse,
-                cursor,
-                consistency,
-            });
-            tables::rows(State(api.clone()), names, uri, parameters).await
-        }
-    };
-    reject_dropped(&api, &collection)?;
-    let Json(page) = page.map_err(|refusal| as_unknown_collection(refusal, &collection))?;
-    show_rows(&api, &collection, page).await.map(Json)
-}
-
-async fn show_rows(api: &Api, collection: &str, page: Rows) -> Result<DocumentList, ApiError> {
-    let mut documents = Vec::with_capacity(page.rows.len());
-    for row in &page.rows {
-        let id = String::from_utf8_lossy(&row.key).into_owned();
-        let expires_at_ms = expires_at(api, collection, &id).await?;
-        documents.push(Stored::read(&row.document)?.show(id, expires_at_ms));
-    }
-    Ok(DocumentList {
-        index: page.index,
-        documents,
-        more: page.more,
-        next: page.next,
-    })
+    let page = service::list(&api, &collection, tables::range(&uri), parameters);
+    page.await.map(Json)
 }
 
 /// List the versions of a document
@@ -428,7 +241,7 @@ pub(super) async fn create(
     request: Request,
 ) -> Result<Response, ApiError> {
     // A generated id is new, so `If-None-Match` always holds.
-    write_one(&api, (collection, None), DocumentHow::Create, parameters, request).await
+    write_one(&api, &collection, None, DocumentHow::Create, parameters, request).await
 }
 
 /// Create or replace a document
@@ -468,7 +281,7 @@ pub(super) async fn put_one(
             return Err(ApiError::malformed(detail));
         }
     };
-    write_one(&api, (collection, Some(id)), how, parameters, request).await
+    write_one(&api, &collection, Some(id), how, parameters, request).await
 }
 
 /// Patch a document
@@ -492,7 +305,7 @@ pub(super) async fn patch_one(
     UrlQuery(parameters): UrlQuery<DocumentParameters>,
     request: Request,
 ) -> Result<Response, ApiError> {
-    write_one(&api, (collection, Some(id)), DocumentHow::Merge, parameters, request).await
+    write_one(&api, &collection, Some(id), DocumentHow::Merge, parameters, request).await
 }
 
 /// Delete a document
@@ -511,7 +324,7 @@ pub(super) async fn delete_one(
     request: Request,
 ) -> Result<Response, ApiError> {
     let parameters = DocumentParameters::default();
-    write_one(&api, (collection, Some(id)), DocumentHow::Delete, parameters, request).await
+    write_one(&api, &collection, Some(id), DocumentHow::Delete, parameters, request).await
 }
 
 /// Write multiple documents
@@ -528,6 +341,7 @@ pub(super) async fn delete_one(
 pub(super) async fn bulk(
     State(api): State<Arc<Api>>,
     UrlPath(collection): UrlPath<String>,
+    context: RequestContext,
     request: Request,
 ) -> Result<Response, ApiError> {
     preconditions::reject_others(request.headers(), &[])?;
@@ -537,24 +351,25 @@ pub(super) async fn bulk(
         return Err(ApiError::malformed(detail));
     }
     body::check_media(request.headers(), Media::Json)?;
-    let headers = request.headers().clone();
     let request = api
         .buffer_request(request, machine::limits::COMMAND_BYTES_MAX, "documents")
         .await?;
     let form = "{\"writes\": [{\"how\", \"id\", \"document\", \"if_match\", \"expires_at_ms\"}]}";
     let DocumentWrites { writes } = parse(&request.body, form)?;
     input::check_bulk(&writes)?;
-    let (index, written) = write::run(&api, &headers, &collection, &writes, None).await?;
+    let (index, written) = service::write(&api, &context, &collection, &writes, None).await?;
     Ok(([(INDEX_HEADER, HeaderValue::from(index.0))], Json(written)).into_response())
 }
 
 async fn write_one(
-    api: &Arc<Api>,
-    (collection, id): (String, Option<String>),
+    api: &Api,
+    collection: &str,
+    id: Option<String>,
     how: DocumentHow,
     parameters: DocumentParameters,
-    request: Request,
+    mut request: Request,
 ) -> Result<Response, ApiError> {
+    let Ok(context) = request.extract_parts::<RequestContext>().await;
     let headers = request.headers().clone();
     match how {
         DocumentHow::Create => preconditions::reject_others(&headers, &[header::IF_MATCH, header::IF_NONE_MATCH])?,
@@ -571,7 +386,7 @@ async fn write_one(
         DocumentHow::Delete => (None, None),
         DocumentHow::Create | DocumentHow::Replace if body::check_media(&headers, Media::Json).is_err() => {
             let permit = blobs::admit(api, &headers).await?;
-            let upload = Upload::receive(api, APPLICATION, &headers, request).await?;
+            let upload = blobs::receive(api, APPLICATION, request).await?;
             (None, Some((upload, permit)))
         }
         DocumentHow::Create | DocumentHow::Replace | DocumentHow::Merge => (Some(read_json(api, request).await?), None),
@@ -584,7 +399,7 @@ async fn write_one(
         expires_at_ms: parameters.expires_at_ms,
     };
     let upload = file.as_ref().map(|(upload, _)| upload);
-    let (index, written) = write::run(api, &headers, &collection, &[write_of_one], upload).await?;
+    let (index, written) = service::write(api, &context, collection, &[write_of_one], upload).await?;
     let written = written.into_iter().next().ok_or_else(codes::wrong_value)?;
     let index = [(INDEX_HEADER, HeaderValue::from(index.0))];
     let Some(entity_tag) = &written.etag else {
@@ -610,42 +425,6 @@ async fn read_json(api: &Api, request: Request) -> Result<Box<RawValue>, ApiErro
                  content type, and plain text as application/octet-stream"
         ))
     })
-}
-
-/// Converts a refusal by the `documents` application to an API error.
-pub(super) fn error_from_refusal(reply: &[u8]) -> ApiError {
-    #[derive(Deserialize)]
-    struct Refused {
-        code: String,
-        reason: String,
-    }
-    let Ok(Refused { code, reason }) = serde_json::from_slice(reply) else {
-        return codes::wrong_value();
-    };
-    let code = match code.as_str() {
-        "changed" | "exists" => Code::PreconditionFailed,
-        "unknown_document" => Code::RowNotFound,
-        "dropped" => Code::UnknownTable,
-        "too_large" => Code::TooLarge,
-        "duplicate" => Code::DocumentDuplicate,
-        _ => Code::DocumentInvalid,
-    };
-    ApiError::new(code, format!("{reason}; the request had no effect"))
-}
-
-/// Reports a missing `documents` application or table as an unknown collection.
-fn as_unknown_collection(refusal: ApiError, collection: &str) -> ApiError {
-    match refusal.code() {
-        Code::UnknownApplication | Code::UnknownTable | Code::ApplicationMisuse => collections::unknown(collection),
-        _ => refusal,
-    }
-}
-
-fn missing(collection: &str, id: &str) -> ApiError {
-    ApiError::new(
-        Code::RowNotFound,
-        format!("there is no document {id:?} in {collection}"),
-    )
 }
 
 fn etag(entity_tag: &str) -> HeaderValue {

@@ -11,7 +11,7 @@ use machine::limits::{KEY_BYTES_MAX, SCAN_ROWS_MAX};
 use machine::{Consistency, Read, ReadValue};
 
 use super::collections::{APPLICATION, HISTORY};
-use super::{Document, DocumentList, Stored, as_unknown_collection, read_row};
+use super::service::{Document, DocumentList, Stored, as_unknown_collection, read_row};
 use crate::codes::{self, ApiError};
 use crate::http::Api;
 use crate::http::cursor::{self, Range};
@@ -74,7 +74,7 @@ impl History {
     pub async fn read_page(&self, api: &Api, cursor: Option<&str>, limit: Option<usize>) -> Result<Page, ApiError> {
         let start = Bytes::from(prefix(&self.collection, &self.id));
         let key_bytes = start.len() + VERSION_DIGITS;
-        let end = tables::after_prefix(&start);
+        let end = tables::service::after_prefix(&start);
         let mut range = Range { start, end };
         if let Some(cursor) = cursor {
             range = cursor::remaining_range(cursor, range, true)?;

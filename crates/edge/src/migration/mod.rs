@@ -3,8 +3,8 @@
 pub(crate) mod access_cutover;
 pub(crate) mod cutover_redirect;
 pub(crate) mod handover;
-pub(crate) mod import;
 pub(crate) mod migrations;
+mod remote;
+mod service;
 pub(crate) mod successor;
-pub(crate) mod sync_schema;
 pub(crate) mod takeovers;

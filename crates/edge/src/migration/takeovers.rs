@@ -5,23 +5,20 @@ use std::sync::Arc;
 use axum::Json;
 use axum::extract::{Request, State};
 use axum::response::Response;
-use client::wire::{Code, StepTaken, TakeoverList, TakeoverRecord, TakeoverRequest};
-use machine::{Body, Change, ChangeId, PlanTakeover, StepTakeover, Subject, TakeoverStep};
+use client::wire::{Code, Planned, StepTaken, TakeoverList, TakeoverRecord, TakeoverRequest};
+use machine::{Body, Change, ChangeId, StepTakeover, Subject, TakeoverStep};
 
-use super::migrations::{cluster_of, other_cluster, remote_error};
-use super::{handover, sync_schema};
+use super::{handover, service};
 use crate::apps::changes;
 use crate::codes::ApiError;
+use crate::http::Api;
 use crate::http::body;
 use crate::http::body::Media;
 use crate::http::extract::UrlPath;
 use crate::http::json::parse;
 use crate::http::openapi::problems::{ANY, WRITE, problems};
-use crate::http::{Api, check_numbers};
 use crate::limits::DOCUMENT_BODY_BYTES_MAX;
-
-/// The default time for which the source cluster may hold requests, in milliseconds.
-pub(crate) const HOLD_MS: u64 = 5000;
+use crate::service::{Call, RequestContext, Written};
 
 problems!(ListProblems: ANY, &[Code::Unavailable]);
 problems!(PlanProblems: WRITE, &[Code::ChangeRefused]);
@@ -64,30 +61,17 @@ pub(crate) async fn list(State(api): State<Arc<Api>>) -> Result<Json<TakeoverLis
     request_body(content = TakeoverRequest, description = "The source cluster and the takeover's options.", example = json!({"from": ["127.0.0.1:8070"]})),
     responses((status = 200, description = "The change's id.", body = client::wire::Planned), PlanProblems),
 )]
-pub(crate) async fn plan(State(api): State<Arc<Api>>, request: Request) -> Result<Response, ApiError> {
+pub(crate) async fn plan(
+    State(api): State<Arc<Api>>,
+    context: RequestContext,
+    request: Request,
+) -> Result<Written<Planned>, ApiError> {
     body::check_media(request.headers(), Media::Json)?;
-    let headers = request.headers().clone();
     let request = api
         .buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a takeover")
         .await?;
     let input: TakeoverRequest = parse(&request.body, "{\"from\": [addresses], \"hold_ms\", \"leave_behind\"}")?;
-    check_numbers([input.hold_ms])?;
-    let source = other_cluster(&api, &input.from)?;
-    let cluster = cluster_of(&source.status().await.map_err(remote_error)?)?;
-    if cluster == api.cluster.catalog().cluster.id {
-        let message =
-            "a cluster cannot take over from itself: specify the addresses of the other cluster; nothing was done";
-        return Err(ApiError::new(Code::ChangeRefused, message));
-    }
-    sync_schema::announce(&api, &source, cluster).await?;
-    sync_schema::sync(&api, &headers, (&source, cluster), &input.leave_behind).await?;
-    let plan = PlanTakeover {
-        from: input.from,
-        cluster,
-        hold_ms: input.hold_ms.unwrap_or(HOLD_MS),
-        left_behind: input.leave_behind,
-    };
-    api.propose_plan(request, Body::PlanTakeover(plan)).await
+    service::plan_takeover(&api, &context, Call { input, request }).await
 }
 
 /// Force a takeover from a lost cluster

@@ -9,9 +9,10 @@ use client::wire::{
     Code, CommitRequest, ConsistencyParameter, ConsumerCommitted, ConsumerList, ConsumerPinned, ConsumerRecord,
     ConsumerRemoved, PinRequest,
 };
-use machine::{Body, CommitConsumer, Consumer, Offset, PinConsumer, ReadError, RemoveConsumer, StreamStatus};
+use machine::{Body, CommitConsumer, Consumer, Offset, PinConsumer, RemoveConsumer, StreamStatus};
 
-use crate::codes::{self, ApiError};
+use super::service;
+use crate::codes::ApiError;
 use crate::http::extract::{UrlPath, UrlQuery};
 use crate::http::json::parse;
 use crate::http::openapi::problems::{ANY, WRITE, problems};
@@ -78,7 +79,7 @@ pub(crate) async fn show(
     UrlQuery(parameters): UrlQuery<ConsistencyParameter>,
 ) -> Result<Json<ConsumerRecord>, ApiError> {
     api.read_barrier(consistency(parameters.consistency)).await?;
-    let consumer = find(&api, &stream, &name)?;
+    let consumer = service::find_consumer(&api, &stream, &name)?;
     let status = api.cluster.streams().get(&stream).copied().unwrap_or_default();
     let pin = api.cluster.catalog().pin(&stream, &name);
     Ok(Json(record((&stream, &name), consumer, status, pin)))
@@ -185,37 +186,6 @@ pub(crate) async fn remove(
         index: index.0,
     })
     .await
-}
-
-/// Looks up a consumer in this node's state.
-pub(crate) fn find(api: &Api, stream: &str, name: &str) -> Result<Consumer, ApiError> {
-    if let Some(consumer) = api.cluster.consumers().get(stream, name) {
-        return Ok(consumer);
-    }
-    if !api.cluster.streams().contains_key(stream) {
-        return Err(codes::from_read_error(&ReadError::UnknownStream(stream.to_owned())));
-    }
-    Err(ApiError::new(
-        Code::UnknownConsumer,
-        format!(
-            "stream {stream} has no consumer {name:?}: `GET /v1/consumers` lists the consumers, and a commit creates \
-             one"
-        ),
-    ))
-}
-
-/// Converts the failure to read a stream from a consumer's offset.
-pub(crate) fn from_read_error(error: &ReadError, name: &str, position: Offset) -> ApiError {
-    let ReadError::EventsTrimmed { stream, start } = error else {
-        return codes::from_read_error(error);
-    };
-    let missed = start.0.saturating_sub(position.0);
-    let detail = format!(
-        "consumer {name} is at offset {position}, but stream {stream} starts at {start}: {missed} events were \
-             removed before the consumer read them. To continue, commit offset {start} or later (seachange consumer \
-             reset {stream} {name} --to start)"
-    );
-    ApiError::new(Code::EventsTrimmed, detail).with_first_offset(*start)
 }
 
 fn record(

@@ -2,6 +2,7 @@
 
 pub(crate) mod consumers;
 pub(crate) mod events;
+mod service;
 
 use std::sync::Arc;
 
@@ -13,9 +14,9 @@ use client::wire::{
     Code, ConsistencyParameter, EventRecord, EventsParameters, RECORD_BATCH_MEDIA_TYPE, STREAM_END_HEADER,
     STREAM_FROM_HEADER, STREAM_START_HEADER, StreamList, StreamRecord, StreamTrimmed, TrimRequest,
 };
-use machine::{Body, Consistency, EventPage, Offset, ReadError, TrimStreams};
+use machine::{Body, Offset, TrimStreams};
 
-use crate::codes::{self, ApiError};
+use crate::codes::ApiError;
 use crate::http::Api;
 use crate::http::extract::{Parameters, UrlPath, UrlQuery};
 use crate::http::feed;
@@ -100,7 +101,7 @@ pub(super) async fn read(
 ) -> Result<Response, ApiError> {
     // Read the first page before starting the response, so that an unknown stream produces an error instead of an empty
     // body.
-    let version = version(&api, &stream, &parameters).await?;
+    let version = service::event_version(&api, &stream, &parameters).await?;
     let mut media_type = feed::preferred(&headers, &[feed::LINES, feed::EVENTS, RECORD_BATCH_MEDIA_TYPE]);
     if media_type == RECORD_BATCH_MEDIA_TYPE && version.is_some() {
         media_type = feed::preferred(&headers, &[feed::LINES, feed::EVENTS]);
@@ -113,7 +114,7 @@ pub(super) async fn read(
     let batches = media_type == RECORD_BATCH_MEDIA_TYPE;
     // Record batches are sent as stored, so this page is needed only for the stream's start and end offsets.
     let bytes_max = if batches { 1 } else { EVENT_PAGE_BYTES };
-    let (from, page) = first_page(&api, &stream, &parameters, (&headers, version), bytes_max).await?;
+    let (from, page) = service::first_page(&api, &stream, &parameters, resumed(&headers)?, version, bytes_max).await?;
     let extent = [
         (STREAM_FROM_HEADER, HeaderValue::from(from.0)),
         (STREAM_START_HEADER, HeaderValue::from(page.start.0)),
@@ -124,7 +125,7 @@ pub(super) async fn read(
     let mut left = parameters.limit.unwrap_or(u64::MAX);
     if is_resumed && parameters.limit.is_some() {
         // A browser sends the same limit on every reconnect.
-        let first = original_offset(&api, &stream, &parameters).unwrap_or(page.start);
+        let first = service::original_offset(&api, &stream, &parameters).unwrap_or(page.start);
         left = left.saturating_sub(from.0.saturating_sub(first.0));
     }
     let span = Span {
@@ -175,73 +176,6 @@ pub(super) async fn trim(
         index: index.0,
     })
     .await
-}
-
-/// Returns the event version that the reader requested, or that its consumer is pinned to.
-async fn version(api: &Api, stream: &str, parameters: &EventsParameters) -> Result<Option<u16>, ApiError> {
-    match (parameters.event_version, &parameters.consumer) {
-        (Some(0), _) => Err(ApiError::malformed("`event_version` must be at least 1")),
-        (Some(version), _) => Ok(Some(version)),
-        (None, Some(name)) => {
-            // Catch up first, because the consumer may have just been pinned.
-            api.read_barrier(Consistency::Linearizable).await?;
-            Ok(api.cluster.catalog().pin(stream, name))
-        }
-        (None, None) => Ok(None),
-    }
-}
-
-/// Returns the offset at which the reader originally started. `None` means that it started at the first available
-/// event.
-fn original_offset(api: &Api, stream: &str, parameters: &EventsParameters) -> Option<Offset> {
-    let consumer = || consumers::find(api, stream, parameters.consumer.as_ref()?).ok();
-    let from = parameters.from.map(Offset);
-    from.or_else(|| Some(consumer()?.offset))
-}
-
-/// Returns the first page of a response and its offset. In order of precedence, the page starts after `Last-Event-ID`,
-/// at `from`, at the consumer's offset, or at the first available event.
-async fn first_page(
-    api: &Api,
-    stream: &str,
-    parameters: &EventsParameters,
-    (headers, version): (&HeaderMap, Option<u16>),
-    bytes_max: usize,
-) -> Result<(Offset, EventPage), ApiError> {
-    let page = |from| api.cluster.events(stream.to_owned(), from, bytes_max, version);
-    if let Some(from) = resumed(headers)?.or(parameters.from).map(Offset) {
-        let page = page(from).await.map_err(|error| codes::from_read_error(&error))?;
-        return match events::ends_before(api, stream, from).await {
-            Some(end) => Err(past_end(stream, from, end)),
-            None => Ok((from, page)),
-        };
-    }
-    if let Some(name) = &parameters.consumer {
-        // A stale offset would redeliver events that the consumer has already committed.
-        api.read_barrier(Consistency::Linearizable).await?;
-        let from = consumers::find(api, stream, name)?.offset;
-        let page = page(from)
-            .await
-            .map_err(|error| consumers::from_read_error(&error, name, from))?;
-        return Ok((from, page));
-    }
-    let mut from = Offset(0);
-    loop {
-        match page(from).await {
-            Ok(page) => return Ok((from, page)),
-            // The stream may be trimmed repeatedly in the meantime, but its start only moves forward.
-            Err(ReadError::EventsTrimmed { start, .. }) if start > from => from = start,
-            Err(error) => return Err(codes::from_read_error(&error)),
-        }
-    }
-}
-
-fn past_end(stream: &str, from: Offset, end: Offset) -> ApiError {
-    let detail = format!(
-        "offset {from} is past the end of stream {stream}, which is {end}: read from {end}; if the offset \
-             existed before, the cluster was restored from an older backup, and new events will reuse it"
-    );
-    ApiError::new(Code::OffsetPastEnd, detail)
 }
 
 /// Returns the offset after the last event that the client received, if it sent `Last-Event-ID`.

@@ -6,29 +6,24 @@ use std::sync::Arc;
 use axum::Json;
 use axum::body::Body;
 use axum::extract::{Request, State};
-use axum::http::{HeaderMap, HeaderValue, Method, Uri, header};
+use axum::http::{HeaderMap, HeaderValue, Uri, header};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
-use client::wire::{Blob, Code, CommandOutcome, CommandReply, ConsistencyParameter, SEQUENCE_HEADER, SESSION_HEADER};
-use environment::channel::oneshot;
+use client::wire::limits::BLOB_BYTES_MAX;
+use client::wire::{Blob, Code, ConsistencyParameter, SEQUENCE_HEADER, SESSION_HEADER};
 use environment::timeout;
-use machine::{
-    Digest, FailureCode, IdempotencyKey, Index, Outcome, Read, ReadValue, Reply, Sequence, SubmitError, upload_name,
-};
+use machine::{Index, Read, ReadValue, SubmitError};
 use serde::Deserialize;
 
-use crate::apps::commands;
+use super::service;
+use super::upload::Upload;
 use crate::codes::{self, ApiError};
 use crate::http::body::BodyOptions;
 use crate::http::extract::{UrlPath, UrlQuery, path_bytes};
 use crate::http::openapi::problems::{CALL, READ, WRITE, problems};
-use crate::http::{Api, inner};
-use crate::limits::CHUNK_BYTES;
-use crate::routing::forward::Forward;
-use crate::routing::router::PendingWrite;
+use crate::http::{Api, consistency};
 use crate::security::route_permission::RequestTarget;
-use crate::{documents, tables};
-use client::wire::limits::BLOB_BYTES_MAX;
+use crate::service::{RequestContext, idempotency_key};
 
 /// The application table that stores the chunks.
 pub(crate) const CHUNKS_TABLE: &str = "pieces";
@@ -52,16 +47,16 @@ problems!(ReadProblems: READ, &[Code::UnknownTable, Code::RowNotFound, Code::Mig
 pub(crate) async fn store(
     State(api): State<Arc<Api>>,
     UrlPath(application): UrlPath<String>,
-    request: Request,
+    context: RequestContext,
+    mut request: Request,
 ) -> Result<Json<Blob>, ApiError> {
-    let mut headers = request.headers().clone();
     // Ignore the session headers. Each upload is a separate blob, independent of the command that later references it.
     for name in [SESSION_HEADER, SEQUENCE_HEADER] {
-        headers.remove(name);
+        request.headers_mut().remove(name);
     }
-    let _permit = admit(&api, &headers).await?;
-    let upload = Upload::receive(&api, &application, &headers, request).await?;
-    upload.store(&api, &application, &headers).await?;
+    let _permit = admit(&api, request.headers()).await?;
+    let upload = receive(&api, &application, request).await?;
+    upload.store(&api, &context, &application).await?;
     Ok(Json(upload.blob))
 }
 
@@ -87,8 +82,16 @@ pub(crate) async fn read_field(
     uri: Uri,
     UrlQuery(parameters): UrlQuery<ConsistencyParameter>,
 ) -> Result<Response, ApiError> {
-    let [application, field] = [2, 8].map(|position| String::from_utf8_lossy(&path_bytes(&uri, position)).into_owned());
-    let Json(answer) = tables::row(State(api.clone()), uri, UrlQuery(parameters)).await?;
+    let (application, table, key) = super::row_path(&uri);
+    let field = String::from_utf8_lossy(&path_bytes(&uri, 8)).into_owned();
+    let answer = service::row(
+        &api,
+        application.clone(),
+        table,
+        key,
+        consistency(parameters.consistency),
+    )
+    .await?;
     let pointer = if field.starts_with('/') {
         field.clone()
     } else {
@@ -135,142 +138,23 @@ pub(crate) async fn admit<'a>(api: &'a Api, headers: &HeaderMap) -> Result<impl 
     Ok(permit)
 }
 
-/// A request body in memory, with the reference that it has once it is stored.
-pub(crate) struct Upload {
-    pub blob: Blob,
-    bytes: Bytes,
-}
-
-impl Upload {
-    /// Reads the request body and assigns it an upload name. It stores nothing.
-    pub async fn receive(
-        api: &Api,
-        application: &str,
-        headers: &HeaderMap,
-        request: Request,
-    ) -> Result<Upload, ApiError> {
-        let expected = BodyOptions {
-            bytes_max: BLOB_BYTES_MAX,
-            what: "a blob",
-            as_is: true,
-        };
-        let route = RequestTarget::of(&request);
-        let request = api.buffer_request_with(request, expected).await?;
-        let unique = match commands::idempotency_key(headers)? {
-            Some(claim) => {
-                require_own_session(api, application, claim, &request).await?;
-                repeatable_id(api, claim, &request).await?
-            }
-            None => Digest::of(
-                [(); 2]
-                    .map(|()| api.environment.chance.next_u64().to_le_bytes())
-                    .as_flattened(),
-            ),
-        };
-        let bytes = request.body;
-        let media = headers.get(header::CONTENT_TYPE).and_then(|media| media.to_str().ok());
-        // Ignore the content type that curl sends by default.
-        let media = media.filter(|media| *media != "application/x-www-form-urlencoded");
-        let blob = Blob {
-            media: media.unwrap_or("application/octet-stream").to_owned(),
-            bytes: bytes.len() as u64,
-            upload: upload_name(route.collection(), unique),
-            pieces: u32::try_from(bytes.len().div_ceil(CHUNK_BYTES)).unwrap_or(u32::MAX),
-        };
-        Ok(Upload { blob, bytes })
-    }
-
-    /// Stores the chunks. They expire after an hour unless a write references them.
-    pub async fn store(&self, api: &Arc<Api>, application: &str, headers: &HeaderMap) -> Result<(), ApiError> {
-        // The session and sequence number belong to the write that references the chunks.
-        let mut inner_headers = headers.clone();
-        for name in [SESSION_HEADER, SEQUENCE_HEADER] {
-            inner_headers.remove(name);
-        }
-        let upload = &self.blob.upload;
-        for (number, chunk) in (0_u32..).zip(self.bytes.chunks(CHUNK_BYTES)) {
-            let length = u8::try_from(upload.len()).unwrap_or_default();
-            let payload = [&[length], upload.as_bytes(), &number.to_le_bytes(), chunk].concat();
-            let path = format!("/v1/apps/{}/commands/piece", client::escape(application));
-            let body = ("application/octet-stream", payload);
-            let request = inner::request(&inner_headers, (Method::POST, &path), body)?;
-            let names = (application.to_owned(), "piece".to_owned());
-            let response = commands::submit_v1(State(api.clone()), names, request).await;
-            let reply: CommandReply = inner::parse_response(response.map_err(add_blob_support_hint)?)
-                .await
-                .map_err(add_blob_support_hint)?;
-            if reply.outcome == CommandOutcome::Refused {
-                return Err(documents::error_from_refusal(&reply.reply));
-            }
-        }
-        Ok(())
-    }
-}
-
-/// Identifies an upload in a session. A retry must get the same name, so that its write is the same command. Any other request
-/// must get a different name, because its chunks are stored before its write can be rejected.
-async fn repeatable_id(api: &Api, claim: IdempotencyKey, request: &Forward) -> Result<Digest, ApiError> {
-    let (sender, receiver) = oneshot::channel();
-    let bytes = request.body.clone();
-    api.environment.spawn_worker("edge-upload-digest", async move {
-        let _ = sender.send(Digest::of(&bytes));
-    });
-    let stopped = |_| {
-        ApiError::new(
-            Code::Unavailable,
-            "this node is stopping, so the request had no effect. Use another node",
-        )
+/// Reads the request body as an upload. It stores nothing.
+pub(crate) async fn receive(api: &Api, application: &str, request: Request) -> Result<Upload, ApiError> {
+    let expected = BodyOptions {
+        bytes_max: BLOB_BYTES_MAX,
+        what: "a blob",
+        as_is: true,
     };
-    let content = receiver.await.map_err(stopped)?;
-    let (session, sequence, principal) = (claim.session.0, claim.sequence.0, request.principal());
-    Ok(Digest::of(
-        format!("{content} {session} {sequence} {}", principal.name()).as_bytes(),
-    ))
-}
-
-/// Rejects an upload in another principal's session before any chunk is stored.
-///
-/// Only apply knows who owns a session. It checks the owner first, and never runs a command with sequence 0. If this probe
-/// gets no reply, the write that follows the upload is still rejected.
-async fn require_own_session(
-    api: &Api,
-    application: &str,
-    claim: IdempotencyKey,
-    request: &Forward,
-) -> Result<(), ApiError> {
-    let probe = machine::Request {
-        caller: request.caller(&api.cluster.catalog()),
-        claim: Some(IdempotencyKey {
-            sequence: Sequence(0),
-            ..claim
-        }),
-        application: application.to_owned(),
-        command: "piece".to_owned(),
-        version: 1,
-        payload: Bytes::new(),
-    };
-    let work = PendingWrite {
-        bytes: 0,
-        repeatable: true,
-        time_max: api.limits.request_time_max,
-        request: request.clone(),
-    };
-    match timeout(&api.environment, work.time_max, api.router.submit(&work, &probe)).await {
-        Ok(Ok(Reply {
-            index,
-            outcome: Outcome::Failed(failure),
-        })) if failure.code() == FailureCode::PermissionDenied => Err(codes::from_failure(&failure, index)),
-        Ok(_) | Err(_) => Ok(()),
-    }
-}
-
-/// Adds a hint to the error if the application does not support blobs.
-fn add_blob_support_hint(mut refusal: ApiError) -> ApiError {
-    if refusal.0.code == Code::UnknownCommand {
-        refusal.0.detail += ". Its manifest must declare the command \"piece\" and the table \"pieces\" to accept blobs \
-                 (sdk::Blob)";
-    }
-    refusal
+    let (route, key) = (RequestTarget::of(&request), idempotency_key(request.headers()));
+    let media = request
+        .headers()
+        .get(header::CONTENT_TYPE)
+        .and_then(|media| media.to_str().ok());
+    // Ignore the content type that curl sends by default.
+    let media = media.filter(|media| *media != "application/x-www-form-urlencoded");
+    let media = media.unwrap_or("application/octet-stream").to_owned();
+    let request = api.buffer_request_with(request, expected).await?;
+    Upload::new(api, application, route.collection(), media, key?, request).await
 }
 
 /// Builds a response that streams a blob. Its headers make a browser download the content instead of executing it.

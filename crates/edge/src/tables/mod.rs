@@ -5,8 +5,10 @@ pub(crate) mod conversion;
 pub(crate) mod feed_cursor;
 pub(crate) mod indexes;
 pub(crate) mod moves;
+pub(crate) mod service;
 pub(crate) mod table_feed;
 pub(crate) mod timers;
+pub(crate) mod upload;
 
 use std::sync::Arc;
 
@@ -15,11 +17,12 @@ use axum::extract::State;
 use axum::http::Uri;
 use bytes::Bytes;
 use client::wire::{
-    Code, ConsistencyParameter, RangeDigest, RangeParameters, Row, RowAnswer, Rows, RowsParameters, TableList,
+    Code, ConsistencyParameter, RangeDigest, RangeParameters, RowAnswer, Rows, RowsParameters, TableList,
 };
 use machine::limits::SCAN_ROWS_MAX;
 use machine::{Consistency, Read, ReadValue, RowHash, Shape, TableId};
 
+use self::service::{after_prefix, plain};
 use crate::apps::convert;
 use crate::codes::{self, ApiError};
 use crate::http::cursor;
@@ -27,7 +30,6 @@ use crate::http::cursor::Range;
 use crate::http::extract::{Parameters, UrlPath, UrlQuery, parameter_bytes, path_bytes};
 use crate::http::openapi::problems::{ANY, READ, problems};
 use crate::http::{Api, consistency};
-use crate::limits::SCAN_ROWS_DEFAULT;
 
 problems!(ListProblems: ANY, &[Code::UnknownApplication, Code::Unavailable]);
 problems!(RowProblems: READ, &[Code::UnknownTable, Code::RowNotFound, Code::MigrationFailed]);
@@ -92,33 +94,16 @@ pub(super) async fn row(
     uri: Uri,
     UrlQuery(parameters): UrlQuery<ConsistencyParameter>,
 ) -> Result<Json<RowAnswer>, ApiError> {
-    // A key can contain any bytes, but axum's path extractor only produces strings.
-    let [application, table] = [2, 4].map(|segment| path_bytes(&uri, segment));
-    let [application, table] = [application, table].map(|name| String::from_utf8_lossy(&name).into_owned());
-    let key = path_bytes(&uri, 6);
-    let read = Read::Get {
-        application,
-        table: table.clone(),
-        key: key.clone(),
-    };
-    let result = api.read(read, consistency(parameters.consistency)).await?;
-    match result.value {
-        ReadValue::Document(Some(document)) => Ok(Json(RowAnswer {
-            index: result.index.0,
-            row: Row { key, document },
-        })),
-        ReadValue::Document(None) => {
-            let key = String::from_utf8_lossy(&key);
-            let missing = ApiError::new(
-                Code::RowNotFound,
-                format!("table {table:?} had no row {key:?} as of index {}", result.index),
-            );
-            Err(missing.at(result.index))
-        }
-        ReadValue::Pairs { .. } | ReadValue::Usage(_) | ReadValue::Answer(_) | ReadValue::Refused(_) => {
-            Err(codes::wrong_value())
-        }
-    }
+    let (application, table, key) = row_path(&uri);
+    let row = service::row(&api, application, table, key, consistency(parameters.consistency));
+    row.await.map(Json)
+}
+
+/// Returns the application, table and key in a row's path. A key can contain any bytes, but axum's path extractor only
+/// produces strings.
+fn row_path(uri: &Uri) -> (String, String, Bytes) {
+    let [application, table] = [2, 4].map(|segment| String::from_utf8_lossy(&path_bytes(uri, segment)).into_owned());
+    (application, table, path_bytes(uri, 6))
 }
 
 /// Scan rows in key order
@@ -141,37 +126,8 @@ pub(super) async fn rows(
     uri: Uri,
     UrlQuery(parameters): UrlQuery<RowsParameters>,
 ) -> Result<Json<Rows>, ApiError> {
-    let mut range = range(&uri);
-    if let Some(cursor) = parameters.cursor.as_ref().filter(|cursor| !cursor.is_empty()) {
-        range = cursor::remaining_range(cursor, range, parameters.reverse)?;
-    }
-    let limit = parameters.limit.unwrap_or(SCAN_ROWS_DEFAULT);
-    if limit == 0 {
-        return Err(ApiError::malformed("limit=0 selects no rows: use 1 or more"));
-    }
-    let read = Read::Scan {
-        application,
-        table: plain(table)?,
-        start: range.start,
-        end: range.end,
-        limit: limit.min(SCAN_ROWS_MAX),
-        reverse: parameters.reverse,
-    };
-    let result = api.read(read, consistency(parameters.consistency)).await?;
-    match result.value {
-        ReadValue::Pairs { pairs, more } => Ok(Json(Rows {
-            index: result.index.0,
-            next: match pairs.last() {
-                Some((last, _)) if more => Some(cursor::at(last, parameters.reverse)),
-                Some(_) | None => None,
-            },
-            rows: pairs.into_iter().map(|(key, document)| Row { key, document }).collect(),
-            more,
-        })),
-        ReadValue::Document(_) | ReadValue::Usage(_) | ReadValue::Answer(_) | ReadValue::Refused(_) => {
-            Err(codes::wrong_value())
-        }
-    }
+    let page = service::scan(&api, application, table, range(&uri), &parameters);
+    page.await.map(Json)
 }
 
 /// Get the digest of a range of rows
@@ -226,20 +182,8 @@ pub(super) async fn digest(
     }))
 }
 
-/// Rejects a table name that contains `/`. Such names denote indexes internally, and indexes have their own route.
-pub(super) fn plain(table: String) -> Result<String, ApiError> {
-    if table.contains('/') {
-        Err(ApiError::new(
-            Code::UnknownTable,
-            format!("there is no table {table:?}"),
-        ))
-    } else {
-        Ok(table)
-    }
-}
-
 /// Returns the key range of a scan: the intersection of `prefix`, `start` and `end`.
-fn range(uri: &Uri) -> Range {
+pub(super) fn range(uri: &Uri) -> Range {
     let [prefix, start, end] = ["prefix", "start", "end"].map(|name| parameter_bytes(uri, name));
     let prefix = prefix.unwrap_or_default();
     let ends = [end, after_prefix(&prefix)];
@@ -247,14 +191,6 @@ fn range(uri: &Uri) -> Range {
         start: start.unwrap_or_default().max(prefix),
         end: ends.into_iter().flatten().min(),
     }
-}
-
-/// Returns the first key after all keys that start with `prefix`, or `None` if there is no such key.
-pub(super) fn after_prefix(prefix: &[u8]) -> Option<Bytes> {
-    let last = prefix.iter().rposition(|byte| *byte < u8::MAX)?;
-    let mut after = prefix[..=last].to_vec();
-    after[last] += 1;
-    Some(after.into())
 }
 
 #[cfg(test)]
@@ -278,13 +214,5 @@ mod tests {
         check("prefix=b&start=a&end=bx", "b", Some("bx"));
         check("prefix=b&start=bb&end=d", "bb", Some("c"));
         check("prefix=&start=b", "b", None);
-    }
-
-    #[test]
-    fn after_prefix_increments_last_byte() {
-        assert_eq!(after_prefix(b"ab"), Some(Bytes::from_static(b"ac")));
-        assert_eq!(after_prefix(b"a\xff\xff"), Some(Bytes::from_static(b"b")));
-        assert_eq!(after_prefix(b"\xff"), None);
-        assert_eq!(after_prefix(b""), None);
     }
 }

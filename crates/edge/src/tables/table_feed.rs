@@ -102,7 +102,7 @@ pub(crate) async fn follow(
     let mut followed = TableFeed {
         span,
         application,
-        table: tables::plain(table)?,
+        table: tables::service::plain(table)?,
         prefix: parameters.prefix.unwrap_or_default().into(),
         follow: parameters.follow,
         form,
@@ -304,7 +304,7 @@ impl TableFeed {
             application: self.application.clone(),
             table: self.table.clone(),
             start,
-            end: tables::after_prefix(&self.prefix),
+            end: tables::service::after_prefix(&self.prefix),
             limit: SCAN_ROWS_MAX,
             reverse: false,
         };

@@ -20,7 +20,7 @@ use client::wire::{BATCH_MEDIA_TYPE, BatchAnswer, BatchCommand, Code};
 use environment::channel::mpsc;
 use machine::{Action, Feature, Right};
 
-use super::commands;
+use super::service::check_name;
 use crate::codes::ApiError;
 use crate::http::Api;
 use crate::http::body;
@@ -28,6 +28,7 @@ use crate::http::body::Media;
 use crate::http::extract::UrlPath;
 use crate::http::openapi::problems::{WRITE, problems};
 use crate::limits;
+use crate::service::idempotency_key;
 
 use results::ResultStream;
 use submission::Submission;
@@ -67,8 +68,8 @@ pub(crate) async fn submit(
     UrlPath(application): UrlPath<String>,
     request: Request,
 ) -> Result<Response, ApiError> {
-    commands::check_name(Code::UnknownApplication, "an application", &application)?;
-    let claim = commands::idempotency_key(request.headers())?;
+    check_name(Code::UnknownApplication, "an application", &application)?;
+    let claim = idempotency_key(request.headers())?;
     body::check_media(request.headers(), Media::Lines)?;
     let request = api.buffer_request(request, limits::BATCH_BYTES_MAX, "a batch").await?;
     let catalog = api.cluster.catalog();

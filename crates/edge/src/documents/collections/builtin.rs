@@ -8,7 +8,8 @@ use machine::limits::CONTRACT_BYTES_MAX;
 use machine::{Catalog, Digest, Feature, TIMERS};
 use serde_json::{Map, Value};
 
-use super::{APPLICATION, expiry, has};
+use super::manifest::has;
+use super::{APPLICATION, expiry};
 use crate::apps::convert;
 use crate::codes::ApiError;
 use crate::http::Api;

@@ -6,9 +6,6 @@
 //! - `/former/COLLECTION` lists earlier values of `expire_after_ms`. The module needs them to tell which expiry times
 //!   of rows written by 0.2.0 came from a rule.
 
-use std::sync::Arc;
-
-use axum::http::HeaderMap;
 use client::wire::{Code, CollectionRules, Manifest};
 use machine::limits::CONTRACT_BYTES_MAX;
 use machine::{Catalog, Consistency, Feature, Read, ReadValue, TIMERS};
@@ -16,12 +13,13 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use super::builtin::parse_config;
-use super::{
-    APPLICATION, Changed, change, has, is_internal_table, may_read, put_collection, read_query, require_module,
-};
+use super::manifest::{exists, has, put_collection};
+use super::service::{Changed, change, may_read, read_query, require_module};
+use super::{APPLICATION, is_internal_table};
 use crate::codes::ApiError;
 use crate::http::Api;
 use crate::limits::REROUTE_PAUSE;
+use crate::service::RequestContext;
 
 const EXPIRE_AFTER: &str = "expire_after_ms";
 /// The maximum number of former rules that are retained per collection.
@@ -42,19 +40,19 @@ pub(crate) struct ExpiryImpact {
 
 /// Sets a collection's rules, and recomputes the expiry times of its documents. `before` is its current `expire_after_ms`.
 pub(super) async fn set_rules(
-    api: &Arc<Api>,
-    headers: &HeaderMap,
+    api: &Api,
+    context: &RequestContext,
     name: &str,
     rules: &CollectionRules,
     before: Option<u64>,
     confirmed: bool,
 ) -> Result<Changed, ApiError> {
     let catalog = api.cluster.catalog();
-    let exists = super::exists(&catalog, name);
+    let exists = exists(&catalog, name);
     let is_new_rule = before != rules.expire_after_ms;
     let put = |manifest: &mut Manifest| put_collection(manifest, name, rules);
     if !catalog.has(Feature::DocumentsUpgrade) {
-        let mut changed = change(api, headers, &put).await?;
+        let mut changed = change(api, context, &put).await?;
         changed.warning = (exists && is_new_rule).then(|| {
             "existing documents keep their expiry times: recomputing them requires level 3 (seachange level raise)"
                 .to_owned()
@@ -65,7 +63,7 @@ pub(super) async fn set_rules(
     let is_dropped = catalog.kept_table(APPLICATION, name).is_some() && !exists;
     let mut restored = None;
     if is_dropped && rules.expire_after_ms.is_some() {
-        let changed = change(api, headers, &put).await?;
+        let changed = change(api, context, &put).await?;
         if !changed.done {
             return Ok(changed);
         }
@@ -73,10 +71,10 @@ pub(super) async fn set_rules(
     }
     let mut impact = None;
     if (exists || restored.is_some()) && (is_new_rule || confirmed) {
-        require_module(api, headers).await?;
+        require_module(api, context).await?;
         impact = Some(preview(api, name, rules.expire_after_ms).await?);
     }
-    let shows_counts = may_read(api, headers, name);
+    let shows_counts = may_read(api, context, name);
     let mut warning = None;
     match impact.as_mut().filter(|impact| impact.shortened > 0 && !confirmed) {
         Some(impact) if restored.is_some() => warning = Some(leave_alone(impact, shows_counts)),
@@ -92,7 +90,7 @@ pub(super) async fn set_rules(
         }
         put(manifest);
     };
-    let changed = change(api, headers, &alter).await?;
+    let changed = change(api, context, &alter).await?;
     Ok(Changed {
         change: changed.change.or(restored),
         done: changed.done && wait_for_recomputation(api, name).await?,

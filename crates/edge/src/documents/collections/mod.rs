@@ -5,8 +5,10 @@
 
 mod builtin;
 mod expiry;
+pub(crate) mod manifest;
 pub(crate) mod permanent_drop;
 pub(crate) mod schema;
+pub(crate) mod service;
 pub(crate) mod takeover;
 pub(crate) mod upgrade;
 
@@ -14,31 +16,27 @@ use std::sync::Arc;
 
 use axum::Json;
 use axum::extract::{Request, State};
-use axum::http::{HeaderMap, Method, StatusCode, Uri};
+use axum::http::{HeaderMap, StatusCode, Uri};
 use axum::response::{IntoResponse, Response};
-use client::wire::{
-    Code, Collection, CollectionList, CollectionRules, IndexSpec, Manifest, ModuleStored, Planned, StepTaken, TableSpec,
-};
-use machine::{Action, Catalog, ChangeId, Consistency, Level, Read, ReadValue, Right, Stage};
-use serde::de::DeserializeOwned;
+use client::wire::{Code, Collection, CollectionList, CollectionRules};
+use machine::Catalog;
 use serde::{Deserialize, Serialize};
-use serde_json::json;
 
 pub use self::builtin::Documents;
 pub(crate) use self::builtin::next_version;
 use self::expiry::ExpiryImpact;
-use super::{input, preconditions};
-use crate::apps::{changes, modules};
-use crate::codes::{self, ApiError};
-use crate::documents;
+use self::manifest::{check_name, collections_of, rules_of, unknown};
+use self::service::Changed;
+use super::preconditions;
+use crate::codes::ApiError;
+use crate::http::Api;
 use crate::http::body;
 use crate::http::body::Media;
 use crate::http::extract::{Parameters, UrlPath, UrlQuery, parameter_bytes};
 use crate::http::json::parse;
 use crate::http::openapi::problems::{ANY, WRITE, problems};
-use crate::http::{Api, inner};
-use crate::limits::{DOCUMENT_BODY_BYTES_MAX, REROUTE_PAUSE};
-use crate::security::authenticate::principal_of;
+use crate::limits::DOCUMENT_BODY_BYTES_MAX;
+use crate::service::RequestContext;
 use crate::tables::blobs::CHUNKS_TABLE;
 
 /// The application that owns the collections.
@@ -47,10 +45,6 @@ pub(crate) const APPLICATION: &str = "documents";
 pub(crate) const HISTORY: &str = "history";
 /// The application's internal tables, which are not collections.
 const INTERNAL_TABLES: [&str; 2] = [HISTORY, CHUNKS_TABLE];
-/// The JSON pointer to the user's document within a row.
-const DOCUMENT_POINTER: &str = "/document";
-/// The shape of every collection's table.
-const SHAPE: u16 = 1;
 
 problems!(ListProblems: ANY, &[Code::Unavailable]);
 problems!(ShowProblems: ANY, &[Code::UnknownTable, Code::Unavailable]);
@@ -114,25 +108,17 @@ pub(crate) async fn show(
 pub(crate) async fn set(
     State(api): State<Arc<Api>>,
     UrlPath(name): UrlPath<String>,
+    context: RequestContext,
     request: Request,
 ) -> Result<Response, ApiError> {
-    check(&name)?;
+    check_name(&name)?;
     let parameters = SetParameters::of(request.uri())?;
-    let headers = request.headers().clone();
     let Some(rules) = read_rules(&api, request).await? else {
-        require(&api, &headers, &name).await?;
-        return Ok(Changed::new(None, true).into_response(name));
+        service::require(&api, &context, &name).await?;
+        return Ok(render(name, Changed::new(None, true)));
     };
-    let active = rules_of(&api, &api.fresh_catalog().await?.1, &name)?.unwrap_or_default();
-    input::check_rules(&rules, &active)?;
-    permanent_drop::require_finished(&api, &headers, &name).await?;
-    if let Some(schema) = rules.schema.as_ref().filter(|_| rules.schema != active.schema) {
-        require_module(&api, &headers).await?;
-        schema::check(&api, &headers, &name, schema).await?;
-    }
-    let (before, confirmed) = (active.expire_after_ms, parameters.shorten_expiry);
-    let changed = expiry::set_rules(&api, &headers, &name, &rules, before, confirmed).await?;
-    Ok(changed.into_response(name))
+    let changed = service::set(&api, &context, &name, &rules, parameters.shorten_expiry).await?;
+    Ok(render(name, changed))
 }
 
 /// Reads the body of a `PUT`. Returns `None` if it is empty.
@@ -160,15 +146,7 @@ pub(crate) async fn confirm_unchanged(api: &Api, catalog: &Catalog, name: &str, 
     let active = rules_of(api, catalog, name).ok()??;
     let rules = read_rules(api, request).await.ok()?;
     let is_unchanged = rules.is_none_or(|rules| rules == active);
-    is_unchanged.then(|| Changed::new(None, true).into_response(name.to_owned()))
-}
-
-/// Returns whether a response to the caller may include ids, values and counts of the collection's documents.
-fn may_read(api: &Api, headers: &HeaderMap, name: &str) -> bool {
-    let permission = Action::within(Right::Read, APPLICATION, name);
-    api.cluster
-        .catalog()
-        .allows(principal_of(headers).caller.as_ref(), &permission)
+    is_unchanged.then(|| render(name.to_owned(), Changed::new(None, true)))
 }
 
 /// The query string of a change of rules.
@@ -214,21 +192,13 @@ pub(crate) async fn drop_one(
     State(api): State<Arc<Api>>,
     UrlPath(name): UrlPath<String>,
     UrlQuery(parameters): UrlQuery<DropParameters>,
+    context: RequestContext,
     headers: HeaderMap,
 ) -> Result<Response, ApiError> {
-    check(&name)?;
+    check_name(&name)?;
     preconditions::reject_others(&headers, &[])?;
-    let (_, catalog) = api.fresh_catalog().await?;
-    let is_repeated = parameters.for_good && permanent_drop::is_pending(&catalog, &name);
-    if !exists(&catalog, &name) && !is_repeated {
-        return Err(unknown(&name));
-    }
-    let changed = if parameters.for_good {
-        permanent_drop::run(&api, &headers, &name).await?
-    } else {
-        change(&api, &headers, &|manifest| remove_collection(manifest, &name)).await?
-    };
-    Ok(changed.into_response(name))
+    let changed = service::drop_collection(&api, &context, &name, parameters.for_good).await?;
+    Ok(render(name, changed))
 }
 
 /// The query string of a request to drop a collection.
@@ -247,174 +217,6 @@ impl Parameters for DropParameters {
 /// Returns whether `table` is an internal table that all collections share.
 pub(crate) fn is_internal_table(table: &str) -> bool {
     INTERNAL_TABLES.contains(&table)
-}
-
-/// Returns whether a collection exists in `catalog`. Fails if the name is invalid, or if the application is a user's own.
-fn find_in(api: &Api, catalog: &Catalog, name: &str) -> Result<bool, ApiError> {
-    check(name)?;
-    if catalog.active_version(APPLICATION).is_some() {
-        api.builtin()?.check_origin(catalog)?;
-    }
-    Ok(exists(catalog, name))
-}
-
-/// Returns whether a collection exists, even if this node has not applied its creation yet.
-pub(crate) async fn find(api: &Api, name: &str) -> Result<bool, ApiError> {
-    if find_in(api, &api.cluster.catalog(), name)? {
-        return Ok(true);
-    }
-    find_in(api, &api.fresh_catalog().await?.1, name)
-}
-
-/// Creates a collection without rules if it does not exist.
-pub(crate) async fn require(api: &Arc<Api>, headers: &HeaderMap, name: &str) -> Result<(), ApiError> {
-    require_with(api, headers, name, &CollectionRules::default()).await
-}
-
-/// Creates a collection with these rules if it does not exist.
-pub(crate) async fn require_with(
-    api: &Arc<Api>,
-    headers: &HeaderMap,
-    name: &str,
-    rules: &CollectionRules,
-) -> Result<(), ApiError> {
-    if find_in(api, &api.cluster.catalog(), name)? {
-        return Ok(());
-    }
-    permanent_drop::require_finished(api, headers, name).await?;
-    let add = |manifest: &mut Manifest| {
-        if !has(manifest, name) {
-            put_collection(manifest, name, rules);
-        }
-    };
-    let changed = change(api, headers, &add).await?;
-    if changed.done {
-        Ok(())
-    } else {
-        Err(ApiError::new(
-            Code::Unavailable,
-            format!("collection {name} is still being created, so nothing was written: retry after a delay"),
-        ))
-    }
-}
-
-pub(crate) fn unknown(name: &str) -> ApiError {
-    let detail = format!("collection {name:?} does not exist: `GET /v1/collections` lists the collections");
-    ApiError::new(Code::UnknownTable, detail)
-}
-
-/// Rejects an invalid or reserved collection name.
-fn check(name: &str) -> Result<(), ApiError> {
-    if !machine::apps::manifest::is_name(name) {
-        let detail = format!(
-            "{name:?} is not a valid collection name: start with a letter, and use only a-z 0-9 - _; the request had \
-             no effect"
-        );
-        return Err(ApiError::new(Code::UnknownTable, detail));
-    }
-    if INTERNAL_TABLES.contains(&name) {
-        Err(ApiError::new(
-            Code::UnknownTable,
-            format!(
-                "{name:?} is reserved for an internal table: choose another collection name; the request had no \
-                     effect"
-            ),
-        ))
-    } else {
-        Ok(())
-    }
-}
-
-fn has(manifest: &Manifest, name: &str) -> bool {
-    manifest.tables.iter().any(|table| table.name == name)
-}
-
-/// Returns whether the active version has a table for the collection, and is not deleting it.
-pub(crate) fn exists(catalog: &Catalog, name: &str) -> bool {
-    let active = catalog.active_version(APPLICATION);
-    active.is_some_and(|version| version.manifest.table(name).is_some()) && !permanent_drop::is_pending(catalog, name)
-}
-
-/// Returns a collection's rules, or `None` if it does not exist.
-pub(crate) fn rules_of(api: &Api, catalog: &Catalog, name: &str) -> Result<Option<CollectionRules>, ApiError> {
-    let Some(mut manifest) = api.collections_manifest(catalog)? else {
-        return Ok(None);
-    };
-    manifest.tables.retain(|table| table.name == name);
-    Ok(collections_of(&manifest).pop().map(|collection| collection.rules))
-}
-
-fn collections_of(manifest: &Manifest) -> Vec<Collection> {
-    let collections = manifest.tables.iter().filter(|table| {
-        !is_internal_table(&table.name) && !manifest.config.get(&table.name).is_some_and(permanent_drop::is_marker)
-    });
-    let show = |table: &TableSpec| {
-        let rules = manifest.config.get(&table.name).cloned().unwrap_or_default();
-        let outside = |index: &IndexSpec| IndexSpec {
-            fields: index.fields.iter().map(|field| outer_field(field)).collect(),
-            ..index.clone()
-        };
-        Collection {
-            name: table.name.clone(),
-            rules: CollectionRules {
-                indexes: table.indexes.iter().map(outside).collect(),
-                ..serde_json::from_value(rules).unwrap_or_default()
-            },
-        }
-    };
-    collections.map(show).collect()
-}
-
-/// Converts a field path within the row to the corresponding path within the user's document.
-fn outer_field(field: &str) -> String {
-    let field = field.strip_prefix('/').unwrap_or(field);
-    let within = DOCUMENT_POINTER.trim_start_matches('/');
-    let field = field.strip_prefix(within).and_then(|field| field.strip_prefix('/'));
-    field.unwrap_or_default().to_owned()
-}
-
-/// Adds a collection with these rules to the manifest, replacing any collection of the same name.
-fn put_collection(manifest: &mut Manifest, name: &str, rules: &CollectionRules) {
-    let inside = |index: &IndexSpec| IndexSpec {
-        fields: index
-            .fields
-            .iter()
-            .map(|field| format!("{DOCUMENT_POINTER}/{}", field.strip_prefix('/').unwrap_or(field)))
-            .collect(),
-        ..index.clone()
-    };
-    let table = TableSpec {
-        name: name.to_owned(),
-        shape: SHAPE,
-        converts: Vec::new(),
-        indexes: rules.indexes.iter().map(inside).collect(),
-    };
-    match manifest.tables.iter_mut().find(|table| table.name == name) {
-        Some(known) => *known = table,
-        None => manifest.tables.push(table),
-    }
-    let rules = CollectionRules {
-        indexes: Vec::new(),
-        ..rules.clone()
-    };
-    if rules == CollectionRules::default() {
-        drop(manifest.config.remove(name))
-    } else {
-        drop(manifest.config.insert(name.to_owned(), json!(rules)))
-    }
-}
-
-fn remove_collection(manifest: &mut Manifest, name: &str) {
-    manifest.tables.retain(|table| table.name != name);
-    manifest.config.remove(name);
-}
-
-/// The result of a change of a collection.
-struct Changed {
-    change: Option<u64>,
-    done: bool,
-    expiry: Option<ExpiryImpact>,
-    warning: Option<String>,
 }
 
 /// The response to a change of a collection.
@@ -437,182 +239,18 @@ pub(crate) struct CollectionChanged {
     warning: Option<String>,
 }
 
-impl Changed {
-    fn new(change: Option<u64>, done: bool) -> Changed {
-        Changed {
-            change,
-            done,
-            expiry: None,
-            warning: None,
-        }
-    }
-
-    fn into_response(self, name: String) -> Response {
-        let status = if self.done {
-            StatusCode::OK
-        } else {
-            StatusCode::ACCEPTED
-        };
-        let body = CollectionChanged {
-            name,
-            change: self.change,
-            done: self.done,
-            expiry: self.expiry,
-            warning: self.warning,
-        };
-        (status, Json(body)).into_response()
-    }
-}
-
-/// Installs or upgrades the module if necessary, so that its commands and queries can be used.
-async fn require_module(api: &Arc<Api>, headers: &HeaderMap) -> Result<(), ApiError> {
-    if change(api, headers, &|_| ()).await?.done {
-        return Ok(());
-    }
-    let detail = "the documents module is still being installed: retry later; the collection was not changed";
-    Err(ApiError::new(Code::Unavailable, detail))
-}
-
-/// Applies `alter` to the active manifest and plans the result, after any running change of the application has ended.
-/// Installs the application if necessary. Does nothing if the manifest and module would be unchanged.
-async fn change(
-    api: &Arc<Api>,
-    headers: &HeaderMap,
-    alter: &(dyn Fn(&mut Manifest) + Send + Sync),
-) -> Result<Changed, ApiError> {
-    let deadline = api.environment.clock.now() + api.limits.hold_max;
-    loop {
-        let (_, catalog) = api.fresh_catalog().await?;
-        if catalog.cluster.level == Level(0) {
-            // A new cluster briefly has a leader but not yet its first entry, which sets the level.
-            if api.environment.clock.now() > deadline {
-                let detail = "the cluster is still initializing, so the request had no effect: retry after a delay";
-                return Err(ApiError::new(Code::Unavailable, detail));
-            }
-            api.environment.sleep(REROUTE_PAUSE).await;
-            continue;
-        }
-        if let Some((id, ..)) = catalog.running_change(APPLICATION) {
-            if unique_violation(api, headers, &catalog, id).is_some() {
-                // The change is blocked by duplicates, and the request that planned it is no longer waiting to abort
-                // it.
-                abort(api, headers, id).await?;
-                continue;
-            }
-            if api.environment.clock.now() > deadline {
-                let detail = format!(
-                    "change {id} of the collections is still in progress, so the request had no effect: `GET \
-                         /v1/changes/{id}` shows its blockers"
-                );
-                return Err(ApiError::new(Code::ChangeRefused, detail));
-            }
-            api.environment.sleep(REROUTE_PAUSE).await;
-            continue;
-        }
-        let Some(manifest) = api.builtin()?.next_manifest(&catalog, alter)? else {
-            return Ok(Changed::new(None, true));
-        };
-        permanent_drop::check_preserved(&catalog, &manifest)?;
-        let version = manifest.version;
-        let refused = match plan(api, headers, &catalog, manifest).await {
-            Ok(change) => return wait_for_change(api, headers, change).await,
-            Err(refusal) => refusal,
-        };
-        // Retry if the plan lost a race with a concurrent change.
-        let (_, now) = api.fresh_catalog().await?;
-        let lost_race = now.running_change(APPLICATION).is_some() || next_version(&now) != version;
-        if refused.code() != Code::ChangeRefused || !lost_race {
-            return Err(refused);
-        }
-    }
-}
-
-/// Uploads the module unless it is already active, and plans the change.
-async fn plan(
-    api: &Arc<Api>,
-    headers: &HeaderMap,
-    catalog: &Catalog,
-    manifest: Manifest,
-) -> Result<ChangeId, ApiError> {
-    let release = api.builtin()?.release(catalog);
-    if !release.is_active(catalog) {
-        let (module, digest) = (&release.module, release.digest);
-        let path = format!("/v1/modules/{digest}");
-        let body = ("application/octet-stream", module.clone());
-        let upload = inner::request(headers, (Method::PUT, &path), body)?;
-        let stored = modules::store(State(api.clone()), UrlPath(digest.to_string()), upload).await?;
-        inner::parse_response::<ModuleStored>(stored).await?;
-    }
-    let plan = serde_json::to_vec(&release.plan(manifest)).unwrap_or_default();
-    let plan = inner::request(headers, (Method::POST, "/v1/changes"), ("application/json", plan))?;
-    let planned = changes::plan(State(api.clone()), plan).await?;
-    let Planned { change } = inner::parse_response(planned).await?;
-    Ok(ChangeId(change))
-}
-
-/// Waits until a change ends or the request's hold time expires.
-async fn wait_for_change(api: &Arc<Api>, headers: &HeaderMap, id: ChangeId) -> Result<Changed, ApiError> {
-    let deadline = api.environment.clock.now() + api.limits.hold_max;
-    loop {
-        let catalog = api.cluster.catalog();
-        takeover::require_serving(&catalog, headers)?;
-        let stage = catalog.changes.get(&id).map(|change| change.stage);
-        let done = match stage {
-            Some(Stage::Finalized) => true,
-            Some(Stage::Aborted | Stage::Reverted) => {
-                let detail = format!("change {id} was aborted or reverted, so the request had no effect");
-                return Err(ApiError::new(Code::ChangeRefused, detail));
-            }
-            Some(Stage::Preparing | Stage::Ready | Stage::Switched) | None => false,
-        };
-        if !done && let Some(detail) = unique_violation(api, headers, &catalog, id) {
-            // Abort the change, which would otherwise block all other changes until the duplicates are fixed.
-            abort(api, headers, id).await?;
-            return Err(ApiError::new(
-                Code::DocumentDuplicate,
-                format!("{detail}; the request had no effect"),
-            ));
-        }
-        if done || api.environment.clock.now() > deadline {
-            return Ok(Changed::new(Some(id.0), done));
-        }
-        api.environment.sleep(REROUTE_PAUSE).await;
-    }
-}
-
-async fn abort(api: &Arc<Api>, headers: &HeaderMap, id: ChangeId) -> Result<(), ApiError> {
-    let path = format!("/v1/changes/{id}/abort");
-    let request = inner::request(headers, (Method::POST, &path), ("application/json", "{}"))?;
-    let aborted = changes::step(State(api.clone()), UrlPath((id.0, "abort".to_owned())), request).await?;
-    inner::parse_response::<StepTaken>(aborted).await.map(drop)
-}
-
-/// Describes the duplicates that violate a unique index added by change `id`, once that index is fully built.
-fn unique_violation(api: &Api, headers: &HeaderMap, catalog: &Catalog, id: ChangeId) -> Option<String> {
-    let mut indexes = catalog.indexes.get(APPLICATION)?.stored.values();
-    let index =
-        indexes.find(|index| index.pending_change == Some(id) && index.done.is_some() && index.duplicates > 0)?;
-    let (count, name, table) = (index.duplicates, &index.spec.name, &index.spec.table);
-    if !may_read(api, headers, table) {
-        return Some(format!(
-            "some documents have the same values in the unique index {name} (listing them requires `read documents {table}`)"
-        ));
-    }
-    let sample = index
-        .samples
-        .first()
-        .map_or_else(String::new, |sample| format!(" ({sample})"));
-    Some(format!(
-        "{count} documents have the same values as others in the unique index {name}{sample}"
-    ))
-}
-
-/// Runs a query of the module. It checks no permission, so the caller must decide what the client may see of the reply.
-async fn read_query<T: DeserializeOwned>(api: &Api, query: Read) -> Result<T, ApiError> {
-    match api.read(query, Consistency::Linearizable).await?.value {
-        ReadValue::Answer(reply) => serde_json::from_slice(&reply)
-            .map_err(|error| ApiError::new(Code::Internal, format!("cannot read the reply to a query: {error}"))),
-        ReadValue::Refused(reason) => Err(documents::error_from_refusal(&reason)),
-        ReadValue::Document(_) | ReadValue::Pairs { .. } | ReadValue::Usage(_) => Err(codes::wrong_value()),
-    }
+fn render(name: String, changed: Changed) -> Response {
+    let status = if changed.done {
+        StatusCode::OK
+    } else {
+        StatusCode::ACCEPTED
+    };
+    let body = CollectionChanged {
+        name,
+        change: changed.change,
+        done: changed.done,
+        expiry: changed.expiry,
+        warning: changed.warning,
+    };
+    (status, Json(body)).into_response()
 }

@@ -8,26 +8,23 @@
 //! The module of 0.2.0 has neither the marker nor the timer. At level 2 the request therefore validates the drop, deletes the data
 //! and then plans the drop.
 
-use std::sync::Arc;
-
-use axum::extract::State;
-use axum::http::{HeaderMap, Method};
 use bytes::Bytes;
-use client::wire::{Code, CollectionRules, CommandOutcome, CommandReply, Manifest, SEQUENCE_HEADER, SESSION_HEADER};
+use client::wire::{Code, CollectionRules, CommandOutcome, Manifest};
 use machine::change::preview;
 use machine::{Catalog, Consistency, Feature, Read, ReadValue, TIMERS};
 use serde_json::{Value, json};
 
 use super::builtin::parse_config;
-use super::{
-    APPLICATION, Changed, HISTORY, change, expiry, has, plan, put_collection, remove_collection, require_module,
-    unknown, upgrade,
-};
-use crate::apps::{commands, internal_commands};
+use super::manifest::{has, put_collection, remove_collection, unknown};
+use super::service::{Changed, change, plan, require_module};
+use super::{APPLICATION, HISTORY, expiry, upgrade};
+use crate::apps::service::{Command, read_plan, submit};
 use crate::codes::{self, ApiError};
-use crate::http::{Api, inner};
+use crate::documents::service::error_from_refusal;
+use crate::http::Api;
 use crate::limits::REROUTE_PAUSE;
-use crate::{documents, tables};
+use crate::service::RequestContext;
+use crate::tables::service::after_prefix;
 
 /// The member of a collection's rules that marks it as dropped.
 const MARKER: &str = "/dropped";
@@ -71,16 +68,16 @@ fn still_deleting(name: &str) -> ApiError {
 }
 
 /// Drops a collection with its documents, versions and files.
-pub(super) async fn run(api: &Arc<Api>, headers: &HeaderMap, name: &str) -> Result<Changed, ApiError> {
-    require_module(api, headers).await?;
+pub(super) async fn run(api: &Api, context: &RequestContext, name: &str) -> Result<Changed, ApiError> {
+    require_module(api, context).await?;
     if !api.cluster.catalog().has(Feature::DocumentsUpgrade) {
-        return run_at_level_2(api, headers, name).await;
+        return run_at_level_2(api, context, name).await;
     }
-    let changed = change(api, headers, &|manifest| mark(manifest, name)).await?;
+    let changed = change(api, context, &|manifest| mark(manifest, name)).await?;
     if changed.change.is_none() {
         return Err(unknown(name));
     }
-    let done = changed.done && wait(api, headers, name).await;
+    let done = changed.done && wait(api, context, name).await;
     Ok(Changed::new(changed.change, done))
 }
 
@@ -102,15 +99,15 @@ fn timer_key(name: &str) -> String {
 }
 
 /// Waits until the name is free for a new collection.
-pub(super) async fn require_finished(api: &Arc<Api>, headers: &HeaderMap, name: &str) -> Result<(), ApiError> {
-    if wait(api, headers, name).await {
+pub(super) async fn require_finished(api: &Api, context: &RequestContext, name: &str) -> Result<(), ApiError> {
+    if wait(api, context, name).await {
         return Ok(());
     }
     Err(still_deleting(name))
 }
 
 /// Waits until no drop of the collection is pending. Returns `false` if that takes too long.
-async fn wait(api: &Arc<Api>, headers: &HeaderMap, name: &str) -> bool {
+async fn wait(api: &Api, context: &RequestContext, name: &str) -> bool {
     let deadline = api.environment.clock.now() + api.limits.hold_max;
     let mut has_planned = false;
     loop {
@@ -124,7 +121,7 @@ async fn wait(api: &Arc<Api>, headers: &HeaderMap, name: &str) -> bool {
         if !has_planned && let Some(manifest) = next_step(api, &catalog).await {
             // This only saves the wait for the leader's next poll, so a failure needs no retry.
             has_planned = true;
-            if let Err(refusal) = plan(api, headers, &catalog, manifest).await {
+            if let Err(refusal) = plan(api, context, &catalog, manifest).await {
                 tracing::debug!(error = %refusal.0.detail, "leaving the removal of a dropped collection to the leader");
             }
         }
@@ -194,7 +191,7 @@ async fn is_empty(api: &Api, table: &str, prefix: &str) -> bool {
     let read = Read::Scan {
         application: APPLICATION.to_owned(),
         table: table.to_owned(),
-        end: tables::after_prefix(&start),
+        end: after_prefix(&start),
         start,
         limit: 1,
         // The deletion starts at the first key, so a forward scan would pass all of its tombstones.
@@ -206,7 +203,7 @@ async fn is_empty(api: &Api, table: &str, prefix: &str) -> bool {
 
 /// Returns the error with which apply would reject the manifest.
 fn check_plan(api: &Api, catalog: &Catalog, manifest: Manifest) -> Result<(), ApiError> {
-    let (plan, safeguards) = internal_commands::read_plan(api.builtin()?.release(catalog).plan(manifest), api)?;
+    let (plan, safeguards) = read_plan(api, api.builtin()?.release(catalog).plan(manifest))?;
     let checks = preview(catalog, &plan, &safeguards).checks;
     let mut refused = checks
         .iter()
@@ -216,18 +213,18 @@ fn check_plan(api: &Api, catalog: &Catalog, manifest: Manifest) -> Result<(), Ap
     })
 }
 
-async fn run_at_level_2(api: &Arc<Api>, headers: &HeaderMap, name: &str) -> Result<Changed, ApiError> {
+async fn run_at_level_2(api: &Api, context: &RequestContext, name: &str) -> Result<Changed, ApiError> {
     let remove = |manifest: &mut Manifest| remove_collection(manifest, name);
     let (_, catalog) = api.fresh_catalog().await?;
     let manifest = api.builtin()?.next_manifest(&catalog, &remove)?;
     check_plan(api, &catalog, manifest.ok_or_else(|| unknown(name))?)?;
-    if !clear_page(api, headers, name).await? {
-        return change(api, headers, &remove).await;
+    if !clear_page(api, context, name).await? {
+        return change(api, context, &remove).await;
     }
     // Data has been deleted, so no later error may look like a rejection.
     let finish = async {
-        while clear_page(api, headers, name).await? {}
-        change(api, headers, &remove).await
+        while clear_page(api, context, name).await? {}
+        change(api, context, &remove).await
     };
     finish.await.map_err(|refusal| {
         let detail = format!(
@@ -240,19 +237,11 @@ async fn run_at_level_2(api: &Arc<Api>, headers: &HeaderMap, name: &str) -> Resu
 }
 
 /// Deletes one page of a collection's data. Returns whether it deleted anything.
-async fn clear_page(api: &Arc<Api>, headers: &HeaderMap, name: &str) -> Result<bool, ApiError> {
-    let mut headers = headers.clone();
-    for name in [SESSION_HEADER, SEQUENCE_HEADER] {
-        headers.remove(name);
-    }
-    let payload = json!({"collection": name}).to_string();
-    let path = format!("/v1/apps/{APPLICATION}/commands/clear");
-    let request = inner::request(&headers, (Method::POST, &path), ("application/json", payload))?;
-    let names = (APPLICATION.to_owned(), "clear".to_owned());
-    let response = commands::submit_v1(State(api.clone()), names, request).await?;
-    let reply: CommandReply = inner::parse_response(response).await?;
+async fn clear_page(api: &Api, context: &RequestContext, name: &str) -> Result<bool, ApiError> {
+    let command = Command::new(APPLICATION, "clear", json!({"collection": name}).to_string());
+    let reply = submit(api, context.call(command)?).await?.into_result().await?;
     if reply.outcome == CommandOutcome::Refused {
-        return Err(documents::error_from_refusal(&reply.reply));
+        return Err(error_from_refusal(&reply.reply));
     }
     Ok(&*reply.reply != b"false")
 }

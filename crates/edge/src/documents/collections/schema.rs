@@ -1,14 +1,16 @@
 //! Validation of a new schema, and of the stored documents against it.
 
-use axum::http::HeaderMap;
 use client::wire::Code;
 use machine::{Consistency, Feature, Read, ReadValue, Shape};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::{APPLICATION, HISTORY, SHAPE, exists, may_read, read_query};
+use super::manifest::{SHAPE, exists};
+use super::service::{may_read, read_query};
+use super::{APPLICATION, HISTORY};
 use crate::codes::ApiError;
 use crate::http::Api;
+use crate::service::RequestContext;
 
 /// The reply to the query `misfits`.
 #[derive(Deserialize)]
@@ -25,7 +27,7 @@ struct Misfit {
 
 /// Rejects a schema that is not supported, or that a stored document violates. This includes the retained documents of a dropped
 /// collection, which return when it is created again.
-pub(super) async fn check(api: &Api, headers: &HeaderMap, name: &str, schema: &Value) -> Result<(), ApiError> {
+pub(super) async fn check(api: &Api, context: &RequestContext, name: &str, schema: &Value) -> Result<(), ApiError> {
     let catalog = api.cluster.catalog();
     let is_dropped = catalog.kept_table(APPLICATION, name).is_some();
     // The query needs a table, and this range of the history is empty. It therefore checks only the schema.
@@ -42,13 +44,13 @@ pub(super) async fn check(api: &Api, headers: &HeaderMap, name: &str, schema: &V
                 continue;
             }
             Err(refusal) if is_exhausted(&refusal) => {
-                let detail = explain_exhausted(api, headers, name, after.as_deref(), is_dropped).await;
+                let detail = explain_exhausted(api, context, name, after.as_deref(), is_dropped).await;
                 return Err(ApiError::new(Code::FuelExhausted, detail));
             }
             found => found?,
         };
         if !found.misfits.is_empty() {
-            let listed = may_read(api, headers, name).then_some(found.misfits.as_slice());
+            let listed = may_read(api, context, name).then_some(found.misfits.as_slice());
             return Err(violated(name, is_dropped, listed));
         }
         match found.next {
@@ -94,7 +96,7 @@ pub(crate) fn too_expensive(name: &str, id: Option<&str>) -> String {
 /// Describes the failure to validate the first document after `after`.
 async fn explain_exhausted(
     api: &Api,
-    headers: &HeaderMap,
+    context: &RequestContext,
     name: &str,
     after: Option<&str>,
     is_dropped: bool,
@@ -107,7 +109,7 @@ async fn explain_exhausted(
         );
     }
     let anonymous = too_expensive(name, None);
-    if !may_read(api, headers, name) {
+    if !may_read(api, context, name) {
         return format!("{anonymous}. Identifying the document requires `read documents {name}`");
     }
     if is_dropped {

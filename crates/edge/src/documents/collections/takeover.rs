@@ -1,15 +1,14 @@
 //! The rules of collections in a takeover.
 
-use std::sync::Arc;
-
-use axum::http::HeaderMap;
-use client::wire::{ApplicationInfo, Code, CollectionRules, Manifest};
+use client::wire::{ApplicationInfo, Code, CollectionRules, IndexSpec, Manifest};
 use machine::{Catalog, Feature};
 
-use super::{change, collections_of, expiry, put_collection};
+use super::expiry;
+use super::manifest::{collections_of, put_collection};
+use super::service::change;
 use crate::codes::ApiError;
 use crate::http::Api;
-use crate::migration::{cutover_redirect, sync_schema};
+use crate::service::RequestContext;
 
 /// A collection of the source cluster whose documents are copied unchanged.
 pub(crate) struct Followed {
@@ -26,8 +25,8 @@ pub(crate) struct Followed {
 /// They also get the source's former expiry rules, which identify the rule-based expiry times of rows that 0.2.0 wrote. If the source
 /// still runs that module, it has not recomputed those times, so this cluster does.
 pub(crate) async fn adopt_rules(
-    api: &Arc<Api>,
-    headers: &HeaderMap,
+    api: &Api,
+    context: &RequestContext,
     source: &ApplicationInfo,
     followed: &[Followed],
     replace: bool,
@@ -60,11 +59,7 @@ pub(crate) async fn adopt_rules(
                 continue;
             };
             if replace {
-                put_collection(
-                    manifest,
-                    &own.name,
-                    &sync_schema::merge_rules(&collection.rules, &own.rules),
-                );
+                put_collection(manifest, &own.name, &merge_rules(&collection.rules, &own.rules));
             }
             // With another rule, the takeover is refused.
             if can_recompute && (replace || own.rules.expire_after_ms == collection.rules.expire_after_ms) {
@@ -77,18 +72,57 @@ pub(crate) async fn adopt_rules(
             }
         }
     };
-    if change(api, headers, &alter).await?.done {
+    if change(api, context, &alter).await?.done {
         return Ok(());
     }
     let detail = "the source's rules are still being applied to the collections. Try again later";
     Err(ApiError::new(Code::Unavailable, detail))
 }
 
+/// Returns the serving cluster's rules for a collection, plus any non-unique indexes that only the other cluster has.
+fn merge_rules(serving: &CollectionRules, other: &CollectionRules) -> CollectionRules {
+    let mut both = serving.clone();
+    let is_new = |index: &&IndexSpec| !index.unique && serving.indexes.iter().all(|known| known.name != index.name);
+    both.indexes.extend(other.indexes.iter().filter(is_new).cloned());
+    both
+}
+
 /// Fails if another cluster has taken over since the request arrived. Its change may then have been applied to either cluster.
-pub(super) fn require_serving(catalog: &Catalog, headers: &HeaderMap) -> Result<(), ApiError> {
-    if catalog.cluster.service.successor().is_some() && !cutover_redirect::is_local(headers) {
+pub(super) fn require_serving(catalog: &Catalog, context: &RequestContext) -> Result<(), ApiError> {
+    if catalog.cluster.service.successor().is_some() && !context.is_local() {
         let detail = "another cluster took over during this request, and may not have the change. Repeat the request";
         return Err(ApiError::new(Code::OutcomeUnknown, detail));
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn merge_prefers_serving_rules_and_keeps_indexes() {
+        let index = |name: &str, field: &str| IndexSpec {
+            name: name.into(),
+            fields: vec![field.into()],
+            unique: false,
+        };
+        let serving = CollectionRules {
+            indexes: vec![index("author", "author")],
+            versions: Some(3),
+            ..CollectionRules::default()
+        };
+        let other = CollectionRules {
+            indexes: vec![index("author", "writer"), index("year", "year")],
+            versions: Some(10),
+            expire_after_ms: Some(5),
+            ..CollectionRules::default()
+        };
+        let expected = CollectionRules {
+            indexes: vec![index("author", "author"), index("year", "year")],
+            versions: Some(3),
+            ..CollectionRules::default()
+        };
+        assert_eq!(merge_rules(&serving, &other), expected);
+    }
 }

@@ -12,10 +12,10 @@ use std::time::Duration;
 use client::wire::{Code, ExtendedPlanRequest};
 use environment::timeout;
 use machine::limits::MODULE_CHUNK_BYTES;
-use machine::{Body, Catalog, Decision, Feature, ModuleChunk, PlanGuarded};
+use machine::{Body, Catalog, Decision, Feature, ModuleChunk};
 
 use super::{APPLICATION, Documents, permanent_drop};
-use crate::apps::internal_commands;
+use crate::apps::service::{plan_entry, read_plan};
 use crate::codes::{self, ApiError};
 use crate::http::Api;
 
@@ -113,13 +113,8 @@ async fn propose(api: &Api, documents: &Documents) -> Result<(), ApiError> {
 
 /// Plans a change with the leader's own authority.
 pub(super) async fn propose_plan(api: &Api, plan: ExtendedPlanRequest) -> Result<(), ApiError> {
-    let (plan, safeguards) = internal_commands::read_plan(plan, api)?;
-    let body = if safeguards.is_none() {
-        Body::PlanApplication(plan)
-    } else {
-        Body::PlanGuarded(PlanGuarded { plan, safeguards })
-    };
-    commit(api, body).await
+    let (plan, safeguards) = read_plan(api, plan)?;
+    commit(api, plan_entry(plan, safeguards)).await
 }
 
 async fn commit(api: &Api, body: Body) -> Result<(), ApiError> {

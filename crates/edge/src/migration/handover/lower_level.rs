@@ -8,7 +8,7 @@ use machine::{
 };
 
 use crate::http::Api;
-use crate::migration::migrations::other_cluster;
+use crate::migration::remote::other_cluster;
 
 /// Proposes a handover step with `propose`, unless the destination would lose timers.
 ///

@@ -20,7 +20,7 @@ use machine::{
     Successors,
 };
 
-use super::migrations::other_cluster;
+use super::remote::other_cluster;
 use crate::codes::{self, ApiError};
 use crate::http::body;
 use crate::http::body::Media;
@@ -126,7 +126,7 @@ pub(crate) async fn step(State(api): State<Arc<Api>>, request: Request) -> Resul
     let step = match requested.step {
         HandoverStepName::Fence => HandoverStep::Fence {
             addresses: requested.addresses,
-            hold_ms: requested.hold_ms.unwrap_or(super::takeovers::HOLD_MS),
+            hold_ms: requested.hold_ms.unwrap_or(super::service::HOLD_MS),
         },
         HandoverStepName::Commit => HandoverStep::Commit {
             fence: fence.ok_or_else(missing)?,

@@ -10,7 +10,7 @@ use machine::{
 };
 
 use crate::http::Api;
-use crate::migration::migrations::other_cluster;
+use crate::migration::remote::other_cluster;
 
 /// The result of checking a request against the receiver's own state.
 #[derive(Debug, PartialEq, Eq)]

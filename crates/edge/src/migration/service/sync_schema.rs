@@ -2,52 +2,31 @@
 //! gained since the migration started.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
-use axum::extract::State;
-use axum::http::{HeaderMap, HeaderValue, Method};
 use client::Admin;
-use client::wire::{
-    Code, Collection, CollectionList, CollectionRules, HERE_HEADER, HandoverRequest, HandoverStepName, IndexSpec,
-    MigrationRequest, MigrationTableSpec, Planned,
-};
+use client::wire::{Code, Collection, CollectionList, MigrationRequest, MigrationTableSpec, Planned};
 use machine::{Catalog, ChangeId, ClusterId, Migration, Stage};
 
-use super::migrations::{self, remote_error};
+use super::plan_migration;
 use crate::codes::ApiError;
 use crate::documents::collections;
-use crate::documents::collections::takeover;
-use crate::documents::collections::takeover::Followed;
-use crate::http::{Api, inner};
+use crate::documents::collections::takeover::{self, Followed};
+use crate::http::Api;
 use crate::limits::REROUTE_PAUSE;
-
-/// Tells the source cluster that this cluster may take over from it.
-pub(crate) async fn announce(api: &Api, source_admin: &Admin, cluster: ClusterId) -> Result<(), ApiError> {
-    let catalog = api.cluster.catalog();
-    let requested = HandoverRequest {
-        cluster: cluster.name(),
-        to: catalog.cluster.id.name(),
-        change: 0,
-        step: HandoverStepName::Announce,
-        fence: None,
-        addresses: catalog.http_addresses(),
-        hold_ms: None,
-    };
-    source_admin.hand_over(&requested).await.map(drop).map_err(remote_error)
-}
+use crate::migration::remote::remote_error;
+use crate::service::RequestContext;
 
 /// Copies the source's new tables and the rules of its collections. Tables are added only to applications that are migrated as a
 /// whole. The source keeps serving meanwhile, so the takeover compares both again after the fence.
-pub(crate) async fn sync(
-    api: &Arc<Api>,
-    headers: &HeaderMap,
-    (source_admin, cluster): (&Admin, ClusterId),
+pub(super) async fn sync(
+    api: &Api,
+    context: &RequestContext,
+    source_admin: &Admin,
+    cluster: ClusterId,
     left_behind: &[String],
 ) -> Result<(), ApiError> {
     // Before a revert, this cluster would otherwise forward its own changes to the other one.
-    let mut headers = headers.clone();
-    headers.insert(HERE_HEADER, HeaderValue::from_static("1"));
-    let headers = &headers;
+    let context = &context.for_this_cluster();
     let catalog = api.fresh_catalog().await?.1;
     let whole = catalog.migrations_from(cluster).map(|(.., migration)| migration);
     let whole = whole.filter(|migration| migration.plan.whole);
@@ -67,10 +46,10 @@ pub(crate) async fn sync(
         };
         let new: Vec<String> = tables.into_iter().map(|table| table.name).filter(is_new).collect();
         if !new.is_empty() {
-            follow(api, headers, migration, new).await?;
+            follow(api, context, migration, new).await?;
         }
     }
-    sync_rules(api, headers, (source_admin, cluster)).await
+    sync_rules(api, context, source_admin, cluster).await
 }
 
 /// Returns the source names of the application's tables that migrations from `cluster` copy.
@@ -82,8 +61,8 @@ fn migrated_tables<'a>(catalog: &'a Catalog, cluster: ClusterId, application: &s
 }
 
 async fn follow(
-    api: &Arc<Api>,
-    headers: &HeaderMap,
+    api: &Api,
+    context: &RequestContext,
     migration: &Migration,
     tables: Vec<String>,
 ) -> Result<(), ApiError> {
@@ -103,10 +82,8 @@ async fn follow(
         rows_per_second: Some(migration.plan.rate),
         within_ms: None,
     };
-    let body = serde_json::to_vec(&requested).unwrap_or_default();
-    let request = inner::request(headers, (Method::POST, "/v1/migrations"), ("application/json", body))?;
-    let planned = migrations::plan(State(api.clone()), request).await?;
-    let Planned { change } = inner::parse_response(planned).await?;
+    let planned = plan_migration(api, context, context.call(requested)?).await?;
+    let Planned { change } = planned.into_result().await?;
     wait_for_initial_copy(api, ChangeId(change)).await
 }
 
@@ -129,9 +106,10 @@ async fn wait_for_initial_copy(api: &Api, id: ChangeId) -> Result<(), ApiError> 
 }
 
 async fn sync_rules(
-    api: &Arc<Api>,
-    headers: &HeaderMap,
-    (source_admin, cluster): (&Admin, ClusterId),
+    api: &Api,
+    context: &RequestContext,
+    source_admin: &Admin,
+    cluster: ClusterId,
 ) -> Result<(), ApiError> {
     let catalog = api.fresh_catalog().await?.1;
     let plans = catalog.migrations_from(cluster).map(|(.., migration)| &migration.plan);
@@ -161,44 +139,5 @@ async fn sync_rules(
     // If the operator chose the tables, they may have chosen the rules too.
     let is_revert = catalog.cluster.service.successor().is_some();
     let replace = is_revert || plans.iter().any(|plan| plan.whole);
-    takeover::adopt_rules(api, headers, &source, &followed, replace).await
-}
-
-/// Returns the serving cluster's rules for a collection, plus any non-unique indexes that only the other cluster has.
-pub(crate) fn merge_rules(serving: &CollectionRules, other: &CollectionRules) -> CollectionRules {
-    let mut both = serving.clone();
-    let is_new = |index: &&IndexSpec| !index.unique && serving.indexes.iter().all(|known| known.name != index.name);
-    both.indexes.extend(other.indexes.iter().filter(is_new).cloned());
-    both
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn merge_prefers_serving_rules_and_keeps_indexes() {
-        let index = |name: &str, field: &str| IndexSpec {
-            name: name.into(),
-            fields: vec![field.into()],
-            unique: false,
-        };
-        let serving = CollectionRules {
-            indexes: vec![index("author", "author")],
-            versions: Some(3),
-            ..CollectionRules::default()
-        };
-        let other = CollectionRules {
-            indexes: vec![index("author", "writer"), index("year", "year")],
-            versions: Some(10),
-            expire_after_ms: Some(5),
-            ..CollectionRules::default()
-        };
-        let expected = CollectionRules {
-            indexes: vec![index("author", "author"), index("year", "year")],
-            versions: Some(3),
-            ..CollectionRules::default()
-        };
-        assert_eq!(merge_rules(&serving, &other), expected);
-    }
+    takeover::adopt_rules(api, context, &source, &followed, replace).await
 }

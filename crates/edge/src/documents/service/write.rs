@@ -4,41 +4,38 @@
 //! steps are therefore skipped if the command is expected to fail. In a session the command is always submitted, because only
 //! apply can return the response to an earlier attempt, and record this one.
 
-use std::sync::Arc;
-
-use axum::extract::State;
-use axum::http::{HeaderMap, Method};
-use client::wire::{Blob, Code, CommandOutcome, CommandReply, DocumentHow, DocumentWrite, DocumentWritten};
+use client::wire::{Blob, Code, CommandOutcome, DocumentHow, DocumentWrite, DocumentWritten};
 use machine::limits::COMMAND_BYTES_MAX;
 use machine::{Cause, Consistency, Failure, Index};
 use serde::Serialize;
 use serde_json::Value;
 
-use super::collections;
-use super::collections::{APPLICATION, schema};
-use super::{as_unknown_collection, error_from_refusal, first_write, input, read_row};
-use crate::apps::commands;
+use super::{as_unknown_collection, error_from_refusal, first_write, read_row};
+use crate::apps::service::{Command, submit};
 use crate::codes::{self, ApiError};
-use crate::http::{Api, inner};
-use crate::tables::blobs::Upload;
+use crate::documents::collections::{self, APPLICATION, manifest, schema};
+use crate::documents::input;
+use crate::http::Api;
+use crate::service::RequestContext;
+use crate::tables::upload::Upload;
 
 /// Applies the writes atomically, and creates the collection if necessary. A `file` is the content of the only write.
-pub(super) async fn run(
-    api: &Arc<Api>,
-    headers: &HeaderMap,
+pub(crate) async fn write(
+    api: &Api,
+    context: &RequestContext,
     collection: &str,
     writes: &[DocumentWrite],
     file: Option<&Upload>,
 ) -> Result<(Index, Vec<DocumentWritten>), ApiError> {
     input::check_documents(api, collection, writes.iter())?;
-    let is_in_session = commands::idempotency_key(headers)?.is_some();
+    let idempotency_key = context.idempotency_key()?;
     let payload = encode(collection, writes, file.map(|file| &file.blob))?;
     let check_first = || first_write::check(collection, writes, file.is_some());
     let mut may_succeed = true;
-    if !collections::find(api, collection).await? {
+    if !collections::service::find(api, collection).await? {
         match check_first() {
-            Ok(()) => collections::require(api, headers, collection).await?,
-            Err(_) if is_in_session && !writes.is_empty() => may_succeed = false,
+            Ok(()) => collections::service::require(api, context, collection).await?,
+            Err(_) if idempotency_key.is_some() && !writes.is_empty() => may_succeed = false,
             Err(refusal) => return Err(refusal),
         }
     }
@@ -46,13 +43,18 @@ pub(super) async fn run(
         && may_succeed
         && !violates_precondition(api, collection, write).await
     {
-        file.store(api, APPLICATION, headers).await?;
+        file.store(api, context, APPLICATION).await?;
     }
-    let reply = match submit(api, headers, payload).await {
+    let command = Command {
+        idempotency_key,
+        ..Command::new(APPLICATION, "write", payload)
+    };
+    let reply = async { submit(api, context.call(command)?).await?.into_result().await };
+    let reply = match reply.await {
         Ok(reply) => reply,
         // A session may have recorded this failure, so the response must not depend on whether the collection exists now.
         Err(refusal) if is_missing_collection(&refusal, collection) => {
-            return Err(check_first().err().unwrap_or_else(|| collections::unknown(collection)));
+            return Err(check_first().err().unwrap_or_else(|| manifest::unknown(collection)));
         }
         Err(refusal) => return Err(explain_failure(api, collection, writes, refusal)),
     };
@@ -99,13 +101,6 @@ fn encode(collection: &str, writes: &[DocumentWrite], value: Option<&Blob>) -> R
     Ok(payload)
 }
 
-async fn submit(api: &Arc<Api>, headers: &HeaderMap, payload: Vec<u8>) -> Result<CommandReply, ApiError> {
-    let path = format!("/v1/apps/{APPLICATION}/commands/write");
-    let request = inner::request(headers, (Method::POST, &path), ("application/json", payload))?;
-    let names = (APPLICATION.to_owned(), "write".to_owned());
-    inner::parse_response(commands::submit_v1(State(api.clone()), names, request).await?).await
-}
-
 fn has_precondition(write: &DocumentWrite) -> bool {
     write.if_match.is_some() || (write.how == DocumentHow::Create && write.id.is_some())
 }
@@ -137,11 +132,11 @@ fn is_missing_collection(refusal: &ApiError, collection: &str) -> bool {
 
 fn explain_failure(api: &Api, collection: &str, writes: &[DocumentWrite], refusal: ApiError) -> ApiError {
     let catalog = api.cluster.catalog();
-    if !collections::exists(&catalog, collection) {
+    if !manifest::exists(&catalog, collection) {
         return as_unknown_collection(refusal, collection);
     }
     let has_schema =
-        || matches!(collections::rules_of(api, &catalog, collection), Ok(Some(rules)) if rules.schema.is_some());
+        || matches!(manifest::rules_of(api, &catalog, collection), Ok(Some(rules)) if rules.schema.is_some());
     if !schema::is_exhausted(&refusal) || writes.iter().all(|write| write.document.is_none()) || !has_schema() {
         return refusal;
     }

@@ -7,9 +7,9 @@ use std::collections::BTreeSet;
 use client::wire::{Code, DocumentHow, DocumentWrite};
 use machine::limits::DOCUMENT_BYTES_MAX;
 
-use super::collections;
-use super::input::invalid;
 use crate::codes::ApiError;
+use crate::documents::collections::manifest;
+use crate::documents::input::invalid;
 
 /// A first version's row without its document.
 const ROW_METADATA: &str = r#"{"version":1,"etag":"0123456789abcdef","changed_ms":1000000000000,"document":}"#;
@@ -17,7 +17,7 @@ const ROW_METADATA: &str = r#"{"version":1,"etag":"0123456789abcdef","changed_ms
 /// Returns the error of writes to a collection that does not exist, or `Ok` if they should create it.
 pub(super) fn check(collection: &str, writes: &[DocumentWrite], is_file: bool) -> Result<(), ApiError> {
     if writes.iter().all(|write| write.how == DocumentHow::Delete) {
-        return Err(collections::unknown(collection));
+        return Err(manifest::unknown(collection));
     }
     // The ids that earlier writes of the request have created.
     let mut ids = BTreeSet::new();

@@ -1,0 +1,173 @@
+//! Plans and steps of application changes.
+
+use bytes::Bytes;
+use client::wire::{self, Code, ExtendedPlanRequest, Planned, StepRequest};
+use machine::{Body, ChangeId, ChangeStep, PlanApplication, PlanGuarded, Safeguards, Step};
+use serde::{Deserialize, Serialize};
+
+use crate::apps::{convert, manifest_depth, programs, rehearsal};
+use crate::codes::ApiError;
+use crate::http::json::parse;
+use crate::http::{Api, check_numbers};
+use crate::service::{Call, Encoded, Operation, Written, propose, propose_plan};
+
+/// The expected form of a plan, for error messages.
+const PLAN_FORM: &str = "a plan, {\"manifest\", \"code\", \"finalize\", \"confirm_within_ms\", \"revert_on_trap\", \"refusals_max\", \
+     \"allow_breaking\", \"rehearse\", \"verify_data\"}";
+
+/// The steps that a client may request, by name. Only the cluster itself switches.
+const STEPS: [(&str, Step); 5] = [
+    ("approve", Step::Approve),
+    ("revert", Step::Revert),
+    ("finalize", Step::Finalize),
+    ("confirm", Step::Confirm),
+    ("abort", Step::Abort),
+];
+
+impl Operation for ExtendedPlanRequest {
+    fn encode(&self) -> Result<Encoded, ApiError> {
+        let encoded = Encoded::json("/v1/changes".to_owned(), self, "a plan")?;
+        // The parser limits the nesting depth, which keeps the stored manifest readable.
+        parse_plan(&encoded.body)?;
+        Ok(encoded)
+    }
+}
+
+/// Plans the installation or upgrade of an application.
+pub(crate) async fn plan(api: &Api, call: Call<ExtendedPlanRequest>) -> Result<Written<Planned>, ApiError> {
+    let (plan, safeguards) = read_plan(api, call.input)?;
+    // Apply repeats this check on every node. Checking here keeps an invalid manifest out of the log.
+    plan.manifest
+        .check()
+        .map_err(|error| ApiError::new(Code::ManifestInvalid, format!("{error}; the request had no effect")))?;
+    programs::require(api, &plan.manifest, safeguards.contract.as_deref()).await?;
+    propose_plan(api, call.request, plan_entry(plan, safeguards)).await
+}
+
+/// Parses the body of a plan or a dry run.
+pub(crate) fn parse_plan(body: &Bytes) -> Result<ExtendedPlanRequest, ApiError> {
+    parse(body, PLAN_FORM)
+}
+
+/// Validates a plan, and converts it to the form that the log stores.
+pub(crate) fn read_plan(api: &Api, request: ExtendedPlanRequest) -> Result<(PlanApplication, Safeguards), ApiError> {
+    let plan = request.plan;
+    manifest_depth::check(&api.cluster.catalog(), &plan.manifest)?;
+    for command in &plan.manifest.commands {
+        let is_schema = |spec: &wire::SchemaSpec| spec.schema.is_object() || spec.schema.is_boolean();
+        if let Some(spec) = command.schemas.iter().find(|spec| !is_schema(spec)) {
+            return Err(ApiError::malformed(format!(
+                "the schema of version {} of command {} is invalid: `schema` must be an object or a boolean; the \
+                     request had no effect",
+                spec.version, command.name
+            )));
+        }
+    }
+    check_numbers([plan.confirm_within_ms, plan.refusals_max])?;
+    if let Some(requested) = &plan.rehearse {
+        check_numbers([
+            requested.commands,
+            requested.for_ms,
+            requested.one_in,
+            requested.differences_max,
+        ])?;
+    }
+    let contract = convert::read_contract(&plan.manifest)
+        .map_err(|reason| ApiError::malformed(format!("invalid manifest: {reason}; the request had no effect")))?;
+    let mut safeguards = Safeguards {
+        confirm_within_ms: plan.confirm_within_ms,
+        revert_on_trap: plan.revert_on_trap.unwrap_or(!plan.finalize),
+        refusals_max: plan.refusals_max,
+        allow_breaking: plan.allow_breaking,
+        rehearse: plan.rehearse.map(rehearsal::read).transpose()?,
+        verify_data: plan.verify_data,
+        contract: contract.map(Box::new),
+        thorough: false,
+    };
+    // The flag matters only for a change that is rehearsed or can revert automatically.
+    safeguards.thorough = safeguards.rehearse.is_some() || safeguards.may_revert();
+    if !request.internal_commands.is_empty() {
+        safeguards.contract.get_or_insert_default().internal = request.internal_commands;
+    }
+    let plan = PlanApplication {
+        manifest: convert::read_manifest(plan.manifest),
+        code: convert::read_code(plan.code, api.meter)?,
+        finalize: plan.finalize,
+    };
+    Ok((plan, safeguards))
+}
+
+/// Returns the log entry for a plan. Without safeguards, it is the kind of entry that every level supports.
+pub(crate) fn plan_entry(plan: PlanApplication, safeguards: Safeguards) -> Body {
+    if safeguards.is_none() {
+        Body::PlanApplication(plan)
+    } else {
+        Body::PlanGuarded(PlanGuarded { plan, safeguards })
+    }
+}
+
+/// A request to take a step of a change.
+pub(crate) struct StepChange {
+    pub change: ChangeId,
+    pub step: Step,
+    pub reason: Option<String>,
+}
+
+impl Operation for StepChange {
+    fn encode(&self) -> Result<Encoded, ApiError> {
+        let named = STEPS.iter().find(|(_, step)| *step == self.step);
+        let (name, _) = named.ok_or_else(|| unknown_step(&format!("{:?}", self.step)))?;
+        let reason = self.reason.clone();
+        Encoded::json(
+            format!("/v1/changes/{}/{name}", self.change),
+            &StepRequest { reason },
+            "a step",
+        )
+    }
+}
+
+/// The result of a step.
+#[derive(Serialize, Deserialize, utoipa::ToSchema)]
+pub(crate) struct StepResponse {
+    /// The id of the change.
+    change: u64,
+    /// The log index of the step.
+    index: u64,
+    /// After a revert, a warning for each table that may contain partial rows which the cluster cannot find. Omitted if empty.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schema(required = false)]
+    warnings: Vec<String>,
+}
+
+/// Approves, aborts, reverts, confirms or finalizes a change.
+pub(crate) async fn step(api: &Api, call: Call<StepChange>) -> Result<Written<StepResponse>, ApiError> {
+    let StepChange { change, step, reason } = call.input;
+    let body = Body::ChangeStep(ChangeStep {
+        change,
+        step,
+        reason: reason.unwrap_or_default(),
+    });
+    // The leader builds the response, so its catalog is the one that matters.
+    let warnings = if step == Step::Revert {
+        api.cluster.catalog().untracked_split_warnings(change)
+    } else {
+        Vec::new()
+    };
+    propose(api, call.request, body, false, |index| StepResponse {
+        change: change.0,
+        index: index.0,
+        warnings,
+    })
+    .await
+}
+
+/// Returns the step that a client may request under `name`.
+pub(crate) fn step_named(name: &str) -> Result<Step, ApiError> {
+    let named = STEPS.iter().find(|(known, _)| *known == name);
+    named.map(|(_, step)| *step).ok_or_else(|| unknown_step(name))
+}
+
+fn unknown_step(name: &str) -> ApiError {
+    let detail = format!("unknown step {name:?}: the steps are approve, revert, finalize, confirm and abort");
+    ApiError::new(Code::NotFound, detail)
+}

@@ -1,0 +1,120 @@
+//! Submission of a single command.
+
+use axum::http::Method;
+use bytes::Bytes;
+use client::wire::{Code, CommandOutcome, CommandReply};
+use machine::apps::manifest::is_name;
+use machine::{DOCUMENTS, IdempotencyKey, Outcome, Reply};
+
+use crate::codes::{self, ApiError};
+use crate::http::Api;
+use crate::routing::router::{PendingWrite, Routed};
+use crate::service::{Call, Encoded, Operation, Written};
+
+/// A command for an application.
+pub(crate) struct Command {
+    pub application: String,
+    pub name: String,
+    /// The version of the payload.
+    pub version: u16,
+    pub payload: Bytes,
+    /// Whether the payload is JSON, as opposed to arbitrary bytes.
+    pub is_json: bool,
+    pub idempotency_key: Option<IdempotencyKey>,
+}
+
+impl Command {
+    /// Returns a command outside a session, with a JSON payload of version 1.
+    pub fn new(application: &str, name: &str, payload: impl Into<Bytes>) -> Command {
+        Command {
+            application: application.to_owned(),
+            name: name.to_owned(),
+            version: 1,
+            payload: payload.into(),
+            is_json: true,
+            idempotency_key: None,
+        }
+    }
+}
+
+impl Operation for Command {
+    fn encode(&self) -> Result<Encoded, ApiError> {
+        // Valid names need no escaping.
+        check_names(&self.application, &self.name)?;
+        Ok(Encoded {
+            method: Method::POST,
+            target: format!(
+                "/v1/apps/{}/commands/{}?version={}",
+                self.application, self.name, self.version
+            ),
+            media_type: if self.is_json {
+                "application/json"
+            } else {
+                "application/octet-stream"
+            },
+            body: self.payload.clone(),
+            idempotency_key: self.idempotency_key,
+        })
+    }
+}
+
+/// Submits a command, and returns the application's reply or refusal.
+pub(crate) async fn submit(api: &Api, call: Call<Command>) -> Result<Written<CommandReply>, ApiError> {
+    let Call { input, request } = call;
+    if input.application == DOCUMENTS {
+        api.require_to_send(&request.principal(), &input.name, &input.payload)
+            .await?;
+    }
+    let command = machine::Request {
+        caller: request.caller(&api.cluster.catalog()),
+        claim: input.idempotency_key,
+        application: input.application,
+        command: input.name,
+        version: input.version,
+        payload: input.payload,
+    };
+    let work = PendingWrite {
+        bytes: command.encoded_bytes_max(),
+        repeatable: input.idempotency_key.is_some(),
+        time_max: api.limits.request_time_max,
+        request,
+    };
+    match api.router.route(&work, || api.router.submit(&work, &command)).await? {
+        Routed::Local(reply) => Ok(Written::Applied(reply.index, show_reply(reply)?)),
+        Routed::Remote(response) => Ok(Written::Forwarded(response)),
+    }
+}
+
+fn show_reply(reply: Reply) -> Result<CommandReply, ApiError> {
+    let (outcome, bytes) = match reply.outcome {
+        Outcome::Applied(bytes) => (CommandOutcome::Applied, bytes),
+        Outcome::Refused(bytes) => (CommandOutcome::Refused, bytes),
+        Outcome::Failed(failure) => return Err(codes::from_failure(&failure, reply.index)),
+        Outcome::SessionExpired => return Err(codes::session_expired()),
+    };
+    Ok(CommandReply {
+        index: reply.index.0,
+        outcome,
+        reply: bytes,
+    })
+}
+
+pub(crate) fn check_names(application: &str, command: &str) -> Result<(), ApiError> {
+    check_name(Code::UnknownApplication, "an application", application)?;
+    check_name(Code::UnknownCommand, "a command", command)
+}
+
+/// Rejects a syntactically invalid name. Apply checks whether the name exists.
+pub(crate) fn check_name(code: Code, what: &str, name: &str) -> Result<(), ApiError> {
+    if is_name(name) {
+        Ok(())
+    } else {
+        Err(ApiError::new(
+            code,
+            format!(
+                "{name:?} is not a valid name for {what}: `GET /v1/apps` lists the existing names; the request had \
+                 no effect"
+            ),
+        ))
+    }
+}

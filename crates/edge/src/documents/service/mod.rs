@@ -1,0 +1,246 @@
+//! Reads and writes of the documents in a collection.
+
+mod first_write;
+mod write;
+
+use bytes::Bytes;
+use client::wire::{Blob, Code, DocumentValue, DocumentsParameters, IndexRowsParameters, Rows, RowsParameters};
+use machine::{EXPIRY, Index, Read, ReadValue};
+use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
+
+pub(super) use self::write::write;
+use super::collections::{APPLICATION, manifest, permanent_drop};
+use crate::codes::{self, ApiError};
+use crate::http::Api;
+use crate::http::cursor::Range;
+use crate::tables;
+
+/// A document with its metadata.
+// This type and the next extend the released types of `client::wire`, which cannot gain fields.
+#[derive(Serialize, utoipa::ToSchema)]
+pub(crate) struct Document {
+    /// The document's id.
+    id: String,
+    /// The number of times that the document has been written.
+    version: u64,
+    /// The entity tag of this version.
+    etag: String,
+    /// The time of the write, in milliseconds since the Unix epoch.
+    changed_ms: u64,
+    /// The expiry time, in milliseconds since the Unix epoch. Absent if the document does not expire, and for earlier versions.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    expires_at_ms: Option<u64>,
+    /// The document as it was sent.
+    #[schema(value_type = Value)]
+    document: Box<RawValue>,
+    /// The content type and length, if the document is a file.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    value: Option<DocumentValue>,
+}
+
+/// A page of documents or versions.
+#[derive(Serialize, utoipa::ToSchema)]
+pub(crate) struct DocumentList {
+    /// The log index as of which the page was read.
+    pub index: u64,
+    /// The documents, in the requested order.
+    pub documents: Vec<Document>,
+    /// Whether another page follows.
+    pub more: bool,
+    /// The `cursor` of the next page.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub next: Option<String>,
+}
+
+/// A row of a collection, as the application writes it.
+#[derive(Deserialize)]
+pub(crate) struct Stored {
+    pub version: u64,
+    pub etag: String,
+    pub changed_ms: u64,
+    pub document: Box<RawValue>,
+    #[serde(default)]
+    pub value: Option<Blob>,
+}
+
+impl Stored {
+    pub fn read(row: &[u8]) -> Result<Stored, ApiError> {
+        serde_json::from_slice(row).map_err(|error| {
+            let detail = format!("a row of the documents application is not a valid document: {error}");
+            ApiError::new(Code::Internal, detail)
+        })
+    }
+
+    /// Returns whether the row contains exactly this JSON document, and no file.
+    pub fn has_document(&self, document: &RawValue) -> bool {
+        self.value.is_none() && self.document.get() == document.get()
+    }
+
+    pub fn show(self, id: String, expires_at_ms: Option<u64>) -> Document {
+        Document {
+            id,
+            version: self.version,
+            etag: self.etag,
+            changed_ms: self.changed_ms,
+            expires_at_ms,
+            document: self.document,
+            value: self.value.map(|value| DocumentValue {
+                media: value.media,
+                bytes: value.bytes,
+            }),
+        }
+    }
+}
+
+/// Reads one page of documents. Without an index, `ids` replaces the bounds in `parameters`.
+pub(super) async fn list(
+    api: &Api,
+    collection: &str,
+    ids: Range,
+    parameters: DocumentsParameters,
+) -> Result<DocumentList, ApiError> {
+    let DocumentsParameters {
+        by,
+        equals,
+        prefix,
+        start,
+        end,
+        limit,
+        reverse,
+        cursor,
+        consistency,
+    } = parameters;
+    let application = APPLICATION.to_owned();
+    let page = match by {
+        Some(index) => {
+            let parameters = IndexRowsParameters {
+                equals,
+                prefix,
+                start,
+                end,
+                limit,
+                reverse,
+                cursor,
+                consistency,
+            };
+            tables::service::scan_index(api, application, collection, &index, &parameters).await
+        }
+        None if equals.is_some() => {
+            return Err(ApiError::malformed("`equals` requires an index: specify one with `by`"));
+        }
+        None => {
+            let parameters = RowsParameters {
+                prefix,
+                start,
+                end,
+                limit,
+                reverse,
+                cursor,
+                consistency,
+            };
+            tables::service::scan(api, application, collection.to_owned(), ids, &parameters).await
+        }
+    };
+    reject_dropped(api, collection)?;
+    let page = page.map_err(|refusal| as_unknown_collection(refusal, collection))?;
+    show_rows(api, collection, page).await
+}
+
+pub(super) async fn read_row(
+    api: &Api,
+    table: &str,
+    key: &str,
+    consistency: machine::Consistency,
+) -> Result<(Index, Option<Stored>), ApiError> {
+    let read = Read::Get {
+        application: APPLICATION.to_owned(),
+        table: table.to_owned(),
+        key: Bytes::from(key.to_owned()),
+    };
+    let answer = api.read(read, consistency).await;
+    let answer = answer.map_err(|refusal| as_unknown_collection(refusal, table))?;
+    reject_dropped(api, table)?;
+    let ReadValue::Document(row) = answer.value else {
+        return Err(codes::wrong_value());
+    };
+    Ok((answer.index, row.map(|row| Stored::read(&row)).transpose()?))
+}
+
+/// Fails for a collection that is being deleted. Call it after a read, so that the catalog is at least as fresh as the rows.
+fn reject_dropped(api: &Api, collection: &str) -> Result<(), ApiError> {
+    if permanent_drop::is_pending(&api.cluster.catalog(), collection) {
+        return Err(manifest::unknown(collection));
+    }
+    Ok(())
+}
+
+/// Returns the expiry time of a document that this node has just read.
+pub(super) async fn expires_at(api: &Api, collection: &str, id: &str) -> Result<Option<u64>, ApiError> {
+    let catalog = api.cluster.catalog();
+    let application = catalog.applications.get(APPLICATION);
+    let table = application.and_then(|application| application.tables.get(collection));
+    if table.is_some_and(|table| !catalog.expiring.contains(table)) {
+        return Ok(None);
+    }
+    let read = Read::Get {
+        application: APPLICATION.to_owned(),
+        table: format!("{EXPIRY}{collection}"),
+        key: Bytes::from(id.to_owned()),
+    };
+    let ReadValue::Document(at_ms) = api.read(read, machine::Consistency::Stale).await?.value else {
+        return Err(codes::wrong_value());
+    };
+    Ok(at_ms.and_then(|at_ms| std::str::from_utf8(&at_ms).ok()?.parse().ok()))
+}
+
+async fn show_rows(api: &Api, collection: &str, page: Rows) -> Result<DocumentList, ApiError> {
+    let mut documents = Vec::with_capacity(page.rows.len());
+    for row in &page.rows {
+        let id = String::from_utf8_lossy(&row.key).into_owned();
+        let expires_at_ms = expires_at(api, collection, &id).await?;
+        documents.push(Stored::read(&row.document)?.show(id, expires_at_ms));
+    }
+    Ok(DocumentList {
+        index: page.index,
+        documents,
+        more: page.more,
+        next: page.next,
+    })
+}
+
+/// Converts a refusal by the `documents` application to an API error.
+pub(crate) fn error_from_refusal(reply: &[u8]) -> ApiError {
+    #[derive(Deserialize)]
+    struct Refused {
+        code: String,
+        reason: String,
+    }
+    let Ok(Refused { code, reason }) = serde_json::from_slice(reply) else {
+        return codes::wrong_value();
+    };
+    let code = match code.as_str() {
+        "changed" | "exists" => Code::PreconditionFailed,
+        "unknown_document" => Code::RowNotFound,
+        "dropped" => Code::UnknownTable,
+        "too_large" => Code::TooLarge,
+        "duplicate" => Code::DocumentDuplicate,
+        _ => Code::DocumentInvalid,
+    };
+    ApiError::new(code, format!("{reason}; the request had no effect"))
+}
+
+/// Reports a missing `documents` application or table as an unknown collection.
+pub(super) fn as_unknown_collection(refusal: ApiError, collection: &str) -> ApiError {
+    match refusal.code() {
+        Code::UnknownApplication | Code::UnknownTable | Code::ApplicationMisuse => manifest::unknown(collection),
+        _ => refusal,
+    }
+}
+
+pub(super) fn missing(collection: &str, id: &str) -> ApiError {
+    ApiError::new(
+        Code::RowNotFound,
+        format!("there is no document {id:?} in {collection}"),
+    )
+}

@@ -1,0 +1,109 @@
+//! Determines where a reader starts in a stream, and which event version it receives.
+
+use client::wire::{Code, EventsParameters};
+use machine::{Consistency, Consumer, EventPage, Offset, ReadError};
+
+use super::events::ends_before;
+use crate::codes::{self, ApiError};
+use crate::http::Api;
+
+/// Returns the event version that the reader requested, or that its consumer is pinned to.
+pub(super) async fn event_version(
+    api: &Api,
+    stream: &str,
+    parameters: &EventsParameters,
+) -> Result<Option<u16>, ApiError> {
+    match (parameters.event_version, &parameters.consumer) {
+        (Some(0), _) => Err(ApiError::malformed("`event_version` must be at least 1")),
+        (Some(version), _) => Ok(Some(version)),
+        (None, Some(name)) => {
+            // Catch up first, because the consumer may have just been pinned.
+            api.read_barrier(Consistency::Linearizable).await?;
+            Ok(api.cluster.catalog().pin(stream, name))
+        }
+        (None, None) => Ok(None),
+    }
+}
+
+/// Returns the offset at which the reader originally started. `None` means that it started at the first available
+/// event.
+pub(super) fn original_offset(api: &Api, stream: &str, parameters: &EventsParameters) -> Option<Offset> {
+    let consumer = || find_consumer(api, stream, parameters.consumer.as_ref()?).ok();
+    let from = parameters.from.map(Offset);
+    from.or_else(|| Some(consumer()?.offset))
+}
+
+/// Returns the first page of a response and its offset. In order of precedence, the page starts at `resume_at`,
+/// at `from`, at the consumer's offset, or at the first available event.
+pub(super) async fn first_page(
+    api: &Api,
+    stream: &str,
+    parameters: &EventsParameters,
+    resume_at: Option<u64>,
+    version: Option<u16>,
+    bytes_max: usize,
+) -> Result<(Offset, EventPage), ApiError> {
+    let page = |from| api.cluster.events(stream.to_owned(), from, bytes_max, version);
+    if let Some(from) = resume_at.or(parameters.from).map(Offset) {
+        let page = page(from).await.map_err(|error| codes::from_read_error(&error))?;
+        return match ends_before(api, stream, from).await {
+            Some(end) => Err(past_end(stream, from, end)),
+            None => Ok((from, page)),
+        };
+    }
+    if let Some(name) = &parameters.consumer {
+        // A stale offset would redeliver events that the consumer has already committed.
+        api.read_barrier(Consistency::Linearizable).await?;
+        let from = find_consumer(api, stream, name)?.offset;
+        let page = page(from).await.map_err(|error| from_read_error(&error, name, from))?;
+        return Ok((from, page));
+    }
+    let mut from = Offset(0);
+    loop {
+        match page(from).await {
+            Ok(page) => return Ok((from, page)),
+            // The stream may be trimmed repeatedly in the meantime, but its start only moves forward.
+            Err(ReadError::EventsTrimmed { start, .. }) if start > from => from = start,
+            Err(error) => return Err(codes::from_read_error(&error)),
+        }
+    }
+}
+
+fn past_end(stream: &str, from: Offset, end: Offset) -> ApiError {
+    let detail = format!(
+        "offset {from} is past the end of stream {stream}, which is {end}: read from {end}; if the offset \
+             existed before, the cluster was restored from an older backup, and new events will reuse it"
+    );
+    ApiError::new(Code::OffsetPastEnd, detail)
+}
+
+/// Looks up a consumer in this node's state.
+pub(super) fn find_consumer(api: &Api, stream: &str, name: &str) -> Result<Consumer, ApiError> {
+    if let Some(consumer) = api.cluster.consumers().get(stream, name) {
+        return Ok(consumer);
+    }
+    if !api.cluster.streams().contains_key(stream) {
+        return Err(codes::from_read_error(&ReadError::UnknownStream(stream.to_owned())));
+    }
+    Err(ApiError::new(
+        Code::UnknownConsumer,
+        format!(
+            "stream {stream} has no consumer {name:?}: `GET /v1/consumers` lists the consumers, and a commit creates \
+             one"
+        ),
+    ))
+}
+
+/// Converts the failure to read a stream from a consumer's offset.
+fn from_read_error(error: &ReadError, name: &str, position: Offset) -> ApiError {
+    let ReadError::EventsTrimmed { stream, start } = error else {
+        return codes::from_read_error(error);
+    };
+    let missed = start.0.saturating_sub(position.0);
+    let detail = format!(
+        "consumer {name} is at offset {position}, but stream {stream} starts at {start}: {missed} events were \
+             removed before the consumer read them. To continue, commit offset {start} or later (seachange consumer \
+             reset {stream} {name} --to start)"
+    );
+    ApiError::new(Code::EventsTrimmed, detail).with_first_offset(*start)
+}
