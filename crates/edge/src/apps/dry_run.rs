@@ -51,7 +51,7 @@ pub(crate) async fn look(State(api): State<Arc<Api>>, request: Request) -> Resul
         moves,
     } = preview;
     let moved = moves::size(&api, &plan, &moves).await?;
-    let dropped_usage = usage::check_dropped_commands(&api, (&plan, &safeguards), api.now().log.0).await?;
+    let dropped_usage = usage::check_dropped_commands(&api, &plan, &safeguards, api.now().log.0).await?;
     let stranded = timers::check_dropped_commands(&api, &plan, &safeguards).await?;
     let compiled = programs::checks(&api, &plan.manifest, safeguards.contract.as_deref()).await?;
     let checks: Vec<Check> = checks
@@ -67,7 +67,7 @@ pub(crate) async fn look(State(api): State<Arc<Api>>, request: Request) -> Resul
         .chain(moved)
         .chain(dropped_usage)
         .chain(stranded)
-        .chain(usage::check_dropped_tables(&api, (&plan, &safeguards), api.now().log.0))
+        .chain(usage::check_dropped_tables(&api, &plan, &safeguards, api.now().log.0))
         .chain(compiled)
         .collect();
     Ok(Json(DryRun {

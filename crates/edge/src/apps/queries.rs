@@ -49,8 +49,7 @@ pub(crate) async fn ask(
             cutover_redirect::up_to_date(&api).await?;
         }
         let fences = api.cluster.catalog().cluster.service.fences;
-        let query = (application.clone(), query.clone());
-        let answer = run_locally(&api, query, &parameters, &request).await?;
+        let answer = run_locally(&api, application.clone(), query.clone(), &parameters, &request).await?;
         if api.router.successor(&request).is_some() {
             // The query started after another cluster took over, but before this node learned of the takeover.
             return successor::forward(&api.environment, &api.cluster, request.to_original_request()?).await;
@@ -62,16 +61,17 @@ pub(crate) async fn ask(
 }
 
 /// Buffers a query's payload.
-pub(crate) async fn read_payload(api: &Api, request: Request) -> Result<Forward, ApiError> {
+async fn read_payload(api: &Api, request: Request) -> Result<Forward, ApiError> {
     body::check_media(request.headers(), Media::Json)?;
     api.buffer_request(request, machine::limits::COMMAND_BYTES_MAX, "a query's payload")
         .await
 }
 
 /// Runs a query against this cluster's application.
-pub(crate) async fn run_locally(
+async fn run_locally(
     api: &Api,
-    (application, query): (String, String),
+    application: String,
+    query: String,
     parameters: &ConsistencyParameter,
     request: &Forward,
 ) -> Result<QueryReply, ApiError> {

@@ -69,7 +69,8 @@ async fn read(api: &Api, application: &str, consistency: Consistency) -> Result<
 /// Reports when each table that a plan drops was last written.
 pub(crate) fn check_dropped_tables(
     api: &Api,
-    (plan, safeguards): (&PlanApplication, &Safeguards),
+    plan: &PlanApplication,
+    safeguards: &Safeguards,
     now_ms: u64,
 ) -> Vec<Check> {
     let catalog = api.cluster.catalog();
@@ -92,7 +93,8 @@ pub(crate) fn check_dropped_tables(
 /// Returns a warning for each command that a plan drops although clients have sent it.
 pub(crate) async fn check_dropped_commands(
     api: &Api,
-    (plan, safeguards): (&PlanApplication, &Safeguards),
+    plan: &PlanApplication,
+    safeguards: &Safeguards,
     now_ms: u64,
 ) -> Result<Vec<Check>, ApiError> {
     let catalog = api.cluster.catalog();

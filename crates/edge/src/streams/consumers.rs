@@ -55,7 +55,7 @@ pub(crate) async fn list(
     let catalog = api.cluster.catalog();
     let records = consumers.iter().map(|(stream, name, consumer)| {
         let status = streams.get(stream).copied().unwrap_or_default();
-        record((stream, name), consumer, status, catalog.pin(stream, name))
+        record(stream, name, consumer, status, catalog.pin(stream, name))
     });
     Ok(Json(ConsumerList {
         index: index.0,
@@ -82,7 +82,7 @@ pub(crate) async fn show(
     let consumer = service::find_consumer(&api, &stream, &name)?;
     let status = api.cluster.streams().get(&stream).copied().unwrap_or_default();
     let pin = api.cluster.catalog().pin(&stream, &name);
-    Ok(Json(record((&stream, &name), consumer, status, pin)))
+    Ok(Json(record(&stream, &name, consumer, status, pin)))
 }
 
 /// Commit a consumer's offset
@@ -189,7 +189,8 @@ pub(crate) async fn remove(
 }
 
 fn record(
-    (stream, name): (&str, &str),
+    stream: &str,
+    name: &str,
     consumer: Consumer,
     status: StreamStatus,
     event_version: Option<u16>,

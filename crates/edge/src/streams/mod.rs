@@ -138,13 +138,13 @@ pub(super) async fn read(
         version,
         api,
     };
-    let response = match batches {
-        true => feed::response(RECORD_BATCH_MEDIA_TYPE, events::Batches { span }),
-        false if is_resumed && span.is_sent() => StatusCode::NO_CONTENT.into_response(),
-        false => {
-            let page = Some(page);
-            form.response(events::Records { span, form, page })
-        }
+    let response = if batches {
+        feed::response(RECORD_BATCH_MEDIA_TYPE, events::Batches { span })
+    } else if is_resumed && span.is_sent() {
+        StatusCode::NO_CONTENT.into_response()
+    } else {
+        let page = Some(page);
+        form.response(events::Records { span, form, page })
     };
     Ok((extent, response).into_response())
 }

@@ -8,6 +8,11 @@ use machine::{HistoryId, Index, Offset};
 
 use crate::http::cursor;
 
+/// The error for a string that is not a feed cursor.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{0:?} is not a valid feed cursor: use the cursor of the last record received")]
+pub(crate) struct InvalidCursor(String);
+
 /// A position in a feed, in the form that clients receive.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct FeedCursor {
@@ -33,9 +38,9 @@ impl fmt::Display for FeedCursor {
 }
 
 impl FromStr for FeedCursor {
-    type Err = String;
+    type Err = InvalidCursor;
 
-    fn from_str(text: &str) -> Result<FeedCursor, String> {
+    fn from_str(text: &str) -> Result<FeedCursor, InvalidCursor> {
         // A suffix that is not a history stays in the position, which rejects it.
         let tagged = text.split_once('.').and_then(|(place, digits)| {
             let history = u64::from_str_radix(digits, 16).ok()?;
@@ -92,10 +97,10 @@ impl fmt::Display for FeedPosition {
 }
 
 impl FromStr for FeedPosition {
-    type Err = String;
+    type Err = InvalidCursor;
 
-    fn from_str(text: &str) -> Result<FeedPosition, String> {
-        let invalid = || format!("{text:?} is not a valid feed cursor: use the cursor of the last record received");
+    fn from_str(text: &str) -> Result<FeedPosition, InvalidCursor> {
+        let invalid = || InvalidCursor(text.to_owned());
         let number = |text: &str| text.parse::<u64>().map_err(|_| invalid());
         let parts = text.get(1..).unwrap_or_default();
         let parts: Vec<&str> = parts.split('-').collect();

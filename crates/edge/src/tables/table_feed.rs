@@ -75,7 +75,8 @@ pub(crate) async fn follow(
     let applied = api.read_barrier(Consistency::Linearizable).await?;
     let place = match (cursor, parameters.from) {
         (Some(cursor), _) => {
-            let cursor: FeedCursor = cursor.parse().map_err(ApiError::malformed)?;
+            let cursor = cursor.parse::<FeedCursor>();
+            let cursor = cursor.map_err(|error| ApiError::malformed(error.to_string()))?;
             if cursor.is_foreign(api.cluster.catalog().history()) {
                 return Err(codes::from_read_error(&ReadError::ChangesGone { table }));
             }

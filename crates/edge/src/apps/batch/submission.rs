@@ -171,7 +171,7 @@ impl Submission {
         let rest = &self.batch.commands[self.done..];
         let requests: Vec<Request> = rest.iter().map(|command| command.request.clone()).collect();
         let pending = api.cluster.submit_in_order_to(leader, requests);
-        let lines = lines_while_leading(pending, (&api.router, leader, self.batch.repeatable));
+        let lines = lines_while_leading(pending, &api.router, leader, self.batch.repeatable);
         self.consume_results(api, lines).await
     }
 
@@ -191,8 +191,7 @@ impl Submission {
         let begun = api.router.while_leading(leader, self.batch.repeatable, begun).await;
         match begun.unwrap_or_else(|| BatchForwarded::Unknown(replaced(leader.unwrap_or_default()))) {
             BatchForwarded::Streaming(lines) => {
-                let leadership = (&*api.router, leader, self.batch.repeatable);
-                let lines = lines_of_leader(lines, rest.len(), leadership);
+                let lines = lines_of_leader(lines, rest.len(), &api.router, leader, self.batch.repeatable);
                 self.consume_results(api, lines).await
             }
             BatchForwarded::NotApplied(reason) => {
@@ -286,7 +285,9 @@ fn read_reply(answered: Result<Reply, SubmitError>) -> CommandResult {
 /// Streams the leader's replies. Once the leader is replaced, all remaining outcomes are unknown.
 fn lines_while_leading<'a>(
     pending: Vec<Pending<'a, Result<Reply, SubmitError>>>,
-    (router, leader, repeatable): (&'a Router, NodeId, bool),
+    router: &'a Router,
+    leader: NodeId,
+    repeatable: bool,
 ) -> BoxStream<'a, CommandResult> {
     stream::unfold((pending.into_iter(), false), move |(mut pending, gone)| async move {
         let answer = pending.next()?;
@@ -306,7 +307,9 @@ fn lines_while_leading<'a>(
 fn lines_of_leader(
     lines: Lines,
     count: usize,
-    (router, leader, repeatable): (&Router, Option<NodeId>, bool),
+    router: &Router,
+    leader: Option<NodeId>,
+    repeatable: bool,
 ) -> BoxStream<'_, CommandResult> {
     stream::unfold((Some(lines), 0), move |(lines, received)| async move {
         if received == count {

@@ -27,7 +27,7 @@ pub(super) struct Release {
 }
 
 impl Release {
-    fn new((manifest, module): (Manifest, Bytes)) -> Release {
+    fn new(manifest: Manifest, module: Bytes) -> Release {
         let digest = Digest::of(&module);
         Release {
             manifest,
@@ -72,8 +72,8 @@ impl Documents {
     #[must_use]
     pub fn new(level_2: (Manifest, Bytes), current: (Manifest, Bytes)) -> Documents {
         Documents {
-            level_2: Release::new(level_2),
-            current: Release::new(current),
+            level_2: Release::new(level_2.0, level_2.1),
+            current: Release::new(current.0, current.1),
         }
     }
 
