@@ -52,7 +52,7 @@ pub(crate) async fn look(State(api): State<Arc<Api>>, request: Request) -> Resul
     } = preview;
     let moved = moves::size(&api, &plan, &moves).await?;
     let dropped_usage = usage::check_dropped_commands(&api, &plan, &safeguards, api.now().log.0).await?;
-    let stranded = timers::check_dropped_commands(&api, &plan, &safeguards).await?;
+    let dropped_timers = timers::check_dropped_commands(&api, &plan, &safeguards).await?;
     let compiled = programs::checks(&api, &plan.manifest, safeguards.contract.as_deref()).await?;
     let checks: Vec<Check> = checks
         .into_iter()
@@ -66,7 +66,7 @@ pub(crate) async fn look(State(api): State<Arc<Api>>, request: Request) -> Resul
         })
         .chain(moved)
         .chain(dropped_usage)
-        .chain(stranded)
+        .chain(dropped_timers)
         .chain(usage::check_dropped_tables(&api, &plan, &safeguards, api.now().log.0))
         .chain(compiled)
         .collect();

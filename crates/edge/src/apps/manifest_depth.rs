@@ -71,7 +71,7 @@ mod tests {
     }
 
     fn codes(catalog: &Catalog, depth: usize) -> [Option<Code>; 2] {
-        manifests(depth).map(|manifest| check(catalog, &manifest).err().map(|refusal| refusal.code()))
+        manifests(depth).map(|manifest| check(catalog, &manifest).err().map(|error| error.code()))
     }
 
     #[test]

@@ -105,13 +105,13 @@ async fn compile_all(api: &Api, contract: Contract) -> Result<CompiledPrograms, 
         let reason = "too many versions are being validated".to_owned();
         return Err(codes::from_submit_error(&SubmitError::Overloaded(reason)));
     };
-    let (answer, answered) = oneshot::channel();
+    let (sender, receiver) = oneshot::channel();
     let catalog = api.cluster.catalog();
     api.environment.spawn_worker("edge-program-check", async move {
         // A send error means that the client has disconnected.
-        let _ = answer.send(check(&catalog, &contract));
+        let _ = sender.send(check(&catalog, &contract));
     });
-    answered.await.map_err(|_| {
+    receiver.await.map_err(|_| {
         let what = "program validation ended without a result, so the request had no effect: please report this bug";
         ApiError::new(Code::Internal, what)
     })

@@ -49,13 +49,13 @@ pub(crate) async fn ask(
             cutover_redirect::up_to_date(&api).await?;
         }
         let fences = api.cluster.catalog().cluster.service.fences;
-        let answer = run_locally(&api, application.clone(), query.clone(), &parameters, &request).await?;
+        let reply = run_locally(&api, application.clone(), query.clone(), &parameters, &request).await?;
         if api.router.successor(&request).is_some() {
             // The query started after another cluster took over, but before this node learned of the takeover.
             return successor::forward(&api.environment, &api.cluster, request.to_original_request()?).await;
         }
         if accepts_local_state || api.cluster.catalog().cluster.service.is_latest(fences) {
-            return Ok(Json(answer).into_response());
+            return Ok(Json(reply).into_response());
         }
     }
 }
@@ -86,14 +86,14 @@ async fn run_locally(
         query,
         payload: request.body.clone(),
     };
-    let answer = api.read(read, consistency(parameters.consistency)).await?;
-    let (outcome, bytes) = match answer.value {
+    let result = api.read(read, consistency(parameters.consistency)).await?;
+    let (outcome, bytes) = match result.value {
         ReadValue::Answer(bytes) => (QueryOutcome::Answered, bytes),
         ReadValue::Refused(bytes) => (QueryOutcome::Refused, bytes),
         ReadValue::Document(_) | ReadValue::Pairs { .. } | ReadValue::Usage(_) => return Err(codes::wrong_value()),
     };
     Ok(QueryReply {
-        index: answer.index.0,
+        index: result.index.0,
         outcome,
         answer: bytes,
     })

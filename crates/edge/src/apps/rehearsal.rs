@@ -6,14 +6,14 @@ use machine::{Catalog, ChangeId, Expected, RehearsalPlan};
 use crate::codes::ApiError;
 
 pub(crate) fn read(requested: RehearsalRequest) -> Result<RehearsalPlan, ApiError> {
-    let refuse = |reason: String| ApiError::new(Code::ChangeRefused, format!("{reason}; the request had no effect"));
+    let invalid = |reason: String| ApiError::new(Code::ChangeRefused, format!("{reason}; the request had no effect"));
     let expected: Result<Vec<Expected>, String> = requested.expected.iter().map(|text| text.parse()).collect();
     Ok(RehearsalPlan {
         commands: requested.commands.unwrap_or(0),
         for_ms: requested.for_ms.unwrap_or(0),
         one_in: requested.one_in.unwrap_or(1),
         differences_max: requested.differences_max.unwrap_or(0),
-        expected: expected.map_err(refuse)?,
+        expected: expected.map_err(invalid)?,
     })
 }
 

@@ -35,8 +35,8 @@ pub(crate) async fn show(
     let pending = timers::count(&api, &application).await?;
     let (consumers, catalog) = (api.cluster.consumers(), api.cluster.catalog());
     let prefix = format!("{application}.");
-    let ours = consumers.iter().filter(|(stream, ..)| stream.starts_with(&prefix));
-    let readers = ours.map(|(stream, name, consumer)| {
+    let of_application = consumers.iter().filter(|(stream, ..)| stream.starts_with(&prefix));
+    let readers = of_application.map(|(stream, name, consumer)| {
         let pin = catalog.pin(stream, name);
         ConsumerUsage {
             stream: stream.to_owned(),

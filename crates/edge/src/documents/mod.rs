@@ -146,7 +146,7 @@ fn show_one(api: Arc<Api>, index: Index, stored: Stored, headers: &HeaderMap) ->
         return Ok((StatusCode::NOT_MODIFIED, headers).into_response());
     }
     if let Some(value) = stored.value {
-        return Ok((headers, blobs::answer(api, APPLICATION, value)).into_response());
+        return Ok((headers, blobs::download(api, APPLICATION, value)).into_response());
     }
     let body = stored.document.get().to_owned();
     let media = [(header::CONTENT_TYPE, HeaderValue::from_static("application/json"))];

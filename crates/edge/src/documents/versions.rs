@@ -87,9 +87,9 @@ impl History {
             limit: limit.unwrap_or(SCAN_ROWS_MAX).min(SCAN_ROWS_MAX),
             reverse: true,
         };
-        let answer = api.read(read, Consistency::Stale).await;
-        let answer = answer.map_err(|refusal| as_unknown_collection(refusal, &self.collection))?;
-        let ReadValue::Pairs { pairs, more } = answer.value else {
+        let result = api.read(read, Consistency::Stale).await;
+        let result = result.map_err(|error| as_unknown_collection(error, &self.collection))?;
+        let ReadValue::Pairs { pairs, more } = result.value else {
             return Err(codes::wrong_value());
         };
         // A longer key belongs to another id, which contains NUL.
@@ -116,7 +116,7 @@ impl History {
         let pages = stream::try_unfold(state, |(api, history, cursor, mut has_items)| async move {
             let Some(cursor) = cursor else { return Ok(None) };
             let page = history.read_page(&api, Some(&cursor), None).await;
-            let page = page.map_err(|refusal| std::io::Error::other(refusal.0.detail))?;
+            let page = page.map_err(|error| std::io::Error::other(error.0.detail))?;
             let mut chunk = append_items(Vec::new(), &page.documents, &mut has_items)?;
             if page.next.is_none() {
                 chunk.extend_from_slice(br#"],"more":false}"#);

@@ -132,7 +132,7 @@ fn record(id: ChangeId, change: &Change, migration: &Migration) -> MigrationReco
     let Migration {
         plan,
         paused,
-        source_error: trouble,
+        source_error,
         tables,
         streams,
     } = migration;
@@ -149,30 +149,30 @@ fn record(id: ChangeId, change: &Change, migration: &Migration) -> MigrationReco
         whole: plan.whole,
         paused: *paused,
         rows_per_second: plan.rate,
-        trouble: Some(trouble.clone()).filter(|trouble| !trouble.is_empty()),
-        tables: tables.map(|(spec, one)| table_record(spec, one)).collect(),
+        trouble: Some(source_error.clone()).filter(|error| !error.is_empty()),
+        tables: tables.map(|(spec, progress)| table_record(spec, progress)).collect(),
         streams: streams
-            .map(|(name, one)| MigrationStreamRecord {
+            .map(|(name, progress)| MigrationStreamRecord {
                 name: name.clone(),
-                taken: one.taken,
+                taken: progress.taken,
             })
             .collect(),
         ended: last.map(|event| event.index.0),
     }
 }
 
-fn table_record(spec: &MigrationTable, one: &TableProgress) -> MigrationTableRecord {
+fn table_record(spec: &MigrationTable, progress: &TableProgress) -> MigrationTableRecord {
     MigrationTableRecord {
         from: spec.from.clone(),
         to: spec.to.clone(),
         program: Some(spec.program.clone()).filter(|program| !program.is_empty()),
         undo: Some(spec.undo.clone()).filter(|program| !program.is_empty()),
         command: Some(spec.command.clone()).filter(|command| !command.is_empty()),
-        read: one.read,
-        written: one.written,
-        deleted: one.deleted,
-        left_out: one.left_out,
-        reached: one.reached.map(|index| index.0),
-        stuck: one.stuck.as_ref().map(ToString::to_string),
+        read: progress.read,
+        written: progress.written,
+        deleted: progress.deleted,
+        left_out: progress.left_out,
+        reached: progress.reached.map(|index| index.0),
+        stuck: progress.stuck.as_ref().map(ToString::to_string),
     }
 }

@@ -84,7 +84,7 @@ pub(crate) async fn read_field(
 ) -> Result<Response, ApiError> {
     let (application, table, key) = super::row_path(&uri);
     let field = String::from_utf8_lossy(&path_bytes(&uri, 8)).into_owned();
-    let answer = service::row(
+    let result = service::row(
         &api,
         application.clone(),
         table,
@@ -97,19 +97,19 @@ pub(crate) async fn read_field(
     } else {
         format!("/{}", field.replace('~', "~0"))
     };
-    let document = json::parse(&answer.row.document).ok();
+    let document = json::parse(&result.row.document).ok();
     let found = document.as_ref().and_then(|document| document.pointer(&pointer));
     // The rest of a collection's row is JSON that a user wrote, and can name any file.
     let found = found.filter(|_| pointer == DOCUMENT_FILE || !api.cluster.catalog().is_builtin_documents(&application));
     let Some(blob) = found.and_then(|found| Blob::deserialize(found).ok()) else {
         let detail = format!("the field {field:?} of the row's document does not reference a blob");
-        return Err(ApiError::new(Code::RowNotFound, detail).at(Index(answer.index)));
+        return Err(ApiError::new(Code::RowNotFound, detail).at(Index(result.index)));
     };
     // Read the first chunk now, so that a missing blob is reported before the response starts.
     read(&api, application.clone(), &blob, 0)
         .await
-        .map_err(|error| ApiError::new(Code::RowNotFound, error.to_string()).at(Index(answer.index)))?;
-    Ok(self::answer(api, &application, blob).into_response())
+        .map_err(|error| ApiError::new(Code::RowNotFound, error.to_string()).at(Index(result.index)))?;
+    Ok(download(api, &application, blob).into_response())
 }
 
 /// Rejects a multipart form, which would otherwise be stored together with its boundaries and part headers.
@@ -158,7 +158,7 @@ pub(crate) async fn receive(api: &Api, application: &str, request: Request) -> R
 }
 
 /// Builds a response that streams a blob. Its headers make a browser download the content instead of executing it.
-pub(crate) fn answer(api: Arc<Api>, application: &str, value: Blob) -> impl IntoResponse {
+pub(crate) fn download(api: Arc<Api>, application: &str, value: Blob) -> impl IntoResponse {
     let media = HeaderValue::try_from(&value.media);
     let media = media.unwrap_or(HeaderValue::from_static("application/octet-stream"));
     let headers = [
@@ -169,7 +169,7 @@ pub(crate) fn answer(api: Arc<Api>, application: &str, value: Blob) -> impl Into
         (header::CONTENT_SECURITY_POLICY, HeaderValue::from_static("sandbox")),
     ];
     let application = application.to_owned();
-    let pieces = futures::stream::unfold((api, value, 0), move |(api, value, position)| {
+    let chunks = futures::stream::unfold((api, value, 0), move |(api, value, position)| {
         let application = application.clone();
         async move {
             if position >= value.pieces {
@@ -179,7 +179,7 @@ pub(crate) fn answer(api: Arc<Api>, application: &str, value: Blob) -> impl Into
             Some((chunk, (api, value, position + 1)))
         }
     });
-    (headers, Body::from_stream(pieces))
+    (headers, Body::from_stream(chunks))
 }
 
 async fn read(api: &Api, application: String, value: &Blob, position: u32) -> Result<Bytes, std::io::Error> {
@@ -190,12 +190,12 @@ async fn read(api: &Api, application: String, value: &Blob, position: u32) -> Re
     };
     // A stale read is sufficient, because the row that references the chunks was read on this node.
     match api.read(read, machine::Consistency::Stale).await {
-        Ok(answer) => match answer.value {
+        Ok(result) => match result.value {
             ReadValue::Document(Some(chunk)) => Ok(chunk),
             _ => Err(std::io::Error::other(
                 "part of the blob is missing: it has expired, or was deleted or replaced during the read",
             )),
         },
-        Err(refusal) => Err(std::io::Error::other(refusal.0.detail)),
+        Err(error) => Err(std::io::Error::other(error.0.detail)),
     }
 }

@@ -42,16 +42,13 @@ impl FromStr for FeedCursor {
 
     fn from_str(text: &str) -> Result<FeedCursor, InvalidCursor> {
         // A suffix that is not a history stays in the position, which rejects it.
-        let tagged = text.split_once('.').and_then(|(place, digits)| {
+        let tagged = text.split_once('.').and_then(|(position, digits)| {
             let history = u64::from_str_radix(digits, 16).ok()?;
-            Some((place, Some(HistoryId(history))))
+            Some((position, Some(HistoryId(history))))
         });
-        let (place, history) = tagged.unwrap_or((text, None));
-        let place = place.parse()?;
-        Ok(FeedCursor {
-            position: place,
-            history,
-        })
+        let (position, history) = tagged.unwrap_or((text, None));
+        let position = position.parse()?;
+        Ok(FeedCursor { position, history })
     }
 }
 

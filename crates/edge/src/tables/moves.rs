@@ -14,18 +14,18 @@ use crate::limits::MOVE_COUNT_TIME_MAX;
 /// Returns the progress of an application's moves.
 pub(crate) fn records(catalog: &Catalog, application: &str) -> Vec<MoveRecord> {
     let moving = catalog.moving(application).into_iter();
-    let moves = moving.flat_map(|moving| moving.moves.iter().map(move |one| (moving, one)));
-    let records = moves.map(|(moving, one)| MoveRecord {
+    let moves = moving.flat_map(|moving| moving.moves.iter().map(move |progress| (moving, progress)));
+    let records = moves.map(|(moving, progress)| MoveRecord {
         change: moving.change.0,
-        from: one.spec.from.clone(),
-        to: one.spec.to.clone(),
+        from: progress.spec.from.clone(),
+        to: progress.spec.to.clone(),
         switched: moving.switched,
-        looked: one.scanned,
-        since_ms: one.since.0,
-        done_ms: one.done.map(|done| done.0),
-        clashes: one.clashes,
-        failed: one.failed,
-        samples: one.samples.iter().map(ToString::to_string).collect(),
+        looked: progress.scanned,
+        since_ms: progress.since.0,
+        done_ms: progress.done.map(|done| done.0),
+        clashes: progress.clashes,
+        failed: progress.failed,
+        samples: progress.samples.iter().map(ToString::to_string).collect(),
         paused: moving.paused,
         rows_per_second: moving.rate,
     });
@@ -40,7 +40,7 @@ pub(crate) async fn size(
     moves: &[(String, String)],
 ) -> Result<Option<Check>, ApiError> {
     let deadline = api.environment.clock.now() + MOVE_COUNT_TIME_MAX;
-    let (mut written, mut bytes_total, mut is_all) = (0, 0, true);
+    let (mut written, mut bytes_total, mut is_complete) = (0, 0, true);
     let tables: BTreeSet<&String> = moves.iter().map(|(from, _)| from).collect();
     for table in tables {
         let times = moves.iter().filter(|(from, _)| from == table).count() as u64;
@@ -66,7 +66,7 @@ pub(crate) async fn size(
                 break;
             };
             if api.environment.clock.now() > deadline {
-                is_all = false;
+                is_complete = false;
                 break;
             }
             start = [last, &[0][..]].concat().into();
@@ -81,7 +81,7 @@ pub(crate) async fn size(
     let what = format!(
         "{}{written} rows will be written to new tables, which takes {} s at {rate} rows per second; each node \
              needs about {} of additional disk space until {until}",
-        if is_all { "" } else { "more than " },
+        if is_complete { "" } else { "more than " },
         written.div_ceil(rate),
         in_units(bytes_total),
     );

@@ -100,24 +100,24 @@ pub(crate) async fn scan_index(
         limit: limit.min(SCAN_ROWS_MAX),
         reverse: parameters.reverse,
     };
-    let answer = api.read(read, consistency(parameters.consistency)).await;
-    let answer = answer.map_err(|refusal| match refusal.0.code {
+    let result = api.read(read, consistency(parameters.consistency)).await;
+    let result = result.map_err(|error| match error.0.code {
         // The scan's arguments came from this request, so report misuse as a client error.
         Code::ApplicationMisuse => {
-            let detail = &refusal.0.detail;
+            let detail = &error.0.detail;
             ApiError::malformed(format!(
                 "{detail}; `equals` accepts at most one value per indexed field, or one fewer if `prefix`, \
                      `start` or `end` is given"
             ))
         }
-        _ => refusal,
+        _ => error,
     })?;
-    let ReadValue::Pairs { pairs, more } = answer.value else {
+    let ReadValue::Pairs { pairs, more } = result.value else {
         return Err(codes::wrong_value());
     };
     let last = pairs.last().filter(|_| more);
     Ok(Rows {
-        index: answer.index.0,
+        index: result.index.0,
         next: last.map(|(index_key, _)| cursor::at(index_key, parameters.reverse)),
         rows: pairs
             .iter()
@@ -132,19 +132,19 @@ pub(crate) async fn scan_index(
 
 /// Returns the start and end bounds of the scan. Each is either the JSON filter or an index key from the cursor.
 fn bounds(parameters: &IndexRowsParameters) -> Result<(Bytes, Bytes), ApiError> {
-    let wanted = Bytes::from(encode_filter(parameters));
+    let filter = Bytes::from(encode_filter(parameters));
     let Some(cursor) = parameters.cursor.as_ref().filter(|cursor| !cursor.is_empty()) else {
-        return Ok((wanted.clone(), wanted));
+        return Ok((filter.clone(), filter));
     };
     let index_key = cursor::last_key(cursor, parameters.reverse);
     // Accept the cursor if the filter is invalid, because the scan then reports the better error.
-    let index_key = index_key.filter(|index_key| covers(&wanted, index_key) != Some(false));
+    let index_key = index_key.filter(|index_key| covers(&filter, index_key) != Some(false));
     let index_key = index_key.ok_or_else(|| cursor::invalid_cursor(cursor))?;
     Ok(if parameters.reverse {
-        (wanted, index_key)
+        (filter, index_key)
     } else {
         // Appending a zero byte gives the smallest index key after the cursor.
-        ([&index_key, &[0][..]].concat().into(), wanted)
+        ([&index_key, &[0][..]].concat().into(), filter)
     })
 }
 
@@ -227,14 +227,14 @@ mod tests {
                 ..IndexRowsParameters::default()
             })
         };
-        let wanted = br#"{"equals":"Ada"}"#;
+        let filter = br#"{"equals":"Ada"}"#;
         let forward = ask("Ada", false).unwrap();
         assert_eq!(
             (&forward.0[..], &forward.1[..]),
-            (&[&index_key[..], &[0]].concat()[..], &wanted[..])
+            (&[&index_key[..], &[0]].concat()[..], &filter[..])
         );
         let back = ask("Ada", true).unwrap();
-        assert_eq!((&back.0[..], &back.1[..]), (&wanted[..], &index_key[..]));
+        assert_eq!((&back.0[..], &back.1[..]), (&filter[..], &index_key[..]));
         assert!(ask("Bob", false).is_err());
     }
 }

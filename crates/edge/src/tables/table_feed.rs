@@ -73,7 +73,7 @@ pub(crate) async fn follow(
     let cursor = cursor.filter(|cursor| !cursor.is_empty());
     // After catching up, this node has everything that the node which issued the cursor had.
     let applied = api.read_barrier(Consistency::Linearizable).await?;
-    let place = match (cursor, parameters.from) {
+    let position = match (cursor, parameters.from) {
         (Some(cursor), _) => {
             let cursor = cursor.parse::<FeedCursor>();
             let cursor = cursor.map_err(|error| ApiError::malformed(error.to_string()))?;
@@ -107,7 +107,7 @@ pub(crate) async fn follow(
         prefix: parameters.prefix.unwrap_or_default().into(),
         follow: parameters.follow,
         form,
-        place,
+        position,
         seen: applied,
         is_cursor_sent: true,
         ready: Vec::new(),
@@ -182,7 +182,7 @@ struct TableFeed {
     prefix: Bytes,
     follow: bool,
     form: FeedFormat,
-    place: FeedPosition,
+    position: FeedPosition,
     /// The index up to which all changes have been examined, once the rows have been sent.
     seen: Index,
     /// Whether the last record that was sent carries the cursor of the current position.
@@ -195,7 +195,7 @@ impl Feed for TableFeed {
     async fn next(&mut self) -> Result<Option<Bytes>, String> {
         let api = self.span.api.clone();
         let (started, heartbeat) = (api.environment.clock.now(), api.limits.heartbeat);
-        let into_detail = |refusal: ApiError| refusal.0.detail.clone();
+        let into_detail = |error: ApiError| error.0.detail.clone();
         loop {
             if !self.ready.is_empty() {
                 return Ok(Some(std::mem::take(&mut self.ready).into()));
@@ -203,9 +203,9 @@ impl Feed for TableFeed {
             if self.is_finished() {
                 return Ok(None);
             }
-            let before = self.place.clone();
+            let before = self.position.clone();
             self.read_next().await.map_err(into_detail)?;
-            let is_quiet = self.ready.is_empty() && self.place == before;
+            let is_quiet = self.ready.is_empty() && self.position == before;
             let woken = if is_quiet { self.span.wait().await } else { Woken::Grown };
             // Changes to rows outside the prefix can wake the reader continuously, and must not suppress the heartbeat.
             let waited = api.environment.clock.now() - started;
@@ -225,7 +225,7 @@ impl Feed for TableFeed {
 impl TableFeed {
     /// Reads the next records, if there are any, into `ready`.
     async fn read_next(&mut self) -> Result<(), ApiError> {
-        match self.place.clone() {
+        match self.position.clone() {
             FeedPosition::Begin => {
                 // Rows that change during the scan are sent again later, with the changes since this point.
                 let now = self.changes(ChangesFrom::End, None).await?;
@@ -248,7 +248,7 @@ impl TableFeed {
 
     /// Returns whether a reader without `follow` has received everything up to the end of the feed.
     fn is_finished(&self) -> bool {
-        let (FeedPosition::Feed { at, .. }, Some(end)) = (&self.place, self.span.end) else {
+        let (FeedPosition::Feed { at, .. }, Some(end)) = (&self.position, self.span.end) else {
             return false;
         };
         matches!(at, FeedPhase::Changes { next, complete: None } if *next >= end)
@@ -257,7 +257,7 @@ impl TableFeed {
     /// Rejects a position past the end of the feed. Such a position comes from a different history, and the reader
     /// would miss changes.
     async fn check_position(&self) -> Result<(), ApiError> {
-        let next = match &self.place {
+        let next = match &self.position {
             FeedPosition::Feed {
                 at: FeedPhase::Rows { next, .. } | FeedPhase::Changes { next, .. },
                 ..
@@ -325,7 +325,7 @@ impl TableFeed {
         for (key, document) in pairs {
             let after = key.clone();
             let at = FeedPhase::Rows { next, last, after };
-            self.place = FeedPosition::Feed { since, at };
+            self.position = FeedPosition::Feed { since, at };
             let row = FollowedRow {
                 expires_at_ms: self.expires_at(&key).await?,
                 key,
@@ -336,7 +336,7 @@ impl TableFeed {
         if !more {
             let complete = Some(last);
             let at = FeedPhase::Changes { next, complete };
-            self.place = FeedPosition::Feed { since, at };
+            self.position = FeedPosition::Feed { since, at };
         }
         Ok(())
     }
@@ -378,11 +378,11 @@ impl TableFeed {
         }
         let seek = |followed: &mut TableFeed, next: Offset, complete: Option<Index>| {
             let at = FeedPhase::Changes { next, complete };
-            followed.place = FeedPosition::Feed { since, at };
+            followed.position = FeedPosition::Feed { since, at };
             followed.span.next = next;
         };
         let is_last = changes.is_empty();
-        if is_last && !matches!(self.place, FeedPosition::Feed { .. }) {
+        if is_last && !matches!(self.position, FeedPosition::Feed { .. }) {
             seek(self, end, complete);
         }
         for change in changes {
@@ -421,7 +421,7 @@ impl TableFeed {
 
     fn put(&mut self, index: Index, by: Option<ChangedBy>, row: Option<FollowedRow>) -> Result<(), ApiError> {
         let cursor = FeedCursor {
-            position: self.place.clone(),
+            position: self.position.clone(),
             // Read for each record, because the level can rise during a response.
             history: self.span.api.cluster.catalog().history(),
         }

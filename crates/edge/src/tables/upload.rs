@@ -74,7 +74,7 @@ impl Upload {
 
 /// Identifies an upload in a session. A retry must get the same name, so that its write is the same command. Any other request
 /// must get a different name, because its chunks are stored before its write can be rejected.
-async fn repeatable_id(api: &Api, claim: IdempotencyKey, request: &Forward) -> Result<Digest, ApiError> {
+async fn repeatable_id(api: &Api, key: IdempotencyKey, request: &Forward) -> Result<Digest, ApiError> {
     let (sender, receiver) = oneshot::channel();
     let bytes = request.body.clone();
     api.environment.spawn_worker("edge-upload-digest", async move {
@@ -87,7 +87,7 @@ async fn repeatable_id(api: &Api, claim: IdempotencyKey, request: &Forward) -> R
         )
     };
     let content = receiver.await.map_err(stopped)?;
-    let (session, sequence, principal) = (claim.session.0, claim.sequence.0, request.principal());
+    let (session, sequence, principal) = (key.session.0, key.sequence.0, request.principal());
     Ok(Digest::of(
         format!("{content} {session} {sequence} {}", principal.name()).as_bytes(),
     ))
@@ -100,14 +100,14 @@ async fn repeatable_id(api: &Api, claim: IdempotencyKey, request: &Forward) -> R
 async fn require_own_session(
     api: &Api,
     application: &str,
-    claim: IdempotencyKey,
+    key: IdempotencyKey,
     request: &Forward,
 ) -> Result<(), ApiError> {
     let probe = machine::Request {
         caller: request.caller(&api.cluster.catalog()),
         claim: Some(IdempotencyKey {
             sequence: Sequence(0),
-            ..claim
+            ..key
         }),
         application: application.to_owned(),
         command: "piece".to_owned(),
@@ -130,10 +130,10 @@ async fn require_own_session(
 }
 
 /// Adds a hint to the error if the application does not support blobs.
-fn add_blob_support_hint(mut refusal: ApiError) -> ApiError {
-    if refusal.0.code == Code::UnknownCommand {
-        refusal.0.detail += ". Its manifest must declare the command \"piece\" and the table \"pieces\" to accept blobs \
+fn add_blob_support_hint(mut error: ApiError) -> ApiError {
+    if error.0.code == Code::UnknownCommand {
+        error.0.detail += ". Its manifest must declare the command \"piece\" and the table \"pieces\" to accept blobs \
                  (sdk::Blob)";
     }
-    refusal
+    error
 }

@@ -69,32 +69,32 @@ pub(crate) async fn submit(
     request: Request,
 ) -> Result<Response, ApiError> {
     check_name(Code::UnknownApplication, "an application", &application)?;
-    let claim = idempotency_key(request.headers())?;
+    let first_key = idempotency_key(request.headers())?;
     body::check_media(request.headers(), Media::Lines)?;
     let request = api.buffer_request(request, limits::BATCH_BYTES_MAX, "a batch").await?;
     let catalog = api.cluster.catalog();
     let caller = request.caller(&catalog);
     let (name, sender, lines) = (application.clone(), caller.clone(), request.body.clone());
-    let parsing = move || parse::batch(&name, claim, sender.as_ref(), &lines);
+    let parsing = move || parse::batch(&name, first_key, sender.as_ref(), &lines);
     let batch = api.workers.run_if_large(request.body.len(), parsing).await?;
     let principal = request.principal();
-    for alike in batch
+    for group in batch
         .commands
         .chunk_by(|a, b| a.request.needs_same_permission(&b.request))
     {
-        let first = &alike[0].request;
+        let first = &group[0].request;
         let permission = catalog.permission_to_send(caller.as_deref(), (&application, &first.command), &first.payload);
-        let wish = permission.action();
+        let action = permission.action();
         let whole_command = Action::within(Right::Send, &application, &first.command);
         if !catalog.has(Feature::CollectionGrants) && catalog.allows(caller.as_deref(), &whole_command) {
             // At this level, apply checks only the command's name, and would accept a line that uses another principal's file.
-            api.require(&catalog, &principal, &wish)?;
+            api.require(&catalog, &principal, &action)?;
         } else {
             // Apply rejects each line separately, and does not record these rejections in the audit stream.
-            api.authenticator.record_denial(&principal, &wish);
+            api.authenticator.record_denial(&principal, &action);
         }
     }
-    let (answer, waiting) = mpsc::channel(limits::BATCH_REPLIES_WAITING_MAX);
-    let course = Submission::new(api, batch, request, answer);
-    ResultStream::new(course.run(), waiting).response().await
+    let (results, waiting) = mpsc::channel(limits::BATCH_REPLIES_WAITING_MAX);
+    let submission = Submission::new(api, batch, request, results);
+    ResultStream::new(submission.run(), waiting).response().await
 }

@@ -87,7 +87,7 @@ fn idempotency_key_at(first: Option<IdempotencyKey>, position: usize) -> Result<
     }
 }
 
-fn read(application: &str, claim: Option<IdempotencyKey>, line: &[u8]) -> Result<Request, String> {
+fn read(application: &str, key: Option<IdempotencyKey>, line: &[u8]) -> Result<Request, String> {
     if line.trim_ascii().is_empty() {
         return Err("the line is empty: remove it".to_owned());
     }
@@ -109,7 +109,7 @@ fn read(application: &str, claim: Option<IdempotencyKey>, line: &[u8]) -> Result
     }
     Ok(Request {
         caller: None,
-        claim,
+        claim: key,
         application: application.to_owned(),
         command: command.command,
         version: command.version,

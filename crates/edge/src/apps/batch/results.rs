@@ -45,14 +45,14 @@ impl ResultStream {
                 ));
             }
         };
-        let rest = stream::unfold(self, |mut answers| async move {
-            let chunk = poll_fn(|context| answers.poll_chunk(context)).await?;
-            Some((chunk, answers))
+        let rest = stream::unfold(self, |mut results| async move {
+            let chunk = poll_fn(|context| results.poll_chunk(context)).await?;
+            Some((chunk, results))
         });
         let first = stream::once(async { Ok(first) });
         let chunks = futures::StreamExt::chain(first, rest);
         // An error response is possible only before the first result. A later error aborts the connection.
-        let chunks = futures::TryStreamExt::map_err(chunks, |refusal: ApiError| refusal.0.detail);
+        let chunks = futures::TryStreamExt::map_err(chunks, |error: ApiError| error.0.detail);
         let headers = [
             (header::CONTENT_TYPE, BATCH_MEDIA_TYPE),
             (header::CACHE_CONTROL, "no-store"),
@@ -72,8 +72,8 @@ impl ResultStream {
             let before = chunk.len();
             let ended = loop {
                 match self.waiting.poll_recv(context) {
-                    Poll::Ready(Some(Ok(answer))) => {
-                        if let Err(error) = serde_json::to_writer(&mut chunk, &answer) {
+                    Poll::Ready(Some(Ok(result))) => {
+                        if let Err(error) = serde_json::to_writer(&mut chunk, &result) {
                             return Poll::Ready(Some(Err(ApiError::new(Code::Internal, error.to_string()))));
                         }
                         chunk.push(b'\n');
@@ -81,7 +81,7 @@ impl ResultStream {
                             return Poll::Ready(Some(Ok(chunk.into())));
                         }
                     }
-                    Poll::Ready(Some(Err(refusal))) => return Poll::Ready(Some(Err(refusal))),
+                    Poll::Ready(Some(Err(error))) => return Poll::Ready(Some(Err(error))),
                     Poll::Ready(None) => break true,
                     Poll::Pending => break false,
                 }

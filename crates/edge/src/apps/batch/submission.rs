@@ -25,7 +25,7 @@ pub(super) struct Submission {
     api: Arc<Api>,
     batch: Batch,
     request: Forward,
-    answers: mpsc::Sender<Result<BatchAnswer, ApiError>>,
+    results: mpsc::Sender<Result<BatchAnswer, ApiError>>,
     /// The number of commands whose results have been sent. These commands are always a prefix of the batch.
     done: usize,
 }
@@ -57,29 +57,29 @@ impl Submission {
         api: Arc<Api>,
         batch: Batch,
         request: Forward,
-        answers: mpsc::Sender<Result<BatchAnswer, ApiError>>,
+        results: mpsc::Sender<Result<BatchAnswer, ApiError>>,
     ) -> Self {
         Submission {
             api,
             batch,
             request,
-            answers,
+            results,
             done: 0,
         }
     }
 
     /// Runs until every command has a result, or the entire batch is rejected.
     pub async fn run(mut self) {
-        let Err(refusal) = self.route().await else {
+        let Err(error) = self.route().await else {
             return;
         };
         if self.done == 0 {
             // A send error means that the client has disconnected.
-            let _ = self.answers.send(Err(refusal)).await;
+            let _ = self.results.send(Err(error)).await;
             return;
         }
         while !self.is_done() {
-            self.send_result(refusal.to_batch_result(0)).await;
+            self.send_result(error.to_batch_result(0)).await;
         }
     }
 
@@ -88,10 +88,10 @@ impl Submission {
     }
 
     /// Sends the result of the next command, with that command's line number.
-    async fn send_result(&mut self, answer: BatchAnswer) {
+    async fn send_result(&mut self, result: BatchAnswer) {
         self.done += 1;
         let line = self.done as u64;
-        let _ = self.answers.send(Ok(BatchAnswer { line, ..answer })).await;
+        let _ = self.results.send(Ok(BatchAnswer { line, ..result })).await;
     }
 
     async fn route(&mut self) -> Result<(), ApiError> {
@@ -101,7 +101,7 @@ impl Submission {
         loop {
             let before = self.done;
             let successor = router.successor(&self.request);
-            let here = match &successor {
+            let mut ended = match &successor {
                 Some(fence) => {
                     let address = successor::address(fence, retry.holds());
                     self.forward(&api, None, (Destination::Successor, address)).await
@@ -111,7 +111,6 @@ impl Submission {
             if self.is_done() {
                 return Ok(());
             }
-            let mut ended = here;
             let mut avoid = None;
             let status = api.cluster.status();
             let leader = status.leader.filter(|leader| *leader != status.node);
@@ -140,12 +139,12 @@ impl Submission {
             match ended {
                 AttemptResult::NotHere => {}
                 AttemptResult::InDoubt(reason) => retry.maybe_applied = Some(reason),
-                AttemptResult::Rejected(refusal) => return Err(retry.final_error(refusal)),
+                AttemptResult::Rejected(error) => return Err(retry.final_error(error)),
             }
             if self.request.from_peer {
                 // The forwarding node tracks which results it has received, and retries the rest itself.
-                let refusal = router.not_leader(leader);
-                return Err(retry.final_error(refusal));
+                let error = router.not_leader(leader);
+                return Err(retry.final_error(error));
             }
             let bytes = self.rest_bytes();
             router.hold(&mut retry, bytes, avoid).await?;
@@ -162,7 +161,7 @@ impl Submission {
         let rest = &self.batch.commands[self.done..];
         let requests: Vec<Request> = rest.iter().map(|command| command.request.clone()).collect();
         let pending = api.cluster.submit_in_order(requests);
-        let lines = stream::iter(pending).then(|answer| async move { read_reply(answer.await) });
+        let lines = stream::iter(pending).then(|result| async move { read_reply(result.await) });
         self.consume_results(api, lines.boxed()).await
     }
 
@@ -185,11 +184,11 @@ impl Submission {
             body.push(b'\n');
         }
         let first = rest.first().and_then(|command| command.request.claim);
-        let request = self.request.part(body.into(), first.map(|claim| claim.sequence.0));
+        let request = self.request.part(body.into(), first.map(|key| key.sequence.0));
         let limit = api.limits.request_time_max;
-        let begun = forward::forward_batch(&api.environment, limit, to, &request);
-        let begun = api.router.while_leading(leader, self.batch.repeatable, begun).await;
-        match begun.unwrap_or_else(|| BatchForwarded::Unknown(replaced(leader.unwrap_or_default()))) {
+        let forwarded = forward::forward_batch(&api.environment, limit, to, &request);
+        let forwarded = api.router.while_leading(leader, self.batch.repeatable, forwarded).await;
+        match forwarded.unwrap_or_else(|| BatchForwarded::Unknown(replaced(leader.unwrap_or_default()))) {
             BatchForwarded::Streaming(lines) => {
                 let lines = lines_of_leader(lines, rest.len(), &api.router, leader, self.batch.repeatable);
                 self.consume_results(api, lines).await
@@ -198,7 +197,7 @@ impl Submission {
                 tracing::debug!(address = to.1, reason, "a forwarded batch was not accepted");
                 AttemptResult::NotHere
             }
-            BatchForwarded::Rejected(refusal) => AttemptResult::Rejected(refusal),
+            BatchForwarded::Rejected(error) => AttemptResult::Rejected(error),
             BatchForwarded::Unknown(reason) if self.batch.repeatable => AttemptResult::InDoubt(reason),
             BatchForwarded::Unknown(reason) => AttemptResult::Rejected(unknown(reason)),
         }
@@ -207,7 +206,7 @@ impl Submission {
     /// Consumes the outcomes of one attempt, and sends the results that are final.
     async fn consume_results(&mut self, api: &Api, mut lines: BoxStream<'_, CommandResult>) -> AttemptResult {
         let limit = api.limits.request_time_max;
-        let mut doubt: Option<String> = None;
+        let mut unknown_reason: Option<String> = None;
         loop {
             let line = match timeout(&api.environment, limit, lines.next()).await {
                 Ok(Some(line)) => line,
@@ -216,26 +215,28 @@ impl Submission {
             };
             match line {
                 // The retry starts at the earlier command with an unknown outcome, and returns this result again.
-                CommandResult::Completed(_) if self.batch.repeatable && doubt.is_some() => {}
-                CommandResult::Completed(answer) => self.send_result(answer).await,
+                CommandResult::Completed(_) if self.batch.repeatable && unknown_reason.is_some() => {}
+                CommandResult::Completed(result) => self.send_result(result).await,
                 CommandResult::Unknown(reason) => {
                     if !self.batch.repeatable {
                         self.send_result(unknown(reason.clone()).to_batch_result(0)).await;
                     }
-                    doubt.get_or_insert(reason);
+                    unknown_reason.get_or_insert(reason);
                 }
-                CommandResult::NotHere | CommandResult::Rejected(_) if self.batch.repeatable && doubt.is_some() => {
+                CommandResult::NotHere | CommandResult::Rejected(_)
+                    if self.batch.repeatable && unknown_reason.is_some() =>
+                {
                     break;
                 }
                 // A retry now could apply this command before an earlier one that may still be applied.
-                CommandResult::NotHere | CommandResult::Rejected(_) if doubt.is_some() => {
+                CommandResult::NotHere | CommandResult::Rejected(_) if unknown_reason.is_some() => {
                     return AttemptResult::Rejected(blocked_by_unknown_outcome());
                 }
                 CommandResult::NotHere => return AttemptResult::NotHere,
-                CommandResult::Rejected(refusal) => return AttemptResult::Rejected(refusal),
+                CommandResult::Rejected(error) => return AttemptResult::Rejected(error),
             }
         }
-        match doubt {
+        match unknown_reason {
             Some(reason) => AttemptResult::InDoubt(reason),
             None => AttemptResult::NotHere,
         }
@@ -254,8 +255,8 @@ fn blocked_by_unknown_outcome() -> ApiError {
     )
 }
 
-fn read_reply(answered: Result<Reply, SubmitError>) -> CommandResult {
-    let reply = match answered {
+fn read_reply(result: Result<Reply, SubmitError>) -> CommandResult {
+    let reply = match result {
         Ok(reply) => reply,
         Err(SubmitError::NotLeader { .. }) => return CommandResult::NotHere,
         Err(SubmitError::OutcomeUnknown(reason)) => return CommandResult::Unknown(reason),
@@ -266,7 +267,7 @@ fn read_reply(answered: Result<Reply, SubmitError>) -> CommandResult {
             | SubmitError::Unavailable(_)),
         ) => return CommandResult::Rejected(codes::from_submit_error(&error)),
     };
-    let answered = |outcome, reply_bytes: Bytes| BatchAnswer {
+    let completed = |outcome, reply_bytes: Bytes| BatchAnswer {
         line: 0,
         outcome,
         index: Some(reply.index.0),
@@ -275,8 +276,8 @@ fn read_reply(answered: Result<Reply, SubmitError>) -> CommandResult {
         detail: String::new(),
     };
     CommandResult::Completed(match reply.outcome {
-        Outcome::Applied(bytes) => answered(BatchOutcome::Applied, bytes),
-        Outcome::Refused(bytes) => answered(BatchOutcome::Refused, bytes),
+        Outcome::Applied(bytes) => completed(BatchOutcome::Applied, bytes),
+        Outcome::Refused(bytes) => completed(BatchOutcome::Refused, bytes),
         Outcome::Failed(failure) => codes::from_failure(&failure, reply.index).to_batch_result(0),
         Outcome::SessionExpired => codes::session_expired().to_batch_result(0),
     })
@@ -289,17 +290,20 @@ fn lines_while_leading<'a>(
     leader: NodeId,
     repeatable: bool,
 ) -> BoxStream<'a, CommandResult> {
-    stream::unfold((pending.into_iter(), false), move |(mut pending, gone)| async move {
-        let answer = pending.next()?;
-        let answer = if gone {
-            None
-        } else {
-            router.while_leading(leader, repeatable, answer).await
-        };
-        let gone = answer.is_none();
-        let line = answer.map_or_else(|| CommandResult::Unknown(replaced(leader)), read_reply);
-        Some((line, (pending, gone)))
-    })
+    stream::unfold(
+        (pending.into_iter(), false),
+        move |(mut pending, is_replaced)| async move {
+            let result = pending.next()?;
+            let result = if is_replaced {
+                None
+            } else {
+                router.while_leading(leader, repeatable, result).await
+            };
+            let is_replaced = result.is_none();
+            let line = result.map_or_else(|| CommandResult::Unknown(replaced(leader)), read_reply);
+            Some((line, (pending, is_replaced)))
+        },
+    )
     .boxed()
 }
 
@@ -334,18 +338,18 @@ fn lines_of_leader(
 }
 
 fn read_line(line: &[u8]) -> CommandResult {
-    let answer: BatchAnswer = match serde_json::from_slice(line) {
-        Ok(answer) => answer,
+    let result: BatchAnswer = match serde_json::from_slice(line) {
+        Ok(result) => result,
         Err(error) => return CommandResult::Unknown(format!("the leader's response could not be parsed ({error})")),
     };
     // A result with a log index or without an error code is final.
-    let Some(code) = answer.code.filter(|_| answer.index.is_none()) else {
-        return CommandResult::Completed(answer);
+    let Some(code) = result.code.filter(|_| result.index.is_none()) else {
+        return CommandResult::Completed(result);
     };
     match code {
-        Code::SessionExpired => CommandResult::Completed(answer),
-        code if code.outcome_unknown() => CommandResult::Unknown(answer.detail),
+        Code::SessionExpired => CommandResult::Completed(result),
+        code if code.outcome_unknown() => CommandResult::Unknown(result.detail),
         code if forward::is_reroutable(code) => CommandResult::NotHere,
-        code => CommandResult::Rejected(ApiError::new(code, answer.detail)),
+        code => CommandResult::Rejected(ApiError::new(code, result.detail)),
     }
 }

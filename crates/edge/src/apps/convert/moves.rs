@@ -43,13 +43,13 @@ pub(super) fn read(manifest: &wire::Manifest) -> Result<Vec<TableMove>, String> 
 
 fn read_one(spec: &MoveSpec, since: Version) -> Result<TableMove, String> {
     let MoveSpec { from, to, .. } = spec;
-    let refuse = |reason: &str| Err(format!("the move from table {from} to table {to}: {reason}"));
+    let invalid = |reason: &str| Err(format!("the move from table {from} to table {to}: {reason}"));
     let programs = [&spec.document, &spec.query, &spec.back, &spec.back_query];
     if !spec.fields.is_empty() && programs.iter().any(|programs| programs.is_some()) {
-        return refuse("specify either fields or programs, not both");
+        return invalid("specify either fields or programs, not both");
     }
     if (spec.document.is_some() && spec.query.is_some()) || (spec.back.is_some() && spec.back_query.is_some()) {
-        return refuse("specify either a program or a query, not both");
+        return invalid("specify either a program or a query, not both");
     }
     let (forward, back) = if spec.fields.is_empty() {
         (
@@ -100,7 +100,7 @@ fn pointers<'f>(fields: impl IntoIterator<Item = &'f String>) -> Vec<String> {
 /// Returns a version's moves as they were declared in its manifest.
 pub(super) fn show(contract: Option<&Contract>) -> Vec<MoveSpec> {
     let moves = contract.into_iter().flat_map(|contract| &contract.moves);
-    let is_rest = |one: &&TableMove| matches!(one.forward.document, Some(MoveProgram::Keep { .. }));
+    let is_rest = |table_move: &&TableMove| matches!(table_move.forward.document, Some(MoveProgram::Keep { .. }));
     let jq = |program: &Option<MoveProgram>| match program {
         Some(MoveProgram::Jq { text }) => Some(text.clone()),
         _ => None,
@@ -114,18 +114,20 @@ pub(super) fn show(contract: Option<&Contract>) -> Vec<MoveSpec> {
         _ => Vec::new(),
     };
     // Omit the implicit moves of remaining fields, which the manifest did not declare.
-    let shown = moves.filter(|one| !is_rest(one)).map(|one| MoveSpec {
-        from: one.from.clone(),
-        to: one.to.clone(),
-        since: Some(one.since.0),
-        fields: fields(&one.forward.document),
-        key: jq(&one.forward.key),
-        document: jq(&one.forward.document),
-        query: query(&one.forward.document),
-        back_key: jq(&one.back.key),
-        back: jq(&one.back.document),
-        back_query: query(&one.back.document),
-    });
+    let shown = moves
+        .filter(|table_move| !is_rest(table_move))
+        .map(|table_move| MoveSpec {
+            from: table_move.from.clone(),
+            to: table_move.to.clone(),
+            since: Some(table_move.since.0),
+            fields: fields(&table_move.forward.document),
+            key: jq(&table_move.forward.key),
+            document: jq(&table_move.forward.document),
+            query: query(&table_move.forward.document),
+            back_key: jq(&table_move.back.key),
+            back: jq(&table_move.back.document),
+            back_query: query(&table_move.back.document),
+        });
     shown.collect()
 }
 
@@ -143,7 +145,10 @@ mod tests {
         let split =
             manifest("[[moves]]\nfrom = \"resources\"\nto = \"properties\"\nfields = [\"properties\", \"/a~1b/0\"]");
         let moves = read(&split).unwrap();
-        let pairs: Vec<(&str, &str)> = moves.iter().map(|one| (one.from.as_str(), one.to.as_str())).collect();
+        let pairs: Vec<(&str, &str)> = moves
+            .iter()
+            .map(|table_move| (table_move.from.as_str(), table_move.to.as_str()))
+            .collect();
         assert_eq!(pairs, [("resources", "resources"), ("resources", "properties")]);
         let fields = ["/a~1b/0", "/properties"].map(str::to_owned).to_vec();
         assert_eq!(moves[1].forward, by(MoveProgram::Pick { fields }));

@@ -43,10 +43,10 @@ fn canonical_string(value: &Value) -> String {
 fn strip_annotations(schema: &Value) -> Value {
     match schema {
         Value::Object(keywords) => {
-            let kept = keywords
+            let retained = keywords
                 .iter()
                 .filter(|(keyword, _)| !ANNOTATIONS.contains(&keyword.as_str()));
-            let kept = kept.map(|(keyword, value)| {
+            let retained = retained.map(|(keyword, value)| {
                 let value = match (keyword.as_str(), value) {
                     (name, value) if DOCUMENTS.contains(&name) => value.clone(),
                     (name, Value::Object(named)) if NAMED.contains(&name) => {
@@ -66,7 +66,7 @@ fn strip_annotations(schema: &Value) -> Value {
                 };
                 (keyword.clone(), value)
             });
-            Value::Object(kept.collect())
+            Value::Object(retained.collect())
         }
         Value::Array(schemas) => schemas.iter().map(strip_annotations).collect(),
         other => other.clone(),

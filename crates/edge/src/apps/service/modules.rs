@@ -82,15 +82,15 @@ async fn validate_and_store(
         // The entire request is forwarded to the leader, which validates it, so skip validation here.
         return Err(SubmitError::NotLeader { leader: status.leader });
     }
-    if let Err(refusal) = check(api, digest, bytes.clone()).await {
-        return Ok(Err(refusal));
+    if let Err(error) = check(api, digest, bytes.clone()).await {
+        return Ok(Err(error));
     }
     propose_chunks(api, work, digest, &bytes).await
 }
 
 /// Validates the module's digest and content on a worker thread, because the check is CPU-intensive.
 async fn check(api: &Api, digest: Digest, bytes: Bytes) -> Result<(), ApiError> {
-    let (answer, answered) = oneshot::channel();
+    let (sender, receiver) = oneshot::channel();
     let module_check = api.module_check.clone();
     api.environment.spawn_worker("edge-module-check", async move {
         let checked = check_bytes(digest, &bytes).and_then(|()| match module_check {
@@ -101,9 +101,9 @@ async fn check(api: &Api, digest: Digest, bytes: Bytes) -> Result<(), ApiError> 
             }),
         });
         // A send error means that the client has disconnected.
-        let _ = answer.send(checked);
+        let _ = sender.send(checked);
     });
-    answered.await.unwrap_or_else(|_| {
+    receiver.await.unwrap_or_else(|_| {
         Err(ApiError::new(
             Code::Internal,
             "module validation ended without a result, so the request had no effect: please report this bug",

@@ -121,8 +121,8 @@ async fn wait(api: &Api, context: &RequestContext, name: &str) -> bool {
         if !has_planned && let Some(manifest) = next_step(api, &catalog).await {
             // This only saves the wait for the leader's next poll, so a failure needs no retry.
             has_planned = true;
-            if let Err(refusal) = plan(api, context, &catalog, manifest).await {
-                tracing::debug!(error = %refusal.0.detail, "leaving the removal of a dropped collection to the leader");
+            if let Err(error) = plan(api, context, &catalog, manifest).await {
+                tracing::debug!(error = %error.0.detail, "leaving the removal of a dropped collection to the leader");
             }
         }
         api.environment.sleep(REROUTE_PAUSE).await;
@@ -181,7 +181,7 @@ async fn lacks_timer(api: &Api, name: &str) -> bool {
         table: TIMERS.to_owned(),
         key: timer_key(name).into(),
     };
-    let value = api.read(read, Consistency::Stale).await.map(|answer| answer.value);
+    let value = api.read(read, Consistency::Stale).await.map(|result| result.value);
     matches!(value, Ok(ReadValue::Document(None)))
 }
 
@@ -197,7 +197,7 @@ async fn is_empty(api: &Api, table: &str, prefix: &str) -> bool {
         // The deletion starts at the first key, so a forward scan would pass all of its tombstones.
         reverse: true,
     };
-    let value = api.read(read, Consistency::Stale).await.map(|answer| answer.value);
+    let value = api.read(read, Consistency::Stale).await.map(|result| result.value);
     matches!(value, Ok(ReadValue::Pairs { pairs, more: false }) if pairs.is_empty())
 }
 
@@ -226,11 +226,11 @@ async fn run_at_level_2(api: &Api, context: &RequestContext, name: &str) -> Resu
         while clear_page(api, context, name).await? {}
         change(api, context, &remove).await
     };
-    finish.await.map_err(|refusal| {
+    finish.await.map_err(|error| {
         let detail = format!(
             "the drop of {name} was interrupted by the error {} after some or all of its documents were deleted: repeat the \
              request to complete it",
-            refusal.code()
+            error.code()
         );
         ApiError::new(Code::OutcomeUnknown, detail)
     })

@@ -39,11 +39,11 @@ pub(super) async fn check(api: &Api, context: &RequestContext, name: &str, schem
     loop {
         let found = match find_misfits(api, schema, name, after.as_deref(), limit).await {
             // With one document per call, validation has as much fuel as it has in a write.
-            Err(refusal) if is_exhausted(&refusal) && limit.is_none() => {
+            Err(error) if is_exhausted(&error) && limit.is_none() => {
                 limit = Some(1);
                 continue;
             }
-            Err(refusal) if is_exhausted(&refusal) => {
+            Err(error) if is_exhausted(&error) => {
                 let detail = explain_exhausted(api, context, name, after.as_deref(), is_dropped).await;
                 return Err(ApiError::new(Code::FuelExhausted, detail));
             }
@@ -79,8 +79,8 @@ async fn find_misfits(
 }
 
 /// Returns whether a call of the module ran out of fuel or memory. A module that runs out of memory traps.
-pub(crate) fn is_exhausted(refusal: &ApiError) -> bool {
-    matches!(refusal.code(), Code::FuelExhausted | Code::ApplicationTrapped)
+pub(crate) fn is_exhausted(error: &ApiError) -> bool {
+    matches!(error.code(), Code::FuelExhausted | Code::ApplicationTrapped)
 }
 
 /// Returns the message for one document whose validation exhausts a call.

@@ -172,15 +172,15 @@ pub(super) async fn change(
         };
         permanent_drop::check_preserved(&catalog, &manifest)?;
         let version = manifest.version;
-        let refused = match plan(api, context, &catalog, manifest).await {
+        let error = match plan(api, context, &catalog, manifest).await {
             Ok(change) => return wait_for_change(api, context, change).await,
-            Err(refusal) => refusal,
+            Err(error) => error,
         };
         // Retry if the plan lost a race with a concurrent change.
         let (_, now) = api.fresh_catalog().await?;
         let lost_race = now.running_change(APPLICATION).is_some() || next_version(&now) != version;
-        if refused.code() != Code::ChangeRefused || !lost_race {
-            return Err(refused);
+        if error.code() != Code::ChangeRefused || !lost_race {
+            return Err(error);
         }
     }
 }

@@ -46,8 +46,8 @@ async fn run(api: &Api, documents: &Documents) {
         delay = (delay * 2).min(BACKOFF_MAX);
         match timeout(&api.environment, api.limits.request_time_max, propose(api, documents)).await {
             Ok(Ok(())) => {}
-            Ok(Err(refusal)) => {
-                tracing::warn!(error = %refusal.0.detail, "cannot upgrade the documents module; retrying")
+            Ok(Err(error)) => {
+                tracing::warn!(error = %error.0.detail, "cannot upgrade the documents module; retrying")
             }
             Err(_) => tracing::warn!("the upgrade of the documents module timed out; retrying"),
         }
@@ -59,8 +59,8 @@ async fn finish_drops(api: &Api) {
         return;
     }
     let finishing = permanent_drop::finish_pending(api);
-    if let Ok(Err(refusal)) = timeout(&api.environment, api.limits.request_time_max, finishing).await {
-        tracing::debug!(error = %refusal.0.detail, "cannot complete the drop of a collection; retrying");
+    if let Ok(Err(error)) = timeout(&api.environment, api.limits.request_time_max, finishing).await {
+        tracing::debug!(error = %error.0.detail, "cannot complete the drop of a collection; retrying");
     }
 }
 

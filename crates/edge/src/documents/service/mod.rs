@@ -143,7 +143,7 @@ pub(super) async fn list(
         }
     };
     reject_dropped(api, collection)?;
-    let page = page.map_err(|refusal| as_unknown_collection(refusal, collection))?;
+    let page = page.map_err(|error| as_unknown_collection(error, collection))?;
     show_rows(api, collection, page).await
 }
 
@@ -158,13 +158,13 @@ pub(super) async fn read_row(
         table: table.to_owned(),
         key: Bytes::from(key.to_owned()),
     };
-    let answer = api.read(read, consistency).await;
-    let answer = answer.map_err(|refusal| as_unknown_collection(refusal, table))?;
+    let result = api.read(read, consistency).await;
+    let result = result.map_err(|error| as_unknown_collection(error, table))?;
     reject_dropped(api, table)?;
-    let ReadValue::Document(row) = answer.value else {
+    let ReadValue::Document(row) = result.value else {
         return Err(codes::wrong_value());
     };
-    Ok((answer.index, row.map(|row| Stored::read(&row)).transpose()?))
+    Ok((result.index, row.map(|row| Stored::read(&row)).transpose()?))
 }
 
 /// Fails for a collection that is being deleted. Call it after a read, so that the catalog is at least as fresh as the rows.
@@ -231,10 +231,10 @@ pub(crate) fn error_from_refusal(reply: &[u8]) -> ApiError {
 }
 
 /// Reports a missing `documents` application or table as an unknown collection.
-pub(super) fn as_unknown_collection(refusal: ApiError, collection: &str) -> ApiError {
-    match refusal.code() {
+pub(super) fn as_unknown_collection(error: ApiError, collection: &str) -> ApiError {
+    match error.code() {
         Code::UnknownApplication | Code::UnknownTable | Code::ApplicationMisuse => manifest::unknown(collection),
-        _ => refusal,
+        _ => error,
     }
 }
 

@@ -36,7 +36,7 @@ pub(crate) async fn write(
         match check_first() {
             Ok(()) => collections::service::require(api, context, collection).await?,
             Err(_) if idempotency_key.is_some() && !writes.is_empty() => may_succeed = false,
-            Err(refusal) => return Err(refusal),
+            Err(error) => return Err(error),
         }
     }
     if let (Some(file), [write]) = (file, writes)
@@ -53,10 +53,10 @@ pub(crate) async fn write(
     let reply = match reply.await {
         Ok(reply) => reply,
         // A session may have recorded this failure, so the response must not depend on whether the collection exists now.
-        Err(refusal) if is_missing_collection(&refusal, collection) => {
+        Err(error) if is_missing_collection(&error, collection) => {
             return Err(check_first().err().unwrap_or_else(|| manifest::unknown(collection)));
         }
-        Err(refusal) => return Err(explain_failure(api, collection, writes, refusal)),
+        Err(error) => return Err(explain_failure(api, collection, writes, error)),
     };
     match reply.outcome {
         CommandOutcome::Applied => {
@@ -122,23 +122,23 @@ async fn violates_precondition(api: &Api, collection: &str, write: &DocumentWrit
     write.how == DocumentHow::Create || !write.if_match.as_ref().is_none_or(matches)
 }
 
-fn is_missing_collection(refusal: &ApiError, collection: &str) -> bool {
+fn is_missing_collection(error: &ApiError, collection: &str) -> bool {
     // The module of 0.2.0 fails with the same code for a key or row past its limit.
     let name = collection.to_owned();
     let missing_table = Failure::from(Cause::UndeclaredTable { name }).to_string();
-    refusal.code() == Code::UnknownApplication
-        || (refusal.code() == Code::ApplicationMisuse && refusal.0.detail == missing_table)
+    error.code() == Code::UnknownApplication
+        || (error.code() == Code::ApplicationMisuse && error.0.detail == missing_table)
 }
 
-fn explain_failure(api: &Api, collection: &str, writes: &[DocumentWrite], refusal: ApiError) -> ApiError {
+fn explain_failure(api: &Api, collection: &str, writes: &[DocumentWrite], error: ApiError) -> ApiError {
     let catalog = api.cluster.catalog();
     if !manifest::exists(&catalog, collection) {
-        return as_unknown_collection(refusal, collection);
+        return as_unknown_collection(error, collection);
     }
     let has_schema =
         || matches!(manifest::rules_of(api, &catalog, collection), Ok(Some(rules)) if rules.schema.is_some());
-    if !schema::is_exhausted(&refusal) || writes.iter().all(|write| write.document.is_none()) || !has_schema() {
-        return refusal;
+    if !schema::is_exhausted(&error) || writes.iter().all(|write| write.document.is_none()) || !has_schema() {
+        return error;
     }
     // The caller supplied the id, so naming it reveals nothing.
     let detail = match writes {
@@ -149,7 +149,7 @@ fn explain_failure(api: &Api, collection: &str, writes: &[DocumentWrite], refusa
         ),
     };
     let explained = ApiError::new(Code::FuelExhausted, detail);
-    match refusal.0.index {
+    match error.0.index {
         Some(index) => explained.at(Index(index)),
         None => explained,
     }

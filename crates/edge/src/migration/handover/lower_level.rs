@@ -55,7 +55,7 @@ async fn loss(api: &Api, addresses: &[String]) -> Result<Option<String>, SubmitE
         return Ok(None);
     };
     let unknown = |reason: String| SubmitError::Unavailable(format!("cannot read the destination's level: {reason}"));
-    let destination = other_cluster(api, addresses).map_err(|refusal| unknown(refusal.0.detail))?;
+    let destination = other_cluster(api, addresses).map_err(|error| unknown(error.0.detail))?;
     let info = destination.level().await;
     let level = Level(info.map_err(|error| unknown(error.to_string()))?.level);
     Ok((level < Feature::FailedTimers.level())
@@ -98,7 +98,7 @@ async fn has_rows(api: &Api, application: &str, table: &str) -> Result<bool, Sub
         reverse: false,
     };
     // The caller has confirmed that this node is a current leader.
-    let answer = api.read(read, Consistency::Stale).await;
-    let answer = answer.map_err(|refusal| SubmitError::Unavailable(refusal.0.detail))?;
-    Ok(matches!(answer.value, ReadValue::Pairs { pairs, .. } if !pairs.is_empty()))
+    let result = api.read(read, Consistency::Stale).await;
+    let result = result.map_err(|error| SubmitError::Unavailable(error.0.detail))?;
+    Ok(matches!(result.value, ReadValue::Pairs { pairs, .. } if !pairs.is_empty()))
 }

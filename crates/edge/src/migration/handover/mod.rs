@@ -163,7 +163,7 @@ async fn propose_unless_stale(
     let attempt = || async {
         match stale::check(api, &requested, known_fence).await? {
             Ok(checked) => lower_level::propose_unless_lossy(api, checked, &propose).await,
-            Err(refusal) => Ok(refusal),
+            Err(error) => Ok(error),
         }
     };
     match api.router.route(&work, attempt).await? {

@@ -101,7 +101,7 @@ async fn is_in_progress(api: &Api, requested: &HandOver) -> Result<bool, SubmitE
             requested.to.name()
         ))
     };
-    let sender = other_cluster(api, addresses).map_err(|refusal| unverified(refusal.0.detail))?;
+    let sender = other_cluster(api, addresses).map_err(|error| unverified(error.0.detail))?;
     // This read is linearizable. The list is not: a parked node returns the state that it has.
     let record = sender.handover().await.map_err(|error| unverified(error.to_string()))?;
     let list = sender.takeovers().await;

@@ -159,11 +159,11 @@ async fn common_tables(
         require_collection(api, context, source, application, &table.name, &table.name).await?;
     }
     let catalog = api.fresh_catalog().await?.1;
-    let here = catalog.active_version(application).map(|version| &version.manifest);
+    let local = catalog.active_version(application).map(|version| &version.manifest);
     let both = tables
         .tables
         .iter()
-        .filter(|table| here.is_some_and(|here| here.table(&table.name).is_some()));
+        .filter(|table| local.is_some_and(|local| local.table(&table.name).is_some()));
     let both = both.map(|table| MigrationTable {
         from: table.name.clone(),
         to: table.name.clone(),

@@ -31,7 +31,9 @@ pub(super) async fn sync(
     let whole = catalog.migrations_from(cluster).map(|(.., migration)| migration);
     let whole = whole.filter(|migration| migration.plan.whole);
     // Deduplicate by application, because several migrations can copy tables of the same application.
-    let whole: BTreeMap<&String, &Migration> = whole.map(|one| (&one.plan.application, one)).collect();
+    let whole: BTreeMap<&String, &Migration> = whole
+        .map(|migration| (&migration.plan.application, migration))
+        .collect();
     for (application, migration) in whole {
         let tables = source_admin.tables(application).await.map_err(remote_error)?.tables;
         let known = migrated_tables(&catalog, cluster, application);
@@ -41,7 +43,7 @@ pub(super) async fn sync(
             let has_target = application == collections::APPLICATION
                 || catalog
                     .active_version(application)
-                    .is_some_and(|here| here.manifest.table(table).is_some());
+                    .is_some_and(|local| local.manifest.table(table).is_some());
             !is_excluded && has_target && !known.contains(table.as_str())
         };
         let new: Vec<String> = tables.into_iter().map(|table| table.name).filter(is_new).collect();
@@ -55,8 +57,9 @@ pub(super) async fn sync(
 /// Returns the source names of the application's tables that migrations from `cluster` copy.
 fn migrated_tables<'a>(catalog: &'a Catalog, cluster: ClusterId, application: &str) -> BTreeSet<&'a str> {
     let all = catalog.migrations_from(cluster).map(|(.., migration)| &migration.plan);
-    let its = all.filter(|plan| plan.application == application);
-    its.flat_map(|plan| plan.tables.iter().map(|table| table.from.as_str()))
+    let plans = all.filter(|plan| plan.application == application);
+    plans
+        .flat_map(|plan| plan.tables.iter().map(|table| table.from.as_str()))
         .collect()
 }
 
