@@ -21,6 +21,7 @@ mod streams;
 mod tables;
 mod tasks;
 
+pub use lifecycle::log_code;
 pub use lifecycle::node::{Config, MaintenanceOptions, Node, StartError};
 pub use lifecycle::status::{ExitReason, request_rebuild};
 pub use members::recovery::{Recovery, Survivor, collect, recover};

@@ -175,7 +175,10 @@ impl Applier {
                 Err(Stop::Fault(reason)) => {
                     let index = rest.first().map(|committed| committed.index).unwrap_or_default();
                     self.quarantine.record_failure(index, &reason);
-                    return Some(End::Halted(format!("this program failed at entry {index}: {reason}")));
+                    tracing::error!(code = crate::log_code::ENTRY_FAILED, %index, "internal error while applying an entry; stopping");
+                    return Some(End::Halted(format!(
+                        "internal error while applying entry {index}: {reason}"
+                    )));
                 }
                 Err(Stop::Diverged { entry, by, reason }) => {
                     return Some(match self.quarantine.record_skip(entry, by) {

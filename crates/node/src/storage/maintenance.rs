@@ -185,7 +185,10 @@ impl Maintenance {
         let scanned = self.report_corruption(wait.await)?;
         // Snapshots are checked last, because a corrupt snapshot only needs to be recreated.
         if let Err(error) = self.check_snapshots().await {
-            warn!(error, "the newest snapshot is damaged: creating a new one");
+            warn!(
+                code = crate::log_code::SNAPSHOT_DAMAGED,
+                error, "the newest snapshot is damaged: creating a new one"
+            );
             self.make().await.map_err(StorageProblem::Failed)?;
             self.check_snapshots().await.map_err(StorageProblem::Failed)?;
         }

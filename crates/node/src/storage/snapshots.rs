@@ -309,7 +309,7 @@ impl SnapshotStore {
                 Err(error @ Error::Disk { .. }) => return Err(error),
                 Err(error) if Some(index) == newest => problem = Err(error),
                 Err(error) => {
-                    warn!(%error, "an older snapshot is damaged and was removed");
+                    warn!(code = crate::log_code::SNAPSHOT_DAMAGED, %error, "an older snapshot is damaged and was removed");
                     self.0.snapshots.remove(index)?;
                 }
             }

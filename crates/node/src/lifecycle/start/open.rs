@@ -16,7 +16,7 @@ use tracing::{info, warn};
 use super::{private, stale_copy_check};
 use crate::lifecycle::identity;
 use crate::lifecycle::node::{Config, StartError};
-use crate::lifecycle::status::{ExitReason, Lifecycle, rebuild_remedy, removal, unusable};
+use crate::lifecycle::status::{ExitReason, Lifecycle, removal, report_log_damage, unusable};
 use crate::limits::{DISK_START_BYTES_MIN, REBUILD_RETRY, REBUILDS_MAX};
 use crate::members::recovery;
 use crate::peer;
@@ -169,19 +169,19 @@ fn require_log(site: &RepairContext<'_>) -> Result<(), StartError> {
 
 fn lost_log(site: &RepairContext<'_>) -> StartError {
     let data = site.lifecycle.data();
-    let remedy = if site.lifecycle.knows_others(site.identity.node) {
-        rebuild_remedy(data)
-    } else {
-        "restore a backup (seachange restore)".to_owned()
-    };
-    StartError::Store(format!(
+    let reason = format!(
         "{} is the data directory of node {}, but its log is missing. The node acknowledged the entries in that \
              log, so it must not vote without them: acknowledged commands could be lost. If the files were moved, \
              move them back. Otherwise, add the node as a new member, with an empty directory (--data) and the peer \
-             address of a member (--join); or {remedy}",
+             address of a member (--join)",
         data.display(),
         site.identity.node
-    ))
+    );
+    StartError::Store(if site.lifecycle.knows_others(site.identity.node) {
+        report_log_damage(data, &reason)
+    } else {
+        format!("{reason}; or restore a backup (seachange restore)")
+    })
 }
 
 /// Runs the checks that must pass before this node serves. Most of them consult the other members.
@@ -370,10 +370,9 @@ fn open_rest(config: &Config, site: &RepairContext<'_>, log: &Log) -> Result<Sto
     // An entry is applied only after it is durable in the log, so the missing entries were acknowledged and then lost.
     let last = log.last().map(|(last, _)| last).unwrap_or_default();
     if applied > last {
-        return Err(other(format!(
-            "the log ends at entry {last}, but the state is at entry {applied}: the end of the log was lost; {}",
-            rebuild_remedy(&config.data)
-        )));
+        let reason =
+            format!("the log ends at entry {last}, but the state is at entry {applied}: the end of the log was lost");
+        return Err(other(report_log_damage(&config.data, &reason)));
     }
     let streams = Streams::open(
         environment,

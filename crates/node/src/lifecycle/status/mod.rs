@@ -159,16 +159,15 @@ impl Lifecycle {
     /// Logs that the data on disk is corrupt.
     pub fn log_data_damage(&self, reason: &str) {
         error!(
-            reason,
-            "this node's data is damaged: it stops serving and will be rebuilt"
+            code = super::log_code::DATA_DAMAGED,
+            reason, "this node's data is damaged: it stops serving and will be rebuilt"
         );
     }
 
     /// Reports a corrupt log and stops the node. An operator must decide on a rebuild, because losing acknowledged
     /// entries weakens the guarantees that the other nodes rely on.
     pub fn log_damaged(&self, reason: &str) {
-        error!(reason, "this node's log is damaged; stopping");
-        self.end(ExitReason::Stop(format!("{reason}; {}", rebuild_remedy(&self.0.data))));
+        self.end(ExitReason::Stop(report_log_damage(&self.0.data, reason)));
     }
 
     /// Restarts the node to install a received snapshot.
@@ -241,10 +240,14 @@ fn knows_others(notes: &NodeMetadata, me: NodeId) -> bool {
     notes.peers.keys().any(|node| *node != me)
 }
 
-/// Returns the advice for a corrupt log.
-pub fn rebuild_remedy(data: &Path) -> String {
+/// Logs that the log is corrupt or incomplete. Returns the exit message, which is `reason` followed by the remedy.
+pub fn report_log_damage(data: &Path, reason: &str) -> String {
+    error!(
+        code = super::log_code::LOG_DAMAGED,
+        reason, "this node's log is damaged; stopping"
+    );
     format!(
-        "to copy all data from the other members, run: seachange rebuild --data {}, then start the node again",
+        "{reason}; to copy all data from the other members, run: seachange rebuild --data {}, then start the node again",
         data.display()
     )
 }

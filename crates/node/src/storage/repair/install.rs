@@ -14,7 +14,7 @@ use store::streams;
 use tracing::info;
 
 use super::bundle::{Bundle, INCOMING};
-use crate::lifecycle::status::{Lifecycle, rebuild_remedy};
+use crate::lifecycle::status::{Lifecycle, report_log_damage};
 use crate::limits::INSTALL_BATCH_BYTES;
 use crate::storage::checkpoint::node_rows;
 
@@ -57,7 +57,7 @@ impl RepairContext<'_> {
             log::Error::Damaged { .. }
             | log::Error::Missing { .. }
             | log::Error::Format(store::format::Error::Unreadable { .. }) => {
-                format!("{error}; {}", rebuild_remedy(data))
+                report_log_damage(data, &error.to_string())
             }
             log::Error::Format(_) | log::Error::Purged { .. } | log::Error::Disk { .. } | log::Error::Options(_) => {
                 error.to_string()

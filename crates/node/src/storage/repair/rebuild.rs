@@ -21,7 +21,10 @@ use crate::storage::snapshots::SnapshotStore;
 /// # Errors
 /// Fails if no other member is known, on an I/O error, or if the log must be kept but cannot be read.
 pub async fn rebuild(context: &RepairContext<'_>, hello: &Hello, reason: &str, all: bool) -> Result<(), String> {
-    warn!(reason, "rebuilding this node's data");
+    warn!(
+        code = crate::log_code::REBUILD_STARTED,
+        reason, "rebuilding this node's data"
+    );
     if !all && from_local_data(context).await? {
         return Ok(());
     }

@@ -1,0 +1,12 @@
+//! Stable values of the `code` field of log events. Tools match these values instead of the message, which can change.
+
+/// The state or the streams are corrupt, and the node rebuilds them.
+pub const DATA_DAMAGED: &str = "data_damaged";
+/// The log is corrupt or incomplete. The node stops until an operator runs `seachange rebuild`.
+pub const LOG_DAMAGED: &str = "log_damaged";
+/// A snapshot is corrupt, and is replaced or removed.
+pub const SNAPSHOT_DAMAGED: &str = "snapshot_damaged";
+/// The node has started to rebuild its data.
+pub const REBUILD_STARTED: &str = "rebuild_started";
+/// Applying an entry caused an internal error, and the node stops.
+pub const ENTRY_FAILED: &str = "entry_failed";
