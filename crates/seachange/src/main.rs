@@ -13,16 +13,16 @@ use seachange::server::log;
 fn main() -> ExitCode {
     allocator::tune();
     let words: Vec<_> = std::env::args_os().collect();
-    let wanted = OutputOptions::from_args(&words);
-    style::choose(wanted.color);
-    let arguments = match commands::parse(&words, wanted) {
+    let options = OutputOptions::from_args(&words);
+    style::choose(options.color);
+    let arguments = match commands::parse(&words, options) {
         Ok(arguments) => arguments,
         Err(exit) => return exit.into(),
     };
     let runtime = match runtime() {
         Ok(runtime) => runtime,
         Err(error) => {
-            output::error(&anyhow::Error::new(error).context("cannot start"), wanted.json);
+            output::error(&anyhow::Error::new(error).context("cannot start"), options.json);
             return Exit::Failed.into();
         }
     };
@@ -35,7 +35,7 @@ fn main() -> ExitCode {
         Err(error) => {
             let exit = exit_of(&error);
             if exit != Exit::Done {
-                output::error(&error, wanted.json);
+                output::error(&error, options.json);
             }
             exit
         }

@@ -338,11 +338,11 @@ pub fn explain_plan(error: client::Error) -> CliError {
             | Code::ModuleIncomplete
             | Code::ChangeRefused
     );
-    let stopped = explain(error);
-    match stopped.exit {
+    let cli_error = explain(error);
+    match cli_error.exit {
         Exit::Failed if refused => CliError {
             exit: Exit::Blocked,
-            ..stopped
+            ..cli_error
         },
         Exit::Done
         | Exit::Failed
@@ -350,7 +350,7 @@ pub fn explain_plan(error: client::Error) -> CliError {
         | Exit::Unreachable
         | Exit::OutcomeUnknown
         | Exit::Warnings
-        | Exit::Blocked => stopped,
+        | Exit::Blocked => cli_error,
     }
 }
 

@@ -118,8 +118,8 @@ impl std::error::Error for CliError {}
 #[must_use]
 pub fn exit_of(error: &anyhow::Error) -> Exit {
     for cause in error.chain() {
-        if let Some(stopped) = cause.downcast_ref::<CliError>() {
-            return stopped.exit;
+        if let Some(cli_error) = cause.downcast_ref::<CliError>() {
+            return cli_error.exit;
         }
         // The reader of the output has closed the pipe, as `head` does. That is not a failure.
         if let Some(io) = cause.downcast_ref::<std::io::Error>()
@@ -136,9 +136,9 @@ pub fn exit_of(error: &anyhow::Error) -> Exit {
 #[must_use]
 pub fn to_json(error: &anyhow::Error) -> serde_json::Value {
     let exit = exit_of(error);
-    let stopped = error.chain().find_map(|cause| cause.downcast_ref::<CliError>());
-    let (code, detail, remedy) = match stopped {
-        Some(stopped) => (stopped.code, stopped.what.clone(), stopped.remedy.clone()),
+    let cli_error = error.chain().find_map(|cause| cause.downcast_ref::<CliError>());
+    let (code, detail, remedy) = match cli_error {
+        Some(cli_error) => (cli_error.code, cli_error.what.clone(), cli_error.remedy.clone()),
         None => (exit.name(), format!("{error:#}"), String::new()),
     };
     let mut object = json!({ "code": code, "exit": exit.code(), "detail": detail });
@@ -154,9 +154,9 @@ mod tests {
 
     #[test]
     fn error_is_formatted_as_json() {
-        let stopped = CliError::failed("there is no row", "look elsewhere").with_code("row_not_found");
+        let cli_error = CliError::failed("there is no row", "look elsewhere").with_code("row_not_found");
         assert_eq!(
-            to_json(&stopped.into()),
+            to_json(&cli_error.into()),
             json!({"code": "row_not_found", "exit": 1, "detail": "there is no row", "remedy": "look elsewhere"})
         );
         let bare = anyhow::anyhow!("inner").context("outer");
@@ -168,8 +168,8 @@ mod tests {
 
     #[test]
     fn exit_code_survives_added_context() {
-        let stopped = anyhow::Error::new(CliError::new(Exit::Unreachable, "no node answers", "start one"));
-        assert_eq!(exit_of(&stopped.context("while sending")), Exit::Unreachable);
+        let cli_error = anyhow::Error::new(CliError::new(Exit::Unreachable, "no node answers", "start one"));
+        assert_eq!(exit_of(&cli_error.context("while sending")), Exit::Unreachable);
         let pipe = anyhow::Error::new(std::io::Error::from(std::io::ErrorKind::BrokenPipe));
         assert_eq!(exit_of(&pipe), Exit::Done);
         assert_eq!(exit_of(&anyhow::anyhow!("anything else")), Exit::Failed);

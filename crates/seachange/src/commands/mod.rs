@@ -304,14 +304,14 @@ fn color(word: &str) -> ColorWhen {
 /// # Errors
 /// Returns the exit status if there is no command to run.
 pub fn parse(words: &[OsString], options: OutputOptions) -> Result<Arguments, Exit> {
-    let (arguments, asks_for_tls) = parse_in_context(words, options)?;
-    if asks_for_tls && arguments.credentials.authorities.is_none() {
-        let stopped = CliError::usage(
+    let (arguments, requires_tls) = parse_in_context(words, options)?;
+    if requires_tls && arguments.credentials.authorities.is_none() {
+        let cli_error = CliError::usage(
             "an address begins with https://, but no trusted certificate authority is specified; nothing was sent",
             "Specify its certificate with --ca. For a public certificate authority, use the system's bundle, \
                  such as /etc/ssl/certs/ca-certificates.crt.",
         );
-        output::error(&stopped.into(), options.json);
+        output::error(&cli_error.into(), options.json);
         return Err(Exit::Usage);
     }
     Ok(arguments)
@@ -328,10 +328,10 @@ fn names_https(matches: &clap::ArgMatches) -> bool {
     given
         .flatten()
         .any(|address| address.as_encoded_bytes().trim_ascii().starts_with(b"https://"))
-        || names_https(matches)
+        || uses_https(matches)
 }
 
-/// Returns the parsed arguments, and whether they [use an https address](names_https).
+/// Returns the parsed arguments, and whether they [use an https address](uses_https).
 fn parse_in_context(words: &[OsString], options: OutputOptions) -> Result<(Arguments, bool), Exit> {
     let choice = match options.color {
         ColorWhen::Auto => ColorChoice::Auto,
@@ -348,13 +348,13 @@ fn parse_in_context(words: &[OsString], options: OutputOptions) -> Result<(Argum
             arguments.credentials.token_file = None;
             arguments.credentials.without_variable = true;
         }
-        Ok((arguments, names_https(&matches)))
+        Ok((arguments, uses_https(&matches)))
     };
     let error = match try_parse(command.clone()) {
         Ok((arguments, https)) if arguments.command.uses_context() => {
-            let chosen = contexts::chosen(words).map_err(|stopped| {
-                let exit = stopped.exit;
-                output::error(&stopped.into(), options.json);
+            let chosen = contexts::chosen(words).map_err(|cli_error| {
+                let exit = cli_error.exit;
+                output::error(&cli_error.into(), options.json);
                 exit
             })?;
             let is_named = contexts::value_of(words, "--context").is_some();
@@ -370,7 +370,7 @@ fn parse_in_context(words: &[OsString], options: OutputOptions) -> Result<(Argum
                 Err(error) => error,
             }
         }
-        Ok(understood) => return Ok(understood),
+        Ok(parsed) => return Ok(parsed),
         Err(error) => error,
     };
     if !error.use_stderr() {
@@ -517,8 +517,8 @@ mod tests {
                         .into_iter()
                         .flat_map(|rest| rest.split_whitespace().map(str::to_owned)),
                 );
-                let understood = help::command().try_get_matches_from(&line);
-                assert!(understood.is_ok(), "{words}: {example}: {understood:?}");
+                let parsed = help::command().try_get_matches_from(&line);
+                assert!(parsed.is_ok(), "{words}: {example}: {parsed:?}");
             }
         }
     }

@@ -105,7 +105,7 @@ impl Arguments {
             last_error = text;
             if error
                 .downcast_ref::<CliError>()
-                .is_some_and(|stopped| stopped.exit == Exit::Unreachable)
+                .is_some_and(|cli_error| cli_error.exit == Exit::Unreachable)
             {
                 seen.clear();
                 environment.sleep(RETRY_DELAY).await;

@@ -107,11 +107,11 @@ async fn check_plan(admin: &Admin, package: &Package, options: &PlanOptions) -> 
 /// the error does not imply anything about the plan.
 fn dry_run_error(error: client::Error) -> CliError {
     let (code, reason) = (error.code(), connection::reason(&error));
-    let stopped = explain_plan(error);
-    let exit = match (stopped.exit, code) {
+    let cli_error = explain_plan(error);
+    let exit = match (cli_error.exit, code) {
         (Exit::Unreachable, _) | (Exit::OutcomeUnknown, Code::OutcomeUnknown | Code::Timeout) => Exit::Unreachable,
         (Exit::OutcomeUnknown, _) => Exit::Failed,
-        (Exit::Done | Exit::Failed | Exit::Usage | Exit::Warnings | Exit::Blocked, _) => return stopped,
+        (Exit::Done | Exit::Failed | Exit::Usage | Exit::Warnings | Exit::Blocked, _) => return cli_error,
     };
     let what = format!("the plan could not be checked, and nothing was planned: {reason}");
     let remedy =

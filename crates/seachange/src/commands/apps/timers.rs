@@ -116,11 +116,11 @@ impl Selection {
         };
         let is_unknown_key =
             error.code() == Code::NotFound && admin.failed_timers(&self.app, &parameters).await.is_ok();
-        let mut stopped = explain(error);
+        let mut cli_error = explain(error);
         if is_unknown_key {
-            stopped.remedy.clear();
+            cli_error.remedy.clear();
         }
-        stopped
+        cli_error
     }
 
     /// Applies the action to every failed timer, one page at a time, and returns their number.

@@ -224,8 +224,8 @@ fn ids<'m>(members: impl Iterator<Item = &'m Member>) -> Vec<String> {
 
 /// Returns the member with this name or id.
 fn find_member<'m>(members: &'m [Member], name: &str) -> Result<&'m Member, CliError> {
-    let is_meant = |member: &&Member| member.name == name || member.node.to_string() == name;
-    let found: Vec<&Member> = members.iter().filter(is_meant).collect();
+    let is_match = |member: &&Member| member.name == name || member.node.to_string() == name;
+    let found: Vec<&Member> = members.iter().filter(is_match).collect();
     let remedy = "`seachange members list` shows the names and ids.";
     match found[..] {
         [one] => Ok(one),
@@ -238,17 +238,19 @@ fn find_member<'m>(members: &'m [Member], name: &str) -> Result<&'m Member, CliE
 }
 
 fn remove(members: &[Member], name: &str) -> Result<MembersRequest, CliError> {
-    let gone = find_member(members, name)?;
-    let left = members.iter().filter(|member| member.voter && member.node != gone.node);
+    let removed = find_member(members, name)?;
+    let left = members
+        .iter()
+        .filter(|member| member.voter && member.node != removed.node);
     Ok(MembersRequest {
-        remove: (!gone.voter).then(|| gone.node.to_string()).into_iter().collect(),
+        remove: (!removed.voter).then(|| removed.node.to_string()).into_iter().collect(),
         ..voters_request(ids(left))
     })
 }
 
 fn replace(members: &[Member], old: &str, new: &str) -> Result<MembersRequest, CliError> {
-    let gone = find_member(members, old)?.node;
-    let left = members.iter().filter(|member| member.voter && member.node != gone);
+    let removed = find_member(members, old)?.node;
+    let left = members.iter().filter(|member| member.voter && member.node != removed);
     let mut voters = ids(left);
     voters.push(match address_of(new) {
         Some(_) => new.to_owned(),

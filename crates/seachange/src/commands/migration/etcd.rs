@@ -97,13 +97,13 @@ impl Etcd {
 /// Like [`explain`], with a remedy for etcd. A server that rejects a TLS client may just close the connection.
 fn explain_read(error: Error) -> CliError {
     let is_connection = matches!(error, Error::Unavailable(_) | Error::OutcomeUnknown(_));
-    let mut stopped = explain(error);
+    let mut cli_error = explain(error);
     if is_connection {
-        stopped.remedy = "Check etcd's address and --etcd-ca. If etcd requires a client certificate, pass it with --etcd-certificate: \
+        cli_error.remedy = "Check etcd's address and --etcd-ca. If etcd requires a client certificate, pass it with --etcd-certificate: \
                           --certificate applies only to the cluster."
             .to_owned();
     }
-    stopped
+    cli_error
 }
 
 impl Changes {

@@ -156,10 +156,10 @@ impl Remote {
     /// Adds advice to an error that a withheld token may have caused.
     pub fn advise(&self, mut error: anyhow::Error) -> anyhow::Error {
         if self.has_withheld_token.load(Ordering::Relaxed)
-            && let Some(stopped) = error.downcast_mut::<CliError>()
-            && [Code::Unauthenticated.name(), Code::PermissionDenied.name()].contains(&stopped.code)
+            && let Some(cli_error) = error.downcast_mut::<CliError>()
+            && [Code::Unauthenticated.name(), Code::PermissionDenied.name()].contains(&cli_error.code)
         {
-            stopped.remedy = "The token for --at is not sent to the other cluster. Pass a token for that cluster with --from-token-file.".to_owned();
+            cli_error.remedy = "The token for --at is not sent to the other cluster. Pass a token for that cluster with --from-token-file.".to_owned();
         }
         error
     }

@@ -36,7 +36,7 @@ pub struct SwitchArguments {
     #[arg(long, required = true, value_delimiter = ',', value_name = "HOST:PORT[,…]", value_parser = address)]
     pub from: Vec<String>,
     #[command(flatten)]
-    pub how: TakeoverFlags,
+    pub takeover: TakeoverFlags,
     /// Start serving although the other cluster was lost during the handover; if it still runs somewhere, both clusters
     /// accept writes
     #[arg(long)]
@@ -72,7 +72,7 @@ pub struct RevertArguments {
     #[command(flatten)]
     pub remote: RemoteFlags,
     #[command(flatten)]
-    pub how: TakeoverFlags,
+    pub takeover: TakeoverFlags,
     #[command(flatten)]
     pub cluster: ClusterFlags,
 }
@@ -119,7 +119,7 @@ impl SwitchArguments {
             if let Some(other) = served.other.filter(|_| served.served_by == ServedBy::Another) {
                 wait_for_reverse_sync(&admin, &other, &environment).await?;
             }
-            let request = self.how.into_request(self.from);
+            let request = self.takeover.into_request(self.from);
             admin.take_over(&request).await.map_err(explain)?.change
         };
         wait(&admin, id, &self.cluster, &environment).await
@@ -138,7 +138,7 @@ impl RevertArguments {
         let before = remote.cluster(&admin, &switched.cluster, &switched.from).await?;
         wait_for_reverse_sync(&before, &status.cluster, &environment).await?;
         let addresses = status.members.into_iter().map(|member| member.http_address);
-        let request = self.how.into_request(addresses.collect());
+        let request = self.takeover.into_request(addresses.collect());
         let id = before.take_over(&request).await.map_err(explain)?.change;
         wait(&before, id, &self.cluster, &environment).await
     }
@@ -240,9 +240,9 @@ async fn wait_for_reverse_sync(before: &Admin, serving: &str, environment: &Envi
     Ok(())
 }
 
-async fn last_takeover(admin: &Admin, is_meant: impl Fn(Stage) -> bool) -> anyhow::Result<TakeoverRecord> {
+async fn last_takeover(admin: &Admin, is_match: impl Fn(Stage) -> bool) -> anyhow::Result<TakeoverRecord> {
     let all = admin.takeovers().await.map_err(explain)?.takeovers;
-    let found = all.into_iter().rev().find(|one| is_meant(one.stage));
+    let found = all.into_iter().rev().find(|one| is_match(one.stage));
     Ok(found.ok_or_else(|| {
         CliError::failed(
             "this cluster has not taken over from another one, or the takeover can no longer be reverted",

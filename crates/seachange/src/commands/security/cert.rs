@@ -52,7 +52,7 @@ pub struct CaArguments {
     #[arg(long, default_value = "3650d", value_parser = quantity::hours, value_name = "TIME")]
     pub expires: u64,
     #[command(flatten)]
-    pub site: CertDirectory,
+    pub location: CertDirectory,
 }
 
 /// Flags of `cert create-node` and `cert create-gateway`.
@@ -67,7 +67,7 @@ pub struct NodeArguments {
     #[arg(long, default_value = "365d", value_parser = quantity::hours, value_name = "TIME")]
     pub expires: u64,
     #[command(flatten)]
-    pub site: CertDirectory,
+    pub location: CertDirectory,
 }
 
 /// Flags of `cert create-client`.
@@ -82,7 +82,7 @@ pub struct ClientArguments {
     #[arg(long, default_value = "90d", value_parser = quantity::hours, value_name = "TIME")]
     pub expires: u64,
     #[command(flatten)]
-    pub site: CertDirectory,
+    pub location: CertDirectory,
 }
 
 /// Flags of `cert show`.
@@ -104,13 +104,17 @@ impl Command {
     pub fn run(self, environment: &Environment) -> anyhow::Result<()> {
         let now_ms = environment.clock.wall_ms();
         match self {
-            Command::CreateCa(CaArguments { name, expires, site }) => {
+            Command::CreateCa(CaArguments {
+                name,
+                expires,
+                location,
+            }) => {
                 let made = Authority::make(&name, days(expires)?, now_ms).map_err(usage_error)?;
-                site.write("ca", &made)?;
+                location.write("ca", &made)?;
                 output::line(format!(
                     "distribute {0}/ca.crt to every node and client; keep {0}/ca.key secret, because anyone who \
                          has it can impersonate any node or client",
-                    site.directory.display()
+                    location.directory.display()
                 ))
             }
             Command::CreateNode(arguments) => {
@@ -125,13 +129,13 @@ impl Command {
                 name,
                 groups,
                 expires,
-                site,
+                location,
             }) => {
-                let made = site.authority(now_ms)?.client(&name, &groups, days(expires)?);
-                site.write(&name, &made.map_err(usage_error)?)?;
+                let made = location.authority(now_ms)?.client(&name, &groups, days(expires)?);
+                location.write(&name, &made.map_err(usage_error)?)?;
                 output::line(format!(
                     "seachange status --ca {0}/ca.crt --certificate {0}/{name}.crt",
-                    site.directory.display()
+                    location.directory.display()
                 ))
             }
             Command::Show(arguments) => show(&arguments, now_ms),
@@ -144,7 +148,7 @@ type Issue = fn(&Authority, &str, &[String], u32) -> Result<Made, credentials::E
 impl NodeArguments {
     /// Writes the certificate and key, and returns the command-line flags that use them.
     fn issue(&self, issue: Issue, now_ms: u64) -> anyhow::Result<String> {
-        let NodeArguments { name, site, .. } = self;
+        let NodeArguments { name, location, .. } = self;
         if !machine::apps::manifest::is_name(name) {
             let message =
                 format!("{name:?} is not a valid node or gateway name: use a-z 0-9 - _, starting with a letter");
@@ -156,11 +160,11 @@ impl NodeArguments {
         } else {
             &self.hosts
         };
-        let made = issue(&site.authority(now_ms)?, name, hosts, days(self.expires)?);
-        site.write(name, &made.map_err(usage_error)?)?;
+        let made = issue(&location.authority(now_ms)?, name, hosts, days(self.expires)?);
+        location.write(name, &made.map_err(usage_error)?)?;
         Ok(format!(
             "--ca {0}/ca.crt --certificate {0}/{name}.crt",
-            site.directory.display()
+            location.directory.display()
         ))
     }
 }

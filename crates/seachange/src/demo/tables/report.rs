@@ -168,11 +168,11 @@ mod tests {
             report.conclude(findings);
             report
         };
-        let well = report(Findings::default(), true, 0);
+        let passing = report(Findings::default(), true, 0);
         assert!(
-            well.ok && well.table().contains("2,000 in 0.5 s, 4,000 per second"),
+            passing.ok && passing.table().contains("2,000 in 0.5 s, 4,000 per second"),
             "{}",
-            well.table()
+            passing.table()
         );
         let one = |spoil: fn(&mut Findings)| {
             let mut findings = Findings::default();

@@ -94,10 +94,10 @@ fn bar(done: u64, total: u64) -> String {
 /// Formats the progress of a rehearsal. The bar shows the command count or the duration, whichever is further from its
 /// target.
 fn rehearsed(rehearsal: &RehearsalRecord) -> String {
-    let commands = rehearsal.asked.commands.map(|wanted| (rehearsal.commands, wanted));
-    let time = rehearsal.asked.for_ms.map(|wanted| (rehearsal.lasted_ms, wanted));
-    let permille = |(done, wanted): &(u64, u64)| done.saturating_mul(1000).checked_div(*wanted).unwrap_or(1000);
-    let (done, wanted) = commands.into_iter().chain(time).min_by_key(permille).unwrap_or((1, 1));
+    let commands = rehearsal.asked.commands.map(|target| (rehearsal.commands, target));
+    let time = rehearsal.asked.for_ms.map(|target| (rehearsal.lasted_ms, target));
+    let permille = |(done, target): &(u64, u64)| done.saturating_mul(1000).checked_div(*target).unwrap_or(1000);
+    let (done, target) = commands.into_iter().chain(time).min_by_key(permille).unwrap_or((1, 1));
     let nodes = if rehearsal.nodes.is_empty() {
         String::new()
     } else {
@@ -105,7 +105,7 @@ fn rehearsed(rehearsal: &RehearsalRecord) -> String {
     };
     format!(
         "  {} {} commands rehearsed{nodes}: {} unexpected differences, {} expected",
-        bar(done, wanted),
+        bar(done, target),
         output::grouped(rehearsal.commands),
         output::grouped(rehearsal.differed),
         output::grouped(rehearsal.expected),

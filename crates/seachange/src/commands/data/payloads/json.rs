@@ -83,11 +83,8 @@ impl Values {
         };
         self.stage = next;
         self.count += 1;
-        let place = self.count;
-        Ok(Payload {
-            position: place,
-            content,
-        })
+        let position = self.count;
+        Ok(Payload { position, content })
     }
 
     /// Reads the next value, without whitespace between tokens. Stops storing bytes once the value exceeds the maximum

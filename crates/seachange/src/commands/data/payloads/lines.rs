@@ -58,11 +58,8 @@ impl Lines {
                     None => line,
                 })
             };
-            let place = self.line;
-            return Ok(Some(Payload {
-                position: place,
-                content,
-            }));
+            let position = self.line;
+            return Ok(Some(Payload { position, content }));
         }
     }
 }

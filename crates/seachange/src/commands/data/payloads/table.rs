@@ -104,7 +104,7 @@ impl Table {
         self.left.store(ROW_BYTES_MAX, Ordering::Relaxed);
         let mut row = StringRecord::new();
         let next = self.rows.position().line();
-        let (place, content) = match self.rows.read_record(&mut row) {
+        let (position, content) = match self.rows.read_record(&mut row) {
             Ok(false) => return Ok(None),
             Ok(true) => (line(row.position()), self.object(&row)),
             Err(error) => match error.kind() {
@@ -115,10 +115,7 @@ impl Table {
                 _ => return Err(unreadable(error, next)),
             },
         };
-        Ok(Some(Payload {
-            position: place,
-            content,
-        }))
+        Ok(Some(Payload { position, content }))
     }
 
     fn object(&self, row: &StringRecord) -> Result<Vec<u8>, String> {

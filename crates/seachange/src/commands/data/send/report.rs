@@ -228,8 +228,8 @@ mod tests {
 
     #[test]
     fn all_rejects_are_written_with_reason_and_payload() {
-        let place = tempfile::tempdir().unwrap();
-        let path = place.path().join("rejects.ndjson");
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("rejects.ndjson");
         let mut report = Report::new(Some(&path)).unwrap();
         for line in 1..=20 {
             let payload = Bytes::from_static(if line == 1 { b"no json" } else { b"{\"a\": 1}" });

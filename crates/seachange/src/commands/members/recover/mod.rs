@@ -96,8 +96,8 @@ impl Command {
             }
             Command::Apply(ApplyArguments { plan, data }) => {
                 let plan: Plan = read(&plan)?;
-                let (last, how) = plan.to_recovery()?;
-                let recovery = node::recover(&environment, backend, &data, last, how).await;
+                let (last, entry) = plan.to_recovery()?;
+                let recovery = node::recover(&environment, backend, &data, last, entry).await;
                 let node::Recovery { index, level } =
                     recovery.map_err(|error| CliError::failed(format!("nothing was done: {error}"), ""))?;
                 if let Some(warning) = warnings::reused_ids(level).filter(|_| plan.may_lose) {

@@ -84,7 +84,7 @@ impl Plan {
     /// Describes the plan's consequences for the operator.
     pub fn text(&self) -> String {
         let Survivor { name, last, .. } = &self.survivor;
-        let gone: Vec<&str> = self.destroyed.values().map(String::as_str).collect();
+        let destroyed: Vec<&str> = self.destroyed.values().map(String::as_str).collect();
         let lost = if self.may_lose {
             format!(
                 "commands acknowledged after entry {} may be lost\n{}",
@@ -107,7 +107,7 @@ impl Plan {
             "the cluster continues from the log of {name}, without {}\n{lost}{kept}\nif a majority of those \
                  members still runs anywhere, it keeps accepting commands: make sure that they are destroyed or \
                  permanently isolated",
-            gone.join(" and ")
+            destroyed.join(" and ")
         )
     }
 
@@ -130,22 +130,22 @@ impl Plan {
                 "Create the plan again.",
             )
         })?;
-        let how = Recover {
+        let entry = Recover {
             survivor: NodeId(self.survivor.node),
             dead: self.destroyed.keys().copied().map(NodeId).collect(),
             held: index,
             committed: Index(self.committed),
             reason: self.reason.clone(),
         };
-        Ok(((ClusterId(cluster), (index, term)), how))
+        Ok(((ClusterId(cluster), (index, term)), entry))
     }
 }
 
 /// Resolves member names or ids to a map from id to name.
 fn resolve_members(names: &BTreeMap<u64, String>, members: &[String]) -> Result<BTreeMap<u64, String>, CliError> {
     let find = |named: &String| {
-        let is_meant = |(node, name): &(&u64, &String)| *name == named || node.to_string() == *named;
-        let found: Vec<(&u64, &String)> = names.iter().filter(is_meant).collect();
+        let is_match = |(node, name): &(&u64, &String)| *name == named || node.to_string() == *named;
+        let found: Vec<(&u64, &String)> = names.iter().filter(is_match).collect();
         match found[..] {
             [(node, name)] => Ok((*node, name.clone())),
             [] => Err(CliError::failed(
@@ -186,7 +186,7 @@ mod tests {
 
     fn plan(survivors: &[Survivor], destroyed: &[&str]) -> Result<Plan, String> {
         let destroyed: Vec<String> = destroyed.iter().map(|name| (*name).to_owned()).collect();
-        Plan::of(survivors, &destroyed, String::new()).map_err(|stopped| stopped.what)
+        Plan::of(survivors, &destroyed, String::new()).map_err(|cli_error| cli_error.what)
     }
 
     #[test]
