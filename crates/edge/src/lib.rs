@@ -18,6 +18,7 @@ mod migration;
 mod routing;
 mod security;
 mod server;
+mod service;
 mod streams;
 mod tables;
 mod telemetry;

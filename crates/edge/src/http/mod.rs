@@ -7,7 +7,6 @@ pub(crate) mod date;
 pub(crate) mod extract;
 pub(crate) mod feed;
 pub(crate) mod headers;
-pub(crate) mod inner;
 pub(crate) mod json;
 pub(crate) mod openapi;
 mod origin_check;
@@ -24,7 +23,7 @@ use axum::Json;
 use axum::extract::Request;
 use axum::http::{HeaderMap, HeaderName, HeaderValue};
 use axum::response::{IntoResponse, Response};
-use client::wire::{self, Code, Planned};
+use client::wire::{self, Code};
 use environment::channel::Semaphore;
 use environment::{Environment, timeout};
 use machine::{
@@ -177,28 +176,15 @@ impl Api {
         repeatable: bool,
         respond: impl FnOnce(Index) -> T,
     ) -> Result<Response, ApiError> {
-        match self.propose(request, body, repeatable).await? {
-            Routed::Local(Decision::Done { index }) => {
-                self.wait_for_applied(index).await;
-                Ok(write_response(index, respond(index)))
-            }
-            Routed::Local(decision) => Err(codes::unexpected(&decision)),
-            Routed::Remote(response) => Ok(response),
-        }
+        let written = crate::service::propose(self, request, body, repeatable, respond).await;
+        written.map(IntoResponse::into_response)
     }
 
     /// Proposes the plan of a change, and responds with the change's id. The proposal is not retried, because a second
     /// plan would conflict with the first.
     pub(crate) async fn propose_plan(&self, request: Forward, body: Body) -> Result<Response, ApiError> {
-        match self.propose(request, body, false).await? {
-            Routed::Local(Decision::Planned(change)) => {
-                let index = Index(change.0);
-                self.wait_for_applied(index).await;
-                Ok(write_response(index, Planned { change: change.0 }))
-            }
-            Routed::Local(decision) => Err(codes::unexpected(&decision)),
-            Routed::Remote(response) => Ok(response),
-        }
+        let written = crate::service::propose_plan(self, request, body).await;
+        written.map(IntoResponse::into_response)
     }
 
     /// Proposes node registrations until `next` returns none, and then responds like [`Api::propose_and_respond`]. `next` is
