@@ -4,12 +4,15 @@
 //! [`Edge::serve`] requires a listener and a [`machine::Cluster`]. This crate translates between the state machine's
 //! types and those of the public API. It never interprets a command, and never accesses the log, the state or a disk.
 //! It does not know whether a real node or a test implements the cluster.
+//!
+//! [`gateway::serve`] runs a proxy on the same listener code. It needs only the addresses of a cluster.
 
 mod apps;
 mod cluster;
 mod codes;
 mod documents;
 mod frames;
+pub mod gateway;
 mod http;
 mod kafka;
 pub mod limits;
@@ -26,9 +29,8 @@ mod telemetry;
 pub use http::Documents;
 pub use limits::Limits;
 pub use security::authenticator::AuthOptions;
-pub use server::edge::{
-    CompiledPrograms, Drained, Edge, EdgeHandle, EdgeOptions, KafkaPort, ModuleCheck, ProgramCheck,
-};
+pub use server::edge::{CompiledPrograms, Edge, EdgeOptions, KafkaPort, ModuleCheck, ProgramCheck};
+pub use server::listener::{Drained, EdgeHandle};
 pub use telemetry::{Endpoint, EntryTimes, EntryTimesOf, ExtraMetrics, InvalidEndpoint, ObserveOptions};
 
 /// Returns the OpenAPI 3.1 document that every node serves at `/v1/openapi.json`. It is generated from the handlers.

@@ -21,6 +21,7 @@ use super::{CONNECTION, Frames, error_frame};
 use crate::codes::ApiError;
 use crate::limits;
 use crate::security::authenticator::AuthenticatedClient;
+use crate::server::error::ConnectionError;
 
 /// The state of the connection's input side.
 enum InputState {
@@ -44,21 +45,21 @@ struct Watchdog<'a> {
 
 impl Frames {
     /// Serves requests until the client or the node closes the connection.
-    pub(super) async fn exchange(&self, pipe: &mut Pipe, client: &AuthenticatedClient) -> Result<(), String> {
+    pub(super) async fn exchange(&self, pipe: &mut Pipe, client: &AuthenticatedClient) -> Result<(), ConnectionError> {
         let mut batcher = CommandBatcher::of(client.principal.caller.clone().map(Arc::new));
         let mut running = FuturesUnordered::new();
         let mut in_flight = 0;
         let mut reading = InputState::Open;
         let mut watchdog = Watchdog::new(self);
         let mut stopping = pin!(async {
-            futures::future::select(pin!(self.stopping.triggered()), self.cluster.handed_over()).await;
+            futures::future::select(pin!(self.server.stopping.triggered()), self.cluster.handed_over()).await;
         });
         poll_fn(|context| {
             if matches!(reading, InputState::Open) && stopping.as_mut().poll(context).is_ready() {
                 reading = InputState::Stopping;
             }
             if let Poll::Ready(refusal) = watchdog.poll(context, pipe, running.is_empty()) {
-                return Poll::Ready(Err(refusal));
+                return Poll::Ready(Err(ConnectionError::Protocol(refusal)));
             }
             loop {
                 let mut moved = false;
@@ -74,16 +75,16 @@ impl Frames {
                     moved = true;
                 }
                 if let Poll::Ready(Err(error)) = pipe.poll_write(context) {
-                    return Poll::Ready(Err(error.to_string()));
+                    return Poll::Ready(Err(error.into()));
                 }
-                let free = self.limits.in_flight_max.saturating_sub(in_flight);
+                let free = self.server.limits.in_flight_max.saturating_sub(in_flight);
                 let start = |job: Job| {
                     in_flight += job.response_count();
                     running.push(self.handle(job, client));
                 };
                 match self.start_requests(context, pipe, &mut reading, (&mut batcher, free), start) {
                     Ok(taken) => moved |= taken,
-                    Err(error) => return Poll::Ready(Err(error.to_string())),
+                    Err(error) => return Poll::Ready(Err(error.into())),
                 }
                 let is_drained = running.is_empty() && pipe.unwritten() == 0;
                 if is_drained && let Some(ended) = reading.finish(pipe) {
@@ -158,7 +159,7 @@ impl Frames {
 impl InputState {
     /// Queues the final frame and returns the connection's result, or returns `None` if the connection stays open. Call
     /// this only after every request has been answered.
-    fn finish(&self, pipe: &mut Pipe) -> Option<Result<(), String>> {
+    fn finish(&self, pipe: &mut Pipe) -> Option<Result<(), ConnectionError>> {
         match self {
             InputState::Open => None,
             InputState::Stopping => {
@@ -168,7 +169,7 @@ impl InputState {
             InputState::Ended(None) => Some(Ok(())),
             InputState::Ended(Some(refusal)) => {
                 pipe.push(CONNECTION, &error_frame(refusal));
-                Some(Err(refusal.0.detail.clone()))
+                Some(Err(refusal.clone().into()))
             }
         }
     }
@@ -194,8 +195,8 @@ impl<'a> Watchdog<'a> {
     }
 
     fn next_tick(frames: &Frames) -> BoxFuture<'static, ()> {
-        let clock = &frames.environment.clock;
-        clock.sleep_until(clock.now() + frames.limits.frame_time_max.max(limits::TICK_MIN))
+        let clock = &frames.server.environment.clock;
+        clock.sleep_until(clock.now() + frames.server.limits.frame_time_max.max(limits::TICK_MIN))
     }
 
     /// Completes with a reason if the connection has stalled mid-frame or has been idle for too long. The underlying
@@ -203,7 +204,7 @@ impl<'a> Watchdog<'a> {
     fn poll(&mut self, context: &mut Context<'_>, pipe: &mut Pipe, nothing_runs: bool) -> Poll<String> {
         while Pin::new(&mut self.tick).poll(context).is_ready() {
             self.tick = Watchdog::next_tick(self.frames);
-            let limit = self.frames.limits.frame_time_max;
+            let limit = self.frames.server.limits.frame_time_max;
             let no_write = pipe.writes == self.writes;
             let no_read = pipe.reads == self.reads;
             (self.reads, self.writes) = (pipe.reads, pipe.writes);
@@ -219,7 +220,7 @@ impl<'a> Watchdog<'a> {
             };
             let reason = if no_read && no_write && nothing_runs && pipe.has_partial_frame() {
                 format!("the rest of a frame did not arrive within {limit:?}")
-            } else if limit * self.idle_ticks >= self.frames.limits.idle_time_max {
+            } else if limit * self.idle_ticks >= self.frames.server.limits.idle_time_max {
                 "the connection was idle for too long".to_owned()
             } else {
                 continue;

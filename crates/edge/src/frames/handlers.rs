@@ -166,7 +166,7 @@ impl Frames {
             table: get.table.clone(),
             key: get.key,
         };
-        let limit = self.limits.request_time_max;
+        let limit = self.server.limits.request_time_max;
         let catalog = || self.cluster.catalog();
         let job = async {
             if is_stale || !successor::is_possible(&catalog().cluster.service) {
@@ -185,7 +185,7 @@ impl Frames {
                 }
             }
         };
-        let answer = timeout(&self.environment, limit, job).await;
+        let answer = timeout(&self.server.environment, limit, job).await;
         self.authenticator.recheck(client, &permission)?;
         match answer {
             // The read may have started after another cluster took over, but before this node learned of the takeover.
@@ -221,8 +221,12 @@ impl Frames {
         };
         // An unknown outcome must stay unknown, so that the client never assumes that the request had no effect.
         let in_doubt = matches!(error, SubmitError::OutcomeUnknown(_));
-        let limit = self.limits.hold_max.min(Duration::from_millis(LEADER_WAIT_MS_MAX));
-        let _ = timeout(&self.environment, limit, self.cluster.decided()).await;
+        let limit = self
+            .server
+            .limits
+            .hold_max
+            .min(Duration::from_millis(LEADER_WAIT_MS_MAX));
+        let _ = timeout(&self.server.environment, limit, self.cluster.decided()).await;
         if self.cluster.catalog().cluster.service.successor().is_some() && !in_doubt {
             return handed_over();
         }

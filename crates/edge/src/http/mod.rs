@@ -9,7 +9,7 @@ pub(crate) mod feed;
 pub(crate) mod headers;
 pub(crate) mod json;
 pub(crate) mod openapi;
-mod origin_check;
+pub(crate) mod origin_check;
 pub(crate) mod problem;
 pub(crate) mod routes;
 
@@ -39,6 +39,7 @@ use crate::routing::forward::Forward;
 use crate::routing::router::{PendingWrite, Routed, Router};
 use crate::security::authenticator::Authenticator;
 use crate::server::edge::{EdgeOptions, ModuleCheck, ProgramCheck};
+use crate::server::listener::Server;
 use crate::server::stop::Stop;
 use crate::server::workers::Workers;
 
@@ -47,7 +48,6 @@ pub(crate) use crate::apps::{read_contract, read_manifest};
 pub use crate::documents::collections::Documents;
 pub(crate) use crate::documents::collections::upgrade::start as start_documents_upgrade;
 pub(crate) use openapi::text as openapi_text;
-pub(crate) use origin_check::Peer;
 pub(crate) use routes::{is_operator_path, routes};
 
 /// The response header with the index of the entry that applied a write. A node that relays the response uses it to
@@ -71,7 +71,6 @@ pub(crate) struct Api {
     pub(crate) stopping: Stop,
     pub(crate) binary: String,
     pub(crate) meter: MeterNumber,
-    pub(crate) is_gateway: bool,
     allowed_hosts: Vec<String>,
     pub(crate) authenticator: Arc<Authenticator>,
     pub(crate) workers: Arc<Workers>,
@@ -79,32 +78,30 @@ pub(crate) struct Api {
 
 impl Api {
     pub fn new(
-        environment: Environment,
+        server: &Server,
         cluster: Arc<dyn Cluster>,
         router: Arc<Router>,
         options: &EdgeOptions,
-        (leaving, stopping): (Stop, Stop),
-        doorkeeper: Arc<Authenticator>,
+        authenticator: Arc<Authenticator>,
         workers: Arc<Workers>,
     ) -> Self {
         Api {
-            environment,
+            environment: server.environment.clone(),
             cluster,
             router,
-            limits: options.limits.clone(),
+            limits: server.limits.clone(),
             module_check: options.module_check.clone(),
             program_check: options.program_check.clone(),
             linked: options.linked.iter().map(status::show_linked).collect(),
             documents: options.documents.clone(),
             uploads: Semaphore::new(limits::MODULE_UPLOADS_MAX),
             blobs: Semaphore::new(limits::BLOB_UPLOADS_MAX),
-            leaving,
-            stopping,
+            leaving: server.leaving.clone(),
+            stopping: server.stopping.clone(),
             binary: options.binary.clone(),
             meter: options.meter,
-            is_gateway: options.is_gateway,
             allowed_hosts: options.allowed_hosts.clone(),
-            authenticator: doorkeeper,
+            authenticator,
             workers,
         }
     }

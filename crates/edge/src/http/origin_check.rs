@@ -1,7 +1,7 @@
 //! Protection against cross-site requests and DNS rebinding. Authentication may be disabled, so a node on a developer's
 //! machine must reject requests that another site makes through the developer's browser.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use axum::extract::{Request, State};
@@ -13,6 +13,7 @@ use client::wire::Code;
 
 use super::Api;
 use crate::codes::ApiError;
+use crate::security::authenticator::TransportInfo;
 
 /// Headers in which browsers report a request's origin. A page cannot change or omit them (Fetch Metadata, section 2).
 const FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
@@ -21,31 +22,29 @@ const FETCH_MODE: HeaderName = HeaderName::from_static("sec-fetch-mode");
 /// The content types that a page can send to another site without a CORS preflight (Fetch, section 2.2.2).
 const FORM_TYPES: [&str; 3] = ["application/x-www-form-urlencoded", "multipart/form-data", "text/plain"];
 
-/// The remote address of a request's connection.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Peer(pub SocketAddr);
-
 /// Middleware that rejects browser requests that another site initiated.
 pub(crate) async fn guard(State(api): State<Arc<Api>>, request: Request, next: Next) -> Response {
-    let peer = request.extensions().get::<Peer>();
+    let is_node = |host: &str| {
+        let catalog = api.cluster.catalog();
+        let mut nodes = catalog.cluster.nodes.values();
+        nodes.any(|node| is_host_of(host, &node.http_address))
+    };
+    match check(&request, &api.allowed_hosts, is_node) {
+        Ok(()) => next.run(request).await,
+        Err(refusal) => refusal.into_response(),
+    }
+}
+
+/// Validates a request's origin. See [`OriginInfo::check`] for the parameters.
+pub(crate) fn check(request: &Request, allowed: &[String], is_node: impl Fn(&str) -> bool) -> Result<(), ApiError> {
+    let transport = request.extensions().get::<TransportInfo>();
     let origin_info = OriginInfo {
         method: request.method(),
         uri: request.uri(),
         headers: request.headers(),
-        over_loopback: peer.is_some_and(|peer| peer.0.ip().to_canonical().is_loopback()),
+        over_loopback: transport.is_some_and(|transport| transport.peer.ip().to_canonical().is_loopback()),
     };
-    let checked = origin_info.check(&api.allowed_hosts, |host| {
-        let catalog = api.cluster.catalog();
-        catalog
-            .cluster
-            .nodes
-            .values()
-            .any(|node| is_host_of(host, &node.http_address))
-    });
-    match checked {
-        Ok(()) => next.run(request).await,
-        Err(refusal) => refusal.into_response(),
-    }
+    origin_info.check(allowed, is_node)
 }
 
 /// The parts of a request that identify its origin.

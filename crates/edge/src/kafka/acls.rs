@@ -113,7 +113,7 @@ impl Connection {
                         .await
                 } else {
                     Err(Code::POLICY_VIOLATION.because(format!(
-                        "the grant belongs to a role; to revoke that role, run: seachange role take {role} {to}"
+                        "the grant belongs to a role; to revoke that role, run: seachange role revoke {role} {to}"
                     )))
                 };
                 deleted.push((done.into(), acl));

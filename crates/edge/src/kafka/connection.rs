@@ -21,9 +21,10 @@ use super::Broker;
 use super::fetch_session::FetchSession;
 use crate::limits::INPUT_BYTES;
 use crate::security::authenticator::{AuthenticatedClient, Sasl, TransportInfo};
+use crate::server::error::ConnectionError;
 
 /// A future that resolves to a response frame, which may be empty, or to the reason for closing the connection instead.
-pub(super) type Response = BoxFuture<'static, Result<Vec<u8>, String>>;
+pub(super) type Response = BoxFuture<'static, Result<Vec<u8>, ConnectionError>>;
 
 /// A pending response, and the buffer permit that its request holds until the response is written.
 type PendingResponse = (Response, OwnedSemaphorePermit);
@@ -43,10 +44,14 @@ pub(super) struct Connection {
 }
 
 /// Serves a connection. An error contains the reason that the server closed it.
-pub(crate) async fn serve(broker: &Arc<Broker>, stream: Box<dyn Stream>, shown: TransportInfo) -> Result<(), String> {
+pub(crate) async fn serve(
+    broker: &Arc<Broker>,
+    stream: Box<dyn Stream>,
+    shown: TransportInfo,
+) -> Result<(), ConnectionError> {
     let connection = Connection {
         broker: broker.clone(),
-        client: broker.authenticator.authenticate(&shown, None).map_err(close_reason)?,
+        client: broker.authenticator.authenticate(&shown, None)?,
         transport: shown,
         sasl: None,
         is_refused: false,
@@ -67,7 +72,7 @@ pub(crate) async fn serve(broker: &Arc<Broker>, stream: Box<dyn Stream>, shown: 
 async fn write(
     mut output: impl AsyncWrite + Unpin,
     mut due: mpsc::UnboundedReceiver<PendingResponse>,
-) -> Result<(), String> {
+) -> Result<(), ConnectionError> {
     loop {
         let mut next = pin!(async {
             let (response, capacity) = due.recv().await?;
@@ -93,18 +98,14 @@ async fn write(
     }
 }
 
-fn close_reason(refusal: crate::codes::ApiError) -> String {
-    refusal.0.detail
-}
-
 impl Connection {
     async fn read(
         mut self,
         mut input: impl AsyncRead + Unpin,
         turns: mpsc::UnboundedSender<PendingResponse>,
-    ) -> Result<(), String> {
+    ) -> Result<(), ConnectionError> {
         let capacity = Arc::new(Semaphore::new(REQUEST_BYTES_MAX));
-        let unreadable = |error| format!("cannot parse a request: {error}");
+        let unreadable = |error| ConnectionError::Protocol(format!("cannot parse a request: {error}"));
         while !self.is_refused
             && let Some(frame) = self.next_frame(&mut input).await?
         {
@@ -123,7 +124,7 @@ impl Connection {
                 .clone()
                 .acquire_many_owned(permits as u32)
                 .await
-                .map_err(|error| error.to_string())?;
+                .map_err(std::io::Error::other)?;
             // A send error can be ignored, because this future is not polled again after the writer ends.
             let _ = turns.send((self.admit(header, request, bytes).await?, taken));
         }
@@ -131,39 +132,40 @@ impl Connection {
     }
 
     /// Reads the next request frame. Returns `None` if the client has disconnected or has been idle for too long.
-    async fn next_frame(&self, input: &mut (impl AsyncRead + Unpin)) -> Result<Option<Bytes>, String> {
+    async fn next_frame(&self, input: &mut (impl AsyncRead + Unpin)) -> Result<Option<Bytes>, ConnectionError> {
         let Broker {
             environment,
             limits,
             authenticator: doorkeeper,
             ..
         } = &*self.broker;
-        let (silence_max, bytes_max) = match doorkeeper.is_admitted(&self.client) {
-            true if self.sasl.is_none() => (limits.idle_time_max, REQUEST_BYTES_MAX),
-            true | false => (limits.head_time_max, SIGN_IN_BYTES_MAX),
+        let (silence_max, bytes_max) = if doorkeeper.is_admitted(&self.client) && self.sasl.is_none() {
+            (limits.idle_time_max, REQUEST_BYTES_MAX)
+        } else {
+            (limits.head_time_max, SIGN_IN_BYTES_MAX)
         };
         let Ok(Ok(length)) = timeout(environment, silence_max, input.read_u32()).await else {
             return Ok(None);
         };
         let length = length as usize;
         if length > bytes_max {
-            return Err(format!(
+            return Err(ConnectionError::Protocol(format!(
                 "a request declares a size of {length} bytes, but the limit is {bytes_max}: check that the \
                      client uses the Kafka protocol"
-            ));
+            )));
         }
         // Grow the buffer as bytes arrive, instead of trusting the declared length.
         let mut frame = Vec::with_capacity(length.min(INPUT_BYTES)).limit(length);
         let rest = async { while frame.has_remaining_mut() && matches!(input.read_buf(&mut frame).await, Ok(1..)) {} };
         timeout(environment, limits.frame_time_max, rest)
             .await
-            .map_err(|_| "timed out while reading a request")?;
+            .map_err(|_| ConnectionError::TimedOut("the rest of a request"))?;
         Ok((!frame.has_remaining_mut()).then(|| frame.into_inner().into()))
     }
 
     /// Authorizes, rate-limits and dispatches a request. A client without the `See` right can only negotiate versions
     /// and authenticate.
-    async fn admit(&mut self, header: Header, request: Request, bytes: usize) -> Result<Response, String> {
+    async fn admit(&mut self, header: Header, request: Request, bytes: usize) -> Result<Response, ConnectionError> {
         if matches!(
             request,
             Request::ApiVersions(_) | Request::SaslHandshake(_) | Request::SaslAuthenticate(_)
@@ -171,20 +173,14 @@ impl Connection {
             return Ok(self.dispatch(header, request).await);
         }
         if self.sasl.is_some() {
-            return Err("the client has not completed SASL authentication".to_owned());
+            return Err(ConnectionError::Protocol(
+                "the client has not completed SASL authentication".to_owned(),
+            ));
         }
         let (doorkeeper, catalog) = (&self.broker.authenticator, self.broker.cluster.catalog());
-        doorkeeper
-            .require(&self.client, &Action::to(Right::See))
-            .map_err(close_reason)?;
-        doorkeeper
-            .count_connection(&self.transport, &self.client)
-            .map_err(close_reason)?;
-        let share = doorkeeper
-            .quotas
-            .acquire(&self.client, (1, bytes), &catalog)
-            .await
-            .map_err(close_reason)?;
+        doorkeeper.require(&self.client, &Action::to(Right::See))?;
+        doorkeeper.count_connection(&self.transport, &self.client)?;
+        let share = doorkeeper.quotas.acquire(&self.client, (1, bytes), &catalog).await?;
         Ok(Box::pin(self.dispatch(header, request).await.inspect(|_| drop(share))))
     }
 

@@ -2,7 +2,7 @@
 //! Every node serves fetches.
 //!
 //! [`connection`] reads requests and dispatches each to the handler for its API. Writes reach the log through
-//! [`packer`].
+//! [`batcher`].
 
 mod acls;
 mod batcher;
@@ -37,6 +37,7 @@ use self::coordinator::Coordinator;
 use crate::limits::{CATCH_UP_TIME_MAX, Limits};
 use crate::migration::access_cutover;
 use crate::security::authenticator::Authenticator;
+use crate::server::listener::Server;
 use crate::server::stop::Stop;
 use crate::server::workers::Workers;
 use batcher::Batcher;
@@ -63,26 +64,26 @@ pub(crate) struct Broker {
 
 impl Broker {
     pub fn start(
-        environment: Environment,
-        (cluster, topics): (Arc<dyn Cluster>, Arc<dyn Topics>),
-        doorkeeper: Arc<Authenticator>,
+        server: &Server,
+        cluster: Arc<dyn Cluster>,
+        topics: Arc<dyn Topics>,
+        authenticator: Arc<Authenticator>,
         workers: Arc<Workers>,
         address: String,
-        limits: Limits,
-        stopping: Stop,
     ) -> Arc<Broker> {
-        let (packer, waiting) = Batcher::new(limits.held_bytes_max);
+        let environment = &server.environment;
+        let (batcher, waiting) = Batcher::new(server.limits.held_bytes_max);
         let broker = Arc::new(Broker {
             environment: environment.clone(),
             node: cluster.status().node,
             cluster,
             topics,
-            authenticator: doorkeeper,
+            authenticator,
             workers,
             address,
-            limits,
-            stopping,
-            batcher: packer,
+            limits: server.limits.clone(),
+            stopping: server.stopping.clone(),
+            batcher,
             coordinator: Coordinator::default(),
             rejection_log: Rarely::every(REJECTION_LOG_INTERVAL),
         });

@@ -20,6 +20,7 @@ use super::connection::{Connection, Response, find};
 use super::coordinator::as_coordinator;
 use super::{add, flat};
 use crate::limits::{DECOMPRESSION_TIME_MAX, INLINE_BYTES_MAX};
+use crate::server::error::ConnectionError;
 
 impl Connection {
     /// Returns the error for transactional requests. Its code is the closest match among those that all clients treat
@@ -63,7 +64,8 @@ impl Connection {
                     if code != Code::NONE && !expects_response {
                         // With `acks=0`, closing the connection is the only way to make the client rediscover the
                         // leader.
-                        return Err(format!("a batch with acks=0 was rejected with error {}", code.0));
+                        let reason = format!("a batch with acks=0 was rejected with error {}", code.0);
+                        return Err(ConnectionError::Protocol(reason));
                     }
                     add(
                         &mut response.topics,

@@ -27,8 +27,7 @@ pub(crate) async fn route_to_serving_cluster(
     mut request: Request,
     next: Next,
 ) -> Response {
-    let is_own = !api.is_gateway && is_local(request.headers());
-    if is_own || !successor::handles(request.uri().path(), api.is_gateway) {
+    if is_local(request.headers()) || !successor::handles(request.uri().path()) {
         return next.run(request).await;
     }
     if *request.method() != Method::GET {
@@ -72,7 +71,7 @@ fn has_successor(api: &Api) -> bool {
 }
 
 async fn pass(api: &Api, request: Request) -> Response {
-    let passed = successor::proxy(&api.environment, (&api.cluster, api.is_gateway), request).await;
+    let passed = successor::forward(&api.environment, &api.cluster, request).await;
     passed.unwrap_or_else(IntoResponse::into_response)
 }
 

@@ -13,9 +13,8 @@ use client::{Begun, Error, Http, HttpRequest, HttpResponse, Lines, Options, Repe
 use environment::Environment;
 use machine::{Body, Caller, Catalog, Feature, Requester};
 
+use super::proxy::{self, HOPS_HEADER};
 use crate::codes::ApiError;
-use crate::migration::successor;
-use crate::migration::successor::HOPS_HEADER;
 use crate::security::authenticate;
 use crate::security::authenticate::PRINCIPAL_HEADER;
 use crate::telemetry::{Parent, RequestTimings};
@@ -108,7 +107,7 @@ impl Forward {
             headers,
             body,
             from_peer: parts.headers.contains_key(FORWARDED_HEADER),
-            cluster_hops: successor::hop_count(&parts.headers),
+            cluster_hops: proxy::hop_count(&parts.headers),
             targets_this_cluster: parts.headers.contains_key(HERE_HEADER),
             trace: parts.extensions.get::<Arc<RequestTimings>>().cloned(),
         }

@@ -1,4 +1,5 @@
-//! Routes writes to the leader.
+//! Routes writes to the leader, and proxies requests to another cluster.
 
 pub(crate) mod forward;
+pub(crate) mod proxy;
 pub(crate) mod router;

@@ -232,7 +232,7 @@ impl Router {
         let catalog = self.cluster.catalog();
         let fence = catalog.cluster.service.successor()?;
         let is_own = request.from_peer || request.targets_this_cluster;
-        (!is_own && successor::handles(&request.target, false)).then(|| fence.clone())
+        (!is_own && successor::handles(&request.target)).then(|| fence.clone())
     }
 
     /// Forwards a write to a successor cluster that took over while the write was held. Returns `None` if it should be

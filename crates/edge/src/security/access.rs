@@ -129,7 +129,7 @@ impl Parameters for AccessCheckParameters {
     responses((status = 200, description = "The rejected clients, most recent first.", body = RefusedList), ShowProblems),
 )]
 pub(crate) async fn refused(State(api): State<Arc<Api>>) -> Json<RefusedList> {
-    let listed = api.authenticator.rejections.list().into_iter();
+    let listed = api.authenticator.transport.rejections.list().into_iter();
     let refused = listed.map(|(attempt, seen)| RefusedRecord {
         principal: attempt.name,
         from: attempt.from,

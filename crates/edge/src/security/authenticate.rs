@@ -17,8 +17,8 @@ use super::revocation::while_allowed;
 use super::route_permission::{RequestTarget, RoutePermission};
 use crate::codes::ApiError;
 use crate::http::Api;
-use crate::migration::successor::HOPS_HEADER;
 use crate::routing::forward::FORWARDED_HEADER;
+use crate::routing::proxy::HOPS_HEADER;
 use crate::server::connection::with_connection_close;
 
 /// The header that names the principal. This middleware sets it for the handlers on this node. An incoming value is
@@ -43,7 +43,7 @@ pub(crate) async fn sign_in(State(api): State<Arc<Api>>, mut request: Request, n
         Ok(_share) => {
             let is_safe = request.method().is_safe();
             let response = next.run(request).await;
-            let (authenticator, is_gateway) = (api.authenticator.clone(), api.is_gateway);
+            let authenticator = api.authenticator.clone();
             if let Some(read) = target
                 .permission()
                 .filter(|permission| is_safe || permission.right == Right::Query)
@@ -52,10 +52,9 @@ pub(crate) async fn sign_in(State(api): State<Arc<Api>>, mut request: Request, n
                 return refusal.into_response();
             }
             while_allowed(response, api.environment.clock.clone(), move || {
-                is_gateway
-                    || target
-                        .permission()
-                        .is_none_or(|permission| authenticator.is_still_allowed(&caller, &permission))
+                target
+                    .permission()
+                    .is_none_or(|permission| authenticator.is_still_allowed(&caller, &permission))
             })
         }
         Err(refusal) => refusal.into_response(),
@@ -93,12 +92,9 @@ async fn authenticate(
         // Once plaintext is rejected, health checks are rejected too.
         None if target.requires == RoutePermission::Public => {
             return authenticator
+                .transport
                 .require_secured(connection.is_secure, connection.peer.ip())
                 .map(|()| None);
-        }
-        // A gateway leaves token validation and authorization to the upstream cluster.
-        None if api.is_gateway => {
-            authenticator.authenticate_at_gateway(&connection, claimed, authorization(request.headers()))?
         }
         None => {
             let credential = authorization(request.headers());
@@ -114,21 +110,25 @@ async fn authenticate(
             }
         }
     };
-    if !api.is_gateway {
-        authorize::authorize(api, target, &caller).await?;
-    }
+    authorize::authorize(api, target, &caller).await?;
     if is_from_member {
         connection.mark_authenticated()
     } else {
         authenticator.count_connection(&connection, &caller)?
     }
-    if let Ok(asker) = HeaderValue::from_str(&authenticator::encode_principal(&caller.principal)) {
-        request.headers_mut().insert(PRINCIPAL_HEADER, asker);
-    }
+    set_principal(request.headers_mut(), &caller.principal)?;
     Ok((!is_from_member).then_some(caller))
 }
 
-fn authorization(headers: &HeaderMap) -> Option<&str> {
+/// Names the request's principal, replacing every value that the client sent.
+pub(crate) fn set_principal(headers: &mut HeaderMap, principal: &Requester) -> Result<(), ApiError> {
+    let value = HeaderValue::from_str(&authenticator::encode_principal(principal));
+    let value = value.map_err(|error| ApiError::new(Code::Internal, error.to_string()))?;
+    headers.insert(PRINCIPAL_HEADER, value);
+    Ok(())
+}
+
+pub(crate) fn authorization(headers: &HeaderMap) -> Option<&str> {
     headers.get(header::AUTHORIZATION)?.to_str().ok()
 }
 

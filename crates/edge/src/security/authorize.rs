@@ -39,7 +39,7 @@ pub(crate) async fn authorize(api: &Api, route: &RequestTarget, client: &Authent
 
 /// Runs the handler of a request that this cluster handles, if the client has the permissions beyond [`RequestTarget::permission`].
 pub(crate) async fn authorize_locally(State(api): State<Arc<Api>>, request: Request, next: Next) -> Response {
-    if api.is_gateway || !RoutePermission::of(&request).is_checked_locally() {
+    if !RoutePermission::of(&request).is_checked_locally() {
         return next.run(request).await;
     }
     let (route, principal) = (

@@ -10,150 +10,79 @@ use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use client::wire::Code;
 use credentials::{Accepted, Keeper, Purpose, Rewound};
-use environment::{BoxFuture, Environment, Stream, TimedOut, timeout};
+use environment::{BoxFuture, Stream, TimedOut, timeout};
 use futures::FutureExt;
 use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::Service;
 use hyper_util::rt::TokioIo;
 use hyper_util::service::TowerToHyperService;
-use machine::{Cluster, Topics};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::connection_limit::ConnectionSlot;
-use super::edge::EdgeOptions;
-use super::sniff;
-use super::sniff::Protocol;
-use super::stop::Stop;
+use super::error::ConnectionError;
+use super::listener::Server;
+use super::sniff::{self, Protocol};
 use super::timer::EnvironmentTimer;
 use super::unread_body::UnreadBody;
-use super::workers::Workers;
 use crate::codes::ApiError;
-use crate::frames::{self, Frames};
-use crate::http::{self, Api};
-use crate::kafka;
 use crate::kafka::Broker;
-use crate::limits;
-use crate::routing::router::Router;
-use crate::security::authenticator::{Authenticator, TransportInfo};
-use crate::telemetry::{Counted, Observer};
+use crate::security::authenticator::TransportInfo;
+use crate::telemetry::Counted;
+use crate::{frames, http, kafka, limits};
+
+/// The behavior in which a node and a gateway differ, apart from their HTTP routes.
+pub(crate) trait Backend: Send + Sync {
+    /// Returns whether every request requires credentials.
+    fn requires_credentials(&self) -> bool;
+
+    /// Serves a binary protocol connection whose magic bytes have been read.
+    fn serve_frames(
+        &self,
+        stream: Box<dyn Stream>,
+        transport: TransportInfo,
+    ) -> BoxFuture<'_, Result<(), ConnectionError>>;
+}
 
 /// The state shared by all connections.
 pub(crate) struct ConnectionContext {
-    environment: Environment,
-    options: EdgeOptions,
-    leaving: Stop,
-    stopping: Stop,
-    closing: Stop,
-    authenticator: Arc<Authenticator>,
-    frames: Frames,
+    pub server: Arc<Server>,
     routes: axum::Router,
+    backend: Arc<dyn Backend>,
     http: http1::Builder,
-    observer: Arc<Observer>,
-    workers: Arc<Workers>,
 }
 
 impl ConnectionContext {
-    pub fn new(
-        environment: Environment,
-        cluster: Arc<dyn Cluster>,
-        (options, address): (EdgeOptions, SocketAddr),
-        leaving: Stop,
-        stopping: Stop,
-        closing: Stop,
-    ) -> Self {
-        let observer = Observer::start(
-            environment.clone(),
-            cluster.clone(),
-            options.observe.clone(),
-            &options.binary,
-        );
-        let router = Arc::new(Router::new(
-            environment.clone(),
-            cluster.clone(),
-            &options.limits,
-            observer.clone(),
-        ));
+    pub fn new(server: Arc<Server>, routes: axum::Router, backend: Arc<dyn Backend>) -> Arc<Self> {
         let mut http = http1::Builder::new();
         // hyper's date comes from the system's clock and not from the environment's.
-        http.timer(EnvironmentTimer::new(environment.clone()))
-            .header_read_timeout(options.limits.head_time_max)
+        http.timer(EnvironmentTimer::new(server.environment.clone()))
+            .header_read_timeout(server.limits.head_time_max)
             .max_buf_size(limits::HEAD_BYTES_MAX)
             .auto_date_header(false);
-        let doorkeeper = Arc::new(Authenticator::new(
-            environment.clone(),
-            cluster.clone(),
-            options.auth.clone(),
-            address,
-            options.limits.connections_max,
-        ));
-        let frames = Frames::new(
-            environment.clone(),
-            cluster.clone(),
-            (router.clone(), doorkeeper.clone()),
-            &options,
-            stopping.clone(),
-        );
-        let workers = Arc::new(Workers::new(environment.clone()));
-        let stops = (leaving.clone(), stopping.clone());
-        let api = Api::new(
-            environment.clone(),
-            cluster,
-            router,
-            &options,
-            stops,
-            doorkeeper.clone(),
-            workers.clone(),
-        );
-        let api = Arc::new(api);
-        http::start_documents_upgrade(&api);
-        ConnectionContext {
-            environment,
-            options,
-            leaving,
-            stopping,
-            closing,
-            authenticator: doorkeeper,
-            frames,
-            routes: http::routes(api),
+        Arc::new(ConnectionContext {
+            server,
+            routes,
+            backend,
             http,
-            observer,
-            workers,
-        }
+        })
     }
+}
 
-    /// Starts the Kafka broker, which shares this port's authenticator and workers.
-    pub fn broker(&self, cluster: Arc<dyn Cluster>, topics: Arc<dyn Topics>, address: String) -> Arc<Broker> {
-        let (limits, stopping) = (self.options.limits.clone(), self.stopping.clone());
-        Broker::start(
-            self.environment.clone(),
-            (cluster, topics),
-            self.authenticator.clone(),
-            self.workers.clone(),
-            address,
-            limits,
-            stopping,
-        )
-    }
-
-    /// Counts a connection that arrived while the connection limit was reached.
-    pub fn count_over_limit(&self) {
-        self.observer.metrics.late.increment();
-    }
-
+impl Server {
     /// Waits for a regular connection slot. Fails with `overloaded` on timeout.
     async fn admit(&self, slot: &ConnectionSlot) -> Result<(), ApiError> {
-        let _waits = self.observer.metrics.waiting.hold(1);
-        if let Ok(true) = timeout(&self.environment, self.options.limits.hold_max, slot.wait()).await {
+        let _waiting = self.metrics.waiting.hold(1);
+        if let Ok(true) = timeout(&self.environment, self.limits.hold_max, slot.wait()).await {
             return Ok(());
         }
-        self.observer.metrics.turned_away.increment();
+        self.metrics.turned_away.increment();
         Err(ApiError::new(
             Code::Overloaded,
             format!(
                 "this node has reached its limit of {} connections, so the request had no effect: retry after a \
                      delay or on another node",
-                self.options.limits.connections_max
+                self.limits.connections_max
             ),
         ))
     }
@@ -161,35 +90,36 @@ impl ConnectionContext {
 
 /// Serves a connection until either side closes it. The connection uses the Kafka protocol if `broker` is set.
 pub(crate) async fn serve(
-    serving: &Arc<ConnectionContext>,
+    context: &Arc<ConnectionContext>,
     stream: Box<dyn Stream>,
     peer: SocketAddr,
     slot: Arc<ConnectionSlot>,
     broker: Option<Arc<Broker>>,
 ) {
-    let Some(transport) = serving.authenticator.register_connection(peer) else {
+    let (server, requires_credentials) = (&context.server, context.backend.requires_credentials());
+    let Some(transport) = server.security.register_connection(peer, requires_credentials) else {
         return;
     };
-    let closing = serving.closing.triggered().fuse();
+    let closing = server.closing.triggered().fuse();
     let evicted = async {
         slot.wait_for_eviction().await;
-        serving.environment.sleep(limits::REJECT_TIME_MAX).await;
+        server.environment.sleep(limits::REJECT_TIME_MAX).await;
         // The connection may have obtained a regular slot during the grace period.
         slot.wait_for_eviction().await;
     }
     .fuse();
     let stream: Box<dyn Stream> = Box::new(Counted::new(
         stream,
-        serving.observer.clone(),
-        serving.environment.clone(),
-        serving.options.limits.stall_time_max,
+        server.metrics.clone(),
+        server.environment.clone(),
+        server.limits.stall_time_max,
     ));
     let served = async {
         let Some(broker) = broker else {
-            return serve_detected_protocol(serving, stream, transport, &slot).await;
+            return serve_detected_protocol(context, stream, transport, &slot).await;
         };
-        if let Err(reason) = Box::pin(serve_kafka(serving, &broker, stream, transport, &slot)).await {
-            broker.log_closed(peer, &reason);
+        if let Err(reason) = Box::pin(serve_kafka(server, &broker, stream, transport, &slot)).await {
+            broker.log_closed(peer, &reason.to_string());
         }
     }
     .fuse();
@@ -202,117 +132,105 @@ pub(crate) async fn serve(
 }
 
 async fn serve_detected_protocol(
-    serving: &Arc<ConnectionContext>,
+    context: &Arc<ConnectionContext>,
     mut stream: Box<dyn Stream>,
     mut transport: TransportInfo,
     slot: &Arc<ConnectionSlot>,
 ) {
-    let peer = transport.peer;
-    let mut first = first_bytes(serving, stream.as_mut(), slot).await;
+    let (server, peer) = (&*context.server, transport.peer);
+    let mut first = first_bytes(server, stream.as_mut(), slot).await;
     if let Some(Ok(Ok((Protocol::Secure, read)))) = &first
-        && let Some(tls) = &serving.options.auth.tls
+        && let Some(tls) = server.security.tls()
     {
-        stream = match accept_tls(serving, tls, Rewound::new(read.to_vec(), stream), &mut transport).await {
+        stream = match accept_tls(server, tls, Rewound::new(read.to_vec(), stream), &mut transport).await {
             Ok(stream) => stream,
-            Err(reason) => {
-                serving.authenticator.record_rejected_connection(peer, &reason);
-                return;
-            }
+            Err(_) => return,
         };
-        first = first_bytes(serving, stream.as_mut(), slot).await;
+        first = first_bytes(server, stream.as_mut(), slot).await;
     }
     let Some(first) = first else { return };
-    let measures = &serving.observer.metrics;
+    let metrics = &server.metrics;
     let ended = match first {
-        Ok(Ok((Protocol::Frames | Protocol::Http, _)))
-            if !transport.is_secure && serving.authenticator.requires_tls() =>
-        {
+        Ok(Ok((Protocol::Frames | Protocol::Http, _))) if !transport.is_secure && server.security.requires_tls() => {
             let what = "it does not use TLS, which this node requires: give the client the CA certificate (--ca)";
-            decline(serving, stream, what).await;
-            Err(what.to_owned())
+            Err(decline(server, stream, what).await)
         }
         Ok(Ok((Protocol::Frames, _))) => {
-            measures.frames_accepted.increment();
-            let _open = measures.frames_open.hold(1);
-            serve_frames(serving, stream, transport, slot).await
+            metrics.frames_accepted.increment();
+            let _open = metrics.frames_open.hold(1);
+            serve_frames(context, stream, transport, slot).await
         }
         Ok(Ok((Protocol::Http, read))) => {
-            measures.http_accepted.increment();
-            let _open = measures.http_open.hold(1);
-            serve_http(serving, Rewound::new(read.to_vec(), stream), transport, slot).await
+            metrics.http_accepted.increment();
+            let _open = metrics.http_open.hold(1);
+            serve_http(context, Rewound::new(read.to_vec(), stream), transport, slot).await
         }
         Ok(Ok((Protocol::Secure, _))) => {
             let what = "it appears to use TLS, which is not enabled on this port: the node has no certificate \
                  (--certificate and --certificate-key)";
-            decline(serving, stream, what).await;
-            Err(what.to_owned())
+            Err(decline(server, stream, what).await)
         }
-        Ok(Ok((Protocol::Unknown(what), _))) => {
-            decline(serving, stream, what).await;
-            Err(what.to_owned())
-        }
+        Ok(Ok((Protocol::Unknown(what), _))) => Err(decline(server, stream, what).await),
         Ok(Ok((Protocol::Nothing, _))) => Ok(()),
-        Ok(Err(error)) => Err(error.to_string()),
+        Ok(Err(error)) => Err(error.into()),
         Err(_) => {
             let what = "it did not send its first bytes in time";
-            decline(serving, stream, what).await;
-            Err(what.to_owned())
+            Err(decline(server, stream, what).await)
         }
     };
     if let Err(reason) = ended {
-        tracing::debug!(%peer, reason, "connection ended early");
+        tracing::debug!(%peer, %reason, "connection ended early");
     }
 }
 
 async fn serve_kafka(
-    serving: &ConnectionContext,
+    server: &Server,
     broker: &Arc<Broker>,
     mut stream: Box<dyn Stream>,
     mut transport: TransportInfo,
     slot: &ConnectionSlot,
-) -> Result<(), String> {
-    let first = timeout(
-        &serving.environment,
-        serving.options.limits.head_time_max,
-        stream.read_u8(),
-    );
-    let Some(Ok(Ok(first))) = serving.stopping.unless_triggered(first).await else {
+) -> Result<(), ConnectionError> {
+    let first = timeout(&server.environment, server.limits.head_time_max, stream.read_u8());
+    let Some(Ok(Ok(first))) = server.stopping.unless_triggered(first).await else {
         return Ok(());
     };
     if !slot.is_acquired() {
-        serving.admit(slot).await.map_err(|refusal| refusal.0.detail)?;
+        server.admit(slot).await?;
     }
     let stream = Rewound::new([first], stream);
     // The first byte identifies TLS unambiguously, because no valid Kafka request length starts with that byte.
-    let stream = match (first, &serving.options.auth.tls) {
-        (credentials::TLS_FIRST_BYTE, Some(tls)) => {
-            let secured = accept_tls(serving, tls, stream, &mut transport).await;
-            secured.inspect_err(|reason| serving.authenticator.record_rejected_connection(transport.peer, reason))?
-        }
+    let stream = match (first, server.security.tls()) {
+        (credentials::TLS_FIRST_BYTE, Some(tls)) => accept_tls(server, tls, stream, &mut transport).await?,
         (credentials::TLS_FIRST_BYTE, None) => {
-            return Err("the client uses TLS, but the node has no certificate".to_owned());
+            let reason = "the client uses TLS, but the node has no certificate";
+            return Err(ConnectionError::Protocol(reason.to_owned()));
         }
         _ => Box::new(stream),
     };
     kafka::serve(broker, stream, transport).await
 }
 
-/// Performs the TLS handshake, and records the client's certificate in `transport`.
+/// Performs the TLS handshake, and records the client's certificate in `transport`. A failure is recorded as a rejected connection.
 async fn accept_tls(
-    serving: &ConnectionContext,
+    server: &Server,
     tls: &Keeper,
     stream: Rewound,
     transport: &mut TransportInfo,
-) -> Result<Box<dyn Stream>, String> {
+) -> Result<Box<dyn Stream>, ConnectionError> {
     let accepting = tls.accept(Box::new(stream), Purpose::Clients);
-    let accepted = timeout(&serving.environment, serving.options.limits.head_time_max, accepting).await;
-    let accepted = accepted.map_err(|_| "the TLS handshake timed out".to_owned())?;
+    let accepted = timeout(&server.environment, server.limits.head_time_max, accepting).await;
+    let accepted = accepted.map_err(|_| ConnectionError::TimedOut("the TLS handshake"));
+    let accepted = accepted.and_then(|accepted| Ok(accepted?));
     let Accepted {
         stream,
         certificate,
         proof,
         ..
-    } = accepted.map_err(|error| error.to_string())?;
+    } = accepted.inspect_err(|error| {
+        server
+            .security
+            .record_rejected_connection(transport.peer, &error.to_string())
+    })?;
     transport.is_secure = true;
     transport.certificate = certificate.map(Arc::new);
     transport.proof = proof.map(Arc::new);
@@ -323,14 +241,10 @@ type SniffResult = Result<std::io::Result<(Protocol, Bytes)>, TimedOut>;
 
 /// Reads a connection's first bytes to detect its protocol. Returns `None` if the node is stopping or the connection
 /// was evicted.
-async fn first_bytes(
-    serving: &ConnectionContext,
-    stream: &mut dyn Stream,
-    slot: &ConnectionSlot,
-) -> Option<SniffResult> {
-    let stopping = serving.stopping.triggered().fuse();
-    let limit = serving.options.limits.head_time_max;
-    let sniffed = timeout(&serving.environment, limit, sniff::sniff(stream)).fuse();
+async fn first_bytes(server: &Server, stream: &mut dyn Stream, slot: &ConnectionSlot) -> Option<SniffResult> {
+    let stopping = server.stopping.triggered().fuse();
+    let limit = server.limits.head_time_max;
+    let sniffed = timeout(&server.environment, limit, sniff::sniff(stream)).fuse();
     let evicted = slot.wait_for_eviction().fuse();
     futures::pin_mut!(stopping, sniffed, evicted);
     futures::select_biased! {
@@ -341,37 +255,38 @@ async fn first_bytes(
 }
 
 async fn serve_frames(
-    serving: &ConnectionContext,
+    context: &ConnectionContext,
     stream: Box<dyn Stream>,
     transport: TransportInfo,
     slot: &ConnectionSlot,
-) -> Result<(), String> {
+) -> Result<(), ConnectionError> {
+    let server = &context.server;
     if !slot.is_acquired()
-        && let Err(refusal) = serving.admit(slot).await
+        && let Err(refusal) = server.admit(slot).await
     {
-        write_and_close(serving, stream, &frames::encode_connection_error(&refusal)).await;
-        return Err(refusal.0.detail);
+        write_and_close(server, stream, &frames::encode_connection_error(&refusal)).await;
+        return Err(refusal.into());
     }
-    serving.frames.serve(stream, transport).await
+    context.backend.serve_frames(stream, transport).await
 }
 
 async fn serve_http(
-    serving: &Arc<ConnectionContext>,
+    context: &Arc<ConnectionContext>,
     stream: Rewound,
-    shown: TransportInfo,
+    transport: TransportInfo,
     slot: &Arc<ConnectionSlot>,
-) -> Result<(), String> {
-    let unread = UnreadBody::default();
+) -> Result<(), ConnectionError> {
+    let (server, unread) = (&context.server, UnreadBody::default());
     let service = HttpService {
-        transport: shown,
+        transport,
         slot: slot.clone(),
-        serving: serving.clone(),
-        routes: TowerToHyperService::new(serving.routes.clone()),
+        server: server.clone(),
+        routes: TowerToHyperService::new(context.routes.clone()),
         unread: unread.clone(),
     };
-    let mut connection = serving.http.serve_connection(TokioIo::new(stream), service);
+    let mut connection = context.http.serve_connection(TokioIo::new(stream), service);
     let ended = {
-        let stopping = serving.stopping.triggered().fuse();
+        let stopping = server.stopping.triggered().fuse();
         let mut served = (&mut connection).fuse();
         futures::pin_mut!(stopping);
         futures::select_biased! {
@@ -381,17 +296,17 @@ async fn serve_http(
     };
     let Some(ended) = ended else {
         Pin::new(&mut connection).graceful_shutdown();
-        return connection.await.map_err(|error| error.to_string());
+        return Ok(connection.await?);
     };
     if ended.is_ok() && unread.exists() {
         // Closing a socket with unread input resets it, and a client that is still sending would lose the response.
         let rest = connection.into_parts().io.into_inner();
         let (mut rest, mut sink) = (rest.take(limits::DISCARD_BYTES_MAX as u64), tokio::io::sink());
         let discard = tokio::io::copy(&mut rest, &mut sink);
-        let discard = timeout(&serving.environment, limits::DISCARD_TIME_MAX, discard);
-        let _ = serving.stopping.unless_triggered(discard).await;
+        let discard = timeout(&server.environment, limits::DISCARD_TIME_MAX, discard);
+        let _ = server.stopping.unless_triggered(discard).await;
     }
-    ended.map_err(|error| error.to_string())
+    Ok(ended?)
 }
 
 type Routes = TowerToHyperService<axum::Router>;
@@ -402,7 +317,7 @@ type Request = hyper::Request<Incoming>;
 struct HttpService {
     transport: TransportInfo,
     slot: Arc<ConnectionSlot>,
-    serving: Arc<ConnectionContext>,
+    server: Arc<Server>,
     routes: Routes,
     unread: UnreadBody,
 }
@@ -424,10 +339,9 @@ impl Service<Request> for HttpService {
 
 impl HttpService {
     fn respond(&self, mut request: Request) -> BoxFuture<'static, Result<Response, Infallible>> {
-        request.extensions_mut().insert(http::Peer(self.transport.peer));
         request.extensions_mut().insert(self.transport.clone());
         // HTTP/1.0 closes the connection unless the client asks otherwise, and hyper does not announce that.
-        let is_last = self.serving.leaving.is_triggered()
+        let is_last = self.server.leaving.is_triggered()
             || (request.version() == Version::HTTP_10 && !request.headers().contains_key(header::CONNECTION));
         let (request, unread) = (self.unread.track(request), self.unread.clone());
         let finish = move |response| {
@@ -440,10 +354,10 @@ impl HttpService {
         if self.slot.is_acquired() {
             return Box::pin(self.routes.call(request).map(move |response| response.map(finish)));
         }
-        let (serving, slot, routes) = (self.serving.clone(), self.slot.clone(), self.routes.clone());
+        let (server, slot, routes) = (self.server.clone(), self.slot.clone(), self.routes.clone());
         Box::pin(async move {
             let is_operator = http::is_operator_path(request.uri().path()) && slot.try_acquire_reserved();
-            if !is_operator && let Err(refusal) = serving.admit(&slot).await {
+            if !is_operator && let Err(refusal) = server.admit(&slot).await {
                 return Ok(with_connection_close(refusal.into_response()));
             }
             let response = routes.call(request).await?;
@@ -478,15 +392,16 @@ pub(crate) fn with_connection_close(mut response: Response) -> Response {
 }
 
 /// Closes the connection with an explanation. The explanation is an HTTP response, because most tools can display one.
-async fn decline(serving: &ConnectionContext, stream: Box<dyn Stream>, reason: &str) {
-    let answer = http::problem::raw_response(&format!(
+async fn decline(server: &Server, stream: Box<dyn Stream>, reason: &str) -> ConnectionError {
+    let response = http::problem::raw_response(&format!(
         "this connection was closed because {reason}; this port accepts HTTP/1.1 and the Seachange client protocol"
     ));
-    write_and_close(serving, stream, &answer).await;
+    write_and_close(server, stream, &response).await;
+    ConnectionError::Protocol(reason.to_owned())
 }
 
 /// Writes a final message and closes the connection.
-async fn write_and_close(serving: &ConnectionContext, mut stream: Box<dyn Stream>, last: &[u8]) {
+async fn write_and_close(server: &Server, mut stream: Box<dyn Stream>, last: &[u8]) {
     let written = async {
         stream.write_all(last).await?;
         stream.shutdown().await?;
@@ -496,5 +411,5 @@ async fn write_and_close(serving: &ConnectionContext, mut stream: Box<dyn Stream
         std::io::Result::Ok(())
     };
     // Ignore errors: the peer may have disconnected already, or may never read.
-    let _ = timeout(&serving.environment, limits::DISCARD_TIME_MAX, written).await;
+    let _ = timeout(&server.environment, limits::DISCARD_TIME_MAX, written).await;
 }

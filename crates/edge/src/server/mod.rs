@@ -3,6 +3,8 @@
 pub(crate) mod connection;
 pub(crate) mod connection_limit;
 pub(crate) mod edge;
+pub(crate) mod error;
+pub(crate) mod listener;
 pub(crate) mod sniff;
 pub(crate) mod stop;
 pub(crate) mod timer;

@@ -7,12 +7,12 @@ use std::time::Duration;
 use environment::{BoxFuture, Environment, Stream};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use super::Observer;
+use super::EdgeMetrics;
 
 /// A connection that counts its bytes, and fails if the client stops reading for too long.
 pub(crate) struct Counted {
     stream: Box<dyn Stream>,
-    observer: Arc<Observer>,
+    metrics: Arc<EdgeMetrics>,
     environment: Environment,
     stall_time_max: Duration,
     /// The stall timer, which runs while writes are blocked.
@@ -22,13 +22,13 @@ pub(crate) struct Counted {
 impl Counted {
     pub fn new(
         stream: Box<dyn Stream>,
-        observer: Arc<Observer>,
+        metrics: Arc<EdgeMetrics>,
         environment: Environment,
         stall_time_max: Duration,
     ) -> Counted {
         Counted {
             stream,
-            observer,
+            metrics,
             environment,
             stall_time_max,
             stalled: None,
@@ -49,7 +49,7 @@ impl Counted {
         };
         self.stalled = None;
         let bytes = written?;
-        self.observer.metrics.sent_bytes.add(bytes as u64);
+        self.metrics.sent_bytes.add(bytes as u64);
         Poll::Ready(Ok(bytes))
     }
 }
@@ -63,7 +63,7 @@ impl AsyncRead for Counted {
         let before = buffer.filled().len();
         ready!(Pin::new(&mut self.stream).poll_read(context, buffer))?;
         let read = buffer.filled().len() - before;
-        self.observer.metrics.received_bytes.add(read as u64);
+        self.metrics.received_bytes.add(read as u64);
         Poll::Ready(Ok(()))
     }
 }

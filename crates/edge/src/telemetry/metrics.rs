@@ -78,7 +78,21 @@ impl EdgeMetrics {
         routes.entry(pattern.to_owned()).or_insert_with(fresh).clone()
     }
 
-    pub fn page(&self, page: &mut Page) {
+    /// Starts a metrics page with the results of the health checks, followed by these metrics.
+    pub fn page(&self, is_leader_confirmed: bool, is_ready: bool) -> Page {
+        let mut page = Page::default();
+        page.gauge(
+            "seachange_leader_confirmed",
+            "1 if a leader confirmed during this scrape that this node reaches it and a majority of the voters.",
+        )
+        .is(is_leader_confirmed);
+        page.gauge("seachange_ready", "1 if the node passes its readiness check.")
+            .is(is_ready);
+        self.add_to(&mut page);
+        page
+    }
+
+    fn add_to(&self, page: &mut Page) {
         self.routes_part(page);
         let mut open = page.gauge("seachange_connections", "Open client connections.");
         open.of(&[("protocol", "http")], self.http_open.get());

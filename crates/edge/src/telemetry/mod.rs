@@ -21,13 +21,12 @@ use environment::{Environment, Moment, Network};
 use machine::{Cluster, Index};
 
 use crate::limits::{EXPORT_WAITING_MAX, SLOW_LOG_INTERVAL};
-use metrics::EdgeMetrics;
 use timings::{Timeline, microseconds};
 use trace_store::TraceStore;
 
 pub(crate) use counted::Counted;
 pub use exporter::{Endpoint, InvalidEndpoint};
-pub(crate) use metrics::RouteMetrics;
+pub(crate) use metrics::{EdgeMetrics, RouteMetrics};
 pub(crate) use parent::Parent;
 pub use timings::EntryTimes;
 pub(crate) use timings::RequestTimings;
@@ -72,7 +71,7 @@ pub(crate) struct Observer {
     environment: Environment,
     cluster: Arc<dyn Cluster>,
     options: ObserveOptions,
-    pub metrics: EdgeMetrics,
+    pub metrics: Arc<EdgeMetrics>,
     trace_store: TraceStore,
     commands: AtomicU64,
     slow_log: Rarely,
@@ -99,6 +98,7 @@ impl Observer {
     pub fn start(
         environment: Environment,
         cluster: Arc<dyn Cluster>,
+        metrics: Arc<EdgeMetrics>,
         options: ObserveOptions,
         binary: &str,
     ) -> Arc<Observer> {
@@ -112,7 +112,7 @@ impl Observer {
         let observer = Arc::new(Observer {
             environment: environment.clone(),
             cluster,
-            metrics: EdgeMetrics::default(),
+            metrics,
             trace_store: TraceStore::default(),
             commands: AtomicU64::new(0),
             slow_log: Rarely::every(SLOW_LOG_INTERVAL),
@@ -136,15 +136,7 @@ impl Observer {
 
     /// Renders all metrics as text. `follows` is whether this node reaches a leader that has a quorum.
     pub fn page(&self, follows: bool, ready: bool) -> String {
-        let mut page = Page::default();
-        page.gauge(
-            "seachange_leader_confirmed",
-            "1 if a leader confirmed during this scrape that this node reaches it and a majority of the voters.",
-        )
-        .is(follows);
-        page.gauge("seachange_ready", "1 if the node passes its readiness check.")
-            .is(ready);
-        self.metrics.page(&mut page);
+        let mut page = self.metrics.page(follows, ready);
         if let Some(more) = &self.options.page {
             more(&mut page);
         }

@@ -8,8 +8,9 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use client::wire::{TRACE_HEADER, Trace, TraceList};
+use environment::Environment;
 
-use super::{CompletedCommand, Parent, RequestTimings};
+use super::{CompletedCommand, EdgeMetrics, Parent, RequestTimings};
 use crate::cluster::status;
 use crate::http::date::http_date;
 use crate::http::openapi::problems::{ANY, problems};
@@ -17,7 +18,7 @@ use crate::http::{Api, index_of};
 use crate::routing::forward::TRACE_REQUESTED_BY_NODE;
 
 /// The media type of the Prometheus text format.
-const PAGE_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
+pub(crate) const PAGE_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 /// The response header with the cluster's epoch: the number of recoveries from a lost quorum, plus one. It is sent only
 /// after a recovery.
 const EPOCH: HeaderName = HeaderName::from_static("seachange-epoch");
@@ -57,7 +58,7 @@ pub(crate) async fn traces(State(api): State<Arc<Api>>) -> Json<TraceList> {
 pub(crate) async fn observe(State(api): State<Arc<Api>>, mut request: Request, next: Next) -> Response {
     let observer = &api.router.observer;
     let matched = request.extensions().get::<MatchedPath>().cloned();
-    let route = matched.as_ref().map_or("none", MatchedPath::as_str);
+    let route = route_label(matched.as_ref());
     let is_command = request.method() == Method::POST && route.contains(COMMANDS);
     let names = is_command.then(|| names_of(request.uri().path()));
     let requester = TraceRequester::of(request.headers());
@@ -69,18 +70,12 @@ pub(crate) async fn observe(State(api): State<Arc<Api>>, mut request: Request, n
     ));
     request.extensions_mut().insert(notes.clone());
 
-    let mut response = next.run(request).await;
+    let mut response = measure(&api.environment, &observer.metrics, route, request, next).await;
 
-    if let Ok(date) = HeaderValue::from_str(&http_date(api.environment.clock.wall_ms())) {
-        response.headers_mut().insert(header::DATE, date);
-    }
     let epoch = api.cluster.catalog().epoch();
     if epoch > 1 {
         response.headers_mut().insert(EPOCH, HeaderValue::from(epoch));
     }
-    let status = response.status().as_u16();
-    let took = observer.now() - notes.received;
-    observer.metrics.route(route).record(status, took);
     if let Some((application, command)) = names {
         let from_header = response.headers_mut().remove(TRACE).and_then(|value| trace_of(&value));
         let leader = from_header.or_else(|| notes.leader_trace());
@@ -91,7 +86,7 @@ pub(crate) async fn observe(State(api): State<Arc<Api>>, mut request: Request, n
                 route,
                 application: &application,
                 command: &command,
-                status,
+                status: response.status().as_u16(),
                 index: index_of(response.headers()),
                 requested_by_peer: requester == TraceRequester::Node,
                 leader,
@@ -101,6 +96,29 @@ pub(crate) async fn observe(State(api): State<Arc<Api>>, mut request: Request, n
             add_trace_header(&trace, &mut response);
         }
     }
+    response
+}
+
+/// Returns the label of a route in metrics and logs. It is the route's pattern, because a path can contain user data.
+pub(crate) fn route_label(matched: Option<&MatchedPath>) -> &str {
+    matched.map_or("none", MatchedPath::as_str)
+}
+
+/// Runs a request, records its status and duration, and adds the `Date` header. Nodes and gateways share this step.
+pub(crate) async fn measure(
+    environment: &Environment,
+    metrics: &EdgeMetrics,
+    route: &str,
+    request: Request,
+    next: Next,
+) -> Response {
+    let received = environment.clock.now();
+    let mut response = next.run(request).await;
+    if let Ok(date) = HeaderValue::from_str(&http_date(environment.clock.wall_ms())) {
+        response.headers_mut().insert(header::DATE, date);
+    }
+    let (status, took) = (response.status().as_u16(), environment.clock.now() - received);
+    metrics.route(route).record(status, took);
     response
 }
 

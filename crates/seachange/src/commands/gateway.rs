@@ -1,18 +1,18 @@
 //! `seachange gateway`.
 
-use std::sync::Arc;
 use std::time::Duration;
 
+use client::wire::Code;
 use credentials::{Plaintext, SecureNetwork};
-use edge::{AuthOptions, Edge, EdgeOptions};
+use edge::gateway::{self, GatewayOptions};
 use environment::Environment;
 
-use crate::cli::connection::address;
+use crate::cli::connection::{address, explain};
 use crate::cli::credentials::Credentials;
 use crate::cli::exit::CliError;
-use crate::cli::interrupt::interrupted;
+use crate::cli::interrupt::Interrupts;
 use crate::cli::output;
-use crate::server::gateway::Gateway;
+use crate::server::gateway::PollingLocator;
 
 /// The time that running requests have to complete when the gateway stops.
 const DRAIN_MAX: Duration = Duration::from_secs(30);
@@ -25,7 +25,7 @@ Example:
   seachange gateway --to blue:7070,green:7070 --http 127.0.0.1:7000
 
 With a certificate (seachange cert create-gateway), the gateway uses TLS on both sides. The cluster accepts the identities of clients
-with certificates once the gateway's own name has the role gateway: seachange role give gateway NAME.
+with certificates once the gateway's own name has the role gateway: seachange role grant gateway NAME.
 The gateway is stateless, so several can run behind a load balancer.
 `GET /readyz` reports whether a cluster is serving through it.")]
 pub struct Arguments {
@@ -73,23 +73,31 @@ impl Arguments {
             Plaintext::Refused
         };
         let around = |token| SecureNetwork::around(environment.clone(), tls.clone(), plaintext, token);
-        let gateway = Gateway::find(&self.to, &around(credentials.token()?)).await?;
-        let environment = around(None);
-        environment.spawn("gateway", gateway.clone().follow());
-        let options = EdgeOptions {
+        let locator = PollingLocator::start(around(credentials.token()?), self.to).await;
+        let locator = locator.map_err(explain_discovery)?;
+        let options = GatewayOptions {
+            tls: tls.clone().filter(|_| serves_tls),
+            is_strict: is_closed,
             binary: env!("CARGO_PKG_VERSION").to_owned(),
-            is_gateway: true,
-            auth: AuthOptions {
-                tls: tls.clone().filter(|_| serves_tls),
-                is_strict: is_closed,
-                ..AuthOptions::default()
-            },
-            ..EdgeOptions::default()
+            ..GatewayOptions::default()
         };
-        let edge = Edge::serve(environment.clone(), listener, Arc::new(gateway), options);
+        let mut interrupts = Interrupts::listen()?;
+        let gateway = gateway::serve(around(None), listener, locator, options);
         output::line(format!("forwarding requests from {at}"))?;
-        interrupted().await?;
-        edge.drain(DRAIN_MAX).await;
+        interrupts.next().await;
+        gateway.drain(DRAIN_MAX).await;
         Ok(())
+    }
+}
+
+fn explain_discovery(error: client::Error) -> CliError {
+    if !matches!(error.code(), Code::Unauthenticated | Code::PermissionDenied) {
+        return explain(error);
+    }
+    CliError {
+        remedy: "Start the gateway with its own credential (--certificate or --token-file), and grant that principal a role: \
+                 seachange role grant gateway NAME"
+            .to_owned(),
+        ..explain(error)
     }
 }

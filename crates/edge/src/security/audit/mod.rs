@@ -53,7 +53,7 @@ impl Rejection<'_> {
         let is_denied =
             catalog.has(Feature::Access) && !catalog.allows(asker.caller.as_ref(), &entry.required_action(catalog));
         let now = api.environment.clock.now();
-        if !is_denied || !api.authenticator.rejections.may_be_logged(asker.name(), now) {
+        if !is_denied || !api.authenticator.transport.rejections.may_be_logged(asker.name(), now) {
             return Ok(());
         }
         let time_max = api.limits.request_time_max;

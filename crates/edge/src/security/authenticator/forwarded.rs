@@ -6,9 +6,7 @@
 use client::wire::Code;
 use machine::{Action, Caller, Feature, Node, Requester, Right};
 
-use super::{
-    AuthenticatedClient, Authenticator, TransportInfo, bearer, by_certificate, decode_principal, without_certificate,
-};
+use super::{AuthenticatedClient, Authenticator, TransportInfo, TransportSecurity, bearer, decode_principal};
 use crate::codes::ApiError;
 
 impl Authenticator {
@@ -44,7 +42,7 @@ impl Authenticator {
             return Ok(client);
         }
         let reason = "a forwarded request names a caller, but its connection has no member's certificate";
-        self.record_rejected_connection(transport.peer, reason);
+        self.transport.record_rejected_connection(transport.peer, reason);
         // With this code the follower retries, normally over the peer connection, which carries the caller.
         Err(ApiError::new(
             Code::Unavailable,
@@ -66,7 +64,7 @@ impl Authenticator {
             let (reason, remedy) = match &transport.certificate {
                 Some(relay) => (
                     format!("{:?}, which forwarded this request, may not vouch for its caller", relay.name),
-                    "Give it the role `gateway`, or `cluster` if it is a node of another cluster (seachange role give)",
+                    "Give it the role `gateway`, or `cluster` if it is a node of another cluster (seachange role grant)",
                 ),
                 None => (
                     "the gateway or cluster that forwarded this request presented no certificate, so its caller cannot be verified"
@@ -74,28 +72,8 @@ impl Authenticator {
                     "Give certificates to it and to every node of this cluster",
                 ),
             };
-            self.reject_relayed(transport, &reason, remedy)
+            self.transport.reject_relayed(transport, &reason, remedy)
         })
-    }
-
-    /// Identifies a gateway's client by its certificate. `header` names a caller if that client is itself a relay.
-    ///
-    /// # Errors
-    /// The client relays a caller who has no token. A gateway stores no roles, so it cannot check the client's `vouch` right.
-    pub fn authenticate_at_gateway(
-        &self,
-        transport: &TransportInfo,
-        header: Option<&str>,
-        authorization: Option<&str>,
-    ) -> Result<AuthenticatedClient, ApiError> {
-        let Some(header) = header else {
-            return self.authenticate(transport, None);
-        };
-        if !is_anonymous(header) && authorization.and_then(bearer).is_none() {
-            let reason = "a gateway cannot verify a caller that another gateway or cluster has identified";
-            return Err(self.reject_relayed(transport, reason, "Forward to the cluster's nodes instead"));
-        }
-        self.authenticate(&without_certificate(transport), None)
     }
 
     /// Returns the caller of a request from an intermediary that is not a member, or `None` if the caller would become anonymous.
@@ -106,11 +84,11 @@ impl Authenticator {
         header: &str,
         authorization: Option<&str>,
     ) -> Result<Option<AuthenticatedClient>, ApiError> {
-        let mut client = self.authenticate(&without_certificate(transport), authorization)?;
+        let mut client = self.authenticate(&transport.without_certificate(), authorization)?;
         // The request is valid only as long as the intermediary's certificate is.
         client.proof.clone_from(&transport.proof);
         let catalog = self.cluster.catalog();
-        let (relay, _) = by_certificate(transport);
+        let (relay, _) = transport.identity();
         let may_vouch = catalog
             .cluster
             .access
@@ -127,6 +105,28 @@ impl Authenticator {
         // Level 1 has no roles and records no callers.
         let loses_caller = client.principal.caller.is_none() && !is_anonymous(header) && catalog.has(Feature::Access);
         Ok((!loses_caller).then_some(client))
+    }
+}
+
+impl TransportSecurity {
+    /// Identifies a gateway's client by its certificate. `header` names a caller if that client is itself a relay.
+    ///
+    /// # Errors
+    /// The client relays a caller who has no token. A gateway stores no roles, so it cannot check the client's `vouch` right.
+    pub fn authenticate_at_gateway(
+        &self,
+        transport: &TransportInfo,
+        header: Option<&str>,
+        authorization: Option<&str>,
+    ) -> Result<AuthenticatedClient, ApiError> {
+        let Some(header) = header else {
+            return self.authenticate(transport, || self.is_strict);
+        };
+        if !is_anonymous(header) && authorization.and_then(bearer).is_none() {
+            let reason = "a gateway cannot verify a caller that another gateway or cluster has identified";
+            return Err(self.reject_relayed(transport, reason, "Forward to the cluster's nodes instead"));
+        }
+        self.authenticate(&transport.without_certificate(), || self.is_strict)
     }
 
     fn reject_relayed(&self, transport: &TransportInfo, reason: &str, remedy: &str) -> ApiError {

@@ -8,27 +8,25 @@ mod forwarded;
 mod quotas;
 mod rejections;
 mod sasl;
+mod transport;
 
-use std::net::{IpAddr, SocketAddr};
-use std::sync::{Arc, OnceLock};
-use std::time::Duration;
+use std::net::SocketAddr;
+use std::sync::Arc;
 
 use client::wire::Code;
-use credentials::{Certificate, Jwts, Keeper, Proof, TokenText};
-use environment::measure::Rarely;
-use environment::{Environment, HostLimit, HostPermit};
+use credentials::{Jwts, Keeper, TokenText};
+use environment::Environment;
 use machine::log::codec::Codec;
 use machine::{
     ANONYMOUS, Action, Caller, Catalog, Cluster, Digest, Feature, OWNER, Requester, Right, TimeMs, Token, TokenId,
     Verdict,
 };
-use parking_lot::Mutex;
 
 use crate::codes::ApiError;
-use crate::limits::UNAUTHENTICATED_SLOTS_DIVISOR;
 pub(crate) use quotas::{QuotaPermit, Quotas};
-pub(crate) use rejections::Rejections;
 pub(crate) use sasl::{MECHANISMS, Sasl, SaslStep};
+use transport::invalid_credentials;
+pub(crate) use transport::{AuthenticatedClient, TransportInfo, TransportSecurity};
 
 /// The `Authorization` scheme for tokens.
 const BEARER: &str = "bearer";
@@ -36,8 +34,6 @@ const BEARER: &str = "bearer";
 const OWNER_SCHEME: &str = "seachange-owner";
 /// The prefix of an encoded principal that a relay sends in place of a token when it forwards a connection.
 const RELAYED_PREFIX: &str = "for:";
-/// The minimum interval between log messages about rejected credentials.
-const REJECTION_LOG_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A node's TLS and authentication options.
 #[derive(Debug, Clone, Default)]
@@ -52,65 +48,6 @@ pub struct AuthOptions {
     pub jwts: Option<Arc<Jwts>>,
 }
 
-/// Transport-level information about a connection's peer.
-#[derive(Debug, Clone)]
-pub(crate) struct TransportInfo {
-    pub peer: SocketAddr,
-    /// Whether the connection uses TLS.
-    pub is_secure: bool,
-    /// The client certificate, if the peer presented one.
-    pub certificate: Option<Arc<Certificate>>,
-    /// The data needed to check later that the certificate is still trusted.
-    pub proof: Option<Arc<Proof>>,
-    /// The connection's permit in its principal's connection quota. It is set once the principal is known.
-    pub quota_permit: Arc<OnceLock<Option<QuotaPermit>>>,
-    /// The connection's permit in its host's limit of unauthenticated connections.
-    unauthenticated_permit: Arc<Mutex<Option<HostPermit>>>,
-}
-
-impl TransportInfo {
-    /// Returns the information for a plaintext connection from `peer`.
-    fn of(peer: SocketAddr) -> TransportInfo {
-        TransportInfo {
-            peer,
-            is_secure: false,
-            certificate: None,
-            proof: None,
-            quota_permit: Arc::default(),
-            unauthenticated_permit: Arc::default(),
-        }
-    }
-
-    /// Releases the connection's permit in the limit of unauthenticated connections.
-    pub fn mark_authenticated(&self) {
-        self.unauthenticated_permit.lock().take();
-    }
-
-    /// Returns a client on this connection whose identity does not depend on the connection's certificate.
-    fn client(&self, caller: Option<Caller>, expires: Option<TimeMs>) -> AuthenticatedClient {
-        let from = self.peer.to_string();
-        AuthenticatedClient {
-            host: self.peer.ip().to_canonical(),
-            is_secure: self.is_secure,
-            principal: Requester { caller, from },
-            expires,
-            proof: None,
-        }
-    }
-}
-
-/// A client whose identity has been established. The identity may be anonymous.
-#[derive(Debug, Clone)]
-pub(crate) struct AuthenticatedClient {
-    pub host: IpAddr,
-    pub is_secure: bool,
-    pub principal: Requester,
-    /// The expiry time of the client's credentials, which is compared with this node's clock.
-    pub expires: Option<TimeMs>,
-    /// The certificate that authenticated the client, if it did not use a token.
-    pub proof: Option<Arc<Proof>>,
-}
-
 /// Authenticates and authorizes each connection and request.
 pub(crate) struct Authenticator {
     environment: Environment,
@@ -118,9 +55,7 @@ pub(crate) struct Authenticator {
     options: AuthOptions,
     /// The node's listening address.
     address: SocketAddr,
-    rejection_log: Rarely,
-    unauthenticated: HostLimit,
-    pub rejections: Rejections,
+    pub transport: Arc<TransportSecurity>,
     pub quotas: Arc<Quotas>,
 }
 
@@ -131,59 +66,22 @@ impl Authenticator {
     pub fn new(
         environment: Environment,
         cluster: Arc<dyn Cluster>,
-        entrance: AuthOptions,
+        options: AuthOptions,
         address: SocketAddr,
-        connections_max: u32,
+        transport: Arc<TransportSecurity>,
     ) -> Authenticator {
         Authenticator {
             quotas: Quotas::new(environment.clone()),
             environment,
             cluster,
-            options: entrance,
+            options,
             address,
-            rejection_log: Rarely::every(REJECTION_LOG_INTERVAL),
-            unauthenticated: HostLimit::new(connections_max.div_ceil(UNAUTHENTICATED_SLOTS_DIVISOR) as usize),
-            rejections: Rejections::default(),
+            transport,
         }
-    }
-
-    /// Registers a new connection. Returns `None` if its host has too many unauthenticated connections, in which case
-    /// the caller must close it.
-    pub fn register_connection(&self, peer: SocketAddr) -> Option<TransportInfo> {
-        let transport = TransportInfo::of(peer);
-        if self.requires_credentials() {
-            let Some(permit) = self.unauthenticated.take(peer.ip()) else {
-                self.record_rejected_connection(peer, "its host has too many unauthenticated connections");
-                return None;
-            };
-            *transport.unauthenticated_permit.lock() = Some(permit);
-        }
-        Some(transport)
     }
 
     pub fn tls(&self) -> Option<&Arc<Keeper>> {
         self.options.tls.as_ref()
-    }
-
-    /// Returns whether this node requires TLS.
-    pub fn requires_tls(&self) -> bool {
-        self.options.is_strict || self.tls().is_some_and(|tls| tls.takes_tls_only())
-    }
-
-    /// Rejects a plaintext client if TLS is required. Otherwise records it as a recent plaintext client.
-    pub fn require_secured(&self, is_secure: bool, from: IpAddr) -> Result<(), ApiError> {
-        if is_secure {
-            return Ok(());
-        }
-        if self.requires_tls() {
-            let detail = "this node now requires TLS, so the request had no effect: reconnect with TLS (--ca, or an https \
-                 address)";
-            return Err(ApiError::new(Code::Unauthenticated, detail));
-        }
-        if let Some(tls) = self.tls() {
-            tls.saw_plaintext(from);
-        }
-        Ok(())
     }
 
     /// Authenticates a client from its `Authorization` header or certificate. Invalid credentials are rejected instead
@@ -194,13 +92,13 @@ impl Authenticator {
         transport: &TransportInfo,
         authorization: Option<&str>,
     ) -> Result<AuthenticatedClient, ApiError> {
-        self.require_secured(transport.is_secure, transport.peer.ip())?;
-        let now = TimeMs(self.environment.clock.wall_ms());
-        let authorization = authorization.map(str::trim).filter(|text| !text.is_empty());
-        let known = match authorization {
-            Some(text) => self.by_authorization(transport, text, now),
-            None => Ok(by_certificate(transport)),
+        let Some(text) = authorization.map(str::trim).filter(|text| !text.is_empty()) else {
+            return self.transport.authenticate(transport, || self.requires_credentials());
         };
+        self.transport
+            .require_secured(transport.is_secure, transport.peer.ip())?;
+        let now = TimeMs(self.environment.clock.wall_ms());
+        let known = self.by_authorization(transport, text, now);
         let known = known.and_then(
             |(caller, expires)| match caller.as_ref().and_then(Caller::validation_error) {
                 Some(problem) if !is_owner(caller.as_ref()) => Err(problem),
@@ -208,33 +106,15 @@ impl Authenticator {
             },
         );
         match known {
-            Ok((caller, expires)) => Ok(AuthenticatedClient {
-                proof: transport.proof.clone().filter(|_| authorization.is_none()),
-                ..transport.client(caller, expires)
-            }),
+            Ok((caller, expires)) => Ok(transport.client(caller, expires)),
             // Authentication is optional, and a proxy may have forwarded credentials that were meant for the proxy.
             // Ignore them.
-            Err(cause) if !self.requires_credentials() && !authorization.is_some_and(is_seachange_credential) => {
-                self.rejections
-                    .record_invalid_credentials(transport.peer, &cause, false, now);
-                match authorization {
-                    Some(_) => self.authenticate(transport, None),
-                    None => self.authenticate(&without_certificate(transport), None),
-                }
+            Err(cause) if !self.requires_credentials() && !is_seachange_credential(text) => {
+                self.transport.record_ignored_credentials(transport.peer, &cause);
+                self.authenticate(transport, None)
             }
-            Err(cause) => Err(self.reject_credentials(transport, &cause)),
+            Err(cause) => Err(self.transport.reject_credentials(transport, &cause)),
         }
-    }
-
-    /// Records why credentials were rejected, and returns an error that does not reveal the cause.
-    fn reject_credentials(&self, transport: &TransportInfo, cause: &str) -> ApiError {
-        let peer = transport.peer;
-        self.rejections
-            .record_invalid_credentials(peer, cause, true, TimeMs(self.environment.clock.wall_ms()));
-        if let Some(also) = self.rejection_log.happened(self.environment.clock.now()) {
-            tracing::warn!(%peer, cause, also_since_the_last_line = also, "credentials were rejected");
-        }
-        invalid_credentials()
     }
 
     fn by_authorization(
@@ -285,7 +165,7 @@ impl Authenticator {
     /// while authentication is required.
     pub fn require(&self, client: &AuthenticatedClient, permission: &Action<'_>) -> Result<(), ApiError> {
         let caller = client.principal.caller.as_ref();
-        self.require_valid_credentials(client)?;
+        self.transport.require_valid_credentials(client)?;
         if caller.is_none() && self.options.is_strict {
             return Err(self.deny(client, permission, true));
         }
@@ -302,6 +182,7 @@ impl Authenticator {
             Verdict::Denied | Verdict::Revoked => {
                 if caller.is_some()
                     || self
+                        .transport
                         .rejections
                         .is_due(client.host, permission.right, self.environment.clock.now())
                 {
@@ -322,7 +203,8 @@ impl Authenticator {
             && !access.evaluate(caller, permission).is_allowed();
         if lacks {
             let now = TimeMs(self.environment.clock.wall_ms());
-            self.rejections
+            self.transport
+                .rejections
                 .record_missing_permission(principal, permission, access.required, now);
         }
         lacks && access.required
@@ -336,6 +218,7 @@ impl Authenticator {
     pub fn precheck_entry(&self, principal: &Requester, permission: &Action<'_>) -> Result<(), ApiError> {
         if self.record_denial(principal, permission)
             && !self
+                .transport
                 .rejections
                 .may_be_logged(principal.name(), self.environment.clock.now())
         {
@@ -378,7 +261,8 @@ impl Authenticator {
     /// Records a denied permission and returns the error. `is_enforced` is whether the denial is enforced.
     fn deny(&self, client: &AuthenticatedClient, permission: &Action<'_>, is_enforced: bool) -> ApiError {
         let now = TimeMs(self.environment.clock.wall_ms());
-        self.rejections
+        self.transport
+            .rejections
             .record_missing_permission(&client.principal, permission, is_enforced, now);
         match self
             .cluster
@@ -394,40 +278,11 @@ impl Authenticator {
         }
     }
 
-    /// Records a connection that was rejected before its first request.
-    pub fn record_rejected_connection(&self, peer: SocketAddr, reason: &str) {
-        self.rejections
-            .record_invalid_credentials(peer, reason, true, TimeMs(self.environment.clock.wall_ms()));
-        if let Some(also) = self.rejection_log.happened(self.environment.clock.now()) {
-            tracing::warn!(%peer, reason, also_since_the_last_line = also, "a connection was rejected");
-        }
-    }
-
-    /// Checks that the client's credentials are still valid.
-    ///
-    /// # Errors
-    /// Returns an error if they have expired, the certificate is no longer trusted, or the connection lacks TLS that is
-    /// now required.
-    pub fn require_valid_credentials(&self, client: &AuthenticatedClient) -> Result<(), ApiError> {
-        self.require_secured(client.is_secure, client.host)?;
-        let has_expired = client
-            .expires
-            .is_some_and(|expires| expires.0 <= self.environment.clock.wall_ms());
-        let is_trusted = match (&client.proof, self.tls()) {
-            (Some(proof), Some(tls)) => tls.still_takes(proof),
-            (None, _) | (_, None) => true,
-        };
-        if has_expired || !is_trusted {
-            Err(invalid_credentials())
-        } else {
-            Ok(())
-        }
-    }
-
     /// Returns whether the client's credentials are still valid and still grant the permission.
     pub fn is_still_allowed(&self, client: &AuthenticatedClient, permission: &Action<'_>) -> bool {
         let access = &self.cluster.catalog().cluster.access;
-        self.require_valid_credentials(client).is_ok() && access.allows(client.principal.caller.as_ref(), permission)
+        self.transport.require_valid_credentials(client).is_ok()
+            && access.allows(client.principal.caller.as_ref(), permission)
     }
 
     /// Rechecks a permission before the result of a read is sent. The node may have caught up for the read, and applied
@@ -454,7 +309,7 @@ impl Authenticator {
     }
 
     /// Returns whether every request requires credentials.
-    fn requires_credentials(&self) -> bool {
+    pub fn requires_credentials(&self) -> bool {
         self.options.is_strict || self.cluster.catalog().cluster.access.required
     }
 
@@ -472,27 +327,6 @@ impl Authenticator {
             None => self.authenticate(transport, None),
         }
     }
-}
-
-/// Returns a copy of `transport` without the client certificate, which may belong to a proxy or relay.
-fn without_certificate(transport: &TransportInfo) -> TransportInfo {
-    TransportInfo {
-        certificate: None,
-        proof: None,
-        ..transport.clone()
-    }
-}
-
-/// Returns the identity in the client certificate, if any, and its expiry time.
-fn by_certificate(transport: &TransportInfo) -> (Option<Caller>, Option<TimeMs>) {
-    let Some(certificate) = &transport.certificate else {
-        return (None, None);
-    };
-    let caller = Caller {
-        groups: certificate.groups.clone(),
-        ..Caller::named(certificate.name.clone())
-    };
-    (Some(caller), Some(TimeMs(certificate.expires_ms)))
 }
 
 /// Returns whether the credentials are specific to Seachange: a cluster token or an owner secret.
@@ -579,17 +413,6 @@ pub(crate) fn permission_error(principal: &Requester, permission: &Action<'_>) -
              grant it"
     );
     ApiError::new(Code::PermissionDenied, detail)
-}
-
-/// Returns the error for rejected credentials. The message is the same for every cause, so that it does not help an
-/// attacker.
-fn invalid_credentials() -> ApiError {
-    ApiError::new(
-        Code::Unauthenticated,
-        "the credentials were rejected, so the request had no effect; the node's log has the reason: create a \
-             new token (seachange token create), or check that the credentials belong to this cluster and a trusted \
-             CA",
-    )
 }
 
 /// Encodes a principal in hexadecimal, for a header that only nodes read.

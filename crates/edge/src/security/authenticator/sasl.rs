@@ -48,7 +48,7 @@ impl Authenticator {
         message: &[u8],
     ) -> Result<(SaslStep, String), ApiError> {
         let step = self.sasl_step(transport, expected, &String::from_utf8_lossy(message));
-        step.map_err(|cause| self.reject_credentials(transport, &cause))
+        step.map_err(|cause| self.transport.reject_credentials(transport, &cause))
     }
 
     fn sasl_step(&self, transport: &TransportInfo, expected: Sasl, message: &str) -> Result<(SaslStep, String), Cause> {

@@ -1,0 +1,129 @@
+//! Proxies HTTP requests to another cluster. Gateways use it, and so do the nodes of a cluster that has handed over.
+
+use std::io;
+
+use axum::body::Body;
+use axum::extract::Request;
+use axum::http::{HeaderMap, HeaderName, HeaderValue, header};
+use axum::response::Response;
+use client::wire::Code;
+use environment::{Environment, Stream, timeout};
+use hyper::client::conn::http1;
+use hyper_util::rt::TokioIo;
+
+use crate::codes::ApiError;
+use crate::limits::{CLUSTER_HOPS_MAX, REROUTE_PAUSE_MAX, SUCCESSOR_RESPONSE_TIME_MAX, SUCCESSOR_TIME_MAX};
+
+/// The header that counts the clusters that have forwarded a request. It stops a loop between two clusters that each
+/// consider the other the successor.
+pub(crate) const HOPS_HEADER: HeaderName = HeaderName::from_static("seachange-passed");
+
+/// The headers that are not forwarded: hop-by-hop headers (RFC 9110, section 7.6.1), and browser origin headers, which
+/// the proxy has already checked.
+const STRIPPED_HEADERS: [HeaderName; 5] = [
+    header::CONNECTION,
+    header::TRANSFER_ENCODING,
+    header::ORIGIN,
+    HeaderName::from_static("sec-fetch-site"),
+    HeaderName::from_static("sec-fetch-mode"),
+];
+
+/// A connection to a node of the cluster that serves.
+pub(crate) struct Upstream {
+    pub address: String,
+    pub stream: Box<dyn Stream>,
+}
+
+/// The last failure to connect to a cluster.
+#[derive(Debug, thiserror::Error)]
+#[error("{address}: {cause}")]
+pub(crate) struct Unreachable {
+    address: String,
+    cause: io::Error,
+}
+
+impl Upstream {
+    /// Tries `addresses` in turn, starting at position `first`, for up to `SUCCESSOR_TIME_MAX`.
+    pub async fn connect(environment: &Environment, addresses: &[String], first: u32) -> Result<Upstream, Unreachable> {
+        let deadline = environment.clock.now() + SUCCESSOR_TIME_MAX;
+        let mut position = first;
+        loop {
+            let address = rotate(addresses, position).to_owned();
+            let connected = timeout(environment, REROUTE_PAUSE_MAX, environment.network.connect(&address)).await;
+            let cause = match connected {
+                Ok(Ok(stream)) => return Ok(Upstream { address, stream }),
+                Ok(Err(error)) => error,
+                Err(_) => io::Error::new(io::ErrorKind::TimedOut, "connection timed out"),
+            };
+            position += 1;
+            if environment.clock.now() >= deadline {
+                return Err(Unreachable { address, cause });
+            }
+            if (position as usize).is_multiple_of(addresses.len().max(1)) {
+                environment.sleep(REROUTE_PAUSE_MAX / 10).await;
+            }
+        }
+    }
+}
+
+/// Returns the address at `position`, wrapping around. Returns an empty string if there are no addresses.
+pub(crate) fn rotate(addresses: &[String], position: u32) -> &str {
+    let position = position as usize % addresses.len().max(1);
+    addresses.get(position).map_or("", String::as_str)
+}
+
+/// Returns the number of clusters that have forwarded a request.
+pub(crate) fn hop_count(headers: &HeaderMap) -> u32 {
+    let value = headers.get(HOPS_HEADER).and_then(|value| value.to_str().ok());
+    value.and_then(|value| value.parse().ok()).unwrap_or(0)
+}
+
+/// Returns the error for a request that is being forwarded in a loop.
+pub(crate) fn forwarding_loop() -> ApiError {
+    ApiError::new(
+        Code::Unavailable,
+        "two clusters are temporarily forwarding requests to each other, and nothing was done: retry the request",
+    )
+}
+
+/// Sends a request over the connection that `connect` opens, streaming both the request and the response. The request is
+/// never retried.
+pub(crate) async fn request(
+    environment: &Environment,
+    request: Request,
+    connect: impl Future<Output = Result<Upstream, ApiError>>,
+) -> Result<Response, ApiError> {
+    let hops = hop_count(request.headers());
+    if hops >= CLUSTER_HOPS_MAX {
+        return Err(forwarding_loop());
+    }
+    let Upstream { address, stream } = connect.await?;
+    let lost = |error: hyper::Error| {
+        let reason = format!("{address}, to which this cluster forwards requests, did not respond ({error})");
+        ApiError::new(Code::OutcomeUnknown, reason)
+    };
+    let (mut sender, connection) = http1::handshake::<_, Body>(TokioIo::new(stream)).await.map_err(lost)?;
+    environment.spawn("successor", async move {
+        // A connection error is reported to the task that awaits the response.
+        let _ = connection.await;
+    });
+    let (mut parts, body) = request.into_parts();
+    for name in STRIPPED_HEADERS {
+        parts.headers.remove(name);
+    }
+    if let Ok(host) = HeaderValue::from_str(&address) {
+        parts.headers.insert(header::HOST, host);
+    }
+    parts.headers.insert(HOPS_HEADER, HeaderValue::from(hops + 1));
+    parts.extensions.clear();
+    let sent = sender.send_request(Request::from_parts(parts, body));
+    let Ok(response) = timeout(environment, SUCCESSOR_RESPONSE_TIME_MAX, sent).await else {
+        let reason = format!("{address}, to which this cluster forwards requests, did not respond in time");
+        return Err(ApiError::new(Code::OutcomeUnknown, reason));
+    };
+    let (mut parts, body) = response.map_err(lost)?.into_parts();
+    for name in [header::CONNECTION, header::TRANSFER_ENCODING, header::DATE] {
+        parts.headers.remove(name);
+    }
+    Ok(Response::from_parts(parts, Body::new(body)))
+}
