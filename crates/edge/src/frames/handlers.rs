@@ -43,6 +43,7 @@ impl Frames {
                 (correlation, Err(refusal), &self.sessions)
             }
         };
+        tracing::debug!(correlation, status = status_of(&answered), "responding");
         metrics.record(status_of(&answered), self.router.observer.now() - received);
         vec![(correlation, answered.unwrap_or_else(|refusal| error_frame(&refusal)))]
     }
@@ -57,6 +58,11 @@ impl Frames {
             let permission = catalog.permission_to_send(caller, names, &alike[0].payload);
             let verdict = self.authenticator.require(client, &permission.action());
             if let Err(refusal) = &verdict {
+                tracing::debug!(
+                    commands = alike.len(),
+                    code = refusal.code().name(),
+                    "commands were denied"
+                );
                 let correlations = &commands.correlations[is_allowed.len()..][..alike.len()];
                 refused.extend(correlations.iter().map(|each| (*each, error_frame(refusal))));
                 self.submits
@@ -108,6 +114,12 @@ impl Frames {
             }
         };
         let took = self.router.observer.now() - received;
+        tracing::debug!(
+            commands = requests.len(),
+            status,
+            ?took,
+            "responding to a batch of commands"
+        );
         self.submits.record_batch(requests.len() as u64, status, took);
         answers
     }

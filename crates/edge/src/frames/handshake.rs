@@ -32,6 +32,11 @@ impl FramedConnection {
         let handshake = async {
             let hello = read_hello(&mut pipe).await?;
             let (response, client) = admit(hello.clone()).await?;
+            tracing::debug!(
+                principal = client.principal.name(),
+                version = response.version,
+                "handshake accepted"
+            );
             pipe.push(CONNECTION, &FromServer::HelloAnswer(response));
             pipe.flush().await?;
             Ok::<_, ConnectionError>((hello, client))

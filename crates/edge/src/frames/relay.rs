@@ -36,6 +36,10 @@ impl FramedConnection {
             mut hello,
             client,
         } = self;
+        tracing::debug!(
+            address = upstream.address,
+            "relaying the connection to the serving cluster"
+        );
         // A client without a token is named explicitly. Otherwise the upstream node would attribute its requests to this
         // server's certificate. A principal that the client named itself is never passed on.
         let own = hello.token.take().filter(|token| !authenticator::is_relayed(&token.0));

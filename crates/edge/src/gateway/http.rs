@@ -77,6 +77,10 @@ fn identify(gateway: &Gateway, request: &mut Request) -> Result<(), ApiError> {
         transport.mark_authenticated();
         client
     };
+    tracing::debug!(
+        principal = client.principal.name(),
+        "identified the client; the cluster checks any token"
+    );
     authenticate::set_principal(request.headers_mut(), &client.principal)
 }
 

@@ -12,6 +12,8 @@ const RETRY_AFTER: HeaderValue = HeaderValue::from_static("1");
 
 impl IntoResponse for ApiError {
     fn into_response(self) -> Response {
+        // The detail is not logged, because it can quote the request.
+        tracing::debug!(code = self.0.code.name(), "request failed");
         let status = StatusCode::from_u16(self.0.status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
         let mut response = (status, [(header::CONTENT_TYPE, PROBLEM_MEDIA_TYPE)], json(&self.0)).into_response();
         if let Some(index) = self.0.index {

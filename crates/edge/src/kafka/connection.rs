@@ -111,6 +111,12 @@ impl Connection {
         {
             let (bytes, mut reader) = (frame.len(), Reader::new(frame));
             let header = Header::read(&mut reader).map_err(unreadable)?;
+            tracing::debug!(
+                api = header.key,
+                version = header.version,
+                bytes,
+                "received a Kafka request"
+            );
             let request = if header.key == ApiVersions::API.key {
                 Request::ApiVersions(ApiVersions {})
             } else {

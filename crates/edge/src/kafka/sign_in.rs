@@ -58,7 +58,10 @@ impl Connection {
         match step {
             SaslStep::Next(next) => self.sasl = Some(next),
             // Reset the connection permit, so that the connection counts against the new principal's quota.
-            SaslStep::Authenticated(guest) => (self.client, self.transport.quota_permit) = (guest, Default::default()),
+            SaslStep::Authenticated(client) => {
+                tracing::debug!(principal = client.principal.name(), "authenticated");
+                (self.client, self.transport.quota_permit) = (client, Default::default());
+            }
         }
         Ok(answer)
     }

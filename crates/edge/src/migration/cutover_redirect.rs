@@ -109,6 +109,7 @@ pub(crate) async fn up_to_date(api: &Api) -> Result<(), ApiError> {
     if !is_behind() {
         return Ok(());
     }
+    tracing::debug!("holding until it is decided which cluster serves");
     let _ = timeout(&api.environment, api.limits.hold_max, api.cluster.decided()).await;
     if is_behind() {
         Err(ApiError::new(

@@ -55,6 +55,7 @@ impl Upstream {
                 Ok(Err(error)) => error,
                 Err(_) => io::Error::new(io::ErrorKind::TimedOut, "connection timed out"),
             };
+            tracing::debug!(address, %cause, "cannot connect to the serving cluster");
             position += 1;
             if environment.clock.now() >= deadline {
                 return Err(Unreachable { address, cause });
@@ -98,6 +99,7 @@ pub(crate) async fn request(
         return Err(forwarding_loop());
     }
     let Upstream { address, stream } = connect.await?;
+    tracing::debug!(address, hops, "forwarding to the serving cluster");
     let lost = |error: hyper::Error| {
         let reason = format!("{address}, to which this cluster forwards requests, did not respond ({error})");
         ApiError::new(Code::OutcomeUnknown, reason)

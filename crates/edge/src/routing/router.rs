@@ -13,6 +13,7 @@ use client::wire::{Code, StageName};
 use environment::channel::{OwnedSemaphorePermit, Semaphore};
 use environment::{Environment, Moment, timeout};
 use machine::{Body, Cluster, Decision, Feature, Fence, NodeId, Pending, Reply, Request, SubmitError};
+use tracing::debug;
 
 use super::forward;
 use super::forward::{Destination, Forward, Forwarded};
@@ -121,6 +122,7 @@ impl Router {
                 self.hold(&mut retry, work.bytes, None).await?;
                 continue;
             }
+            debug!(attempt = retry.holds + 1, "submitting on this node");
             work.record_timing(|notes| notes.submitted(self.observer.now()));
             let leader = match timeout(&self.environment, work.time_max, attempt()).await {
                 Ok(Ok(value)) => return Ok(Routed::Local(value)),
@@ -197,6 +199,7 @@ impl Router {
             }
             answered => return answered,
         };
+        debug!(%leader, "forwarding to the leader over the peer connection");
         let started = self.observer.now();
         let result = self.while_leading(leader, work.repeatable, remote(leader)).await;
         let result = result.unwrap_or_else(|| Err(SubmitError::OutcomeUnknown(replaced(leader))));
@@ -218,6 +221,7 @@ impl Router {
         (leader, address): (NodeId, &str),
         retry: &mut RetryState,
     ) -> Result<Option<Response>, ApiError> {
+        debug!(%leader, address, "forwarding to the leader over HTTP");
         let started = self.observer.now();
         let to = (Destination::Leader, address);
         let result = forward::forward(&self.environment, work.time_max, to, &work.request);
@@ -244,6 +248,7 @@ impl Router {
         retry: &mut RetryState,
     ) -> Result<Option<Response>, ApiError> {
         let address = successor::address(fence, retry.holds);
+        debug!(address, "forwarding to the successor cluster");
         let to = (Destination::Successor, address);
         let forwarded = forward::forward(&self.environment, work.time_max, to, &work.request).await;
         let mut response = self.handle_forwarded(work, address, forwarded, retry)?;
@@ -276,7 +281,7 @@ impl Router {
             }
             Forwarded::Response(response) => Ok(Some(response)),
             Forwarded::NotApplied(reason) => {
-                tracing::debug!(address, reason, "the leader did not accept a forwarded request");
+                debug!(address, reason, "the leader did not accept a forwarded request");
                 Ok(None)
             }
             Forwarded::Unknown(reason) if work.repeatable => {
@@ -345,6 +350,7 @@ impl Router {
             Some(_) => left.min(retry.pause),
             None => left,
         };
+        debug!(bytes, ?wait_max, "holding until a leader accepts writes");
         let known = async {
             self.cluster.leader_known(avoid).await;
             // No node accepts the write during a takeover in either direction.

@@ -110,6 +110,7 @@ async fn authenticate(
             }
         }
     };
+    tracing::debug!(principal = caller.principal.name(), is_from_member, "authenticated");
     authorize::authorize(api, target, &caller).await?;
     if is_from_member {
         connection.mark_authenticated()

@@ -18,6 +18,7 @@ use hyper::service::Service;
 use hyper_util::rt::TokioIo;
 use hyper_util::service::TowerToHyperService;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tracing::debug;
 
 use super::connection_limit::ConnectionSlot;
 use super::error::ConnectionError;
@@ -100,6 +101,7 @@ pub(crate) async fn serve(
     let Some(transport) = server.security.register_connection(peer, requires_credentials) else {
         return;
     };
+    debug!(has_slot = slot.is_acquired(), "connection accepted");
     let closing = server.closing.triggered().fuse();
     let evicted = async {
         slot.wait_for_eviction().await;
@@ -125,9 +127,9 @@ pub(crate) async fn serve(
     .fuse();
     futures::pin_mut!(closing, evicted, served);
     futures::select_biased! {
-        () = served => {}
-        () = closing => tracing::debug!(%peer, "connection closed: the node is stopping"),
-        () = evicted => tracing::debug!(%peer, "connection closed: other connections are waiting for its slot"),
+        () = served => debug!("connection closed"),
+        () = closing => debug!("connection closed: the node is stopping"),
+        () = evicted => debug!("connection closed: other connections are waiting for its slot"),
     }
 }
 
@@ -137,7 +139,7 @@ async fn serve_detected_protocol(
     mut transport: TransportInfo,
     slot: &Arc<ConnectionSlot>,
 ) {
-    let (server, peer) = (&*context.server, transport.peer);
+    let server = &context.server;
     let mut first = first_bytes(server, stream.as_mut(), slot).await;
     if let Some(Ok(Ok((Protocol::Secure, read)))) = &first
         && let Some(tls) = server.security.tls()
@@ -179,7 +181,7 @@ async fn serve_detected_protocol(
         }
     };
     if let Err(reason) = ended {
-        tracing::debug!(%peer, %reason, "connection ended early");
+        debug!(%reason, "connection ended early");
     }
 }
 
@@ -231,6 +233,7 @@ async fn accept_tls(
             .security
             .record_rejected_connection(transport.peer, &error.to_string())
     })?;
+    debug!(has_certificate = certificate.is_some(), "TLS handshake completed");
     transport.is_secure = true;
     transport.certificate = certificate.map(Arc::new);
     transport.proof = proof.map(Arc::new);

@@ -7,6 +7,7 @@ use std::time::Duration;
 use environment::measure::Rarely;
 use environment::{Environment, Listener, timeout};
 use futures::FutureExt;
+use tracing::{Instrument, debug_span};
 
 use super::connection::{self, ConnectionContext};
 use super::connection_limit::{ConnectionSlots, SlotLimits};
@@ -172,7 +173,10 @@ impl Acceptor {
                 }
                 let (context, broker) = (self.context.clone(), self.broker.clone());
                 self.server.environment.spawn("edge-connection", async move {
-                    connection::serve(&context, stream, peer, slot, broker).await;
+                    let span = debug_span!("connection", %peer);
+                    connection::serve(&context, stream, peer, slot, broker)
+                        .instrument(span)
+                        .await;
                 });
             }
             Err(error) => {

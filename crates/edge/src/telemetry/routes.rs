@@ -9,6 +9,7 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use client::wire::{TRACE_HEADER, Trace, TraceList};
 use environment::Environment;
+use tracing::{Instrument, debug, debug_span};
 
 use super::{CompletedCommand, EdgeMetrics, Parent, RequestTimings};
 use crate::cluster::status;
@@ -104,7 +105,7 @@ pub(crate) fn route_label(matched: Option<&MatchedPath>) -> &str {
     matched.map_or("none", MatchedPath::as_str)
 }
 
-/// Runs a request, records its status and duration, and adds the `Date` header. Nodes and gateways share this step.
+/// Runs a request in a debug span, records its status and duration, and adds the `Date` header. Nodes and gateways share this step.
 pub(crate) async fn measure(
     environment: &Environment,
     metrics: &EdgeMetrics,
@@ -113,12 +114,14 @@ pub(crate) async fn measure(
     next: Next,
 ) -> Response {
     let received = environment.clock.now();
-    let mut response = next.run(request).await;
+    let span = debug_span!("request", method = %request.method(), route);
+    let mut response = next.run(request).instrument(span.clone()).await;
     if let Ok(date) = HeaderValue::from_str(&http_date(environment.clock.wall_ms())) {
         response.headers_mut().insert(header::DATE, date);
     }
     let (status, took) = (response.status().as_u16(), environment.clock.now() - received);
     metrics.route(route).record(status, took);
+    debug!(parent: &span, status, ?took, index = index_of(response.headers()).map(|index| index.0), "responding");
     response
 }
 

@@ -7,11 +7,13 @@ use credentials::{Plaintext, SecureNetwork};
 use edge::gateway::{self, GatewayOptions};
 use environment::Environment;
 
+use super::serve::start_log;
 use crate::cli::connection::{address, explain};
 use crate::cli::credentials::Credentials;
 use crate::cli::exit::CliError;
 use crate::cli::interrupt::Interrupts;
 use crate::cli::output;
+use crate::server::config::LogLevels;
 use crate::server::gateway::PollingLocator;
 
 /// The time that running requests have to complete when the gateway stops.
@@ -38,6 +40,9 @@ pub struct Arguments {
     /// Allow connections from other machines without TLS
     #[arg(long)]
     pub insecure_network: bool,
+    /// Level of the log on standard error: error, warn, info, debug, trace, or per component, such as info,edge=debug
+    #[arg(long, env = "SEACHANGE_LOG", default_value = "info", value_name = "LEVEL")]
+    pub log: String,
 }
 
 impl Arguments {
@@ -75,6 +80,7 @@ impl Arguments {
         let around = |token| SecureNetwork::around(environment.clone(), tls.clone(), plaintext, token);
         let locator = PollingLocator::start(around(credentials.token()?), self.to).await;
         let locator = locator.map_err(explain_discovery)?;
+        start_log(&LogLevels::read(&self.log), false, &environment)?;
         let options = GatewayOptions {
             tls: tls.clone().filter(|_| serves_tls),
             is_strict: is_closed,

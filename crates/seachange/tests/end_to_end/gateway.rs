@@ -1,6 +1,6 @@
 //! Runs a gateway in front of a mock node, and checks what it forwards, rejects and handles itself.
 
-use std::io::{self, BufRead};
+use std::io::{self, BufRead, Read};
 use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,15 +9,16 @@ use bytes::BytesMut;
 use client::wire::Code;
 use client::wire::frames::{ErrorAnswer, FromClient, FromServer, Hello, HelloAnswer, MAGIC, RawFrame, Secret, decode};
 use credentials::{Files, Keeper, Purpose};
+use edge::gateway::{ClusterLocation, ClusterLocator, GatewayOptions};
 use environment::channel::mpsc;
 use environment::{Environment, Stream, real, timeout};
 use machine::log::codec::Codec;
-use machine::{Caller, Requester};
+use machine::{Caller, ClusterId, Requester};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 
-use crate::binary::{program, run};
+use crate::binary::{program, run, start_cluster};
 use crate::signed::Certificates;
 
 const PRINCIPAL: &str = "seachange-asker";
@@ -364,6 +365,11 @@ impl Fixture {
         }
     }
 
+    fn terminate(&self) {
+        let signalled = run(Command::new("kill").args(["-TERM", &self.process.id().to_string()]));
+        assert_eq!(signalled.code, 0);
+    }
+
     async fn has_metric(&self, line: &str) -> bool {
         self.call("GET /metrics", "").await.1.lines().any(|known| known == line)
     }
@@ -669,11 +675,82 @@ async fn shutdown_completes_running_requests() {
     let (mut framed, _framed_upstream, _) = gateway.open_frames(None).await;
     let mut running = gateway.send("POST /v1/sessions", "").await;
     let (_, mut upstream) = gateway.node.accept().await;
-    let signalled = run(Command::new("kill").args(["-TERM", &gateway.process.id().to_string()]));
-    assert_eq!(signalled.code, 0);
+    gateway.terminate();
     assert_eq!(idle.head().await.unwrap().line, "");
     assert!(framed.frame().await.is_none());
     upstream.respond("done").await.unwrap();
     assert_eq!(running.response().await.1, "done");
     assert!(gateway.process.wait().unwrap().success());
+}
+
+struct FixedLocator(Arc<ClusterLocation>);
+
+impl ClusterLocator for FixedLocator {
+    fn locate(&self) -> Arc<ClusterLocation> {
+        self.0.clone()
+    }
+}
+
+/// The command enables strict mode only on addresses other than loopback, so this test starts the gateway in process.
+#[tokio::test(flavor = "multi_thread")]
+async fn strict_gateway_rejects_plaintext() {
+    let (certificates, environment) = (Certificates::new(), real::environment());
+    let node = MockNode::start(None).await;
+    let locator = FixedLocator(Arc::new(ClusterLocation {
+        cluster: ClusterId(CLUSTER),
+        addresses: vec![node.address.clone()],
+        is_responding: true,
+    }));
+    node.respond_with("done");
+    let options = GatewayOptions {
+        tls: Some(Keeper::open(&environment, Files::in_directory(&certificates.path(""), "front")).unwrap()),
+        is_strict: true,
+        ..GatewayOptions::default()
+    };
+    let listener = environment.network.bind("127.0.0.1:0").await.unwrap();
+    let gateway = edge::gateway::serve(environment.clone(), listener, Arc::new(locator), options);
+    let address = gateway.address().to_string();
+    for (client, status) in [(environment, 400), (certificates.environment(None), 200)] {
+        let mut connection = Connection::new(client.network.connect(&address).await.unwrap());
+        connection.request("GET /v1/apps", "").await;
+        assert_eq!(connection.response().await.0.status(), status);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn debug_logs_follow_a_request_without_its_secrets() {
+    let mut gateway = Fixture::start(&["--log", "debug"]).await;
+    let cluster = start_cluster(program(), 1, &["--log", "debug"], &gateway.client).await;
+    let request = "POST /v1/apps/ledger/commands/hidden-path?hidden-query";
+    let headers = "authorization: Bearer hidden-token\ncontent-length: 16";
+    let (body, route) = (r#""hidden-payload""#, "/v1/apps/{app}/commands/{command}");
+
+    let mut client = gateway.send(request, headers).await;
+    client.write(body).await;
+    let (_, mut upstream) = gateway.node.accept().await;
+    upstream.stream.read_exact(&mut [0; 16]).await.unwrap();
+    upstream.respond("done").await.unwrap();
+    client.response().await;
+    gateway.terminate();
+    let (mut output, mut gateway_log) = (gateway.process.stderr.take().unwrap(), String::new());
+    output.read_to_string(&mut gateway_log).unwrap();
+
+    let node = &cluster.nodes()[0];
+    let mut client = Connection::new(gateway.client.network.connect(node.http()).await.unwrap());
+    client.request(request, headers).await;
+    client.write(body).await;
+    client.response().await;
+    let node_log = || std::fs::read_to_string(node.log_path()).unwrap();
+    let has_field = |log: &str, field: &str| log.lines().any(|line| line.contains(route) && line.contains(field));
+    gateway.wait_until(async || has_field(&node_log(), "status")).await;
+
+    for log in [gateway_log, node_log()] {
+        assert!(
+            ["peer", "principal", "status"]
+                .iter()
+                .all(|field| has_field(&log, field)),
+            "{log}"
+        );
+        assert!(!log.contains("hidden-"), "{log}");
+    }
 }
