@@ -65,12 +65,12 @@ impl Frames {
                 let mut moved = false;
                 while pipe.unwritten() < limits::OUTPUT_BYTES_MAX {
                     let next: Poll<Option<Responses>> = running.poll_next_unpin(context);
-                    let Poll::Ready(Some(answers)) = next else {
+                    let Poll::Ready(Some(responses)) = next else {
                         break;
                     };
-                    in_flight -= answers.len();
-                    for (correlation, answer) in &answers {
-                        pipe.push(*correlation, answer);
+                    in_flight -= responses.len();
+                    for (correlation, response) in &responses {
+                        pipe.push(*correlation, response);
                     }
                     moved = true;
                 }
@@ -82,7 +82,7 @@ impl Frames {
                     in_flight += job.response_count();
                     running.push(self.handle(job, client));
                 };
-                match self.start_requests(context, pipe, &mut reading, (&mut batcher, free), start) {
+                match self.start_requests(context, pipe, &mut reading, &mut batcher, free, start) {
                     Ok(taken) => moved |= taken,
                     Err(error) => return Poll::Ready(Err(error.into())),
                 }
@@ -104,7 +104,8 @@ impl Frames {
         context: &mut Context<'_>,
         pipe: &mut Pipe,
         reading: &mut InputState,
-        (batcher, free): (&mut CommandBatcher, usize),
+        batcher: &mut CommandBatcher,
+        free: usize,
         mut start: impl FnMut(Job),
     ) -> io::Result<bool> {
         let taken = self.read_requests(context, pipe, reading, free, |correlation, request| {

@@ -24,13 +24,13 @@ impl Frames {
     /// Executes a request or batch of commands, and returns the responses.
     pub(super) async fn handle(&self, job: Job, client: &AuthenticatedClient) -> Responses {
         let received = self.router.observer.now();
-        let (correlation, answered, metrics) = match job {
+        let (correlation, result, metrics) = match job {
             Job::Batch(commands) => {
-                let (allowed, mut answers) = self.authorize_commands(commands, client);
+                let (allowed, mut responses) = self.authorize_commands(commands, client);
                 if !allowed.requests.is_empty() {
-                    answers.append(&mut self.submit(allowed, client, received).await);
+                    responses.append(&mut self.submit(allowed, client, received).await);
                 }
-                return answers;
+                return responses;
             }
             Job::TooLarge(correlation, reason) => {
                 let refusal = codes::from_submit_error(&SubmitError::TooLarge(reason));
@@ -43,9 +43,9 @@ impl Frames {
                 (correlation, Err(refusal), &self.sessions)
             }
         };
-        tracing::debug!(correlation, status = status_of(&answered), "responding");
-        metrics.record(status_of(&answered), self.router.observer.now() - received);
-        vec![(correlation, answered.unwrap_or_else(|refusal| error_frame(&refusal)))]
+        tracing::debug!(correlation, status = status_of(&result), "responding");
+        metrics.record(status_of(&result), self.router.observer.now() - received);
+        vec![(correlation, result.unwrap_or_else(|refusal| error_frame(&refusal)))]
     }
 
     /// Splits `commands` into the authorized commands and error responses for the rest. Denied commands never reach the
@@ -87,8 +87,8 @@ impl Frames {
         let bytes = requests.iter().map(|request| request.payload.len()).sum();
         let quotas = &self.authenticator.quotas;
         // The permit is held until the responses are ready.
-        let _permit = match quotas.acquire(client, (requests.len(), bytes), &catalog).await {
-            Ok(share) => share,
+        let _permit = match quotas.acquire(client, requests.len(), bytes, &catalog).await {
+            Ok(permit) => permit,
             Err(refusal) => {
                 let refused = correlations.into_iter().map(|each| (each, error_frame(&refusal)));
                 return refused.collect();
@@ -97,7 +97,7 @@ impl Frames {
         if !catalog.has(Feature::Access) {
             requests.iter_mut().for_each(|request| request.caller = None);
         }
-        let (status, answers) = match self.cluster.submit_batch(&requests).await {
+        let (status, responses) = match self.cluster.submit_batch(&requests).await {
             Ok(replies) => {
                 let replied = requests.iter().zip(replies).map(|(request, reply)| {
                     self.observe(received, request, reply.index);
@@ -121,11 +121,11 @@ impl Frames {
             "responding to a batch of commands"
         );
         self.submits.record_batch(requests.len() as u64, status, took);
-        answers
+        responses
     }
 
     fn observe(&self, received: Moment, request: &Request, index: Index) {
-        let answered = CompletedCommand {
+        let completed = CompletedCommand {
             route: SUBMIT,
             application: &request.application,
             command: &request.command,
@@ -134,13 +134,13 @@ impl Frames {
             requested_by_peer: false,
             leader: None,
         };
-        self.router.observer.command_completed(received, None, answered);
+        self.router.observer.command_completed(received, None, completed);
     }
 
     async fn open_session(&self, client: &AuthenticatedClient) -> Result<FromServer, ApiError> {
         self.authenticator.require(client, &Action::to(Right::See))?;
         let catalog = self.cluster.catalog();
-        let _permit = self.authenticator.quotas.acquire(client, (1, 0), &catalog).await?;
+        let _permit = self.authenticator.quotas.acquire(client, 1, 0, &catalog).await?;
         let body = if catalog.has(Feature::Access) {
             Body::OpenSession.requested_by(client.principal.clone())
         } else {
@@ -166,7 +166,7 @@ impl Frames {
         let permission = Action::within(Right::Read, &get.application, &get.table);
         self.authenticator.require(client, &permission)?;
         let quotas = &self.authenticator.quotas;
-        let _permit = quotas.acquire(client, (1, 0), &self.cluster.catalog()).await?;
+        let _permit = quotas.acquire(client, 1, 0, &self.cluster.catalog()).await?;
         let is_stale = get.stale;
         let consistency = if is_stale {
             Consistency::Stale
@@ -259,8 +259,8 @@ fn handed_over() -> ApiError {
 }
 
 /// Returns the equivalent HTTP status of a response.
-fn status_of(answered: &Result<FromServer, ApiError>) -> u16 {
-    match answered {
+fn status_of(result: &Result<FromServer, ApiError>) -> u16 {
+    match result {
         Ok(_) => 200,
         Err(refusal) => refusal.0.status,
     }

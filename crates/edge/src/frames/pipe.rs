@@ -95,20 +95,20 @@ impl Pipe {
     }
 
     /// Appends a response to the output buffer.
-    pub fn push(&mut self, correlation: u64, answer: &FromServer) {
-        let Err(error) = answer.encode(correlation, &mut self.output) else {
+    pub fn push(&mut self, correlation: u64, response: &FromServer) {
+        let Err(error) = response.encode(correlation, &mut self.output) else {
             return;
         };
         // Replies are limited to far less than the frame size. If one is too large anyway, the client still needs a
         // response.
-        let instead = FromServer::Error(ErrorAnswer {
+        let replacement = FromServer::Error(ErrorAnswer {
             code: Code::Internal,
             detail: format!(
                 "the response is too large: {error}; the request was applied, so read its effects from the state"
             ),
             leader_http: None,
         });
-        if let Err(error) = instead.encode(correlation, &mut self.output) {
+        if let Err(error) = replacement.encode(correlation, &mut self.output) {
             tracing::error!(%error, "a response was lost because its replacement error could not be encoded either");
         }
     }

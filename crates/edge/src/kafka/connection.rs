@@ -47,22 +47,22 @@ pub(super) struct Connection {
 pub(crate) async fn serve(
     broker: &Arc<Broker>,
     stream: Box<dyn Stream>,
-    shown: TransportInfo,
+    transport: TransportInfo,
 ) -> Result<(), ConnectionError> {
     let connection = Connection {
         broker: broker.clone(),
-        client: broker.authenticator.authenticate(&shown, None)?,
-        transport: shown,
+        client: broker.authenticator.authenticate(&transport, None)?,
+        transport,
         sasl: None,
         is_refused: false,
         fetches: FetchSession::default(),
         offered: VecDeque::new(),
     };
-    let ((input, output), (turns, due)) = (tokio::io::split(stream), mpsc::unbounded_channel());
+    let ((input, output), (responses, pending)) = (tokio::io::split(stream), mpsc::unbounded_channel());
     let reading = broker
         .stopping
-        .unless_triggered(connection.read(BufReader::with_capacity(INPUT_BYTES, input), turns));
-    match select(pin!(reading), pin!(write(BufWriter::new(output), due))).await {
+        .unless_triggered(connection.read(BufReader::with_capacity(INPUT_BYTES, input), responses));
+    match select(pin!(reading), pin!(write(BufWriter::new(output), pending))).await {
         Either::Left((read, writing)) => writing.await.and(read.unwrap_or(Ok(()))),
         Either::Right((written, _)) => written,
     }
@@ -71,11 +71,11 @@ pub(crate) async fn serve(
 /// Writes responses in order. A disconnect by the client is not an error.
 async fn write(
     mut output: impl AsyncWrite + Unpin,
-    mut due: mpsc::UnboundedReceiver<PendingResponse>,
+    mut pending: mpsc::UnboundedReceiver<PendingResponse>,
 ) -> Result<(), ConnectionError> {
     loop {
         let mut next = pin!(async {
-            let (response, capacity) = due.recv().await?;
+            let (response, capacity) = pending.recv().await?;
             Some((response.await, capacity))
         });
         // Flush only if the next response is not ready, so that ready responses share one write.
@@ -85,7 +85,7 @@ async fn write(
             None => next.await,
         };
         match next {
-            Some((Ok(frame), _room)) => {
+            Some((Ok(frame), _permit)) => {
                 if output.write_all(&frame).await.is_err() {
                     return Ok(());
                 }
@@ -102,7 +102,7 @@ impl Connection {
     async fn read(
         mut self,
         mut input: impl AsyncRead + Unpin,
-        turns: mpsc::UnboundedSender<PendingResponse>,
+        responses: mpsc::UnboundedSender<PendingResponse>,
     ) -> Result<(), ConnectionError> {
         let capacity = Arc::new(Semaphore::new(REQUEST_BYTES_MAX));
         let unreadable = |error| ConnectionError::Protocol(format!("cannot parse a request: {error}"));
@@ -126,13 +126,13 @@ impl Connection {
                 Request::Produce(_) => bytes.max(REQUEST_BYTES_MAX / self.broker.limits.in_flight_max),
                 _ => REQUEST_BYTES_MAX,
             };
-            let taken = capacity
+            let permit = capacity
                 .clone()
                 .acquire_many_owned(permits as u32)
                 .await
                 .map_err(std::io::Error::other)?;
             // A send error can be ignored, because this future is not polled again after the writer ends.
-            let _ = turns.send((self.admit(header, request, bytes).await?, taken));
+            let _ = responses.send((self.admit(header, request, bytes).await?, permit));
         }
         Ok(())
     }
@@ -142,10 +142,10 @@ impl Connection {
         let Broker {
             environment,
             limits,
-            authenticator: doorkeeper,
+            authenticator,
             ..
         } = &*self.broker;
-        let (silence_max, bytes_max) = if doorkeeper.is_admitted(&self.client) && self.sasl.is_none() {
+        let (silence_max, bytes_max) = if authenticator.is_admitted(&self.client) && self.sasl.is_none() {
             (limits.idle_time_max, REQUEST_BYTES_MAX)
         } else {
             (limits.head_time_max, SIGN_IN_BYTES_MAX)
@@ -183,11 +183,11 @@ impl Connection {
                 "the client has not completed SASL authentication".to_owned(),
             ));
         }
-        let (doorkeeper, catalog) = (&self.broker.authenticator, self.broker.cluster.catalog());
-        doorkeeper.require(&self.client, &Action::to(Right::See))?;
-        doorkeeper.count_connection(&self.transport, &self.client)?;
-        let share = doorkeeper.quotas.acquire(&self.client, (1, bytes), &catalog).await?;
-        Ok(Box::pin(self.dispatch(header, request).await.inspect(|_| drop(share))))
+        let (authenticator, catalog) = (&self.broker.authenticator, self.broker.cluster.catalog());
+        authenticator.require(&self.client, &Action::to(Right::See))?;
+        authenticator.count_connection(&self.transport, &self.client)?;
+        let permit = authenticator.quotas.acquire(&self.client, 1, bytes, &catalog).await?;
+        Ok(Box::pin(self.dispatch(header, request).await.inspect(|_| drop(permit))))
     }
 
     async fn dispatch(&mut self, header: Header, request: Request) -> Response {

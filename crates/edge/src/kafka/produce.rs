@@ -92,7 +92,7 @@ impl Connection {
         let (broker, partition) = (&self.broker, produced.partition);
         let catalog = broker.cluster.catalog();
         let (source, stream) = find(&catalog, name, partition)?;
-        let (topic, wish, needs_records) = match source {
+        let (topic, permission, needs_records) = match source {
             Source::Plain(topic) => (topic, Action::with(Right::Produce, name), topic.is_compacted()),
             Source::Commands { application } => (&Topic::default(), Action::with(Right::Send, application), true),
             Source::Stream { .. } => {
@@ -100,7 +100,7 @@ impl Connection {
                 return Err(Code::INVALID_TOPIC_EXCEPTION.because(reason));
             }
         };
-        self.require(&wish, Code::TOPIC_AUTHORIZATION_FAILED)?;
+        self.require(&permission, Code::TOPIC_AUTHORIZATION_FAILED)?;
         let now = TimeMs(broker.environment.clock.wall_ms());
         let checked = if Batch::is_compressed(&batch) || batch.len() > INLINE_BYTES_MAX {
             let topic = topic.clone();
@@ -131,12 +131,12 @@ impl Connection {
                 self.require(&permission.action(), Code::TOPIC_AUTHORIZATION_FAILED)?;
             }
             // Each command counts as a request.
-            let share = broker
+            let permit = broker
                 .authenticator
                 .quotas
-                .acquire(&self.client, (records.len() - 1, 0), &catalog)
+                .acquire(&self.client, records.len() - 1, 0, &catalog)
                 .await;
-            share.map_err(|refusal| Code::REQUEST_TIMED_OUT.because(refusal.0.detail))?;
+            permit.map_err(|refusal| Code::REQUEST_TIMED_OUT.because(refusal.0.detail))?;
         }
         produced.start = broker.topics.extent(&stream).start.0 as i64;
         produced.append_time_ms = if is_append_time { now.0 as i64 } else { -1 };

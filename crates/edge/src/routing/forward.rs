@@ -173,8 +173,8 @@ impl Forward {
             Destination::Leader => (FORWARDED_HEADER.as_str().to_owned(), "1".to_owned()),
             Destination::Successor => (HOPS_HEADER.as_str().to_owned(), (self.cluster_hops + 1).to_string()),
         });
-        if let Some(notes) = &self.trace {
-            let trace_context = notes.span_context(&*environment.chance);
+        if let Some(timings) = &self.trace {
+            let trace_context = timings.span_context(&*environment.chance);
             headers.push((TRACE_HEADER.to_owned(), TRACE_REQUESTED_BY_NODE.to_owned()));
             headers.push((TRACEPARENT_HEADER.to_owned(), trace_context.to_header()));
         }
@@ -201,7 +201,8 @@ pub(crate) enum Destination {
 pub(crate) async fn forward(
     environment: &Environment,
     limit: Duration,
-    (to, address): (Destination, &str),
+    to: Destination,
+    address: &str,
     request: &Forward,
 ) -> Forwarded {
     let options = Options::new([address]).named("node").deadline(limit);

@@ -49,9 +49,9 @@ pub(crate) struct PendingWrite {
 }
 
 impl PendingWrite {
-    fn record_timing(&self, note: impl FnOnce(&RequestTimings)) {
-        if let Some(notes) = &self.request.trace {
-            note(notes);
+    fn record_timing(&self, record: impl FnOnce(&RequestTimings)) {
+        if let Some(timings) = &self.request.trace {
+            record(timings);
         }
     }
 }
@@ -123,7 +123,7 @@ impl Router {
                 continue;
             }
             debug!(attempt = retry.holds + 1, "submitting on this node");
-            work.record_timing(|notes| notes.submitted(self.observer.now()));
+            work.record_timing(|timings| timings.submitted(self.observer.now()));
             let leader = match timeout(&self.environment, work.time_max, attempt()).await {
                 Ok(Ok(value)) => return Ok(Routed::Local(value)),
                 Ok(Err(SubmitError::NotLeader { leader })) => leader,
@@ -140,14 +140,14 @@ impl Router {
             }
             let mut avoid = None;
             if let Some((node, address)) = leader.and_then(|node| Some((node, self.address(node)?))) {
-                match self.forward(work, (node, &address), &mut retry).await? {
+                match self.forward(work, node, &address, &mut retry).await? {
                     Some(response) => return Ok(Routed::Remote(response)),
                     None => avoid = Some(node),
                 }
             }
             let started = self.observer.now();
             let held = self.hold(&mut retry, work.bytes, avoid).await;
-            work.record_timing(|notes| notes.waited(StageName::Held, started, self.observer.now()));
+            work.record_timing(|timings| timings.waited(StageName::Held, started, self.observer.now()));
             held?;
         }
     }
@@ -161,11 +161,11 @@ impl Router {
 
     /// Submits a command to the leader. If the request is traced, the leader also reports its stage times.
     async fn submit_to(&self, work: &PendingWrite, leader: NodeId, request: &Request) -> Result<Reply, SubmitError> {
-        let Some(notes) = work.request.trace.as_ref().filter(|notes| notes.is_recorded()) else {
+        let Some(timings) = work.request.trace.as_ref().filter(|timings| timings.is_recorded()) else {
             return self.cluster.submit_to(leader, request).await;
         };
         let timed = self.cluster.submit_timed_to(leader, request).await?;
-        notes.record_leader_times(leader, timed.times);
+        timings.record_leader_times(leader, timed.times);
         Ok(timed.reply)
     }
 
@@ -197,7 +197,7 @@ impl Router {
             Err(SubmitError::NotLeader { leader: Some(leader) }) if self.can_use_peer_connection(&work.request) => {
                 leader
             }
-            answered => return answered,
+            result => return result,
         };
         debug!(%leader, "forwarding to the leader over the peer connection");
         let started = self.observer.now();
@@ -210,7 +210,7 @@ impl Router {
             Err(SubmitError::OutcomeUnknown(_)) => metrics.forwarded_unknown.increment(),
             Ok(_) | Err(_) => metrics.forwarded.increment(),
         }
-        work.record_timing(|notes| notes.waited(StageName::Forwarded, started, self.observer.now()));
+        work.record_timing(|timings| timings.waited(StageName::Forwarded, started, self.observer.now()));
         result
     }
 
@@ -218,16 +218,22 @@ impl Router {
     async fn forward(
         &self,
         work: &PendingWrite,
-        (leader, address): (NodeId, &str),
+        leader: NodeId,
+        address: &str,
         retry: &mut RetryState,
     ) -> Result<Option<Response>, ApiError> {
         debug!(%leader, address, "forwarding to the leader over HTTP");
         let started = self.observer.now();
-        let to = (Destination::Leader, address);
-        let result = forward::forward(&self.environment, work.time_max, to, &work.request);
+        let result = forward::forward(
+            &self.environment,
+            work.time_max,
+            Destination::Leader,
+            address,
+            &work.request,
+        );
         let result = self.while_leading(leader, work.repeatable, result).await;
         let forwarded = result.unwrap_or_else(|| Forwarded::Unknown(replaced(leader)));
-        work.record_timing(|notes| notes.waited(StageName::Forwarded, started, self.observer.now()));
+        work.record_timing(|timings| timings.waited(StageName::Forwarded, started, self.observer.now()));
         self.handle_forwarded(work, address, forwarded, retry)
     }
 
@@ -249,8 +255,14 @@ impl Router {
     ) -> Result<Option<Response>, ApiError> {
         let address = successor::address(fence, retry.holds);
         debug!(address, "forwarding to the successor cluster");
-        let to = (Destination::Successor, address);
-        let forwarded = forward::forward(&self.environment, work.time_max, to, &work.request).await;
+        let forwarded = forward::forward(
+            &self.environment,
+            work.time_max,
+            Destination::Successor,
+            address,
+            &work.request,
+        )
+        .await;
         let mut response = self.handle_forwarded(work, address, forwarded, retry)?;
         if let Some(response) = &mut response {
             // The index refers to the other cluster's log.
@@ -383,7 +395,7 @@ impl Router {
         if let Some(address) = leader.and_then(|leader| self.address(leader)) {
             return Ok(Some(address));
         }
-        let _place = self.reserve(bytes)?;
+        let _permit = self.reserve(bytes)?;
         let known = self.cluster.leader_known(None);
         let _ = timeout(&self.environment, limit, known).await;
         Ok(self.cluster.status().leader.and_then(|leader| self.address(leader)))

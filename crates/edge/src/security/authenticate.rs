@@ -39,8 +39,8 @@ pub(crate) async fn sign_in(State(api): State<Arc<Api>>, mut request: Request, n
     let bytes = bytes.and_then(|bytes| bytes.to_str().ok()?.parse().ok()).unwrap_or(0);
     // The quota permit is held until the response is ready.
     let catalog = api.cluster.catalog();
-    match api.authenticator.quotas.acquire(&caller, (1, bytes), &catalog).await {
-        Ok(_share) => {
+    match api.authenticator.quotas.acquire(&caller, 1, bytes, &catalog).await {
+        Ok(_permit) => {
             let is_safe = request.method().is_safe();
             let response = next.run(request).await;
             let authenticator = api.authenticator.clone();
@@ -82,10 +82,10 @@ async fn authenticate(
         claimed.and_then(|claimed| authenticator.principal_from_member(&connection, claimed, is_from_follower));
     let is_from_member = member.is_some();
     let caller = match member {
-        Some(asker) => AuthenticatedClient {
+        Some(principal) => AuthenticatedClient {
             host: connection.peer.ip().to_canonical(),
             is_secure: connection.is_secure,
-            principal: asker,
+            principal,
             expires: None,
             proof: connection.proof.clone(),
         },

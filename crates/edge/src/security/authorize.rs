@@ -28,9 +28,9 @@ use crate::http::Api;
 /// Rejects a request unless the client has the permission that follows from its path.
 pub(crate) async fn authorize(api: &Api, route: &RequestTarget, client: &AuthenticatedClient) -> Result<(), ApiError> {
     match route.permission() {
-        Some(wish) => {
-            api.authenticator.catch_up_for_right(client, &wish).await?;
-            api.authenticator.require(client, &wish)
+        Some(permission) => {
+            api.authenticator.catch_up_for_right(client, &permission).await?;
+            api.authenticator.require(client, &permission)
         }
         None if route.requires == RoutePermission::Ownership => api.authenticator.require_owner(client),
         None => Ok(()),
@@ -94,8 +94,8 @@ pub(crate) async fn authorize_locally(State(api): State<Arc<Api>>, request: Requ
 }
 
 /// Returns the operation under which a request is recorded in the audit stream if the caller lacks the `missing` permissions.
-fn audited_operation(takes: RoutePermission, missing: &[Permission<'_>]) -> Option<Operation> {
-    if let RoutePermission::Audited(_, operation) = takes {
+fn audited_operation(requires: RoutePermission, missing: &[Permission<'_>]) -> Option<Operation> {
+    if let RoutePermission::Audited(_, operation) = requires {
         return Some(operation);
     }
     // The other routes are those of collections and documents.
@@ -127,7 +127,7 @@ fn required<'a>(route: &'a RequestTarget, catalog: &'a Catalog, caller: Option<&
             let change = ChangeId(route.value("{change}").parse().unwrap_or_default());
             required.push(Action::to_control_change(catalog, change).into());
         }
-        RoutePermission::Audited(takes, _) => required.extend(route.permission_for(*takes).map(Permission::from)),
+        RoutePermission::Audited(requires, _) => required.extend(route.permission_for(*requires).map(Permission::from)),
         RoutePermission::WriteDocuments => {
             required.extend(command("write"));
             if route.is_file {
@@ -147,12 +147,17 @@ fn required<'a>(route: &'a RequestTarget, catalog: &'a Catalog, caller: Option<&
 
 impl Api {
     /// Requires a permission that depends on the request's body, and lists a missing one under `/v1/access/refused`.
-    pub(crate) fn require(&self, catalog: &Catalog, principal: &Requester, wish: &Action<'_>) -> Result<(), ApiError> {
-        self.authenticator.record_denial(principal, wish);
-        if catalog.allows(principal.caller.as_ref(), wish) {
+    pub(crate) fn require(
+        &self,
+        catalog: &Catalog,
+        principal: &Requester,
+        permission: &Action<'_>,
+    ) -> Result<(), ApiError> {
+        self.authenticator.record_denial(principal, permission);
+        if catalog.allows(principal.caller.as_ref(), permission) {
             return Ok(());
         }
-        Err(authenticator::permission_error(principal, wish))
+        Err(authenticator::permission_error(principal, permission))
     }
 
     /// Requires the permissions that the payload of a `documents` command needs.

@@ -14,11 +14,11 @@ use hyper::body::{Body as _, Frame, SizeHint};
 /// The minimum interval between permission checks.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Wraps a response of unknown length so that its body ends once `may` returns false.
+/// Wraps a response of unknown length so that its body ends once `is_allowed` returns false.
 pub(crate) fn while_allowed(
     response: Response,
     clock: Arc<dyn Clock>,
-    may: impl Fn() -> bool + Send + 'static,
+    is_allowed: impl Fn() -> bool + Send + 'static,
 ) -> Response {
     if response.body().size_hint().exact().is_some() {
         return response;
@@ -28,7 +28,7 @@ pub(crate) fn while_allowed(
             body,
             last_checked: clock.now(),
             clock,
-            is_allowed: Box::new(may),
+            is_allowed: Box::new(is_allowed),
         })
     })
 }

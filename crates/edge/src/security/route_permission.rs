@@ -65,8 +65,8 @@ fn route_of(request: &Request) -> (&'static str, RoutePermission) {
     };
     let mut routes = TABLE.iter();
     let route = routes.find(|(method, path, _)| Some(*path) == matched && method.eq_ignore_ascii_case(request_method));
-    route.map_or(("", RoutePermission::To(Right::See)), |(_, path, takes)| {
-        (*path, *takes)
+    route.map_or(("", RoutePermission::To(Right::See)), |(_, path, requires)| {
+        (*path, *requires)
     })
 }
 
@@ -84,18 +84,18 @@ pub(crate) struct RequestTarget {
 
 impl RequestTarget {
     pub fn of(request: &Request) -> RequestTarget {
-        let (path, takes) = route_of(request);
+        let (path, requires) = route_of(request);
         let parts = path.split('/').zip(request.uri().path().split('/'));
         let parameters = parts
             .filter(|(name, _)| name.starts_with('{'))
             .map(|(name, part)| (name, String::from_utf8_lossy(&unescape(part.as_bytes())).into_owned()));
         RequestTarget {
-            requires: takes,
+            requires,
             method: request.method().clone(),
-            is_file: takes == RoutePermission::WriteDocuments
+            is_file: requires == RoutePermission::WriteDocuments
                 && matches!(*request.method(), Method::PUT | Method::POST)
                 && body::check_media(request.headers(), Media::Json).is_err(),
-            is_permanent: takes == RoutePermission::DropCollection
+            is_permanent: requires == RoutePermission::DropCollection
                 && parameter_bytes(request.uri(), "for_good").is_some_and(|value| value != "false"),
             parameters: parameters.collect(),
         }
@@ -124,9 +124,9 @@ impl RequestTarget {
         self.permission_for(self.requires)
     }
 
-    pub fn permission_for(&self, takes: RoutePermission) -> Option<Action<'_>> {
+    pub fn permission_for(&self, requires: RoutePermission) -> Option<Action<'_>> {
         let value = |name: &'static str| self.value(name);
-        Some(match takes {
+        Some(match requires {
             RoutePermission::Public | RoutePermission::Ownership => return None,
             RoutePermission::Audited(..)
             | RoutePermission::Step
@@ -155,33 +155,33 @@ mod tests {
 
     use super::*;
 
-    async fn tell(request: Request) -> String {
-        let request_method = RequestTarget::of(&request);
-        match request_method.permission() {
-            Some(wish) => wish.to_string(),
-            None if request_method.requires == RoutePermission::Ownership => "the data directory".to_owned(),
+    async fn describe(request: Request) -> String {
+        let target = RequestTarget::of(&request);
+        match target.permission() {
+            Some(permission) => permission.to_string(),
+            None if target.requires == RoutePermission::Ownership => "the data directory".to_owned(),
             None => "nothing".to_owned(),
         }
     }
 
     fn of(method: Method, path: &str) -> String {
         let paths: BTreeSet<&str> = TABLE.iter().map(|(_, path, _)| *path).collect();
-        let route = |router: axum::Router, path| router.route(path, axum::routing::any(tell));
+        let route = |router: axum::Router, path| router.route(path, axum::routing::any(describe));
         let router = TowerToHyperService::new(paths.into_iter().fold(axum::Router::new(), route));
         let request = Request::builder().method(method).uri(path).body(Body::empty()).unwrap();
-        let told = async {
+        let described = async {
             to_bytes(router.call(request).await.unwrap().into_body(), 100)
                 .await
                 .unwrap()
         };
-        String::from_utf8(told.now_or_never().unwrap().to_vec()).unwrap()
+        String::from_utf8(described.now_or_never().unwrap().to_vec()).unwrap()
     }
 
     #[test]
     fn permissions_name_only_own_path_parameters() {
-        for (_, path, takes) in TABLE {
-            assert_ne!(*takes, RoutePermission::Step, "{path}");
-            let shown = format!("{takes:?}");
+        for (_, path, requires) in TABLE {
+            assert_ne!(*requires, RoutePermission::Step, "{path}");
+            let shown = format!("{requires:?}");
             for name in shown.split('"').filter(|name| name.starts_with('{')) {
                 assert!(path.contains(name), "{path}: {name}");
             }

@@ -77,7 +77,7 @@ impl Server {
         if let Ok(true) = timeout(&self.environment, self.limits.hold_max, slot.wait()).await {
             return Ok(());
         }
-        self.metrics.turned_away.increment();
+        self.metrics.rejected.increment();
         Err(ApiError::new(
             Code::Overloaded,
             format!(

@@ -179,30 +179,30 @@ impl Drop for ConnectionSlot {
 mod tests {
     use super::*;
 
-    fn shares(common: u32) -> SlotLimits {
+    fn limits_for(common: u32) -> SlotLimits {
         SlotLimits {
             common,
             ..SlotLimits::of(0, 0)
         }
     }
 
-    fn enter(places: &Arc<ConnectionSlots>) -> ConnectionSlot {
-        let open = places.open().now_or_never().expect("another connection may be opened");
-        places.admit(open.unwrap())
+    fn enter(slots: &Arc<ConnectionSlots>) -> ConnectionSlot {
+        let open = slots.open().now_or_never().expect("another connection may be opened");
+        slots.admit(open.unwrap())
     }
 
     #[test]
     fn full_queue_evicts_oldest_connection() {
-        let places = Arc::new(ConnectionSlots::new(shares(2)));
-        let taken = [enter(&places), enter(&places)];
+        let slots = Arc::new(ConnectionSlots::new(limits_for(2)));
+        let taken = [enter(&slots), enter(&slots)];
         assert!(taken.iter().all(ConnectionSlot::is_acquired));
-        let waiting: Vec<ConnectionSlot> = (1..WAITING_MAX).map(|_| enter(&places)).collect();
+        let waiting: Vec<ConnectionSlot> = (1..WAITING_MAX).map(|_| enter(&slots)).collect();
         assert!(
             waiting
                 .iter()
                 .all(|slot| slot.wait_for_eviction().now_or_never().is_none())
         );
-        let last = enter(&places);
+        let last = enter(&slots);
         let gone = |slot: &ConnectionSlot| slot.wait_for_eviction().now_or_never().is_some();
         assert!(gone(&waiting[0]) && !gone(&waiting[1]) && !gone(&last));
         assert_eq!(waiting[0].wait().now_or_never(), Some(false));
@@ -235,10 +235,10 @@ mod tests {
 
     #[test]
     fn operators_have_reserved_slots() {
-        let places = Arc::new(ConnectionSlots::new(shares(0)));
-        let operators: Vec<ConnectionSlot> = (0..OPERATORS_MAX).map(|_| enter(&places)).collect();
+        let slots = Arc::new(ConnectionSlots::new(limits_for(0)));
+        let operators: Vec<ConnectionSlot> = (0..OPERATORS_MAX).map(|_| enter(&slots)).collect();
         assert!(operators.iter().all(ConnectionSlot::try_acquire_reserved));
-        let one_more = enter(&places);
+        let one_more = enter(&slots);
         assert!(!one_more.try_acquire_reserved());
         drop(operators);
         assert!(one_more.try_acquire_reserved());

@@ -187,7 +187,7 @@ impl Acceptor {
     }
 
     fn log_connection_limit(&self) {
-        self.server.metrics.late.increment();
+        self.server.metrics.delayed.increment();
         if let Some(also) = self.limit_log.happened(self.server.environment.clock.now()) {
             let connections_max = self.server.limits.connections_max;
             tracing::warn!(

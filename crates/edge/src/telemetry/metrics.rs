@@ -17,9 +17,9 @@ pub(crate) struct EdgeMetrics {
     /// The number of connections that are waiting for a slot.
     pub waiting: Gauge,
     /// The total number of connections that had to wait for a slot.
-    pub late: Counter,
+    pub delayed: Counter,
     /// The total number of connections that waited and were rejected.
-    pub turned_away: Counter,
+    pub rejected: Counter,
     pub http_accepted: Counter,
     pub frames_accepted: Counter,
     pub received_bytes: Counter,
@@ -109,12 +109,12 @@ impl EdgeMetrics {
             "seachange_connections_late_total",
             "Connections that arrived while the connection limit was reached.",
         )
-        .is(self.late.get());
+        .is(self.delayed.get());
         page.counter(
             "seachange_connections_turned_away_total",
             "Connections that waited for a slot and were rejected.",
         )
-        .is(self.turned_away.get());
+        .is(self.rejected.get());
         page.counter("seachange_received_bytes_total", "Bytes received from clients.")
             .is(self.received_bytes.get());
         page.counter("seachange_sent_bytes_total", "Bytes sent to clients.")

@@ -134,9 +134,9 @@ impl Observer {
         self.environment.clock.now()
     }
 
-    /// Renders all metrics as text. `follows` is whether this node reaches a leader that has a quorum.
-    pub fn page(&self, follows: bool, ready: bool) -> String {
-        let mut page = self.metrics.page(follows, ready);
+    /// Renders all metrics as text. `is_leader_confirmed` is whether this node reaches a leader that has a quorum.
+    pub fn page(&self, is_leader_confirmed: bool, ready: bool) -> String {
+        let mut page = self.metrics.page(is_leader_confirmed, ready);
         if let Some(more) = &self.options.page {
             more(&mut page);
         }
@@ -149,28 +149,28 @@ impl Observer {
     }
 
     /// Records the completion of a command that arrived at `received`. Returns its trace if the command is sampled,
-    /// slow or requested by a peer; for most commands the only cost is reading the clock. Without `notes`, the command
+    /// slow or requested by a peer; for most commands the only cost is reading the clock. Without `timings`, the command
     /// is assumed to have been submitted when it was received.
     pub fn command_completed(
         &self,
         received: Moment,
-        notes: Option<&RequestTimings>,
+        timings: Option<&RequestTimings>,
         completed: CompletedCommand<'_>,
     ) -> Option<Arc<Trace>> {
         let now = self.now();
         let took = now - received;
         let total_us = microseconds(took);
         let slow = took >= self.options.slow_command;
-        let recent = slow || notes.is_some_and(RequestTimings::is_recorded) || self.is_sampled();
+        let recent = slow || timings.is_some_and(RequestTimings::is_recorded) || self.is_sampled();
         if !recent && !completed.requested_by_peer && !self.trace_store.is_slow(total_us) {
             return None;
         }
-        let trace = Arc::new(match notes {
-            Some(notes) => self.trace(notes, &completed, now),
+        let trace = Arc::new(match timings {
+            Some(timings) => self.trace(timings, &completed, now),
             None => {
-                let notes = RequestTimings::new(received, None, false);
-                notes.submitted(received);
-                self.trace(&notes, &completed, now)
+                let timings = RequestTimings::new(received, None, false);
+                timings.submitted(received);
+                self.trace(&timings, &completed, now)
             }
         });
         if slow {
@@ -192,37 +192,37 @@ impl Observer {
             .is_some_and(|rest| rest == 0)
     }
 
-    fn trace(&self, notes: &RequestTimings, completed: &CompletedCommand<'_>, now: Moment) -> Trace {
-        let noted = notes.recorded();
+    fn trace(&self, timings: &RequestTimings, completed: &CompletedCommand<'_>, now: Moment) -> Trace {
+        let recorded = timings.recorded();
         let here = completed.index.filter(|_| completed.leader.is_none());
         let times = here.zip(self.options.entry_times.as_ref());
-        let way = Timeline {
-            received: notes.received,
-            noted: &noted,
+        let timeline = Timeline {
+            received: timings.received,
+            recorded: &recorded,
             entry: times.map(|(index, of)| of(index)).unwrap_or_default(),
             leader: completed.leader.as_ref(),
             completed: now,
         };
-        let place = notes.span_context(&*self.environment.chance);
-        let total = now - notes.received;
+        let span = timings.span_context(&*self.environment.chance);
+        let total = now - timings.received;
         Trace {
-            trace_id: format!("{:032x}", place.trace),
-            span_id: format!("{:016x}", place.span),
-            parent_span_id: place.parent.map(|span| format!("{span:016x}")),
+            trace_id: format!("{:032x}", span.trace),
+            span_id: format!("{:016x}", span.span),
+            parent_span_id: span.parent.map(|span| format!("{span:016x}")),
             node: self.cluster.status().node.0,
             route: completed.route.to_owned(),
             application: completed.application.to_owned(),
             command: completed.command.to_owned(),
             status: completed.status,
             index: completed.index.map(|index| index.0),
-            repeated: way.is_repeat() || completed.leader.as_ref().is_some_and(|leader| leader.repeated),
+            repeated: timeline.is_repeat() || completed.leader.as_ref().is_some_and(|leader| leader.repeated),
             received_ms: self
                 .environment
                 .clock
                 .wall_ms()
                 .saturating_sub(microseconds(total) / 1000),
             total_us: microseconds(total),
-            stages: way.stages(),
+            stages: timeline.stages(),
         }
     }
 

@@ -105,14 +105,14 @@ mod tests {
         let text = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01";
         let parent = Parent::parse(text).unwrap();
         assert_eq!(parent.span, 0x00f0_67aa_0ba9_02b7);
-        let place = SpanContext::of(Some(parent), &Fixed);
-        assert_eq!(place.parent, Some(parent.span));
+        let span = SpanContext::of(Some(parent), &Fixed);
+        assert_eq!(span.parent, Some(parent.span));
         assert_eq!(
-            place.to_header(),
+            span.to_header(),
             "00-4bf92f3577b34da6a3ce929d0e0e4736-0102030405060708-01"
         );
         assert_eq!(
-            Parent::parse(&place.to_header()).map(|next| next.trace),
+            Parent::parse(&span.to_header()).map(|next| next.trace),
             Some(parent.trace)
         );
     }

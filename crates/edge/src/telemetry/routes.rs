@@ -38,9 +38,9 @@ problems!(NoProblems: ANY);
 )]
 pub(crate) async fn metrics(State(api): State<Arc<Api>>) -> Response {
     let confirmed = status::confirmed(&api).await;
-    let follows = confirmed.is_ok();
+    let is_leader_confirmed = confirmed.is_ok();
     let ready = status::not_ready(&api, confirmed).await.is_none();
-    let page = api.router.observer.page(follows, ready);
+    let page = api.router.observer.page(is_leader_confirmed, ready);
     ([(header::CONTENT_TYPE, PAGE_TYPE)], page).into_response()
 }
 
@@ -64,12 +64,12 @@ pub(crate) async fn observe(State(api): State<Arc<Api>>, mut request: Request, n
     let names = is_command.then(|| names_of(request.uri().path()));
     let requester = TraceRequester::of(request.headers());
     let parent = Parent::of(request.headers());
-    let notes = Arc::new(RequestTimings::new(
+    let timings = Arc::new(RequestTimings::new(
         observer.now(),
         parent,
         requester == TraceRequester::Client,
     ));
-    request.extensions_mut().insert(notes.clone());
+    request.extensions_mut().insert(timings.clone());
 
     let mut response = measure(&api.environment, &observer.metrics, route, request, next).await;
 
@@ -79,10 +79,10 @@ pub(crate) async fn observe(State(api): State<Arc<Api>>, mut request: Request, n
     }
     if let Some((application, command)) = names {
         let from_header = response.headers_mut().remove(TRACE).and_then(|value| trace_of(&value));
-        let leader = from_header.or_else(|| notes.leader_trace());
+        let leader = from_header.or_else(|| timings.leader_trace());
         let trace = observer.command_completed(
-            notes.received,
-            Some(&notes),
+            timings.received,
+            Some(&timings),
             CompletedCommand {
                 route,
                 application: &application,
@@ -93,7 +93,7 @@ pub(crate) async fn observe(State(api): State<Arc<Api>>, mut request: Request, n
                 leader,
             },
         );
-        if let Some(trace) = trace.filter(|_| requester == TraceRequester::Node || notes.is_recorded()) {
+        if let Some(trace) = trace.filter(|_| requester == TraceRequester::Node || timings.is_recorded()) {
             add_trace_header(&trace, &mut response);
         }
     }

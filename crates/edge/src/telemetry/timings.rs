@@ -77,12 +77,12 @@ impl RequestTimings {
 
     /// Records that the request was submitted to the cluster.
     pub fn submitted(&self, at: Moment) {
-        self.update(|noted| noted.submitted = Some(at));
+        self.update(|recorded| recorded.submitted = Some(at));
     }
 
     /// Records that the request spent an interval in `stage`.
     pub fn waited(&self, stage: StageName, from: Moment, to: Moment) {
-        self.update(|noted| noted.waits.push(Wait { stage, from, to }));
+        self.update(|recorded| recorded.waits.push(Wait { stage, from, to }));
     }
 
     /// Records the stage times that the leader reported for a forwarded request.
@@ -123,7 +123,7 @@ impl RequestTimings {
             total_us: times.answered,
             stages,
         };
-        self.update(|noted| noted.leader = Some(trace));
+        self.update(|recorded| recorded.leader = Some(trace));
     }
 
     /// Returns the leader's part of the trace.
@@ -143,7 +143,7 @@ impl RequestTimings {
 /// The timings from which a request's stages are computed.
 pub(super) struct Timeline<'a> {
     pub received: Moment,
-    pub noted: &'a RecordedTimings,
+    pub recorded: &'a RecordedTimings,
     /// The times of the entry that contains the command, if this node proposed it.
     pub entry: EntryTimes,
     /// The leader's part of the trace.
@@ -169,14 +169,14 @@ impl Timeline<'_> {
                 us: microseconds(to - from),
             });
         };
-        let first_wait = self.noted.waits.first().map(|wait| wait.from);
-        let routed = [self.noted.submitted, first_wait].into_iter().flatten().min();
+        let first_wait = self.recorded.waits.first().map(|wait| wait.from);
+        let routed = [self.recorded.submitted, first_wait].into_iter().flatten().min();
         stage(StageName::Routed, self.received, routed.unwrap_or(self.completed));
-        for wait in &self.noted.waits {
+        for wait in &self.recorded.waits {
             stage(wait.stage, wait.from, wait.to);
         }
         let entry = &self.entry;
-        if let (Some(submitted), Some(packed)) = (self.noted.submitted, entry.packed)
+        if let (Some(submitted), Some(packed)) = (self.recorded.submitted, entry.packed)
             && packed >= submitted
         {
             stage(StageName::Queued, submitted, packed);
@@ -204,7 +204,11 @@ impl Timeline<'_> {
     /// Returns the leader's stages. The leader has a different clock, so they are centered within the forwarding
     /// interval.
     fn leaders_stages(&self) -> Vec<TraceStage> {
-        let forwarded = self.noted.waits.iter().rfind(|wait| wait.stage == StageName::Forwarded);
+        let forwarded = self
+            .recorded
+            .waits
+            .iter()
+            .rfind(|wait| wait.stage == StageName::Forwarded);
         let (Some(wait), Some(leader)) = (forwarded, self.leader) else {
             return Vec::new();
         };
@@ -251,17 +255,17 @@ mod tests {
 
     #[test]
     fn leader_command_has_no_routing_waits() {
-        let notes = RequestTimings::new(at(1000), None, false);
-        notes.submitted(at(1100));
-        let noted = notes.recorded();
-        let way = Timeline {
-            received: notes.received,
-            noted: &noted,
+        let timings = RequestTimings::new(at(1000), None, false);
+        timings.submitted(at(1100));
+        let recorded = timings.recorded();
+        let timeline = Timeline {
+            received: timings.received,
+            recorded: &recorded,
             entry: entry(),
             leader: None,
             completed: at(2700),
         };
-        assert!(!way.is_repeat());
+        assert!(!timeline.is_repeat());
         let expected = [
             "routed 0+100",
             "queued 100+200",
@@ -271,32 +275,32 @@ mod tests {
             "applied 1500+100",
             "answered 1600+100",
         ];
-        assert_eq!(shown(&way.stages()), expected);
+        assert_eq!(shown(&timeline.stages()), expected);
     }
 
     #[test]
     fn retry_omits_entry_stages() {
-        let notes = RequestTimings::new(at(5000), None, false);
-        notes.submitted(at(5100));
-        let noted = notes.recorded();
-        let way = Timeline {
-            received: notes.received,
-            noted: &noted,
+        let timings = RequestTimings::new(at(5000), None, false);
+        timings.submitted(at(5100));
+        let recorded = timings.recorded();
+        let timeline = Timeline {
+            received: timings.received,
+            recorded: &recorded,
             entry: entry(),
             leader: None,
             completed: at(5900),
         };
-        assert!(way.is_repeat());
-        assert_eq!(shown(&way.stages()), ["routed 0+100"]);
+        assert!(timeline.is_repeat());
+        assert_eq!(shown(&timeline.stages()), ["routed 0+100"]);
     }
 
     #[test]
     fn leader_stages_fit_in_forwarding_interval() {
-        let notes = RequestTimings::new(at(0), None, false);
-        notes.submitted(at(10));
-        notes.waited(StageName::Held, at(20), at(120));
-        notes.submitted(at(120));
-        notes.waited(StageName::Forwarded, at(130), at(1130));
+        let timings = RequestTimings::new(at(0), None, false);
+        timings.submitted(at(10));
+        timings.waited(StageName::Held, at(20), at(120));
+        timings.submitted(at(120));
+        timings.waited(StageName::Forwarded, at(130), at(1130));
         let leader = Trace {
             trace_id: String::new(),
             span_id: String::new(),
@@ -317,15 +321,15 @@ mod tests {
                 us: 60,
             }],
         };
-        let noted = notes.recorded();
-        let way = Timeline {
-            received: notes.received,
-            noted: &noted,
+        let recorded = timings.recorded();
+        let timeline = Timeline {
+            received: timings.received,
+            recorded: &recorded,
             entry: EntryTimes::default(),
             leader: Some(&leader),
             completed: at(1200),
         };
         let expected = ["routed 0+20", "held 20+100", "forwarded 130+1000", "queued at 2 280+60"];
-        assert_eq!(shown(&way.stages()), expected);
+        assert_eq!(shown(&timeline.stages()), expected);
     }
 }

@@ -93,16 +93,16 @@ mod tests {
 
     #[test]
     fn slowest_traces_raise_the_threshold() {
-        let kept = TraceStore::default();
+        let store = TraceStore::default();
         let now = Moment(Duration::from_secs(1));
         for total in 1..=TRACES_SLOWEST_MAX as u64 {
-            assert!(kept.is_slow(total));
-            kept.insert(trace(total), false, now);
+            assert!(store.is_slow(total));
+            store.insert(trace(total), false, now);
         }
-        assert!(!kept.is_slow(1));
-        kept.insert(trace(1000), true, now);
-        assert!(!kept.is_slow(2), "1000 should have evicted 1");
-        let list = kept.list(now);
+        assert!(!store.is_slow(1));
+        store.insert(trace(1000), true, now);
+        assert!(!store.is_slow(2), "1000 should have evicted 1");
+        let list = store.list(now);
         assert_eq!(list.slowest.len(), TRACES_SLOWEST_MAX);
         assert_eq!(
             (list.slowest[0].total_us, list.slowest[TRACES_SLOWEST_MAX - 1].total_us),
@@ -113,15 +113,15 @@ mod tests {
 
     #[test]
     fn slow_traces_expire() {
-        let kept = TraceStore::default();
+        let store = TraceStore::default();
         let then = Moment(Duration::from_secs(1));
-        kept.insert(trace(1000), true, then);
+        store.insert(trace(1000), true, then);
         let later = then + TRACE_SLOWEST_TIME;
-        assert!(kept.list(later).slowest.is_empty());
-        kept.insert(trace(5), true, later);
-        assert_eq!(totals(&kept.list(later).slowest), [5]);
-        assert_eq!(totals(&kept.list(later).recent), [5, 1000]);
-        (0..TRACES_RECENT_MAX).for_each(|_| kept.insert(trace(1), true, later));
-        assert_eq!(totals(&kept.list(later).recent), [1; TRACES_RECENT_MAX]);
+        assert!(store.list(later).slowest.is_empty());
+        store.insert(trace(5), true, later);
+        assert_eq!(totals(&store.list(later).slowest), [5]);
+        assert_eq!(totals(&store.list(later).recent), [5, 1000]);
+        (0..TRACES_RECENT_MAX).for_each(|_| store.insert(trace(1), true, later));
+        assert_eq!(totals(&store.list(later).recent), [1; TRACES_RECENT_MAX]);
     }
 }

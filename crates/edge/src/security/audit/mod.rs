@@ -42,7 +42,7 @@ impl Rejection<'_> {
         let Rejection {
             operation,
             route: asked,
-            principal: asker,
+            principal,
             body,
             catalog,
         } = self;
@@ -51,16 +51,22 @@ impl Rejection<'_> {
         };
         // A route can require more than its entry does. Apply would accept the entry from such a caller.
         let is_denied =
-            catalog.has(Feature::Access) && !catalog.allows(asker.caller.as_ref(), &entry.required_action(catalog));
+            catalog.has(Feature::Access) && !catalog.allows(principal.caller.as_ref(), &entry.required_action(catalog));
         let now = api.environment.clock.now();
-        if !is_denied || !api.authenticator.transport.rejections.may_be_logged(asker.name(), now) {
+        if !is_denied
+            || !api
+                .authenticator
+                .transport
+                .rejections
+                .may_be_logged(principal.name(), now)
+        {
             return Ok(());
         }
         let time_max = api.limits.request_time_max;
         let proposed = timeout(
             &api.environment,
             time_max,
-            propose(api, entry.requested_by(asker.clone())),
+            propose(api, entry.requested_by(principal.clone())),
         )
         .await;
         match proposed.map_err(|_| router::too_slow(time_max))? {
@@ -73,7 +79,7 @@ impl Rejection<'_> {
             Err(SubmitError::NotLeader { .. }) => Err(api.router.no_leader()),
             Err(error @ SubmitError::OutcomeUnknown(_)) => Err(codes::from_submit_error(&error)),
             Err(error) => {
-                tracing::warn!(principal = asker.name(), %error, "cannot record a rejected request in the audit stream");
+                tracing::warn!(principal = principal.name(), %error, "cannot record a rejected request in the audit stream");
                 Ok(())
             }
         }

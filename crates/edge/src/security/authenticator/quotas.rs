@@ -84,8 +84,8 @@ impl Quotas {
         let Some(allowed) = limit(catalog, Setting::PrincipalConnections) else {
             return Ok(None);
         };
-        let whose = quota_key(client);
-        let current = self.with(&whose, |account| {
+        let key = quota_key(client);
+        let current = self.with(&key, |account| {
             let current = account.connections;
             account.connections += u64::from(current < allowed);
             current
@@ -95,7 +95,7 @@ impl Quotas {
         }
         Ok(Some(QuotaPermit {
             quotas: self.clone(),
-            key: whose,
+            key,
             connections: 1,
             bytes: 0,
         }))
@@ -109,7 +109,8 @@ impl Quotas {
     pub async fn acquire(
         self: &Arc<Self>,
         client: &AuthenticatedClient,
-        (requests, bytes): (usize, usize),
+        requests: usize,
+        bytes: usize,
         catalog: &Catalog,
     ) -> Result<Option<QuotaPermit>, ApiError> {
         if let Some(rate) = limit(catalog, Setting::PrincipalRequests) {
@@ -136,11 +137,11 @@ impl Quotas {
         let Some(allowed) = limit(catalog, Setting::PrincipalBytes) else {
             return Ok(None);
         };
-        let (whose, bytes) = (quota_key(client), bytes as u64);
+        let (key, bytes) = (quota_key(client), bytes as u64);
         let until = self.environment.clock.now() + QUOTA_WAIT_MAX;
         loop {
             // Admit a request that exceeds the whole quota if nothing else is in flight.
-            let has_capacity = self.with(&whose, |account| {
+            let has_capacity = self.with(&key, |account| {
                 let has_capacity = account.bytes == 0 || account.bytes + bytes <= allowed;
                 account.bytes += if has_capacity { bytes } else { 0 };
                 has_capacity
@@ -148,7 +149,7 @@ impl Quotas {
             if has_capacity {
                 return Ok(Some(QuotaPermit {
                     quotas: self.clone(),
-                    key: whose,
+                    key,
                     connections: 0,
                     bytes,
                 }));
@@ -200,7 +201,7 @@ mod tests {
 
     use super::*;
 
-    fn guest(name: &str) -> AuthenticatedClient {
+    fn client(name: &str) -> AuthenticatedClient {
         AuthenticatedClient {
             host: [10, 0, 0, 7].into(),
             is_secure: true,
@@ -221,52 +222,54 @@ mod tests {
 
     #[tokio::test]
     async fn rate_limit_is_per_principal() {
-        let shares = Quotas::new(environment::real::environment());
+        let quotas = Quotas::new(environment::real::environment());
         let set = catalog(Setting::PrincipalRequests, 100);
-        let ask = |name: &str, requests| shares.acquire(&guest(name), (requests, 0), &set).now_or_never();
+        let acquire = |name: &str, requests| quotas.acquire(&client(name), requests, 0, &set).now_or_never();
         assert!(
-            ask("greedy", 100).is_some_and(|asked| asked.is_ok()),
+            acquire("greedy", 100).is_some_and(|result| result.is_ok()),
             "a one-second burst must be admitted"
         );
         assert!(
-            ask("greedy", 2000).is_some_and(|asked| asked.is_ok()),
+            acquire("greedy", 2000).is_some_and(|result| result.is_ok()),
             "an oversized request must be admitted and charged to later requests"
         );
-        let late = ask("greedy", 1);
-        assert!(late.is_some_and(|asked| asked.is_err_and(|refusal| refusal.code() == Code::Overloaded)));
-        assert!(ask("modest", 1).is_some_and(|asked| asked.is_ok()));
-        assert!(ask("", 1).is_some_and(|asked| asked.is_ok()));
+        let late = acquire("greedy", 1);
+        assert!(late.is_some_and(|result| result.is_err_and(|refusal| refusal.code() == Code::Overloaded)));
+        assert!(acquire("modest", 1).is_some_and(|result| result.is_ok()));
+        assert!(acquire("", 1).is_some_and(|result| result.is_ok()));
         let free = Catalog::default();
-        assert!(shares.acquire(&guest("greedy"), (1, 0), &free).now_or_never().is_some());
+        assert!(quotas.acquire(&client("greedy"), 1, 0, &free).now_or_never().is_some());
     }
 
     #[tokio::test]
     async fn dropping_permits_releases_quota() {
-        let shares = Quotas::new(environment::real::environment());
+        let quotas = Quotas::new(environment::real::environment());
         let set = catalog(Setting::PrincipalConnections, 2);
-        let first = shares.connect(&guest("ada"), &set).unwrap();
-        let _second = shares.connect(&guest("ada"), &set).unwrap();
-        assert!(shares.connect(&guest("ada"), &set).is_err());
-        assert!(shares.connect(&guest("bob"), &set).is_ok());
+        let first = quotas.connect(&client("ada"), &set).unwrap();
+        let _second = quotas.connect(&client("ada"), &set).unwrap();
+        assert!(quotas.connect(&client("ada"), &set).is_err());
+        assert!(quotas.connect(&client("bob"), &set).is_ok());
         drop(first);
-        assert!(shares.connect(&guest("ada"), &set).is_ok());
+        assert!(quotas.connect(&client("ada"), &set).is_ok());
 
         let set = catalog(Setting::PrincipalBytes, 1000);
-        let ask = |bytes| shares.acquire(&guest("ada"), (1, bytes), &set).now_or_never();
-        let large = ask(5000).expect("an oversized request must be admitted alone").unwrap();
-        assert!(ask(1).is_none(), "the request must wait");
+        let acquire = |bytes| quotas.acquire(&client("ada"), 1, bytes, &set).now_or_never();
+        let large = acquire(5000)
+            .expect("an oversized request must be admitted alone")
+            .unwrap();
+        assert!(acquire(1).is_none(), "the request must wait");
         drop(large);
-        let _some = ask(600).unwrap().unwrap();
-        assert!(ask(401).is_none() && ask(400).is_some());
+        let _some = acquire(600).unwrap().unwrap();
+        assert!(acquire(401).is_none() && acquire(400).is_some());
     }
 
     #[tokio::test]
     async fn idle_accounts_are_evicted() {
-        let shares = Quotas::new(environment::real::environment());
+        let quotas = Quotas::new(environment::real::environment());
         let set = catalog(Setting::PrincipalConnections, 1);
         for number in 0..=ACCOUNTS_MAX {
-            drop(shares.connect(&guest(&format!("p{number}")), &set).unwrap());
+            drop(quotas.connect(&client(&format!("p{number}")), &set).unwrap());
         }
-        assert_eq!(shares.accounts.lock().len(), 1);
+        assert_eq!(quotas.accounts.lock().len(), 1);
     }
 }

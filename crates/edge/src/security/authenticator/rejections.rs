@@ -81,20 +81,26 @@ impl Rejections {
     }
 
     /// Records rejected credentials.
-    pub fn record_invalid_credentials(&self, from: SocketAddr, cause: &str, counts: bool, now: TimeMs) {
+    pub fn record_invalid_credentials(&self, from: SocketAddr, cause: &str, is_enforced: bool, now: TimeMs) {
         self.record(
             Attempt {
                 name: String::new(),
                 from: from.ip().to_canonical().to_string(),
                 reason: shortened(cause),
-                is_enforced: counts,
+                is_enforced,
             },
             now,
         );
     }
 
     /// Records a missing permission.
-    pub fn record_missing_permission(&self, principal: &Requester, permission: &Action<'_>, counts: bool, now: TimeMs) {
+    pub fn record_missing_permission(
+        &self,
+        principal: &Requester,
+        permission: &Action<'_>,
+        is_enforced: bool,
+        now: TimeMs,
+    ) {
         let host = principal
             .from
             .rsplit_once(':')
@@ -104,7 +110,7 @@ impl Rejections {
                 name: super::name_of(principal).to_owned(),
                 from: host.to_owned(),
                 reason: shortened(&permission.to_string()),
-                is_enforced: counts,
+                is_enforced,
             },
             now,
         );
@@ -147,8 +153,8 @@ mod tests {
 
     #[test]
     fn logged_denials_are_limited_per_hour() {
-        let refused = Rejections::default();
-        let logged = |name, at| (0..100).filter(|_| refused.may_be_logged(name, Moment(at))).count() as u32;
+        let rejections = Rejections::default();
+        let logged = |name, at| (0..100).filter(|_| rejections.may_be_logged(name, Moment(at))).count() as u32;
         let found = [
             ("ada", Duration::ZERO),
             ("ada", HOUR / 2),
@@ -164,16 +170,16 @@ mod tests {
 
     #[test]
     fn rejections_are_counted_and_bounded() {
-        let refused = Rejections::default();
-        let note = |from: usize, now: u64| {
+        let rejections = Rejections::default();
+        let record = |from: usize, now: u64| {
             let principal = super::super::anonymous(format!("10.0.{}.{}:99", from / 256, from % 256));
-            refused.record_missing_permission(&principal, &Action::to(Right::See), false, TimeMs(now));
+            rejections.record_missing_permission(&principal, &Action::to(Right::See), false, TimeMs(now));
         };
-        (0..DENIED_ATTEMPTS_MAX).for_each(|from| note(from, from as u64 + 1));
-        assert_eq!(refused.list().len(), DENIED_ATTEMPTS_MAX);
-        note(0, 5000);
-        note(DENIED_ATTEMPTS_MAX, 5001);
-        let list = refused.list();
+        (0..DENIED_ATTEMPTS_MAX).for_each(|from| record(from, from as u64 + 1));
+        assert_eq!(rejections.list().len(), DENIED_ATTEMPTS_MAX);
+        record(0, 5000);
+        record(DENIED_ATTEMPTS_MAX, 5001);
+        let list = rejections.list();
         assert_eq!(list.len(), DENIED_ATTEMPTS_MAX);
         assert_eq!((list[1].0.from.as_str(), list[1].1.count), ("10.0.0.0", 2));
         assert!(
