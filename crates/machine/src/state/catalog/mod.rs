@@ -1,20 +1,23 @@
 //! The cluster's replicated metadata: applications and their versions, changes, nodes, modules and the level.
 //!
-//! The catalog is small and changes rarely, mostly through control entries. Readers share it as a whole.
+//! The catalog changes rarely, mostly through control entries. Readers share it as a whole. Each field that can grow
+//! large is a [`Section`], so that an update copies only the sections that it modifies. To store a new field, append it
+//! to the table in `format.rs`.
+
+mod format;
+mod section;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::apps::contract::CommandContract;
-use crate::change::{decode_others, decode_upgrades, encode_others, encode_upgrades};
+pub use section::Section;
+
 use crate::kafka::{Topic, replies_of};
-use crate::log::codec::{Codec, Error, Reader};
 use crate::security::access::AUDIT_STREAM;
 use crate::tables::timers::failed_timers_of;
 use crate::{
-    Access, ArchiveSummary, Cause, Change, ChangeId, ClusterId, Code, CommandSchema, Contract, Conversions,
-    DeclaredDifference, Digest, EventContract, Feature, Feeds, GroupId, Index, Indexes, Level, Manifest, MemberCatalog,
-    Moves, NodeId, ReadError, Rehearsal, RehearsalPlan, SafeguardState, Safeguards, Security, Service, Setting,
-    Skipped, TableId, TableIndex, TableMove, TimeMs, Version, feed_of, record,
+    Access, ArchiveSummary, Cause, Change, ChangeId, ClusterId, Code, Contract, Conversions, Digest, Feature, Feeds,
+    GroupId, Index, Indexes, Level, Manifest, MemberCatalog, Moves, NodeId, ReadError, Rehearsal, RehearsalPlan,
+    SafeguardState, Safeguards, Security, Service, Setting, Skipped, TableId, TimeMs, Version, feed_of, record,
 };
 
 /// The complete catalog as of one log index.
@@ -25,51 +28,51 @@ pub struct Catalog {
     /// The Raft group that this catalog belongs to.
     pub group: GroupId,
     /// Applications by name.
-    pub applications: BTreeMap<String, Application>,
+    pub applications: Section<BTreeMap<String, Application>>,
     /// Changes by id, including the finished ones that are still retained.
-    pub changes: BTreeMap<ChangeId, Change>,
+    pub changes: Section<BTreeMap<ChangeId, Change>>,
     /// The voters, as of the last applied membership entry.
     pub voters: BTreeSet<NodeId>,
     /// Members that do not vote.
     pub learners: BTreeSet<NodeId>,
     /// Modules that are partly or completely uploaded.
-    pub modules: BTreeMap<Digest, Module>,
+    pub modules: Section<BTreeMap<Digest, Module>>,
     /// The next table's id.
     pub table_next: TableId,
     /// The safeguards of changes, and their state.
-    pub guarded: BTreeMap<ChangeId, SafeguardState>,
+    pub guarded: Section<BTreeMap<ChangeId, SafeguardState>>,
     /// Applications that were removed and are not purged yet.
-    pub removed: BTreeMap<String, Removed>,
+    pub removed: Section<BTreeMap<String, Removed>>,
     /// Rehearsals that have started.
-    pub rehearsals: BTreeMap<ChangeId, Rehearsal>,
+    pub rehearsals: Section<BTreeMap<ChangeId, Rehearsal>>,
     /// Running and finished row conversions, by application.
-    pub conversions: BTreeMap<String, Conversions>,
+    pub conversions: Section<BTreeMap<String, Conversions>>,
     /// Entries that were permanently skipped.
-    pub skipped: BTreeMap<Index, Skipped>,
+    pub skipped: Section<BTreeMap<Index, Skipped>>,
     /// The contracts of versions, by application.
-    pub contracts: BTreeMap<String, BTreeMap<Version, Contract>>,
+    pub contracts: Section<BTreeMap<String, BTreeMap<Version, Contract>>>,
     /// The event version that each pinned consumer reads, by stream and consumer.
     pub pins: BTreeMap<String, BTreeMap<String, u16>>,
     /// Retired versions, by application. They were once active, and can no longer be called.
-    pub retired: BTreeMap<String, BTreeSet<Version>>,
+    pub retired: Section<BTreeMap<String, BTreeSet<Version>>>,
     /// Retained tables that the active version does not declare, by application.
-    pub kept_tables: BTreeMap<String, BTreeMap<String, TableId>>,
+    pub kept_tables: Section<BTreeMap<String, BTreeMap<String, TableId>>>,
     /// For each change, the voters that it does not wait for. A voter counts again once it reports.
     pub absent: BTreeMap<ChangeId, BTreeSet<NodeId>>,
     /// Secondary indexes, by application.
-    pub indexes: BTreeMap<String, Indexes>,
+    pub indexes: Section<BTreeMap<String, Indexes>>,
     /// Enabled table feeds, by application.
-    pub feeds: BTreeMap<String, Feeds>,
+    pub feeds: Section<BTreeMap<String, Feeds>>,
     /// Table moves, by application.
-    pub moves: BTreeMap<String, Moves>,
+    pub moves: Section<BTreeMap<String, Moves>>,
     /// Tables with rows that expire.
     pub expiring: BTreeSet<TableId>,
     /// The hour of log time in which each table was last written. The coarse granularity keeps catalog updates rare.
     pub written: BTreeMap<TableId, TimeMs>,
     /// Plain topics, by name.
-    pub topics: BTreeMap<String, Topic>,
+    pub topics: Section<BTreeMap<String, Topic>>,
     /// Summaries of the versions that were moved out of `applications` and `contracts`, by application.
-    pub archived: BTreeMap<String, ArchiveSummary>,
+    pub archived: Section<BTreeMap<String, ArchiveSummary>>,
 }
 
 /// The metadata that all Raft groups of a cluster share.
@@ -93,242 +96,6 @@ pub struct ClusterCatalog {
     pub access: Access,
     /// Connection security settings.
     pub security: Security,
-}
-
-impl Codec for Catalog {
-    fn encode(&self, out: &mut Vec<u8>) {
-        let Catalog {
-            cluster,
-            applications,
-            changes,
-            voters,
-            learners,
-            modules,
-            table_next,
-            // `encode_later` encodes the remaining fields.
-            guarded: _,
-            removed: _,
-            rehearsals: _,
-            conversions: _,
-            skipped: _,
-            contracts: _,
-            pins: _,
-            retired: _,
-            kept_tables: _,
-            absent: _,
-            indexes: _,
-            feeds: _,
-            moves: _,
-            expiring: _,
-            written: _,
-            topics: _,
-            archived: _,
-            group: _,
-        } = self;
-        cluster.id.encode(out);
-        cluster.level.encode(out);
-        applications.encode(out);
-        encode_upgrades(changes, cluster.level, out);
-        cluster.nodes.encode(out);
-        voters.encode(out);
-        learners.encode(out);
-        modules.encode(out);
-        table_next.encode(out);
-        cluster.node_next.encode(out);
-        self.encode_later(out);
-    }
-
-    fn decode(reader: &mut Reader<'_>) -> Result<Self, Error> {
-        let (id, level) = (Codec::decode(reader)?, Codec::decode(reader)?);
-        let (applications, changes) = (Codec::decode(reader)?, decode_upgrades(reader, level)?);
-        let mut cluster = ClusterCatalog {
-            id,
-            level,
-            nodes: Codec::decode(reader)?,
-            ..ClusterCatalog::default()
-        };
-        let (voters, learners) = (Codec::decode(reader)?, Codec::decode(reader)?);
-        let (modules, table_next) = (Codec::decode(reader)?, Codec::decode(reader)?);
-        cluster.node_next = Codec::decode(reader)?;
-        let mut catalog = Catalog {
-            cluster,
-            applications,
-            changes,
-            voters,
-            learners,
-            modules,
-            table_next,
-            guarded: decode_or_default(reader)?,
-            removed: decode_or_default(reader)?,
-            rehearsals: decode_or_default(reader)?,
-            conversions: decode_or_default(reader)?,
-            skipped: decode_or_default(reader)?,
-            contracts: read_contracts(reader)?,
-            pins: decode_or_default(reader)?,
-            ..Catalog::default()
-        };
-        let schemas: OfVersions<Vec<CommandSchema>> = decode_or_default(reader)?;
-        put_parts(&mut catalog.contracts, schemas, |contract, part| {
-            contract.schemas = part
-        });
-        let differences: OfVersions<Vec<DeclaredDifference>> = decode_or_default(reader)?;
-        put_parts(&mut catalog.contracts, differences, |contract, part| {
-            contract.differences = part
-        });
-        (catalog.retired, catalog.kept_tables) = (decode_or_default(reader)?, decode_or_default(reader)?);
-        catalog.absent = decode_or_default(reader)?;
-        if reader.left() > 0 {
-            catalog.changes.extend(decode_others(reader, level)?);
-        }
-        (catalog.cluster.settings, catalog.cluster.members) = (decode_or_default(reader)?, decode_or_default(reader)?);
-        let indexes: OfVersions<Vec<TableIndex>> = decode_or_default(reader)?;
-        put_parts(&mut catalog.contracts, indexes, |contract, part| {
-            contract.indexes = part
-        });
-        catalog.indexes = decode_or_default(reader)?;
-        catalog.feeds = decode_or_default(reader)?;
-        let moves: OfVersions<Vec<TableMove>> = decode_or_default(reader)?;
-        put_parts(&mut catalog.contracts, moves, |contract, part| contract.moves = part);
-        catalog.moves = decode_or_default(reader)?;
-        catalog.expiring = decode_or_default(reader)?;
-        let configs: OfVersions<String> = decode_or_default(reader)?;
-        put_parts(&mut catalog.contracts, configs, |contract, part| contract.config = part);
-        catalog.written = decode_or_default(reader)?;
-        let cluster = &mut catalog.cluster;
-        (cluster.service, cluster.access) = (decode_or_default(reader)?, decode_or_default(reader)?);
-        cluster.security = decode_or_default(reader)?;
-        catalog.topics = decode_or_default(reader)?;
-        let internal: OfVersions<BTreeSet<String>> = decode_or_default(reader)?;
-        put_parts(&mut catalog.contracts, internal, |contract, part| {
-            contract.internal = part
-        });
-        catalog.archived = decode_or_default(reader)?;
-        catalog.group = GroupId::decode_trailing(reader)?;
-        Ok(catalog)
-    }
-}
-
-impl Catalog {
-    /// Returns the number of later parts to encode, up to the last one that is not empty.
-    fn later_parts_used(&self) -> usize {
-        let any_contract = |has: fn(&Contract) -> bool| self.contracts.values().flat_map(BTreeMap::values).any(has);
-        let some = [
-            !self.guarded.is_empty(),
-            !self.removed.is_empty(),
-            !self.rehearsals.is_empty(),
-            !self.conversions.is_empty(),
-            !self.skipped.is_empty(),
-            !self.contracts.is_empty(),
-            any_contract(|contract| !contract.events.is_empty()),
-            !self.pins.is_empty(),
-            any_contract(|contract| !contract.schemas.is_empty()),
-            any_contract(|contract| !contract.differences.is_empty()),
-            !self.retired.is_empty(),
-            !self.kept_tables.is_empty(),
-            !self.absent.is_empty(),
-            self.changes.values().any(|change| change.upgrade().is_none()),
-            !self.cluster.settings.is_empty(),
-            self.cluster.members != MemberCatalog::default(),
-            any_contract(|contract| !contract.indexes.is_empty()),
-            !self.indexes.is_empty(),
-            !self.feeds.is_empty(),
-            any_contract(|contract| !contract.moves.is_empty()),
-            !self.moves.is_empty(),
-            !self.expiring.is_empty(),
-            any_contract(|contract| !contract.config.is_empty()),
-            !self.written.is_empty(),
-            self.cluster.service != Service::default(),
-            self.cluster.access != Access::default(),
-            self.cluster.security != Security::default(),
-            !self.topics.is_empty(),
-            any_contract(|contract| !contract.internal.is_empty()),
-            !self.archived.is_empty(),
-            self.group != GroupId::FIRST,
-        ];
-        some.iter().rposition(|some| *some).map_or(0, |place| place + 1)
-    }
-
-    /// Encodes the parts that were added after format 1. Empty parts at the end are omitted, so older catalogs keep their bytes.
-    fn encode_later(&self, out: &mut Vec<u8>) {
-        let parts: [Part<'_>; 30] = [
-            &|out| self.guarded.encode(out),
-            &|out| self.removed.encode(out),
-            &|out| self.rehearsals.encode(out),
-            &|out| self.conversions.encode(out),
-            &|out| self.skipped.encode(out),
-            &|out| parts(&self.contracts, Contract::of_commands).encode(out),
-            &|out| parts(&self.contracts, |contract| contract.events.clone()).encode(out),
-            &|out| self.pins.encode(out),
-            &|out| parts(&self.contracts, |contract| contract.schemas.clone()).encode(out),
-            &|out| parts(&self.contracts, |contract| contract.differences.clone()).encode(out),
-            &|out| self.retired.encode(out),
-            &|out| self.kept_tables.encode(out),
-            &|out| self.absent.encode(out),
-            &|out| encode_others(&self.changes, self.cluster.level, out),
-            &|out| self.cluster.settings.encode(out),
-            &|out| self.cluster.members.encode(out),
-            &|out| parts(&self.contracts, |contract| contract.indexes.clone()).encode(out),
-            &|out| self.indexes.encode(out),
-            &|out| self.feeds.encode(out),
-            &|out| parts(&self.contracts, |contract| contract.moves.clone()).encode(out),
-            &|out| self.moves.encode(out),
-            &|out| self.expiring.encode(out),
-            &|out| parts(&self.contracts, |contract| contract.config.clone()).encode(out),
-            &|out| self.written.encode(out),
-            &|out| self.cluster.service.encode(out),
-            &|out| self.cluster.access.encode(out),
-            &|out| self.cluster.security.encode(out),
-            &|out| self.topics.encode(out),
-            &|out| parts(&self.contracts, |contract| contract.internal.clone()).encode(out),
-            &|out| self.archived.encode(out),
-        ];
-        parts.iter().take(self.later_parts_used()).for_each(|part| part(out));
-        self.group.encode_trailing(out);
-    }
-}
-
-/// A function that encodes one part of the catalog.
-type Part<'p> = &'p dyn Fn(&mut Vec<u8>);
-
-/// Decodes a part that was appended to the format later. Returns the default if the input ends before that part.
-fn decode_or_default<T: Codec + Default>(reader: &mut Reader<'_>) -> Result<T, Error> {
-    match reader.left() {
-        0 => Ok(T::default()),
-        _ => Codec::decode(reader),
-    }
-}
-
-type OfVersions<T> = BTreeMap<String, BTreeMap<Version, T>>;
-
-/// Extracts one part from every contract. The parts are encoded separately because they were added to the format at
-/// different times.
-fn parts<T>(contracts: &OfVersions<Contract>, part: impl Fn(&Contract) -> T) -> OfVersions<T> {
-    let of_versions = |versions: &BTreeMap<Version, Contract>| {
-        let parts = versions.iter().map(|(version, contract)| (*version, part(contract)));
-        parts.collect()
-    };
-    contracts
-        .iter()
-        .map(|(name, versions)| (name.clone(), of_versions(versions)))
-        .collect()
-}
-
-fn put_parts<T>(contracts: &mut OfVersions<Contract>, parts: OfVersions<T>, put: impl Fn(&mut Contract, T)) {
-    for (name, versions) in parts {
-        let of_name = contracts.entry(name).or_default();
-        for (version, part) in versions {
-            put(of_name.entry(version).or_default(), part);
-        }
-    }
-}
-
-fn read_contracts(reader: &mut Reader<'_>) -> Result<OfVersions<Contract>, Error> {
-    let commands: OfVersions<CommandContract> = decode_or_default(reader)?;
-    let events: OfVersions<EventContract> = decode_or_default(reader)?;
-    let mut contracts = OfVersions::new();
-    put_parts(&mut contracts, commands, Contract::set_commands);
-    put_parts(&mut contracts, events, |contract, part| contract.events = part);
-    Ok(contracts)
 }
 
 /// The record of an application's removal from service.
