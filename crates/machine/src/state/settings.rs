@@ -5,99 +5,72 @@ use std::ops::RangeInclusive;
 use crate::apply::refusal::refused;
 use crate::{Catalog, Decision, Index, numbered, record};
 
-/// A cluster-wide setting.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum Setting {
+/// Defines [`Setting`] from one row per setting: `Variant = stored number, name, valid range;`.
+///
+/// Settings are stored in the order of their rows, so append new rows at the end. Never change a number or a name.
+macro_rules! settings {
+    ($($(#[$doc:meta])* $variant:ident = $number:literal, $name:literal, $range:expr;)*) => {
+        /// A cluster-wide setting.
+        #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+        pub enum Setting {
+            $($(#[$doc])* $variant,)*
+        }
+        numbered!(Setting { $($variant = $number),* });
+
+        impl Setting {
+            /// All settings.
+            pub const ALL: [Setting; [$($number),*].len()] = [$(Setting::$variant),*];
+
+            /// Returns the setting's name, which is also the name of the corresponding flag.
+            #[must_use]
+            pub fn name(self) -> &'static str {
+                match self {
+                    $(Setting::$variant => $name,)*
+                }
+            }
+
+            /// Returns the range of valid values.
+            #[must_use]
+            pub fn range(self) -> RangeInclusive<u64> {
+                match self {
+                    $(Setting::$variant => $range,)*
+                }
+            }
+        }
+    };
+}
+
+settings! {
     /// The number of bytes that each stream retains when older events are trimmed. 0 retains everything.
-    StreamRetainBytes,
+    StreamRetainBytes = 1, "stream-retain-bytes", 0..=1 << 50;
     /// The number of hours for which events are retained. 0 retains them indefinitely.
-    StreamRetainHours,
+    StreamRetainHours = 2, "stream-retain-hours", 0..=100 * 365 * 24;
     /// The size of the new log entries that triggers a node's next snapshot.
-    SnapshotLogBytes,
+    SnapshotLogBytes = 3, "snapshot-log-bytes", 1 << 10..=1 << 40;
     /// The interval between scrubs of a node's disk, and between digest comparisons.
-    ScanSeconds,
+    ScanSeconds = 4, "scan-seconds", 1..=366 * 24 * 3600;
     /// The start time of the current rolling restart, in milliseconds since the Unix epoch. It is informational, and
     /// has no corresponding flag.
-    RollingSince,
+    RollingSince = 5, "rolling-since-ms", 0..=1 << 53;
     /// The time after which unresponsive voters are removed, provided that this improves fault tolerance. 0 disables
     /// removal.
-    RemoveDeadSeconds,
+    RemoveDeadSeconds = 6, "remove-dead-seconds", 0..=366 * 24 * 3600;
     /// The maximum requests per second from a principal to one node. 0 means unlimited.
-    PrincipalRequests,
+    PrincipalRequests = 7, "principal-requests", 0..=1 << 30;
     /// The maximum number of connections from a principal to one node. 0 means unlimited.
-    PrincipalConnections,
+    PrincipalConnections = 8, "principal-connections", 0..=1 << 30;
     /// The maximum size of a principal's queued requests on one node. 0 means unlimited.
-    PrincipalBytes,
+    PrincipalBytes = 9, "principal-bytes", 0..=1 << 40;
     /// The partition count of a topic that is created automatically when a Kafka client first requests it. 0 disables
     /// automatic creation.
-    TopicAutoPartitions,
+    TopicAutoPartitions = 10, "topic-auto-partitions", 0..=crate::limits::PARTITIONS_MAX.into();
 }
-numbered!(Setting {
-    StreamRetainBytes = 1,
-    StreamRetainHours = 2,
-    SnapshotLogBytes = 3,
-    ScanSeconds = 4,
-    RollingSince = 5,
-    RemoveDeadSeconds = 6,
-    PrincipalRequests = 7,
-    PrincipalConnections = 8,
-    PrincipalBytes = 9,
-    TopicAutoPartitions = 10,
-});
 
 impl Setting {
-    /// All settings.
-    pub const ALL: [Setting; 10] = [
-        Setting::StreamRetainBytes,
-        Setting::StreamRetainHours,
-        Setting::SnapshotLogBytes,
-        Setting::ScanSeconds,
-        Setting::RollingSince,
-        Setting::RemoveDeadSeconds,
-        Setting::PrincipalRequests,
-        Setting::PrincipalConnections,
-        Setting::PrincipalBytes,
-        Setting::TopicAutoPartitions,
-    ];
-
-    /// Returns the setting's name, which is also the name of the corresponding flag.
-    #[must_use]
-    pub fn name(self) -> &'static str {
-        match self {
-            Setting::StreamRetainBytes => "stream-retain-bytes",
-            Setting::StreamRetainHours => "stream-retain-hours",
-            Setting::SnapshotLogBytes => "snapshot-log-bytes",
-            Setting::ScanSeconds => "scan-seconds",
-            Setting::RollingSince => "rolling-since-ms",
-            Setting::RemoveDeadSeconds => "remove-dead-seconds",
-            Setting::PrincipalRequests => "principal-requests",
-            Setting::PrincipalConnections => "principal-connections",
-            Setting::PrincipalBytes => "principal-bytes",
-            Setting::TopicAutoPartitions => "topic-auto-partitions",
-        }
-    }
-
     /// Returns the setting called `name`.
     #[must_use]
     pub fn named(name: &str) -> Option<Setting> {
         Setting::ALL.into_iter().find(|setting| setting.name() == name)
-    }
-
-    /// Returns the range of valid values.
-    #[must_use]
-    pub fn range(self) -> RangeInclusive<u64> {
-        match self {
-            Setting::StreamRetainBytes => 0..=1 << 50,
-            // A hundred years.
-            Setting::StreamRetainHours => 0..=100 * 365 * 24,
-            Setting::SnapshotLogBytes => 1 << 10..=1 << 40,
-            Setting::ScanSeconds => 1..=366 * 24 * 3600,
-            Setting::RollingSince => 0..=1 << 53,
-            Setting::RemoveDeadSeconds => 0..=366 * 24 * 3600,
-            Setting::PrincipalRequests | Setting::PrincipalConnections => 0..=1 << 30,
-            Setting::PrincipalBytes => 0..=1 << 40,
-            Setting::TopicAutoPartitions => 0..=crate::limits::PARTITIONS_MAX.into(),
-        }
     }
 }
 
