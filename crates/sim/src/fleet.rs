@@ -10,8 +10,9 @@ use environment::{Disk, Environment};
 use futures::{FutureExt, select_biased};
 use host::NativeApplication;
 use machine::{Cluster, LEVEL_MAX, Level, Status};
+use node::StartError;
 use parking_lot::Mutex;
-use seachange::server::assemble::{Assembled, Binary};
+use seachange::server::assemble::{self, Assembled, Binary};
 use seachange::server::config::{Config, Flags};
 use seachange::server::running::{Over, Running};
 use store::log::Log;
@@ -49,6 +50,8 @@ pub struct Observed {
     pub ended: Option<Exit>,
     /// The last warning that the process has logged.
     pub warning: Option<String>,
+    /// The codes of the errors that the process has logged since it last started serving.
+    pub error_codes: BTreeSet<String>,
 }
 
 /// The reason that a process exited.
@@ -58,6 +61,8 @@ pub enum Exit {
     Requested,
     /// It stopped without being asked, for the given reason.
     Unrequested(String),
+    /// It could not join the cluster.
+    JoinFailed(String),
     /// It stopped because it was removed from the cluster.
     Removed(String),
 }
@@ -242,7 +247,11 @@ impl Fleet {
         network.close_all(incarnation.id, disconnect);
         machine.disk.release_locks();
         let observed = std::mem::take(&mut *machine.observed.lock());
-        machine.observed.lock().ended = observed.ended.clone();
+        *machine.observed.lock() = Observed {
+            ended: observed.ended.clone(),
+            error_codes: observed.error_codes.clone(),
+            ..Observed::default()
+        };
         drop(observed);
     }
 
@@ -371,7 +380,7 @@ impl Machine {
     #[must_use]
     pub fn unrequested_exit(&self) -> Option<String> {
         match &self.observed.lock().ended {
-            Some(Exit::Unrequested(reason) | Exit::Removed(reason)) => Some(reason.clone()),
+            Some(Exit::Unrequested(reason) | Exit::JoinFailed(reason) | Exit::Removed(reason)) => Some(reason.clone()),
             Some(Exit::Requested) | None => None,
         }
     }
@@ -394,6 +403,18 @@ impl Machine {
     #[must_use]
     pub fn was_removed(&self) -> bool {
         matches!(self.observed.lock().ended, Some(Exit::Removed(_)))
+    }
+
+    /// Returns whether the process exited because it could not join the cluster.
+    #[must_use]
+    pub fn failed_to_join(&self) -> bool {
+        matches!(self.observed.lock().ended, Some(Exit::JoinFailed(_)))
+    }
+
+    /// Returns whether the process has logged an error with `code` since it last started serving.
+    #[must_use]
+    pub fn has_logged(&self, code: &str) -> bool {
+        self.observed.lock().error_codes.contains(code)
     }
 
     /// Returns the disk as an operator can access it while no process is running.
@@ -438,6 +459,7 @@ async fn process(
         observed.cluster = Some(assembled.node().cluster());
         observed.log = Some(assembled.node().log());
         observed.starts += 1;
+        observed.error_codes.clear();
     };
     let over = Over {
         state: Arc::new(state),
@@ -463,9 +485,10 @@ async fn process(
         Ok(running) => running,
         Err(error) => {
             let reason = error.to_string();
-            observed.lock().ended = Some(match error.removed() {
-                Some(_) => Exit::Removed(reason),
-                None => Exit::Unrequested(reason),
+            observed.lock().ended = Some(match error {
+                assemble::Error::Node(StartError::Removed(_)) => Exit::Removed(reason),
+                assemble::Error::Node(StartError::Join { .. }) => Exit::JoinFailed(reason),
+                _ => Exit::Unrequested(reason),
             });
             return;
         }

@@ -323,7 +323,8 @@ impl Operator {
                 let Ok(status) = admin.at(address.clone())?.status().await else {
                     continue;
                 };
-                if status.parked.is_some_and(|why| why.contains("has stopped this node")) {
+                // If the node is parked for another reason, the leader responds with `skip_refused`.
+                if status.parked.is_some() {
                     let reason = Some("the simulation's operator".to_owned());
                     let skipped = admin.skip_entry(status.applied + 1, reason).await;
                     tracing::info!("skip: {skipped:?}");

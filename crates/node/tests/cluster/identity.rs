@@ -206,9 +206,9 @@ fn copy(from: &Path, to: &Path) {
             .map(|entry| (entry.path(), to.join(entry.file_name())))
             .expect("an entry");
         if from.is_dir() {
-            copy(&from, &to)
+            copy(&from, &to);
         } else {
-            drop(std::fs::copy(from, to).expect("a copy"))
+            std::fs::copy(from, to).expect("a copy");
         }
     }
 }

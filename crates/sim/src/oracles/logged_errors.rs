@@ -14,14 +14,16 @@ use tracing_subscriber::fmt::time::FormatTime;
 use tracing_subscriber::layer::{Context, Layer, SubscriberExt};
 use tracing_subscriber::{EnvFilter, Registry};
 
-/// Part of the Raft library's warning that a follower has lost entries that it had acknowledged.
-pub const LOG_REVERTED: &str = "follower log is reverted";
+/// The code that the listener gives to the Raft library's warning that a follower has lost acknowledged entries.
+pub const LOG_REVERTED: &str = "log_reverted";
+/// Part of that warning. The library does not give it a code.
+const LOG_REVERTED_MESSAGE: &str = "follower log is reverted";
 /// The module that logs that warning.
 const LOG_REVERTED_TARGET: &str = "openraft::progress::entry::update";
 
 thread_local! {
     /// The errors of the run on this thread. A run always stays on one thread.
-    static ERRORS: RefCell<Vec<String>> = const { RefCell::new(Vec::new()) };
+    static ERRORS: RefCell<Vec<LogEvent>> = const { RefCell::new(Vec::new()) };
     static WARNING: RefCell<Option<String>> = const { RefCell::new(None) };
 }
 
@@ -51,7 +53,7 @@ impl FormatTime for SimulatedTime {
 
 /// Returns the errors logged on this thread since the last call.
 #[must_use]
-pub fn take() -> Vec<String> {
+pub fn take() -> Vec<LogEvent> {
     ERRORS.take()
 }
 
@@ -80,24 +82,42 @@ struct Listener;
 
 impl<S: Subscriber> Layer<S> for Listener {
     fn on_event(&self, event: &Event<'_>, _context: Context<'_, S>) {
-        let mut text = Text(String::new());
-        event.record(&mut text);
-        if *event.metadata().level() == Level::ERROR || text.0.contains(LOG_REVERTED) {
-            ERRORS.with_borrow_mut(|made| made.push(text.0));
+        let mut logged = LogEvent::default();
+        event.record(&mut logged);
+        if logged.text.contains(LOG_REVERTED_MESSAGE) {
+            logged.code = LOG_REVERTED.to_owned();
+        }
+        if *event.metadata().level() == Level::ERROR || logged.code == LOG_REVERTED {
+            ERRORS.with_borrow_mut(|errors| errors.push(logged));
         } else {
-            WARNING.set(Some(text.0));
+            WARNING.set(Some(logged.text));
         }
     }
 }
 
-struct Text(String);
+/// A warning or error that a node has logged.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct LogEvent {
+    /// One of [`node::log_code`] or [`LOG_REVERTED`]. It is empty if the event has no code.
+    pub code: String,
+    /// The message and the other fields, for display only.
+    pub text: String,
+}
 
-impl Visit for Text {
+impl Visit for LogEvent {
+    fn record_str(&mut self, field: &Field, value: &str) {
+        if field.name() == "code" {
+            value.clone_into(&mut self.code);
+        } else {
+            self.record_debug(field, &value);
+        }
+    }
+
     fn record_debug(&mut self, field: &Field, value: &dyn fmt::Debug) {
-        let separator = if self.0.is_empty() { "" } else { ", " };
+        let separator = if self.text.is_empty() { "" } else { ", " };
         let written = match field.name() {
-            "message" => write!(self.0, "{separator}{value:?}"),
-            name => write!(self.0, "{separator}{name}={value:?}"),
+            "message" => write!(self.text, "{separator}{value:?}"),
+            name => write!(self.text, "{separator}{name}={value:?}"),
         };
         debug_assert!(written.is_ok(), "writing to a string cannot fail");
     }
@@ -110,11 +130,12 @@ mod tests {
     #[test]
     fn only_node_errors_are_collected() {
         listen("off");
-        tracing::error!(target: "node::condition", reason = "a bit", "damaged");
+        tracing::error!(target: "node::condition", code = "a_code", reason = "a bit", "damaged");
         tracing::warn!(target: "node::condition", "nothing bad");
         tracing::error!(target: "openraft::core", "not ours");
-        assert_eq!(take(), ["damaged, reason=\"a bit\""]);
-        assert_eq!(take(), [""; 0]);
+        let (code, text) = ("a_code".to_owned(), "damaged, reason=\"a bit\"".to_owned());
+        assert_eq!(take(), [LogEvent { code, text }]);
+        assert!(take().is_empty());
         assert_eq!(take_warning().as_deref(), Some("nothing bad"));
     }
 }

@@ -2,9 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use node::log_code;
+
 use super::Run;
 use crate::fleet::{FIRST, Number};
-use crate::oracles::logged_errors;
+use crate::oracles::logged_errors::{self, LogEvent};
 use crate::oracles::watch::Finding;
 use crate::script::{Area, Event};
 use crate::world::{IncarnationId, Message};
@@ -17,10 +19,13 @@ pub(super) struct Damage {
 }
 
 impl Damage {
-    /// Returns whether the message reports damage that the script did not cause.
-    fn is_unplanned(&self, number: Number, message: &str) -> bool {
-        let is_of_log = message.contains("log is damaged") || message.contains("seachange rebuild");
-        (is_of_log && !self.log.contains(&number)) || (message.contains("damaged") && !self.any.contains(&number))
+    /// Returns whether an error with `code` reports damage that the script did not cause.
+    fn is_unplanned(&self, number: Number, code: &str) -> bool {
+        match code {
+            log_code::LOG_DAMAGED => !self.log.contains(&number),
+            log_code::DATA_DAMAGED => !self.any.contains(&number),
+            _ => false,
+        }
     }
 }
 
@@ -35,11 +40,6 @@ impl Run {
             self.damage.log.insert(number);
             self.durability.excuse_loss(machine);
         }
-    }
-
-    /// Returns whether the script's faults explain why a node has exited.
-    pub(super) fn is_exit_excused(&self, number: Number, reason: &str) -> bool {
-        self.excused.contains(&number) && !self.damage.is_unplanned(number, reason)
     }
 
     /// Checks the Raft messages that the last step has sent.
@@ -107,16 +107,21 @@ impl Run {
         {
             machine.observed.lock().warning = Some(warning);
         }
-        for complaint in logged_errors::take() {
+        for LogEvent { code, text } in logged_errors::take() {
             let number = node().map_or(0, |machine| machine.number);
-            if complaint.contains(logged_errors::LOG_REVERTED) {
+            let violation = |oracle| Err((oracle, format!("node {number}: {text}")));
+            let is_poison = self.poisoned && code == log_code::ENTRY_FAILED;
+            if code == logged_errors::LOG_REVERTED {
                 if self.damage.log.is_empty() {
-                    return Err(("follower logs never revert", format!("node {number}: {complaint}")));
+                    return violation("follower logs never revert");
                 }
-            } else if self.damage.is_unplanned(number, &complaint) {
-                return Err(("no damage without a cause", format!("node {number}: {complaint}")));
-            } else if self.excused.is_empty() && !self.is_caused_by_poison(&complaint) {
-                return Err(("no complaint without a cause", format!("node {number}: {complaint}")));
+            } else if self.damage.is_unplanned(number, &code) {
+                return violation("no damage without a cause");
+            } else if self.excused.is_empty() && !is_poison {
+                return violation("no unexpected errors");
+            }
+            if let Some(machine) = node() {
+                machine.observed.lock().error_codes.insert(code);
             }
         }
         Ok(())

@@ -391,11 +391,6 @@ impl Run {
         self.check_progress()
     }
 
-    /// Returns whether a node's error or exit was caused by the poison command.
-    fn is_caused_by_poison(&self, reason: &str) -> bool {
-        self.poisoned && reason.contains("this program failed at entry")
-    }
-
     fn check_progress(&mut self) -> Result<(), Finding> {
         let (now, steps) = (self.world.now(), self.world.steps());
         // The subtraction saturates, because a task that blocks without yielding is ahead of the clock during its step.
@@ -419,18 +414,20 @@ impl Run {
         }
         let reason = machine.unrequested_exit();
         // A node that cannot join, because no member can admit it, exits and is restarted.
-        let join_failed = |reason: &String| reason.starts_with("could not join the cluster");
-        let expected = |reason: &String| join_failed(reason) || self.is_caused_by_poison(reason);
-        if let Some(reason) = reason.as_ref().filter(|reason| !expected(reason))
-            && !self.is_exit_excused(number, reason)
-        {
-            return Err(("nodes go on", format!("node {number} exited unexpectedly: {reason}")));
+        let is_expected = machine.failed_to_join()
+            || (self.poisoned && machine.has_logged(node::log_code::ENTRY_FAILED))
+            || self.excused.contains(&number);
+        if let Some(reason) = reason.as_ref().filter(|_| !is_expected) {
+            return Err((
+                "no unexpected exits",
+                format!("node {number} exited unexpectedly: {reason}"),
+            ));
         }
         // After the faults have ended, a node that was still stopping on request must be restarted too.
         if reason.is_some() || machine.powered_off || self.faults_ended {
             self.to_start.push((self.world.now() + RESTART_DELAY, number));
         }
-        if reason.is_some_and(|reason| reason.contains("seachange rebuild")) {
+        if reason.is_some() && machine.has_logged(node::log_code::LOG_DAMAGED) {
             self.rebuild(number);
         }
         Ok(())

@@ -29,11 +29,7 @@ fn panic_reports_message_and_backtrace() {
     let (outcome, diagnostics) = run(&guest_with("(call $charge) (i64.const 0)", MESSAGES));
     let why = "panicked at src/lib.rs:7:9: out of fees";
     assert_eq!(outcome, CallOutcome::Trapped(Trap::Panic(why.into())));
-    let Some(TrapDetails {
-        reason: reason,
-        functions,
-    }) = diagnostics.trap
-    else {
+    let Some(TrapDetails { reason, functions }) = diagnostics.trap else {
         panic!("no trap details were reported");
     };
     assert_eq!((reason.as_str(), functions[0].as_str()), (why, "charge"));
