@@ -135,7 +135,8 @@ pub(crate) struct Encoded {
 impl Encoded {
     /// Encodes a `POST` with a JSON body. `what` describes the body for error messages.
     pub fn json(target: String, body: &impl Serialize, what: &str) -> Result<Encoded, ApiError> {
-        let body = serde_json::to_vec(body).map_err(|error| ApiError::malformed(format!("{what} is invalid: {error}")))?;
+        let body =
+            serde_json::to_vec(body).map_err(|error| ApiError::malformed(format!("{what} is invalid: {error}")))?;
         if body.len() > DOCUMENT_BODY_BYTES_MAX {
             let detail = format!("{what} must not exceed {DOCUMENT_BODY_BYTES_MAX} bytes; the request had no effect");
             return Err(ApiError::new(Code::TooLarge, detail));
