@@ -26,7 +26,7 @@ mod streams;
 mod tables;
 mod telemetry;
 
-pub use http::Documents;
+pub use documents::collections::Documents;
 pub use limits::Limits;
 pub use security::authenticator::AuthOptions;
 pub use server::edge::{CompiledPrograms, Edge, EdgeOptions, KafkaPort, ModuleCheck, ProgramCheck};
@@ -36,28 +36,28 @@ pub use telemetry::{Endpoint, EntryTimes, EntryTimesOf, ExtraMetrics, InvalidEnd
 /// Returns the OpenAPI 3.1 document that every node serves at `/v1/openapi.json`. It is generated from the handlers.
 #[must_use]
 pub fn openapi() -> bytes::Bytes {
-    http::openapi_text()
+    http::openapi::text()
 }
 
 /// Converts a manifest from the public API's type to the log's type. The state machine validates it.
 #[must_use]
 pub fn read_manifest(manifest: client::wire::Manifest) -> machine::Manifest {
-    http::read_manifest(manifest)
+    apps::read_manifest(manifest)
 }
 
 /// Extracts the contract from a manifest of the public API: the declarations that the log's manifest type does not
-/// hold. Returns `None` if there are none.
+/// hold. Returns `None` if the manifest has no such declarations.
 ///
 /// # Errors
 /// Returns a human-readable description of the part that cannot be parsed.
 pub fn read_contract(manifest: &client::wire::Manifest) -> Result<Option<machine::Contract>, String> {
-    http::read_contract(manifest)
+    apps::read_contract(manifest)
 }
 
 /// Converts the results of compiling a manifest's programs into dry-run checks.
 #[must_use]
 pub fn show_programs(compiled: CompiledPrograms) -> Vec<client::wire::Check> {
-    http::show_programs(compiled)
+    apps::programs::show(compiled)
 }
 
 #[cfg(test)]

@@ -159,7 +159,7 @@ mod tests {
         let mut together = CommandBatcher::of(Some(Arc::new(Caller::named("ada"))));
         let half = || submit(true, ATOMIC_BATCH_BYTES_MAX / 2 - 66);
         let given = (0..4).flat_map(|correlation| together.add(correlation, half()));
-        assert_eq!(given.map(|asked| asked.response_count()).collect::<Vec<_>>(), [1, 1, 1]);
+        assert_eq!(given.map(|job| job.response_count()).collect::<Vec<_>>(), [1, 1, 1]);
     }
 
     #[test]

@@ -33,6 +33,7 @@ use serde::Serialize;
 
 use crate::cluster::status;
 use crate::codes::{self, ApiError};
+use crate::documents::collections::Documents;
 use crate::limits::{self, Limits};
 use crate::migration::access_cutover;
 use crate::routing::forward::Forward;
@@ -43,11 +44,6 @@ use crate::server::listener::Server;
 use crate::server::stop::Stop;
 use crate::server::workers::Workers;
 
-pub(crate) use crate::apps::programs::show as show_programs;
-pub(crate) use crate::apps::{read_contract, read_manifest};
-pub use crate::documents::collections::Documents;
-pub(crate) use crate::documents::collections::upgrade::start as start_documents_upgrade;
-pub(crate) use openapi::text as openapi_text;
 pub(crate) use routes::{is_operator_path, routes};
 
 /// The response header with the index of the entry that applied a write. A node that relays the response uses it to

@@ -33,8 +33,8 @@ pub(super) type Queued = Result<oneshot::Receiver<OperationResult>, KafkaError>;
 impl Batcher {
     pub fn new(bytes_max: usize) -> (Batcher, mpsc::UnboundedReceiver<Waiting>) {
         let (queue, waiting) = mpsc::unbounded_channel();
-        let room = Arc::new(Semaphore::new(bytes_max.max(BATCH_BYTES_MAX)));
-        (Batcher { queue, capacity: room }, waiting)
+        let capacity = Arc::new(Semaphore::new(bytes_max.max(BATCH_BYTES_MAX)));
+        (Batcher { queue, capacity }, waiting)
     }
 
     /// Queues an operation, waiting for capacity if the queue is full.
@@ -64,9 +64,9 @@ impl Batcher {
             .acquire_many_owned(bytes as u32)
             .await
             .map_err(stopping)?;
-        let (answer, answered) = oneshot::channel();
+        let (answer, receiver) = oneshot::channel();
         self.queue.send(Waiting { request, answer, bytes }).map_err(stopping)?;
-        Ok(answered)
+        Ok(receiver)
     }
 
     /// Queues an operation and waits for its result.

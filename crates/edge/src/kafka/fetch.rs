@@ -197,7 +197,7 @@ impl Broker {
             return None;
         }
         let (status, silent) = (self.cluster.status(), self.topics.unresponsive_members());
-        let follows = |node: &NodeId| {
+        let is_following = |node: &NodeId| {
             let matched = status
                 .members
                 .iter()
@@ -206,9 +206,9 @@ impl Broker {
             !silent.contains(node) && matched.is_some_and(|matched| matched.0 + READY_LAG_MAX >= status.committed.0)
         };
         members(&catalog)
-            .filter(|(_, notes)| notes.zone == rack && !notes.drained)
+            .filter(|(_, attributes)| attributes.zone == rack && !attributes.drained)
             .map(|(node, _)| node)
-            .find(follows)
+            .find(is_following)
     }
 
     /// Reads record batches, starting with the batch that contains `from`.

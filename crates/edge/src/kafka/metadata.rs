@@ -18,8 +18,8 @@ use crate::limits::{CATCH_UP_TIME_MAX, REROUTE_PAUSE};
 /// Returns the members that have a Kafka port, voters first.
 pub(super) fn members(catalog: &Catalog) -> impl Iterator<Item = (NodeId, &MemberAttributes)> {
     let members = catalog.voters.iter().chain(&catalog.learners);
-    let noted = members.filter_map(|node| Some((*node, catalog.cluster.members.notes.get(node)?)));
-    noted.filter(|(_, notes)| !notes.kafka.is_empty())
+    let described = members.filter_map(|node| Some((*node, catalog.cluster.members.notes.get(node)?)));
+    described.filter(|(_, attributes)| !attributes.kafka.is_empty())
 }
 
 /// Converts a node id to a broker id, or to -1 if there is no node.
@@ -41,9 +41,13 @@ impl Broker {
     }
 
     fn describe(&self, catalog: &Catalog, node: NodeId) -> messages::Broker {
-        let notes = catalog.member_attributes(node);
+        let attributes = catalog.member_attributes(node);
         // The log may not have this node's address yet.
-        let address = if node == self.node { &self.address } else { &notes.kafka };
+        let address = if node == self.node {
+            &self.address
+        } else {
+            &attributes.kafka
+        };
         let (host, port) = address.rsplit_once(':').unwrap_or_default();
         let endpoint = Endpoint {
             node: id_of(Some(node)),
@@ -52,7 +56,7 @@ impl Broker {
         };
         messages::Broker {
             endpoint,
-            rack: Some(notes.zone).filter(|zone| !zone.is_empty()),
+            rack: Some(attributes.zone).filter(|zone| !zone.is_empty()),
         }
     }
 }

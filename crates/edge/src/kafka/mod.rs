@@ -17,7 +17,7 @@ mod metadata;
 mod offsets;
 mod positions;
 mod produce;
-mod sign_in;
+mod sasl;
 pub(crate) mod topic_routes;
 mod topics;
 

@@ -8,6 +8,7 @@ use machine::{Catalog, Cluster, Contract, MeterNumber, Topics, TransformError, V
 use super::connection::ConnectionContext;
 use super::listener::{self, EdgeHandle, Server};
 use super::workers::Workers;
+use crate::documents::collections;
 use crate::frames::Frames;
 use crate::http::{self, Api};
 use crate::kafka::Broker;
@@ -154,7 +155,7 @@ impl Edge {
             workers.clone(),
         );
         let api = Arc::new(api);
-        http::start_documents_upgrade(&api);
+        collections::upgrade::start(&api);
         let context = ConnectionContext::new(server.clone(), http::routes(api), Arc::new(frames));
         listener::accept(&context, listener, None);
         if let Some(port) = kafka {

@@ -51,11 +51,11 @@ pub(super) struct Wait {
 }
 
 impl RequestTimings {
-    pub fn new(received: Moment, given: Option<Parent>, asked: bool) -> RequestTimings {
+    pub fn new(received: Moment, given: Option<Parent>, trace_requested: bool) -> RequestTimings {
         RequestTimings {
             received,
             parent: given,
-            trace_requested: asked,
+            trace_requested,
             span_context: OnceLock::new(),
             recorded: Mutex::default(),
         }
