@@ -313,9 +313,9 @@ fn show_history(change: &Change, shows_data: bool) -> Vec<wire::ChangeEvent> {
         time_ms: event.time.0,
         code: event.what.code().to_owned(),
         what: if shows_data {
-            event.to_string()
+            event.message()
         } else {
-            redact::redacted_event(event).to_string()
+            redact::redacted_event(event).message()
         },
     };
     change.history.iter().map(show).collect()
@@ -347,7 +347,7 @@ pub(crate) fn show_stage(stage: Stage) -> wire::Stage {
 fn show_cause(cause: &RevertCause) -> wire::RevertCause {
     let (code, command, detail) = match cause {
         RevertCause::Unconfirmed(_) => ("unconfirmed", None, cause.to_string()),
-        RevertCause::Failed(command, failure) => (failure.code().name(), Some(command), failure.to_string()),
+        RevertCause::Failed(command, failure) => (failure.code().name(), Some(command), failure.message()),
         RevertCause::Refused(command, reply) => ("refusals", Some(command), reply.clone()),
     };
     wire::RevertCause {

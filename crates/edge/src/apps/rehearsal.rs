@@ -28,7 +28,7 @@ pub(crate) fn record(catalog: &Catalog, id: ChangeId) -> Option<RehearsalRecord>
         index: sample.index.0,
         place: sample.place,
         command: sample.command.clone(),
-        what: sample.what.clone(),
+        what: machine::translate(&sample.what),
     });
     Some(RehearsalRecord {
         asked: RehearsalRequest {

@@ -173,6 +173,6 @@ fn table_record(spec: &MigrationTable, progress: &TableProgress) -> MigrationTab
         deleted: progress.deleted,
         left_out: progress.left_out,
         reached: progress.reached.map(|index| index.0),
-        stuck: progress.stuck.as_ref().map(ToString::to_string),
+        stuck: progress.stuck.as_ref().map(machine::RowViolation::message),
     }
 }

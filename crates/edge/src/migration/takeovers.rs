@@ -42,7 +42,11 @@ pub(crate) async fn list(State(api): State<Arc<Api>>) -> Result<Json<TakeoverLis
             from: takeover.plan.from.clone(),
             switch_index: change.switch_index.map(|index| index.0),
             left_behind: takeover.plan.left_behind.clone(),
-            last: change.history.last().map(ToString::to_string).unwrap_or_default(),
+            last: change
+                .history
+                .last()
+                .map(machine::ChangeEvent::message)
+                .unwrap_or_default(),
         })
     };
     Ok(Json(TakeoverList {

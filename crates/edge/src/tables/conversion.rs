@@ -76,7 +76,7 @@ pub(crate) fn verified(catalog: &Catalog, change: ChangeId) -> Vec<VerifiedRecor
 fn sample(sample: &Unconverted) -> UnconvertedRow {
     UnconvertedRow {
         key: String::from_utf8_lossy(&sample.key).into_owned(),
-        why: sample.why.clone(),
+        why: machine::translate(&sample.why),
     }
 }
 

@@ -68,7 +68,7 @@ pub(crate) fn records(catalog: &Catalog, application: &str) -> Vec<IndexRecord> 
         done_ms: index.done.map(|done| done.0),
         duplicates: index.duplicates,
         failed: index.failed,
-        samples: index.samples.iter().map(ToString::to_string).collect(),
+        samples: index.samples.iter().map(machine::RowViolation::message).collect(),
         paused: indexes.paused,
         rows_per_second: indexes.rate,
     });

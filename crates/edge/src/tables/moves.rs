@@ -25,7 +25,7 @@ pub(crate) fn records(catalog: &Catalog, application: &str) -> Vec<MoveRecord> {
         done_ms: progress.done.map(|done| done.0),
         clashes: progress.clashes,
         failed: progress.failed,
-        samples: progress.samples.iter().map(ToString::to_string).collect(),
+        samples: progress.samples.iter().map(machine::RowViolation::message).collect(),
         paused: moving.paused,
         rows_per_second: moving.rate,
     });

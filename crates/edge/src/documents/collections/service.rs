@@ -261,7 +261,7 @@ fn unique_violation(api: &Api, context: &RequestContext, catalog: &Catalog, id: 
     let sample = index
         .samples
         .first()
-        .map_or_else(String::new, |sample| format!(" ({sample})"));
+        .map_or_else(String::new, |sample| format!(" ({})", sample.message()));
     Some(format!(
         "{count} documents have the same values as others in the unique index {name}{sample}"
     ))

@@ -125,9 +125,11 @@ async fn violates_precondition(api: &Api, collection: &str, write: &DocumentWrit
 fn is_missing_collection(error: &ApiError, collection: &str) -> bool {
     // The module of 0.2.0 fails with the same code for a key or row past its limit.
     let name = collection.to_owned();
-    let missing_table = Failure::from(Cause::UndeclaredTable { name }).to_string();
+    let missing_table = Failure::from(Cause::UndeclaredTable { name });
+    // A leader or successor that runs 0.2.0 reports the frozen message.
+    let messages = [missing_table.message(), missing_table.to_string()];
     error.code() == Code::UnknownApplication
-        || (error.code() == Code::ApplicationMisuse && error.0.detail == missing_table)
+        || (error.code() == Code::ApplicationMisuse && messages.contains(&error.0.detail))
 }
 
 fn explain_failure(api: &Api, collection: &str, writes: &[DocumentWrite], error: ApiError) -> ApiError {
@@ -168,6 +170,16 @@ fn explain_refusal(reply: &[u8], writes: &[DocumentWrite]) -> ApiError {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn missing_table_is_recognized_from_any_release() {
+        let failure = Failure::from(Cause::UndeclaredTable { name: "books".into() });
+        let released = ApiError::new(Code::ApplicationMisuse, failure.to_string());
+        for error in [codes::from_failure(&failure, Index(1)), released] {
+            assert!(is_missing_collection(&error, "books"));
+            assert!(!is_missing_collection(&error, "films"));
+        }
+    }
 
     #[test]
     fn skipped_chunks_fail_the_precondition() {

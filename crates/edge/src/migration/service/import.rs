@@ -83,7 +83,7 @@ pub(crate) async fn send_rows(
         MigrationRowsTaken {
             index: index.0,
             taken: now.read.saturating_sub(before.read),
-            stuck: now.stuck.map(|row| row.to_string()),
+            stuck: now.stuck.map(|row| row.message()),
         }
     })
     .await
