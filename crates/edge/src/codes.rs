@@ -161,7 +161,7 @@ pub(crate) fn from_read_error(error: &ReadError) -> ApiError {
 
 /// Converts the failure of a command in the entry at `index`.
 pub(crate) fn from_failure(failure: &Failure, index: Index) -> ApiError {
-    ApiError::new(from_failure_code(failure.code()), failure.to_string()).at(index)
+    ApiError::new(from_failure_code(failure.code()), failure.message()).at(index)
 }
 
 /// Returns the error for a session that has expired or no longer retains the sequence number.
@@ -245,9 +245,9 @@ mod tests {
 
     #[test]
     fn unknown_rejection_code_is_kept_in_detail() {
-        let refusal = from_rejection("version_exists", "version 2 is there already");
+        let refusal = from_rejection("version_exists", "version 2 already exists");
         assert_eq!(refusal.code(), Code::ChangeRefused);
-        assert_eq!(refusal.0.detail, "version 2 is there already (version_exists)");
+        assert_eq!(refusal.0.detail, "version 2 already exists (version_exists)");
         assert_eq!(from_rejection("unknown_change", "x").code(), Code::UnknownChange);
     }
 }

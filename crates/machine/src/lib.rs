@@ -19,6 +19,7 @@ mod security;
 mod state;
 mod streams;
 mod tables;
+mod wording;
 
 #[cfg(test)]
 #[path = "../../../testing/allocations.rs"]
@@ -86,7 +87,7 @@ pub use security::access::{
     ANONYMOUS, AUDIT_STREAM, Access, Action, Attributed, BUILT_IN, Caller, ChangeAccess, DOCUMENTS, Grant, Holder,
     OWNER, ParseGrantError, Pattern, Permission, Requester, Right, ScramKeys, Token, TokenId, Verdict, upload_name,
 };
-pub use state::catalog::{Application, ApplicationVersion, Catalog, ClusterCatalog, Module, Node, Removed};
+pub use state::catalog::{Application, ApplicationVersion, Catalog, ClusterCatalog, Module, Node, Removed, Section};
 pub use state::checkpoint_meta::{CheckpointMeta, RowSums};
 pub use state::comparison::{Comparison, Difference};
 pub use state::machine::{LEVEL_MAX, Machine, NODE_TABLE, Output, SYSTEM_TABLE, Stop, World};
@@ -104,3 +105,4 @@ pub use tables::moves::{
 pub use tables::timers::{
     EXPIRY, FAILED_TIMERS, ResolveTimers, TIMER_VERSION_PREFIX, TIMERS, TimerAction, timer_command,
 };
+pub use wording::translate;

@@ -17,7 +17,7 @@ use crate::{
 impl Machine {
     pub(crate) fn apply_control(&mut self, index: Index, body: Body, world: &mut World<'_>) -> Result<Decision, Stop> {
         if body.needs_genesis() && self.catalog.cluster.level == Level(0) {
-            let message = "the cluster has not begun: its first entry is missing";
+            let message = "the cluster is not initialized: its first log entry is missing";
             return Ok(refused("no_cluster", message));
         }
         let time = self.position.time;
@@ -101,7 +101,7 @@ impl Machine {
 
     fn apply_genesis(&mut self, index: Index, genesis: Genesis) -> Decision {
         if self.catalog.cluster.level != Level(0) {
-            return refused("cluster_exists", "the cluster has begun already");
+            return refused("cluster_exists", "the cluster is already initialized");
         }
         crate::members::found(self.catalog_mut(), genesis);
         Decision::Done { index }
@@ -128,13 +128,13 @@ impl Machine {
         let mark = self.comparison().mark;
         if report.mark != mark {
             let reason = format!(
-                "digests are compared as of entry {mark}, and this report is as of entry {}",
+                "the current digest comparison is for entry {mark}, but this report is for entry {}",
                 report.mark
             );
             return refused("mark_superseded", reason);
         }
         if !self.catalog.cluster.nodes.contains_key(&report.node) {
-            return refused("unknown_node", format!("node {} was never registered", report.node));
+            return refused("unknown_node", format!("node {} is not registered", report.node));
         }
         self.comparison_mut().found.insert(report.node, report.digest);
         Decision::Done { index }
@@ -149,7 +149,7 @@ impl Machine {
         let time = self.position.time;
         if chunk.bytes_total > limits::MODULE_BYTES_MAX as u64 || chunk.bytes_total == 0 {
             let reason = format!(
-                "the module has {} bytes: 1 to {} are allowed",
+                "the module is {} bytes, but its size must be between 1 and {} bytes",
                 chunk.bytes_total,
                 limits::MODULE_BYTES_MAX
             );
@@ -165,7 +165,7 @@ impl Machine {
         if module.bytes_total != chunk.bytes_total || end > chunk.bytes_total || chunk.bytes.is_empty() {
             return Ok(refused(
                 "module_chunk_invalid",
-                "the piece does not fit the module as it was announced",
+                "the chunk does not match the declared size of the module",
             ));
         }
         if end <= module.bytes_here {
@@ -176,7 +176,7 @@ impl Machine {
         }
         if chunk.at != module.bytes_here {
             let reason = format!(
-                "the piece begins at {}, and {} bytes are here: send them in order",
+                "the chunk starts at offset {}, but {} bytes have been received: upload the chunks in order",
                 chunk.at, module.bytes_here
             );
             return Ok(refused("module_chunk_out_of_order", reason));
@@ -201,7 +201,7 @@ impl Machine {
         }
         self.drop_module(chunk.module, world)?;
         let reason = format!(
-            "the bytes that arrived do not have the digest {}: send the module again",
+            "the uploaded bytes do not match the digest {}: upload the module again",
             chunk.module
         );
         Ok(refused("module_digest_mismatch", reason))
@@ -236,9 +236,11 @@ fn with_all_members(level: Level) -> RaiseWithout {
 fn misrouted(body: &Body) -> Result<Decision, Stop> {
     match body {
         Body::ChangeAccess(_) => {
-            let message = "nobody has asked for it who could say who may do what";
+            let message = "an access change requires an authenticated requester";
             Ok(refused("permission_denied", message))
         }
-        other => Err(Stop::Halt(format!("an entry reached the wrong path: {other:?}"))),
+        other => Err(Stop::Halt(format!(
+            "an entry was dispatched to the wrong handler: {other:?}"
+        ))),
     }
 }

@@ -124,7 +124,7 @@ impl Machine {
             && *level > world.level_max
         {
             return Err(Stop::Park(format!(
-                "entry {index} switches on level {level}, and this binary knows levels up to {}: run a newer binary",
+                "entry {index} enables level {level}, but this binary supports levels up to {}: run a newer binary",
                 world.level_max
             )));
         }
@@ -140,7 +140,8 @@ impl Machine {
         let level = self.catalog.cluster.level;
         (level > level_max).then(|| {
             format!(
-                "the cluster has switched on level {level}, and this binary knows levels up to {level_max}: run a newer binary"
+                "the cluster is at level {level}, but this binary supports levels up to {level_max}: run a newer \
+                 binary"
             )
         })
     }
@@ -149,10 +150,11 @@ impl Machine {
 fn undecodable(index: Index, error: &Error) -> String {
     match error {
         Error::Unknown { what, number, .. } => format!(
-            "entry {index} holds {what} {number}, which this binary does not know: run a newer binary; nothing was skipped"
+            "entry {index} contains {what} {number}, which this binary does not support: run a newer binary; the \
+             entry was not skipped"
         ),
         Error::Short { .. } | Error::Invalid { .. } => {
-            format!("entry {index} cannot be read ({error}); nothing was skipped")
+            format!("entry {index} cannot be decoded ({error}); the entry was not skipped")
         }
     }
 }

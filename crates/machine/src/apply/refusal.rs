@@ -90,7 +90,7 @@ const NAMES: [&str; 78] = [
 /// Returns the result of a refused entry, which has no effect. `code` must be one of [`NAMES`].
 #[must_use]
 pub fn refused(code: &'static str, reason: impl Into<String>) -> Decision {
-    debug_assert!(NAMES.binary_search(&code).is_ok(), "{code} is missing in refusal.rs");
+    debug_assert!(NAMES.binary_search(&code).is_ok(), "{code} is missing from refusal.rs");
     Decision::Refused {
         code,
         reason: reason.into(),

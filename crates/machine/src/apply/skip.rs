@@ -77,7 +77,7 @@ impl Machine {
         }
         if skip.entry != index || by <= index {
             return Err(Stop::Halt(format!(
-                "the decision in entry {by} to skip entry {} was taken for one about entry {index}",
+                "entry {by} orders a skip of entry {}, but the order was applied to entry {index}",
                 skip.entry
             )));
         }
@@ -110,7 +110,7 @@ impl Machine {
                 replies.iter().for_each(|reply| reply.encode_for_digest(catalog, trail));
                 Output::Replies(replies)
             }
-            None => Output::Decision(super::refusal::refused("entry_skipped", cause.to_string())),
+            None => Output::Decision(super::refusal::refused("entry_skipped", cause.message())),
         };
         let skipped = Skipped {
             by,
@@ -131,8 +131,7 @@ impl Machine {
     pub(crate) fn skip_decided(&self, index: Index, skip: &SkipEntry) -> Result<Decision, Stop> {
         let entry = skip.entry;
         if entry >= index {
-            let reason =
-                format!("entry {entry} does not lie before this decision: nothing can be skipped ahead of time");
+            let reason = format!("cannot skip entry {entry}: only an entry that is already in the log can be skipped");
             return Ok(super::refusal::refused("entry_ahead", reason));
         }
         if self.catalog.skipped.contains_key(&entry) {
@@ -141,7 +140,9 @@ impl Machine {
             Err(Stop::Diverged {
                 entry,
                 by: index,
-                reason: format!("entry {index} decides that entry {entry} is skipped, and this node has applied that"),
+                reason: format!(
+                    "entry {index} orders a skip of entry {entry}, but this node has already applied that entry"
+                ),
             })
         }
     }
@@ -156,7 +157,10 @@ impl SkipEntry {
         if self.reason.len() <= limits::REASON_BYTES_MAX {
             Ok(())
         } else {
-            Err(format!("a reason has {} bytes at most", limits::REASON_BYTES_MAX))
+            Err(format!(
+                "the reason exceeds the limit of {} bytes",
+                limits::REASON_BYTES_MAX
+            ))
         }
     }
 }

@@ -41,14 +41,17 @@ pub fn next_without(catalog: &Catalog, id: ChangeId, down: &BTreeSet<NodeId>) ->
 pub(crate) fn go_on_without(catalog: &mut Catalog, index: Index, time: TimeMs, request: GoOnWithout) -> Decision {
     let GoOnWithout { change: id, nodes } = request;
     let Some(change) = catalog.changes.get(&id) else {
-        return refused("unknown_change", format!("there is no change {id}"));
+        return refused("unknown_change", format!("change {id} does not exist"));
     };
     if change.stage != Stage::Preparing {
-        let reason = format!("change {id} waits for no voter: it is {}", change.stage.name());
+        let reason = format!(
+            "change {id} is not waiting for any voter: it is {}",
+            change.stage.name()
+        );
         return refused("step_refused", reason);
     }
     if nodes.is_empty() {
-        return refused("step_refused", "name the voters that it is to go on without");
+        return refused("step_refused", "specify at least one voter to exclude");
     }
     let awaited = catalog.required_voters(id);
     let heard = nodes
@@ -56,11 +59,12 @@ pub(crate) fn go_on_without(catalog: &mut Catalog, index: Index, time: TimeMs, r
         .find(|node| !awaited.contains(node) || change.readiness.contains_key(node));
     if let Some(node) = heard {
         let name = catalog.node_name(*node);
-        let reason = format!("change {id} does not wait for {name} to report: it has reported, or has no vote");
+        let reason =
+            format!("change {id} is not waiting for {name}: that node has already reported, or is not a voter");
         return refused("step_refused", reason);
     }
     if !leaves_majority(catalog, id, &nodes) {
-        let reason = format!("without them change {id} would have no majority of the voters: start one of them");
+        let reason = format!("change {id} would have no quorum without those voters: start one of them");
         return refused("step_refused", reason);
     }
     let what = ChangeEventKind::GoesOnWithout {

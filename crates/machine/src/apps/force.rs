@@ -81,8 +81,8 @@ fn check_readable(catalog: &Catalog, name: &str, stored: &[(String, BTreeSet<Sha
             |shape: &&Shape| **shape != reads && catalog.converter(version, None, table, (**shape, reads)).is_none();
         if let Some(shape) = shapes.iter().find(is_unread) {
             let reason = format!(
-                "table {table} may hold rows of shape {shape}, version {} reads shape {reads}, and no version at hand converts \
-                 between the two",
+                "table {table} may contain rows of shape {shape}, but version {} reads shape {reads}, and no \
+                 available version converts between those shapes",
                 version.manifest.version
             );
             return Err(refused("shape_not_converted", reason));

@@ -216,11 +216,11 @@ pub(crate) fn retire(catalog: &mut Catalog, index: Index, request: RetireVersion
         .retained_versions(&application)
         .find(|kept| kept.manifest.version == version);
     let Some(kept) = kept else {
-        let reason = format!("version {version} of {application} never answered, or was let go before");
+        let reason = format!("version {version} of {application} was never active, or is already retired");
         return refused("nothing_to_let_go", reason);
     };
     if !catalog.can_retire(kept, &catalog.callable(&application)) {
-        let reason = format!("version {version} of {application} may still be called");
+        let reason = format!("version {version} of {application} is still in use");
         return refused("version_needed", reason);
     }
     catalog.retired.entry(application).or_default().insert(version);
@@ -242,16 +242,19 @@ pub(crate) fn may_drop(catalog: &Catalog, time: TimeMs, request: &DropModule) ->
     let Some(module) = catalog.modules.get(&request.module) else {
         return Err(refused(
             "unknown_module",
-            format!("module {} is not here", request.module),
+            format!("module {} does not exist", request.module),
         ));
     };
     if catalog.modules_needed().contains(&request.module) {
-        let reason = format!("module {} is needed by a version that may be called", request.module);
+        let reason = format!(
+            "module {} is required by a version that is still in use",
+            request.module
+        );
         return Err(refused("module_needed", reason));
     }
     if !module.is_idle(time) {
         let reason = format!(
-            "module {} came a short time ago: somebody may be about to plan with it",
+            "module {} was uploaded recently, and may be needed for a change that is about to be planned",
             request.module
         );
         return Err(refused("module_needed", reason));

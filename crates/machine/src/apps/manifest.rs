@@ -55,7 +55,7 @@ record!(Manifest {
 
 /// The reason why a manifest is invalid.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("the manifest is refused: {0}")]
+#[error("invalid manifest: {0}")]
 pub struct Error(pub String);
 
 /// Returns whether `name` is valid for an application, command, query, table or node: 1 to 64 characters from `a-z
@@ -77,18 +77,18 @@ impl Manifest {
         let refuse = |text: String| Err(Error(text));
         if !is_name(&self.application) {
             return refuse(format!(
-                "application {:?} is no name: use 1 to {} of a-z 0-9 - _, a letter first",
+                "invalid application name {:?}: use 1 to {} characters from a-z 0-9 - _, starting with a letter",
                 self.application,
                 limits::NAME_BYTES_MAX
             ));
         }
         if self.version.0 == 0 {
-            return refuse("version 0: versions count from 1".into());
+            return refuse("the version must be at least 1".into());
         }
         let bytes = self.to_bytes().len();
         if bytes > limits::MANIFEST_BYTES_MAX {
             return refuse(format!(
-                "it has {bytes} bytes: {} are the most",
+                "its size of {bytes} bytes exceeds the limit of {} bytes",
                 limits::MANIFEST_BYTES_MAX
             ));
         }
@@ -101,13 +101,15 @@ impl Manifest {
             .chain(self.tables.iter().map(|table| &table.name))
         {
             if !is_name(name) {
-                return refuse(format!("{name:?} is no name: use a-z 0-9 - _, a letter first"));
+                return refuse(format!(
+                    "invalid name {name:?}: use characters from a-z 0-9 - _, starting with a letter"
+                ));
             }
         }
         for command in &self.commands {
             if command.versions.is_empty() || command.versions.contains(&0) {
                 return refuse(format!(
-                    "command {} names no version, or version 0: name those it takes, from 1",
+                    "command {} must list at least one payload version, and versions start at 1",
                     command.name
                 ));
             }
@@ -115,7 +117,7 @@ impl Manifest {
         for table in &self.tables {
             if table.shape.0 == 0 || table.converts.contains(&table.shape) || table.converts.contains(&Shape(0)) {
                 return refuse(format!(
-                    "table {}: shapes count from 1, and `converts` names shapes other than its own",
+                    "table {}: shapes start at 1, and `converts` must not include the table's own shape",
                     table.name
                 ));
             }
@@ -124,7 +126,8 @@ impl Manifest {
         for stream in &self.streams {
             if !stream.strip_prefix(&prefix).is_some_and(is_name) {
                 return refuse(format!(
-                    "stream {stream:?} must be named {prefix}NAME, so that applications cannot take each other's"
+                    "stream {stream:?} must be named {prefix}NAME, so that it cannot collide with another \
+                     application's streams"
                 ));
             }
         }
@@ -142,13 +145,13 @@ impl Manifest {
             let count = names.len();
             if count > limits::MANIFEST_ITEMS_MAX {
                 return Err(Error(format!(
-                    "{count} {what}: {} are the most",
+                    "{count} {what} exceed the limit of {}",
                     limits::MANIFEST_ITEMS_MAX
                 )));
             }
             names.sort_unstable();
             if let Some(twice) = names.windows(2).find(|pair| pair[0] == pair[1]) {
-                return Err(Error(format!("{what} name {:?} twice", twice[0])));
+                return Err(Error(format!("`{what}` lists {:?} twice", twice[0])));
             }
         }
         Ok(())
@@ -189,6 +192,6 @@ mod tests {
         assert_eq!(manifest.check(), Ok(()));
         manifest.about = "x".repeat(limits::MANIFEST_BYTES_MAX);
         let refusal = manifest.check().map_err(|error| error.to_string());
-        assert!(refusal.is_err_and(|text| text.contains("are the most")));
+        assert!(refusal.is_err_and(|text| text.contains("the limit of")));
     }
 }

@@ -31,73 +31,73 @@ pub(super) struct Precondition {
 pub(super) const PRECONDITIONS: [Precondition; 12] = [
     Precondition {
         name: "manifest",
-        holds: "the manifest is in order",
+        holds: "the manifest is valid",
         may_be_forced: false,
         check: check_manifest,
     },
     Precondition {
         name: "module",
-        holds: "the code is here, and its meter is known",
+        holds: "the code is available, and its meter is supported",
         may_be_forced: false,
         check: check_code,
     },
     Precondition {
         name: "no_other_change",
-        holds: "no other change of the application is under way",
+        holds: "no other change of the application is in progress",
         may_be_forced: false,
         check: check_running,
     },
     Precondition {
         name: "room",
-        holds: "the cluster has room for the application",
+        holds: "the cluster's application limit is not exceeded",
         may_be_forced: false,
         check: check_application_limit,
     },
     Precondition {
         name: "newer",
-        holds: "its number is higher than that of the version in force",
+        holds: "the version number is higher than that of the active version",
         may_be_forced: true,
         check: check_newer,
     },
     Precondition {
         name: "number",
-        holds: "no other version in force had its number",
+        holds: "the version number has not been used for different code or a different manifest",
         may_be_forced: true,
         check: check_number,
     },
     Precondition {
         name: "contract",
-        holds: "its programs are in order, and there is what runs them",
+        holds: "the jq programs are valid, and the application that runs them is installed",
         may_be_forced: false,
         check: check_contract,
     },
     Precondition {
         name: "commands",
-        holds: "it takes all that clients may send now",
+        holds: "the version accepts every command that clients can currently send",
         may_be_forced: true,
         check: check_commands,
     },
     Precondition {
         name: "schemas",
-        holds: "what a payload may be stays so under its number",
+        holds: "the schemas of existing payload versions are unchanged",
         may_be_forced: true,
         check: check_schemas,
     },
     Precondition {
         name: "events",
-        holds: "consumers get its events in the version that they know",
+        holds: "every pinned consumer still receives events in its pinned version",
         may_be_forced: true,
         check: check_events,
     },
     Precondition {
         name: "shapes",
-        holds: "it reads rows of every shape that was ever written",
+        holds: "the version can read rows of every shape that has been written",
         may_be_forced: true,
         check: check_shapes,
     },
     Precondition {
         name: "moves",
-        holds: "no row is left behind where tables change",
+        holds: "the table moves cover all existing rows",
         may_be_forced: false,
         check: check_moves,
     },
@@ -136,12 +136,12 @@ pub(super) fn check_safeguards(
 ) -> Result<(), Decision> {
     if plan.finalize && safeguards.may_revert() {
         let reason =
-            "a change that is finalized as it switches cannot be taken back by itself: leave out one of the two";
+            "a change that is finalized at the switch cannot be reverted automatically: remove one of the two options";
         return Err(refused("plan_contradicts_itself", reason));
     }
     if safeguards.refusals_max.is_some_and(|max| max > limits::REFUSALS_MAX) {
         let reason = format!(
-            "it would be taken back only after more than {} refusals: that many are the most, give fewer",
+            "the refusal threshold for an automatic revert exceeds the limit of {}: use a lower threshold",
             limits::REFUSALS_MAX
         );
         return Err(refused("plan_contradicts_itself", reason));
@@ -149,13 +149,13 @@ pub(super) fn check_safeguards(
     let unfit = |why: &String| why.is_empty() || why.len() > limits::REASON_BYTES_MAX;
     if safeguards.allow_breaking.as_ref().is_some_and(unfit) {
         let reason = format!(
-            "a change that breaks clients says why, in 1 to {} bytes",
+            "a breaking change requires a reason of 1 to {} bytes",
             limits::REASON_BYTES_MAX
         );
         return Err(refused("plan_contradicts_itself", reason));
     }
     if active_manifest(catalog, plan).is_none() && (safeguards.rehearse.is_some() || safeguards.verify_data) {
-        let reason = "an installation has no commands to be rehearsed on and no rows to be looked at: leave that out";
+        let reason = "a first installation has no commands to rehearse and no rows to verify: remove those options";
         return Err(refused("plan_contradicts_itself", reason));
     }
     if let Some(rehearse) = &safeguards.rehearse {
@@ -169,7 +169,7 @@ pub(super) fn check_safeguards(
         return Err(refused("level_too_low", reason));
     }
     if safeguards.confirm_within_ms == Some(0) {
-        let reason = "no time to confirm it in: give more, or leave the deadline out";
+        let reason = "the confirmation deadline must be greater than zero: increase it or omit it";
         return Err(refused("plan_contradicts_itself", reason));
     }
     Ok(())
@@ -177,16 +177,17 @@ pub(super) fn check_safeguards(
 
 fn check_rehearsal(plan: &RehearsalPlan) -> Result<(), Decision> {
     if plan.commands == 0 && plan.for_ms == 0 {
-        let reason = "a rehearsal of no command for no time: say how many commands, or how long";
+        let reason = "a rehearsal requires a number of commands or a duration";
         return Err(refused("plan_contradicts_itself", reason));
     }
     if plan.one_in == 0 {
-        let reason = "one command in none is rehearsed: 1 stands for every one";
+        let reason = "the rehearsal's sampling interval must be at least 1, which rehearses every command";
         return Err(refused("plan_contradicts_itself", reason));
     }
     if plan.expected.len() > limits::EXPECTED_MAX || !plan.expected.iter().all(Expected::is_valid) {
         let reason = format!(
-            "a rehearsal may expect {} differences, each with a name and a JSON pointer of up to {} bytes",
+            "a rehearsal accepts at most {} expected differences, each with a valid name and a JSON pointer of at \
+             most {} bytes",
             limits::EXPECTED_MAX,
             limits::POINTER_BYTES_MAX
         );
@@ -223,7 +224,7 @@ pub(crate) fn change_running((id, change, upgrade): (ChangeId, &Change, &Upgrade
         Stage::Preparing | Stage::Ready if ends_by_itself => "wait until it has switched, or abort it first",
         Stage::Preparing | Stage::Ready => "abort it first",
         Stage::Switched => "finalize or revert it first",
-        Stage::Finalized | Stage::Aborted | Stage::Reverted => "nothing is in the way any more",
+        Stage::Finalized | Stage::Aborted | Stage::Reverted => "it no longer blocks other changes",
     };
     let reason = format!(
         "change {id} of {} to version {} is {}: {first}",
@@ -239,7 +240,10 @@ fn check_application_limit(catalog: &Catalog, plan: &PlanApplication, _: &Safegu
     if known || catalog.applications.len() < limits::APPLICATIONS_MAX {
         return Ok(());
     }
-    let reason = format!("a cluster holds {} applications at most", limits::APPLICATIONS_MAX);
+    let reason = format!(
+        "the cluster has reached the limit of {} applications",
+        limits::APPLICATIONS_MAX
+    );
     Err(refused("too_many_applications", reason))
 }
 
@@ -254,7 +258,8 @@ fn check_newer(catalog: &Catalog, plan: &PlanApplication, _: &Safeguards) -> Res
         return Ok(());
     }
     let reason = format!(
-        "{name} is at version {in_force}: a new version has a higher number (to go back, revert the change that brought it)"
+        "{name} is at version {in_force}: a new version must have a higher number (to roll back, revert the change \
+         that activated it)"
     );
     Err(refused("version_not_newer", reason))
 }
@@ -295,7 +300,8 @@ fn check_number(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safeguar
         return Ok(());
     }
     let reason = format!(
-        "version {} of {name} was in force before with other code or another manifest: give the new one a new number",
+        "version {} of {name} was previously active with different code or a different manifest: use a new version \
+         number",
         manifest.version
     );
     Err(refused("version_reused", reason))
@@ -312,13 +318,13 @@ fn check_contract(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safegu
     }
     if let Some(feature) = contract.needs().filter(|feature| !catalog.has(*feature)) {
         let what = match feature {
-            Feature::Indexes => "its tables have indexes",
-            Feature::Moves => "its tables have rows that move",
-            Feature::InternalCommands => "it has internal commands",
-            _ => "it has a configuration",
+            Feature::Indexes => "the manifest declares indexes",
+            Feature::Moves => "the manifest declares table moves",
+            Feature::InternalCommands => "the manifest declares internal commands",
+            _ => "the manifest declares a configuration",
         };
         let reason = format!(
-            "{what}, which takes level {} of the cluster: raise it first (seachange level raise)",
+            "{what}, which requires cluster level {}: raise the level first (seachange level raise)",
             feature.level()
         );
         return Err(refused("level_too_low", reason));
@@ -326,8 +332,8 @@ fn check_contract(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safegu
     let runs = |version: &ApplicationVersion| version.manifest.queries.iter().any(|query| query == TRANSFORM);
     if contract.programs().next().is_some() && !catalog.active_version(TRANSFORM).is_some_and(runs) {
         let reason = format!(
-            "its manifest has programs, and no application {TRANSFORM} that runs them is installed: `seachange app upgrade` \
-             installs it by itself"
+            "the manifest contains jq programs, but the application {TRANSFORM}, which runs them, is not installed: \
+             `seachange app upgrade` installs it automatically"
         );
         return Err(refused("transform_missing", reason));
     }
@@ -358,9 +364,9 @@ fn check_commands(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safegu
         return Err(refused("commands_dropped", reason));
     }
     let reason = format!(
-        "version {} of {} does not take {}, which version {} takes: clients that still send it would be refused from the \
-         switch on; name it under `commands` in the manifest and go on taking it, give a program under `upcasts` that brings it into \
-         a version that is taken, or allow it to break them and say why",
+        "version {} of {} does not accept {}, which version {} accepts, so clients that still send it would be \
+         rejected after the switch. Keep it under `commands` in the manifest, add a program under `upcasts` that \
+         converts it to an accepted version, or allow the breaking change and give a reason",
         manifest.version,
         manifest.application,
         Break::commands(&dropped),
@@ -391,9 +397,9 @@ fn check_schemas(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safegua
         return Ok(());
     };
     let reason = format!(
-        "version {} of {} gives another schema for version {version} of command {command} than the version in force: clients \
-         that send it rely on that one; give the new payload a version of its own, with an upcast from the old one, or \
-         allow it to break them and say why",
+        "version {} of {} changes the schema of version {version} of command {command}, which existing clients rely \
+         on. Give the new payload its own version and add an upcast from the old one, or allow the breaking change \
+         and give a reason",
         manifest.version, manifest.application
     );
     Err(refused("schema_changed", reason))
@@ -407,11 +413,12 @@ fn check_events(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safeguar
     }
     let manifest = &plan.manifest;
     let reason = format!(
-        "version {} of {} breaks who reads its events: {}; give a program under `downcasts` of the stream in the manifest, say \
-         with `event_version` in which version its events are, or allow it to break them and say why",
+        "version {} of {} would break consumers of its events: {}. Add a program under the stream's `downcasts` in \
+         the manifest, declare the emitted version with `event_version`, or allow the breaking change and give a \
+         reason",
         manifest.version,
         manifest.application,
-        Break::all(&broken)
+        crate::translate(&Break::all(&broken))
     );
     Err(refused("events_unserved", reason))
 }
@@ -421,7 +428,7 @@ fn check_code(catalog: &Catalog, plan: &PlanApplication, _: &Safeguards) -> Resu
         return Ok(());
     };
     if *meter > METER_MAX || meter.0 == 0 {
-        let reason = format!("meter {meter} is not one of this level's: use {METER_MAX}");
+        let reason = format!("meter {meter} is not supported at this level: use meter {METER_MAX}");
         return Err(refused("meter_unknown", reason));
     }
     match catalog.modules.get(module) {
@@ -429,13 +436,13 @@ fn check_code(catalog: &Catalog, plan: &PlanApplication, _: &Safeguards) -> Resu
         Some(here) => Err(refused(
             "module_incomplete",
             format!(
-                "module {module} has {} of {} bytes here: send the rest first",
+                "only {} of {} bytes of module {module} have been uploaded: upload the rest first",
                 here.bytes_here, here.bytes_total
             ),
         )),
         None => Err(refused(
             "module_incomplete",
-            format!("module {module} is not here: send it first"),
+            format!("module {module} has not been uploaded: upload it first"),
         )),
     }
 }
@@ -476,8 +483,9 @@ fn check_shapes(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safeguar
             .find(|shape| *shape != table.shape && !table.converts.contains(shape))
         {
             let reason = format!(
-                "rows of table {} have been written in shape {shape}, and version {} writes shape {} and does not say that it \
-                 converts {shape}: add it to `converts` in the manifest and to `migrate`",
+                "table {} may contain rows of shape {shape}, but version {} writes shape {} and does not declare a \
+                 conversion from shape {shape}: add that shape to `converts` in the manifest, and handle it in \
+                 `migrate`",
                 table.name, manifest.version, table.shape
             );
             return Err(refused("shape_not_converted", reason));

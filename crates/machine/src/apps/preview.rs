@@ -74,7 +74,7 @@ pub fn preview(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safeguard
     let contradictions = check_safeguards(catalog, plan, safeguards);
     checks.push(verdict(
         "safeguards",
-        "nothing that was asked for contradicts another",
+        "the requested options are consistent",
         contradictions,
     ));
     let before = active_manifest(catalog, plan);
@@ -90,7 +90,7 @@ pub fn preview(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safeguard
     }
     report_redeclared_tables(catalog, &plan.manifest, &mut checks);
     if catalog.voters.is_empty() {
-        let what = "the cluster has no voters yet: nothing would switch before it has".to_owned();
+        let what = "the cluster has no voters yet, so the change cannot switch".to_owned();
         checks.push(warning("voters", what));
     }
     let moved = moves::planned(catalog, plan, safeguards).into_iter();
@@ -152,28 +152,29 @@ fn report_breaking(
     if !dropped.is_empty() {
         let dropped = Break::commands(&dropped);
         broken.push(format!(
-            "clients that still send {dropped} are refused from the switch on"
+            "clients that still send {dropped} are rejected after the switch"
         ));
     }
     if !events.is_empty() {
-        broken.push(Break::all(&events));
+        broken.push(crate::translate(&Break::all(&events)));
     }
     if let Some(CommandSchema { command, version, .. }) = schema {
         broken.push(format!(
-            "version {version} of command {command} gets another schema than clients rely on that send it"
+            "the schema of version {version} of command {command} changes, although existing clients rely on it"
         ));
     }
     if broken.is_empty() {
         checks.push(Check {
             name: "breaking",
             verdict: Verdict::Met,
-            what: "it breaks nobody that the manifests and pins tell of: the reason why it may is not needed, nor kept"
+            what: "no breaking change was found in the manifests or consumer pins, so the given reason is not needed \
+                 and is not stored"
                 .to_owned(),
             code: None,
         });
     }
     let warnings = broken.into_iter();
-    checks.extend(warnings.map(|what| warning("breaking", format!("{what}, which is allowed: {why}"))));
+    checks.extend(warnings.map(|what| warning("breaking", format!("{what} (allowed: {why})"))));
 }
 
 /// Adds warnings for effects that are allowed but easy to overlook.
@@ -185,8 +186,7 @@ fn warn(before: &Manifest, plan: &PlanApplication, safeguards: &Safeguards, chec
         names(&after.queries, |query| query),
     );
     if !queries.is_empty() {
-        let what =
-            format!("version {new} does not answer {queries}, which version {old} answers: whoever asks is refused");
+        let what = format!("version {new} removes {queries}, which version {old} provides: those queries will fail");
         checks.push(warning("queries", what));
     }
     let streams = removed_names(
@@ -194,15 +194,19 @@ fn warn(before: &Manifest, plan: &PlanApplication, safeguards: &Safeguards, chec
         names(&after.streams, |stream| stream),
     );
     if !streams.is_empty() {
-        let what =
-            format!("version {new} emits nothing to {streams}: whoever follows it hears nothing more, and is not told");
+        let what = format!(
+            "version {new} no longer emits to {streams}: consumers will receive no further events, and are not \
+                 notified"
+        );
         checks.push(warning("streams", what));
     }
     if plan.finalize {
-        let what = "it is finalized as it switches: there is no way back from what it writes".to_owned();
+        let what = "the change is finalized at the switch, so it cannot be reverted".to_owned();
         checks.push(warning("way_back", what));
     } else if !safeguards.revert_on_trap {
-        let what = format!("a command on which only version {new} traps fails, and the change stays");
+        let what = format!(
+            "if only version {new} traps on a command, the command fails and the change is not reverted automatically"
+        );
         checks.push(warning("way_back", what));
     }
 }
@@ -223,17 +227,17 @@ fn report_dropped_tables(
     let (name, new) = (&after.application, after.version);
     let rows = if catalog.has(Feature::KeptTables) {
         format!(
-            "its rows stay, and a later version that names it has them again, until it is purged by name: seachange app purge \
-             {name} --table TABLE --for-good"
+            "its rows are retained, and a later version that declares it can read them. To delete them, run \
+             `seachange app purge {name} --table TABLE --permanent`"
         )
     } else {
-        "once the change is finalized its rows are out of reach for good, and a later version that names it \
-                  begins with an empty table: keep naming it as long as its rows matter"
+        "its rows become permanently inaccessible when the change is finalized, and a later version that declares it \
+         starts with an empty table. Keep the table in the manifest as long as you need its rows"
             .to_owned()
     };
     checks.push(warning(
         "tables",
-        format!("version {new} does not name table {tables}: {rows}"),
+        format!("version {new} does not declare table {tables}: {rows}"),
     ));
 }
 
@@ -247,10 +251,13 @@ fn report_redeclared_tables(catalog: &Catalog, after: &Manifest, checks: &mut Ve
         let last = catalog.last_with_table(name, table)?;
         let what = match catalog.kept_table(name, table) {
             Some(_) => format!(
-                "table {table} has the rows that version {last} left in it; to begin with an empty one, purge it first: seachange \
-                 app purge {name} --table {table} --for-good"
+                "table {table} still contains the rows that version {last} wrote. To start with an empty table, first \
+                 run `seachange app purge {name} --table {table} --permanent`"
             ),
-            None => format!("table {table} begins empty: what version {last} wrote to its table of that name is gone"),
+            None => format!(
+                "table {table} starts empty: the rows that version {last} wrote to a table of that name were not \
+                 retained"
+            ),
         };
         Some(warning("tables", what))
     }));
@@ -274,15 +281,15 @@ fn report_event_versions(catalog: &Catalog, plan: &PlanApplication, safeguards: 
             .map(|(consumer, pin)| format!("{consumer} (version {pin})"))
             .collect();
         let who = match (served.as_slice(), pinned.as_slice()) {
-            ([], []) => "no consumer is pinned to an earlier one".to_owned(),
+            ([], []) => "no consumer is pinned to an earlier version".to_owned(),
             // The `events` or `breaking` check already reports this case.
             ([], _) => continue,
-            (served, _) => format!("programs go on giving {} the one that it knows", served.join(", ")),
+            (served, _) => format!("downcasts continue to serve {}", served.join(", ")),
         };
         checks.push(Check {
             name: "event_version",
             verdict: Verdict::Met,
-            what: format!("events of {stream} come in version {after}, so far in {before}: {who}"),
+            what: format!("the event version of {stream} changes from {before} to {after}: {who}"),
             code: None,
         });
     }
@@ -303,7 +310,7 @@ fn report_unknown_differences(
     let expected = safeguards.rehearse.iter().flat_map(|plan| &plan.expected);
     let unknown = expected.filter(|expected| !has(before, expected) && !has(&plan.manifest, expected));
     checks.extend(unknown.map(|expected| {
-        let what = format!("a difference is expected in {expected}, and neither version has anything of that name");
+        let what = format!("a difference is expected in {expected}, but neither version declares that name");
         warning("expected", what)
     }));
 }
@@ -319,7 +326,7 @@ fn report_upcasts(before: &Manifest, safeguards: &Safeguards, checks: &mut Vec<C
         name: "upcast",
         verdict: Verdict::Met,
         what: format!(
-            "clients that still send version {} of command {} are served: a program makes version {} of it",
+            "clients can still send version {} of command {}: an upcast converts it to version {}",
             cast.from, cast.command, cast.to
         ),
         code: None,
@@ -351,12 +358,12 @@ fn steps(
     };
     let what = match before {
         Some(before) => format!(
-            "one entry plans the change of {name} from version {} to version {to}",
+            "one log entry plans the upgrade of {name} from version {} to version {to}",
             before.version
         ),
-        None => format!("one entry plans the installation of {name} version {to}"),
+        None => format!("one log entry plans the installation of {name} version {to}"),
     };
-    let abort = "abort it: nothing was changed";
+    let abort = "abort the change, which has had no effect yet";
     let mut steps = vec![
         step("plan", what, abort),
         step("prepare", describe_preparation(catalog, to), abort),
@@ -364,48 +371,52 @@ fn steps(
     steps.extend(describe_moves(catalog, plan, safeguards).map(|what| step("move", what, abort)));
     steps.extend(describe_backfill(catalog, plan, safeguards).map(|what| step("index", what, abort)));
     let Some(before) = before else {
-        let what = format!("one entry brings version {to} in on every node, as soon as all voters are ready");
-        steps.push(step("switch", what, "nothing: an installed application stays"));
+        let what = format!("one log entry activates version {to} on every node, as soon as all voters are ready");
+        steps.push(step("switch", what, "not possible: an installation cannot be reverted"));
         return steps;
     };
     if safeguards.verify_data {
         let on = describe_test_nodes(catalog);
-        let what = format!("every stored row is brought into the new shape and back, on {on}");
+        let what = format!("every stored row is converted to the new shape and back as a test, on {on}");
         steps.push(step("verify", what, abort));
     }
     let when = match &safeguards.rehearse {
         Some(rehearse) => {
             let what = describe_rehearsal(catalog, (before.version, to), rehearse);
             steps.push(step("rehearse", what, abort));
-            "as soon as that came out well"
+            "as soon as those checks have passed"
         }
-        None if safeguards.verify_data => "as soon as that came out well",
+        None if safeguards.verify_data => "as soon as those checks have passed",
         None => "as soon as all voters are ready",
     };
     let what = format!(
-        "one entry brings version {to} in on every node, {when}: the command behind it is its first{}",
+        "one log entry activates version {to} on every node, {when}; the new version applies all later commands{}",
         describe_shape_changes(before, manifest)
     );
     if plan.finalize {
-        steps.push(step("switch", what, "nothing: it is finalized in the same entry"));
+        steps.push(step(
+            "switch",
+            what,
+            "not possible: the change is finalized in the same entry",
+        ));
         return steps;
     }
     let undo = format!(
-        "revert it: version {} answers from the next entry on, and has every write that was acknowledged",
+        "revert the change: version {} is active again from the next entry, and retains every acknowledged write",
         before.version
     );
     steps.push(step("switch", what, &undo));
     if let Some(kept) = describe_safeguards(before, plan, safeguards) {
         let undo = match safeguards.confirm_within_ms {
-            Some(_) => "confirm it, and there is no deadline any more; finalize it, and it stays",
-            None => "finalize it, and it stays",
+            Some(_) => "confirm the change to cancel the deadline, or finalize it to make it permanent",
+            None => "finalize the change to make it permanent",
         };
         steps.push(step("keep", kept, undo));
     }
     steps.push(step(
         "finalize",
-        "when you say so, the way back is given up".into(),
-        "nothing",
+        "when you finalize the change, it can no longer be reverted".into(),
+        "not possible",
     ));
     steps
 }
@@ -413,9 +424,9 @@ fn steps(
 /// Describes the nodes on which a version is tested, as [`super::next_window`] chooses them.
 fn describe_test_nodes(catalog: &Catalog) -> &'static str {
     match catalog.voters.union(&catalog.learners).count() {
-        0 | 1 => "the leader, as there is no other node",
-        2 => "the node beside the leader",
-        _ => "two nodes beside the leader",
+        0 | 1 => "the leader, which is the only node",
+        2 => "the follower",
+        _ => "two followers",
     }
 }
 
@@ -428,8 +439,8 @@ fn describe_rehearsal(catalog: &Catalog, (from, to): (Version, Version), plan: &
         many => format!("one command in {many}"),
     };
     format!(
-        "version {to} is tried on {each} that version {from} answers, on {}, and what it does is thrown away: {}, with at most \
-         {} that come out otherwise, and none on which only version {to} fails",
+        "version {to} is rehearsed on {each} that version {from} applies, on {}, and its effects are discarded; the \
+         rehearsal lasts {}, and allows at most {} differing results and no command on which only version {to} fails",
         describe_test_nodes(catalog),
         enough.join(" and "),
         plan.differences_max
@@ -439,7 +450,7 @@ fn describe_rehearsal(catalog: &Catalog, (from, to): (Version, Version), plan: &
 fn describe_preparation(catalog: &Catalog, to: Version) -> String {
     let nodes: Vec<String> = catalog.voters.iter().map(|voter| catalog.node_name(*voter)).collect();
     format!(
-        "each voter ({}) compiles and tries version {to}, and says in the log what it found",
+        "each voter ({}) compiles and test-runs version {to}, and reports the result in the log",
         nodes.join(", ")
     )
 }
@@ -449,14 +460,14 @@ fn describe_moves(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safegu
     let moved = moves::planned(catalog, plan, safeguards);
     let pairs: Vec<String> = moved.iter().map(|one| format!("{} to {}", one.from, one.to)).collect();
     let then = if plan.finalize {
-        "what they leave is deleted behind the switch"
+        "the source rows are deleted after the switch"
     } else {
-        "until the change is finalized both places are kept in line, which takes room for both and a write more for each one; then what \
-             they left is deleted"
+        "both tables are kept in sync until the change is finalized, which requires disk space for both and one extra \
+         write per write; the source rows are then deleted"
     };
     let pairs = (!pairs.is_empty()).then(|| pairs.join(", "))?;
     Some(format!(
-        "rows move from table {pairs}, in small steps while clients are served; {then}"
+        "rows are moved from table {pairs}, in small batches while the cluster serves clients; {then}"
     ))
 }
 
@@ -478,7 +489,7 @@ fn describe_backfill(catalog: &Catalog, plan: &PlanApplication, safeguards: &Saf
         .collect();
     let new = (!new.is_empty()).then(|| new.join(", "))?;
     Some(format!(
-        "the rows that are there are put into {new}, in small steps while clients are served"
+        "existing rows are backfilled into {new}, in small batches while the cluster serves clients"
     ))
 }
 
@@ -507,13 +518,13 @@ fn describe_safeguards(before: &Manifest, plan: &PlanApplication, safeguards: &S
     let to = plan.manifest.version;
     let trap = safeguards.revert_on_trap.then(|| {
         format!(
-            "at the very command on which version {to} traps and version {} does not",
+            "at the first command on which version {to} traps and version {} does not",
             before.version
         )
     });
     let refusals = safeguards.refusals_max.map(|max| {
         format!(
-            "at the command on which version {to} has refused more than {max} that version {} would have applied",
+            "when version {to} has refused more than {max} commands that version {} would have applied",
             before.version
         )
     });
@@ -522,5 +533,5 @@ fn describe_safeguards(before: &Manifest, plan: &PlanApplication, safeguards: &S
         format!("unless it is confirmed within {seconds} s of log time")
     });
     let when: Vec<String> = trap.into_iter().chain(refusals).chain(deadline).collect();
-    (!when.is_empty()).then(|| format!("it goes back by itself {}", when.join("; ")))
+    (!when.is_empty()).then(|| format!("the change is reverted automatically {}", when.join("; ")))
 }

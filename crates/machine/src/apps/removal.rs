@@ -25,14 +25,15 @@ impl Machine {
             .active_version(&name)
             .map(|version| version.manifest.version)
         else {
-            return refused("unknown_application", self.catalog.no_application(&name).to_string());
+            return refused("unknown_application", self.catalog.no_application(&name).message());
         };
         if let Some(running) = self.catalog.running_change(&name) {
             return change::change_running(running);
         }
         let brings = |migration: &Migration| migration.plan.application == name;
         if let Some((id, ..)) = self.catalog.migrations().find(|(.., migration)| brings(migration)) {
-            let reason = format!("migration {id} brings rows to {name}: stop it first (seachange migrate stop {id})");
+            let reason =
+                format!("migration {id} is copying rows to {name}: stop it first (seachange migrate stop {id})");
             return refused("change_running", reason);
         }
         if name == TRANSFORM
@@ -41,7 +42,7 @@ impl Machine {
             return refused("still_needed", reason);
         }
         if reason.len() > limits::REASON_BYTES_MAX {
-            let reason = format!("a reason has {} bytes at most", limits::REASON_BYTES_MAX);
+            let reason = format!("the reason exceeds the limit of {} bytes", limits::REASON_BYTES_MAX);
             return refused("reason_too_long", reason);
         }
         let time = self.position.time;
@@ -70,13 +71,15 @@ impl Machine {
         let name = &purge.application;
         if !self.catalog.removed.contains_key(name) {
             let reason = match self.catalog.active_version(name) {
-                Some(_) => format!("{name} is in service: remove it first, and look whether anybody misses it"),
-                None => self.catalog.no_application(name).to_string(),
+                Some(_) => {
+                    format!("{name} is still in service: remove it first, and check that no client still needs it")
+                }
+                None => self.catalog.no_application(name).message(),
             };
             return Ok(refused("not_removed", reason));
         }
         if self.catalog.running_change(name).is_some() {
-            let reason = format!("{name} is being installed again: abort that change first");
+            let reason = format!("{name} is being reinstalled: abort that change first");
             return Ok(refused("change_running", reason));
         }
         self.drop_indexes_and_feeds(name);
@@ -182,16 +185,16 @@ fn transform_needed(catalog: &Catalog) -> Option<String> {
     let to_come = catalog
         .running_change(name)
         .filter(|_| !programs.iter().any(has_answered));
-    let purge = format!("seachange app purge {name} --for-good");
+    let purge = format!("seachange app purge {name} --permanent");
     let remedy = match (to_come, catalog.removed.get(name)) {
-        (Some((change, ..)), _) => format!("change {change} is to bring them: abort it first"),
+        (Some((change, ..)), _) => format!("change {change} would install them: abort it first"),
         (None, Some(removed)) => format!(
-            "{name} was removed by entry {}, and they are kept with its events until it is purged: {purge}",
+            "{name} was removed by entry {}, but its programs are retained with its events until it is purged: {purge}",
             removed.index
         ),
         (None, None) => format!(
-            "they are kept with its events until it is purged, whatever version answers: seachange app remove {name}, then \
-             {purge}"
+            "the programs are retained with its events until it is purged, regardless of the active version: \
+             seachange app remove {name}, then {purge}"
         ),
     };
     let listed = listed.join(", ");

@@ -196,15 +196,16 @@ fn not_kept(catalog: &Catalog, purge: &PurgeTable) -> String {
     let others: Vec<&str> = catalog.kept_tables(application).map(|(name, _)| name).collect();
     match in_force {
         Some(manifest) if manifest.table(table).is_some() => format!(
-            "version {} of {application} uses table {table}: only a table that the version in force does not name can be purged",
+            "version {} of {application} uses table {table}: a table can be purged only if the active version does \
+             not declare it",
             manifest.version
         ),
-        None if !catalog.applications.contains_key(application) => catalog.no_application(application).to_string(),
+        None if !catalog.applications.contains_key(application) => catalog.no_application(application).message(),
         Some(_) | None if others.is_empty() => {
-            format!("{application} keeps no rows of a table {table}: there is nothing to purge")
+            format!("{application} has no retained table {table}: there is nothing to purge")
         }
         Some(_) | None => format!(
-            "{application} keeps no rows of a table {table}; it keeps those of {}",
+            "{application} has no retained table {table}; its retained tables are {}",
             others.join(", ")
         ),
     }

@@ -31,7 +31,7 @@ pub(crate) fn perform_step(
 
 fn upgrade_of(catalog: &Catalog, id: ChangeId) -> Result<Upgrade, Decision> {
     let upgrade = catalog.upgrade(id).cloned();
-    upgrade.ok_or_else(|| refused("unknown_change", format!("there is no change {id}")))
+    upgrade.ok_or_else(|| refused("unknown_change", format!("change {id} does not exist")))
 }
 
 /// Switches to the new version. Every node checks the blockers again at this entry.
@@ -43,7 +43,12 @@ fn switch(catalog: &mut Catalog, index: Index, time: TimeMs, id: ChangeId) -> Re
             format!("change {id} cannot switch: {}", blocker.what),
         ));
     }
-    let missing = || refused("unknown_change", format!("change {id} names a version that is gone"));
+    let missing = || {
+        refused(
+            "unknown_change",
+            format!("change {id} refers to a version that no longer exists"),
+        )
+    };
     let upgrade = catalog.upgrade(id).ok_or_else(missing)?.clone();
     let Upgrade {
         application: name,
@@ -122,8 +127,8 @@ fn approve(catalog: &mut Catalog, id: ChangeId) -> Result<ChangeEventKind, Decis
     let rehearsal = catalog.rehearsals.entry(id).or_default();
     if let Some(window) = rehearsal.divergent_window {
         let reason = format!(
-            "{}: abort the change, and mend the version",
-            rehearsal::divergence_message(window)
+            "{}: abort the change, and fix the version",
+            crate::translate(&rehearsal::divergence_message(window))
         );
         return Err(refused("step_refused", reason));
     }
@@ -131,7 +136,7 @@ fn approve(catalog: &mut Catalog, id: ChangeId) -> Result<ChangeEventKind, Decis
     let rows = rehearsal.data.has_failed() && !rehearsal.data.approved;
     if !differences && !rows && !is_moved {
         let reason =
-            format!("nothing of change {id} waits to be approved of: `change show {id}` says what it waits for");
+            format!("change {id} is not waiting for approval: `seachange change show {id}` lists its blockers");
         return Err(refused("step_refused", reason));
     }
     rehearsal.approved |= differences;
@@ -185,7 +190,7 @@ fn revert(catalog: &mut Catalog, index: Index, time: TimeMs, id: ChangeId) -> Re
     let Some((application, from)) = catalog.applications.get_mut(&name).zip(from) else {
         return Err(refused(
             "step_refused",
-            format!("change {id} has nothing to go back to"),
+            format!("change {id} has no previous version to revert to"),
         ));
     };
     application.active = Some(from);

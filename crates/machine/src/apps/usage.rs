@@ -70,7 +70,7 @@ impl UsageStore {
                 Ok(one) => drop(usage.totals.insert(key.to_vec(), one)),
                 Err(error) => {
                     failed = Some(StateError::Damaged(format!(
-                        "a count of commands cannot be read: {error}"
+                        "a command usage counter cannot be decoded: {error}"
                     )))
                 }
             }

@@ -7,7 +7,7 @@ use crate::apps::{RowTally, Tally, divergence_message};
 use crate::migration::PendingImport;
 use crate::tables::indexes::PendingIndex;
 use crate::tables::moves::PendingMove;
-use crate::{ChangeId, ClusterId, Index, Level, NodeId, TimeMs, Version};
+use crate::{ChangeId, ClusterId, Index, Level, NodeId, TimeMs, Version, translate};
 
 /// A condition that prevents the next step of a change.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -157,40 +157,43 @@ fn seen(commands: Option<(u64, u64)>, seconds: Option<(u64, u64)>) -> String {
 
 fn rehearsed_on(nodes: &[NamedNode]) -> String {
     if nodes.is_empty() {
-        "it begins once every voter is ready".to_owned()
+        "starting when every voter is ready".to_owned()
     } else {
         format!("on {}", join_names(nodes))
     }
 }
 
 fn or_without(change: ChangeId, node: &NamedNode) -> String {
-    format!(", or go on without it (seachange change without {change} {node}; by itself once it was down for 5 s)")
+    format!(
+        ", proceed without it (seachange change proceed-without {change} {node}; automatic after it has been down for \
+         5 s)"
+    )
 }
 
 fn write_nondeterministic(formatter: &mut fmt::Formatter<'_>, window: Index) -> fmt::Result {
     write!(
         formatter,
-        "{}: mend the version, and abort the change",
-        divergence_message(window)
+        "{}: fix the version, and abort the change",
+        translate(&divergence_message(window))
     )
 }
 
 fn handing_over(formatter: &mut fmt::Formatter<'_>, cluster: ClusterId, is_fenced: bool) -> fmt::Result {
     let what = if is_fenced {
-        "to hand over, once all that it has is here"
+        "to hand over, after its remaining data has been copied"
     } else {
-        "to stop for this one"
+        "to fence its writes"
     };
-    write!(formatter, "cluster {:016x} is {what}", cluster.0)
+    write!(formatter, "waiting for cluster {:016x} {what}", cluster.0)
 }
 
 fn unsecured(formatter: &mut fmt::Formatter<'_>, node: &NamedNode, reason: &str) -> fmt::Result {
     match reason {
         "" => write!(
             formatter,
-            "{node} has not said whether it could do with that: start it, or abort the change"
+            "{node} has not reported whether it supports the new settings: start it, or abort the change"
         ),
-        reason => write!(formatter, "{node} could not do with that yet: {reason}"),
+        reason => write!(formatter, "{node} is not ready for the new settings: {reason}"),
     }
 }
 
@@ -201,7 +204,7 @@ impl fmt::Display for BlockerKind {
             BlockerKind::Voters => formatter.write_str("the cluster has no voters yet"),
             BlockerKind::Mending { node, version, reason } => write!(
                 formatter,
-                "{node} cannot run version {version}: {reason}; mend that node, or abort the change"
+                "{node} cannot run version {version}: {reason}; fix that node, or abort the change"
             ),
             BlockerKind::Report {
                 node,
@@ -211,18 +214,20 @@ impl fmt::Display for BlockerKind {
             } => {
                 write!(
                     formatter,
-                    "{node} has not reported that it can run version {version}, for {waited_s} s so far; it may be compiling, \
-                     behind or down: start it{}, or abort the change",
+                    "{node} has not reported that it can run version {version} after {waited_s} s; it may be \
+                     compiling, lagging or down: start it{}, or abort the change",
                     without.map(|change| or_without(change, node)).unwrap_or_default()
                 )
             }
             BlockerKind::SameModule => formatter.write_str(
-                "the voters instrumented the module to different bytes; run the same binary on all, or abort the change",
+                "the voters produced different instrumented modules: run the same binary on all voters, or abort the \
+                 change",
             ),
             BlockerKind::Determinism { window } => write_nondeterministic(formatter, *window),
             BlockerKind::ApprovalOfDifferences { change, tally } => write!(
                 formatter,
-                "{tally}: abort the change and mend the version; or say so where that is how it should be, `change approve {change}`"
+                "{}: abort the change and fix the version, or accept the differences with `seachange change approve {change}`",
+                translate(&tally.to_string())
             ),
             BlockerKind::Rehearsal {
                 commands,
@@ -232,18 +237,20 @@ impl fmt::Display for BlockerKind {
                 write!(formatter, "rehearsed so far: {}, ", seen(*commands, *seconds))?;
                 formatter.write_str(&rehearsed_on(nodes))
             }
-            BlockerKind::CaughtUp { node } => write!(formatter, "{node} votes once it has the log: start it"),
-            BlockerKind::RowsToBegin => formatter.write_str(
-                "every stored row is to be brought into the new shape and back: it begins once every voter is ready",
+            BlockerKind::CaughtUp { node } => write!(
+                formatter,
+                "{node} becomes a voter when it has caught up with the log: start it if it is not running"
             ),
+            BlockerKind::RowsToBegin => formatter.write_str("row verification starts when every voter is ready"),
             BlockerKind::Rows { node } => write!(
                 formatter,
-                "{node} brings every stored row into the new shape and back, and has not come to the end"
+                "{node} is still verifying that every stored row converts to the new shape and back"
             ),
             BlockerKind::ApprovalOfRows { change, node, tally } => write!(
                 formatter,
-                "{node} has brought {tally}: mend the version or the rows, and abort the change; or take it as it is, \
-                 `change approve {change}`"
+                "{node} {}: abort the change and fix the version or the rows, or accept the failures with \
+                 `seachange change approve {change}`",
+                translate(&tally.to_string())
             ),
             BlockerKind::Index { ahead } => ahead.fmt(formatter),
             BlockerKind::Moved { ahead } => ahead.fmt(formatter),
@@ -252,15 +259,16 @@ impl fmt::Display for BlockerKind {
             BlockerKind::Secured { node, reason } => unsecured(formatter, node, reason),
             BlockerKind::Release { node } => write!(
                 formatter,
-                "the level is held, at {node}: let it go (seachange level release)"
+                "the level is held by {node}: release the hold (seachange level release)"
             ),
             BlockerKind::Binary { node, level_max } => write!(
                 formatter,
-                "{node} runs a binary that knows levels up to {level_max}: give it a newer one; or, if it is gone for good, raise \
-                 the level without it (seachange level raise --without {node})"
+                "{node} runs a binary that supports levels up to {level_max}: upgrade it, or, if it is permanently \
+                 lost, raise the level without it (seachange level raise --without {node})"
             ),
             BlockerKind::Majority => formatter.write_str(
-                "without them there would be no majority of the voters that could apply on: start one of them, with a newer binary",
+                "without those members, no quorum of voters could continue to apply entries: start one of them with a \
+                 newer binary",
             ),
         }
     }

@@ -1,12 +1,12 @@
-//! The history of changes. Events are stored as data and turned into text only for display, so rewording a message
-//! cannot make nodes diverge. Level 1 is the exception: it stores the text.
+//! The history of changes. Events are stored as data, except at level 1, which stores the text that `Display` produces.
+//! That text is therefore frozen (`history.txt`). To show an event, use [`ChangeEvent::message`].
 
 use std::fmt;
 
 use crate::log::codec::{Codec, Error, Reader, put_varint};
 use crate::{
     Catalog, ChangeId, ClusterId, Digest, Feature, Index, Level, NodeId, RevertCause, Sample, TimeMs, Version, record,
-    variants,
+    translate, variants,
 };
 
 use crate::apps::{Break, RowTally, Tally, divergence_message};
@@ -29,6 +29,18 @@ record!(ChangeEvent {
     what,
     reason
 });
+
+impl ChangeEvent {
+    /// Returns the description for display.
+    #[must_use]
+    pub fn message(&self) -> String {
+        let what = translate(&self.what.to_string());
+        match self.reason.as_str() {
+            "" => what,
+            reason => format!("{what} ({reason})"),
+        }
+    }
+}
 
 impl fmt::Display for ChangeEvent {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -873,6 +885,74 @@ mod tests {
             ChangeEventKind::MembersSwitched,
             ChangeEventKind::MembersChanged,
         ]
+    }
+
+    /// Returns the events and variations that `one_of_each` omits.
+    fn other_events() -> Vec<ChangeEventKind> {
+        let (cluster, from_index) = (ClusterId(0xab), Index(7));
+        let nodes = || {
+            let (node, name) = (NodeId(2), "b".into());
+            vec![NamedNode { node, name }]
+        };
+        let members = |added, removed| ChangeEventKind::MembersPlanned { added, removed };
+        let secured = |tls_only, finalized| ChangeEventKind::SecuritySwitched { tls_only, finalized };
+        let pinned = Break::Consumer {
+            consumer: "mail".into(),
+            stream: "notes.all".into(),
+            pin: 1,
+            version: 2,
+        };
+        vec![
+            ChangeEventKind::Planned {
+                application: "notes".into(),
+                from: Some(Version(1)),
+                to: Version(2),
+                breaks: vec![pinned.clone(), pinned],
+                allowed: "unused".into(),
+            },
+            ChangeEventKind::CameOutOtherwise { sample: None },
+            members(nodes(), Vec::new()),
+            members(Vec::new(), nodes()),
+            ChangeEventKind::MigrationPlanned {
+                application: "notes".into(),
+                cluster,
+            },
+            ChangeEventKind::MigrationComplete { rows: 3, follows: true },
+            ChangeEventKind::MigrationStopped,
+            ChangeEventKind::TakeoverPlanned {
+                cluster,
+                left_behind: vec!["notes".into()],
+            },
+            ChangeEventKind::OtherFenced { fence: from_index },
+            ChangeEventKind::TakenOver {
+                from_index,
+                forced: true,
+            },
+            ChangeEventKind::TakeoverGivenUp,
+            ChangeEventKind::TakeoverFailed { reason: "slow".into() },
+            ChangeEventKind::TakeoverFinalized { cluster },
+            ChangeEventKind::TakeoverReverted { cluster },
+            ChangeEventKind::SecurityPlanned {
+                what: "TLS alone, the authority 0a too, no longer the authority 0b".into(),
+            },
+            ChangeEventKind::SecurityWaits,
+            secured(true, false),
+            secured(false, false),
+            ChangeEventKind::SecurityReverted,
+            ChangeEventKind::SecurityFinalized,
+        ]
+    }
+
+    /// The `stored` lines of the expected file must never change.
+    #[test]
+    fn frozen_events_are_displayed_in_current_wording() {
+        let mut lines = String::new();
+        for what in one_of_each().into_iter().chain(other_events()) {
+            let event = |level| catalog(level).event((Index(9), TimeMs(5)), what.clone(), "");
+            assert_eq!(event(1).message(), event(2).message());
+            lines += &format!("stored:    {}\ndisplayed: {}\n\n", event(1), event(1).message());
+        }
+        expect_test::expect_file!["history.txt"].assert_eq(&lines);
     }
 
     fn catalog(level: u16) -> Catalog {

@@ -41,7 +41,7 @@ pub(crate) fn node_ready(catalog: &mut Catalog, index: Index, time: TimeMs, repo
         catalog.absent.retain(|_, nodes| !nodes.is_empty());
     }
     let Some(change) = catalog.changes.get_mut(&report.change) else {
-        return refused("unknown_change", format!("there is no change {}", report.change));
+        return refused("unknown_change", format!("change {} does not exist", report.change));
     };
     if change.stage.is_final() {
         return Decision::Done { index };
@@ -88,7 +88,7 @@ pub(crate) fn settle_readiness(catalog: &mut Catalog, index: Index, time: TimeMs
 /// Performs a step of a change, or rejects it.
 pub(crate) fn take_step(catalog: &mut Catalog, index: Index, time: TimeMs, request: &ChangeStep) -> Decision {
     let Some(change) = catalog.changes.get(&request.change) else {
-        return refused("unknown_change", format!("there is no change {}", request.change));
+        return refused("unknown_change", format!("change {} does not exist", request.change));
     };
     let stage = change.stage;
     let result = match (request.step, stage) {
@@ -135,17 +135,15 @@ fn step_refused(request: &ChangeStep, change: &Change) -> Decision {
     // This text follows "which is STAGE:" in the message.
     let why = match (request.step, change.stage) {
         (_, Stage::Switched) if matches!(change.subject, Subject::Members(_)) => {
-            "the voters change, and that comes to its end"
+            "the voters are already being changed, which cannot be interrupted"
         }
-        (Step::Revert, Stage::Finalized) => "there is no way back; bring the old rules as a new version",
-        (Step::Revert, Stage::Preparing | Stage::Ready) => "it has not switched yet: abort it",
-        (Step::Abort, Stage::Switched) => "revert it",
-        (Step::Finalize | Step::Confirm, Stage::Preparing | Stage::Ready) => {
-            "it has not switched yet: wait, or abort it"
-        }
-        (Step::Switch | Step::Approve, Stage::Switched) => "the new version answers already",
+        (Step::Revert, Stage::Finalized) => "it is permanent; deploy the previous code as a new version",
+        (Step::Revert, Stage::Preparing | Stage::Ready) => "it has not switched yet, so abort it instead",
+        (Step::Abort, Stage::Switched) => "revert it instead",
+        (Step::Finalize | Step::Confirm, Stage::Preparing | Stage::Ready) => "wait until it has switched, or abort it",
+        (Step::Switch | Step::Approve, Stage::Switched) => "the new version is already active",
         (Step::Switch | Step::Finalize | Step::Revert | Step::Abort | Step::Confirm | Step::Approve, _) => {
-            "it takes no step any more"
+            "that step is not available at this stage"
         }
     };
     let word = match request.step {
@@ -172,7 +170,7 @@ pub(crate) fn confirm(catalog: &mut Catalog, id: ChangeId) -> Result<ChangeEvent
         Some(_) => Ok(ChangeEventKind::Confirmed),
         None => Err(refused(
             "step_refused",
-            format!("change {id} waits for nobody to confirm it: finalize it, or leave it as it is"),
+            format!("change {id} has no confirmation deadline: finalize it, or leave it as it is"),
         )),
     }
 }

@@ -72,11 +72,7 @@ impl fmt::Display for Subject {
             }
             Subject::Level(Raise { from, to }) => write!(formatter, "the cluster's level from {from} to {to}"),
             Subject::Members(Roster { before, after }) if before == after => {
-                write!(
-                    formatter,
-                    "who follows without a vote, beside the voters {}",
-                    ids(after)
-                )
+                write!(formatter, "the learners (voters unchanged: {})", ids(after))
             }
             Subject::Members(Roster { before, after }) => {
                 write!(formatter, "the voters from {} to {}", ids(before), ids(after))
@@ -93,7 +89,7 @@ impl fmt::Display for Subject {
                 )
             }
             Subject::Takeover(takeover) => write!(formatter, "the clients of cluster {:016x}", takeover.plan.cluster.0),
-            Subject::Security(securing) => securing.fmt(formatter),
+            Subject::Security(securing) => formatter.write_str(&crate::translate(&securing.to_string())),
         }
     }
 }

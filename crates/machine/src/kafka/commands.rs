@@ -8,7 +8,7 @@ use serde_json::value::RawValue;
 use super::{ApplyContext, Code, KafkaError, OperationError, Record, replies_of};
 use crate::apply::{Tables, required_upcasts};
 use crate::tables::json::quoted;
-use crate::{Caller, EVENT_VERSION_FIRST, Offset, Outcome, Reply, RequestView};
+use crate::{Caller, EVENT_VERSION_FIRST, Failure, Offset, Outcome, Reply, RequestView};
 
 impl Record {
     fn header(&self, name: &str) -> Option<&[u8]> {
@@ -31,11 +31,11 @@ impl Record {
         let text = |bytes| std::str::from_utf8(bytes).ok();
         let command = self
             .command()
-            .ok_or_else(|| invalid("a record names no command: name it in the header `command`, or as the key"))?;
+            .ok_or_else(|| invalid("a record has no command name: set the `command` header or the record's key"))?;
         let version = self
             .header("version")
             .map_or(Some(1), |version| text(version)?.parse().ok());
-        let version = version.ok_or_else(|| invalid("the header `version` is no decimal number"))?;
+        let version = version.ok_or_else(|| invalid("the `version` header is not a decimal number"))?;
         let payload = self.value.as_deref().unwrap_or_default();
         if payload.len() > crate::limits::COMMAND_BYTES_MAX {
             return Err(Code::MESSAGE_TOO_LARGE.into());
@@ -51,8 +51,8 @@ impl Record {
     }
 }
 
-fn invalid(why: impl std::fmt::Display) -> KafkaError {
-    Code::INVALID_RECORD.because(format!("{why}; nothing of its batch was applied"))
+fn invalid(why: &str) -> KafkaError {
+    Code::INVALID_RECORD.because(format!("{why}; no record of the batch was applied"))
 }
 
 impl ApplyContext<'_, '_> {
@@ -97,7 +97,7 @@ impl ApplyContext<'_, '_> {
         let tables = Tables::of(&self.machine.catalog, application).ok_or(Code::UNKNOWN_TOPIC_OR_PARTITION)?;
         if self.machine.importing_change(application).is_some() {
             return Err(Code::POLICY_VIOLATION.because(format!(
-                "{application} comes from another cluster, which still serves it"
+                "{application} is being migrated from another cluster, which still serves it"
             )));
         }
         let shared = caller.cloned().map(Arc::new);
@@ -105,8 +105,9 @@ impl ApplyContext<'_, '_> {
             let request = record.as_command(application, shared.clone())?;
             let permission = self.machine.permission_for(&request);
             self.require(caller, &permission.action(), Code::TOPIC_AUTHORIZATION_FAILED)?;
-            tables.require_public(request.command).map_err(invalid)?;
-            required_upcasts(&tables, &request).map_err(invalid)?;
+            let rejected = |failure: Failure| invalid(&failure.message());
+            tables.require_public(request.command).map_err(rejected)?;
+            required_upcasts(&tables, &request).map_err(rejected)?;
             Ok(request)
         });
         checked.collect()

@@ -88,7 +88,7 @@ pub(super) fn checked(name: &str, value: &str) -> Result<String, String> {
     let value = value.split(',').map(str::trim).collect::<Vec<_>>().join(",");
     if value.len() > limits::NAME_BYTES_MAX || value.contains(char::is_control) {
         return Err(format!(
-            "the value of {name:?} may have {} printable bytes",
+            "the value of {name:?} must be at most {} bytes of printable text",
             limits::NAME_BYTES_MAX
         ));
     }
@@ -97,14 +97,14 @@ pub(super) fn checked(name: &str, value: &str) -> Result<String, String> {
         .find(|config| config.name == name)
         .map(|config| config.values)
     {
-        Some(Values::AtLeast(min)) if !value.parse::<i64>().is_ok_and(|number| number >= min) => {
-            Err(format!("{name} takes a whole number from {min} on, and not {value:?}"))
-        }
+        Some(Values::AtLeast(min)) if !value.parse::<i64>().is_ok_and(|number| number >= min) => Err(format!(
+            "invalid value {value:?} for {name}: expected an integer of at least {min}"
+        )),
         Some(Values::OneOf(words)) if !words.contains(&value.as_str()) => {
-            Err(format!("{name} takes one of {words:?}, and not {value:?}"))
+            Err(format!("invalid value {value:?} for {name}: expected one of {words:?}"))
         }
         None if !WITHOUT_EFFECT.contains(&name) => Err(format!(
-            "a topic has no config {name:?}: there are {}",
+            "unknown topic config {name:?}: the supported configs are {}",
             CONFIGS.map(|config| config.name).join(", ")
         )),
         Some(_) | None => Ok(value),

@@ -84,7 +84,8 @@ impl<'a, 'w> ApplyContext<'a, 'w> {
         if self.machine.catalog.allows(caller, permission) {
             Ok(())
         } else {
-            Err(otherwise.because(crate::security::access::denied(name_of(caller), permission)))
+            let frozen = crate::security::access::denied(name_of(caller), permission);
+            Err(otherwise.because(crate::translate(&frozen)))
         }
     }
 }

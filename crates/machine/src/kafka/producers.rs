@@ -88,7 +88,7 @@ impl ApplyContext<'_, '_> {
         let known: Option<Producer> = self.get(&Kind::Producer.key(&[&id.to_be_bytes()]))?;
         if known.as_ref().is_some_and(|known| known.principal != name_of(caller)) {
             return Err(Code::INVALID_PRODUCER_ID_MAPPING
-                .because("the producer id is another principal's")
+                .because("the producer id belongs to another principal")
                 .into());
         }
         let is_whole = known.as_ref().is_some_and(|known| known.has_full_history);
@@ -116,7 +116,7 @@ impl ApplyContext<'_, '_> {
             Some(_) | None => 0,
         };
         if first != expected {
-            let reason = format!("the batch begins with sequence {first}, and {expected} is next");
+            let reason = format!("the batch starts at sequence {first}, but sequence {expected} was expected");
             return Err(Code::OUT_OF_ORDER_SEQUENCE_NUMBER.because(reason).into());
         }
         let base = append(self)?;

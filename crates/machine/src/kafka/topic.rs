@@ -114,16 +114,17 @@ impl ChangeTopic {
             }
             (_, None) if catalog.source(name).is_some() => Err(refused(
                 "topic_invalid",
-                format!("{name} belongs to an application, and changes with it"),
+                format!("topic {name} belongs to an application, and cannot be changed directly"),
             )),
             (_, None) => Err(refused(
                 "unknown_topic",
-                format!("there is no topic {name:?}: seachange topic list shows those there are"),
+                format!("topic {name:?} does not exist: `seachange topic list` lists the topics"),
             )),
             (TopicStep::Alter { partitions, configs }, Some(before)) => {
                 let topic = altered(catalog, before.clone(), *partitions, configs)?;
                 if topic.is_compacted() != before.is_compacted() {
-                    let reason = "whether a topic is compacted is fixed when it is created: create another one, and copy the records";
+                    let reason = "compaction cannot be changed after a topic is created: create another topic, and copy the \
+                         records";
                     return Err(refused("topic_config_invalid", reason));
                 }
                 Ok(topic)
@@ -157,12 +158,13 @@ impl ChangeTopic {
 
 fn check_new(catalog: &Catalog, name: &str) -> Result<(), Decision> {
     if catalog.source(name).is_some() {
-        return Err(refused("topic_exists", format!("there is a topic {name} already")));
+        return Err(refused("topic_exists", format!("topic {name} already exists")));
     }
     if !Topic::is_name(name) || name.ends_with(COMMANDS) || name.ends_with(REPLIES) {
         let most = limits::TOPIC_NAME_BYTES_MAX;
         let reason = format!(
-            "{name:?} can name no topic: use 1 to {most} of A-Z a-z 0-9 . _ -, not ending in {COMMANDS} or {REPLIES}"
+            "invalid topic name {name:?}: use 1 to {most} characters from A-Z a-z 0-9 . _ -, not ending in {COMMANDS} \
+             or {REPLIES}"
         );
         return Err(refused("topic_invalid", reason));
     }
@@ -179,12 +181,13 @@ fn altered(
         let (has, most) = (topic.partitions, limits::PARTITIONS_MAX);
         let free = most.saturating_sub(catalog.topics.values().map(|topic| topic.partitions).sum());
         if wanted <= has {
-            let reason = format!("partitions can only be added: ask for more than {has}");
+            let reason = format!("the partition count can only be increased: request more than {has}");
             return Err(refused("topic_partitions_invalid", reason));
         }
         if wanted - has > free {
             let reason = format!(
-                "a cluster has {most} partitions at most, and {free} are free: ask for fewer, or delete a topic"
+                "the cluster is limited to {most} partitions, of which {free} are available: request fewer, or delete \
+                 a topic"
             );
             return Err(refused("topic_partitions_invalid", reason));
         }

@@ -12,7 +12,7 @@ use bytes::Bytes;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
     /// The input ends in the middle of a value.
-    #[error("the bytes end after {at}, in the middle of a value")]
+    #[error("unexpected end of input at byte {at}")]
     Short {
         /// Position in bytes.
         at: usize,
@@ -26,7 +26,7 @@ pub enum Error {
         what: &'static str,
     },
     /// An enum discriminant is unknown to this binary.
-    #[error("at byte {at}: {what} has the number {number}, which this binary does not know")]
+    #[error("at byte {at}: {what} {number} is not supported by this binary")]
     Unknown {
         /// Position in bytes.
         at: usize,
@@ -129,7 +129,7 @@ impl<'a> Reader<'a> {
         let count = self.varint()?;
         match usize::try_from(count) {
             Ok(count) if count <= self.left() => Ok(count),
-            _ => Err(self.invalid("a length reaches past the end")),
+            _ => Err(self.invalid("a length exceeds the remaining input")),
         }
     }
 
@@ -150,7 +150,7 @@ impl<'a> Reader<'a> {
         let at = self.at;
         std::str::from_utf8(self.bytes()?).map_err(|_| Error::Invalid {
             at,
-            what: "a text is not UTF-8",
+            what: "a string is not valid UTF-8",
         })
     }
 
@@ -161,7 +161,7 @@ impl<'a> Reader<'a> {
     pub fn end(&self) -> Result<(), Error> {
         match self.left() {
             0 => Ok(()),
-            _ => Err(self.invalid("bytes are left over")),
+            _ => Err(self.invalid("unexpected trailing bytes")),
         }
     }
 
@@ -259,7 +259,7 @@ impl Codec for bool {
         match reader.byte()? {
             0 => Ok(false),
             1 => Ok(true),
-            _ => Err(reader.invalid("a truth value is neither 0 nor 1")),
+            _ => Err(reader.invalid("a boolean is neither 0 nor 1")),
         }
     }
 }

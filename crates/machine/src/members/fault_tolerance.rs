@@ -91,13 +91,14 @@ impl fmt::Display for Caution {
         match self {
             Caution::Halves { one, other } => write!(
                 formatter,
-                "an even number of voters: if {} no longer reach {}, neither side takes commands; one voter fewer tolerates as much",
+                "the number of voters is even: if {} are partitioned from {}, neither side has a quorum; a cluster \
+                 with one voter fewer tolerates the same number of failures",
                 join_names(one),
                 join_names(other)
             ),
             Caution::Zone { zone } => write!(
                 formatter,
-                "if zone {zone} is lost, the others are no majority: spread the voters over three zones"
+                "if zone {zone} is lost, the remaining voters have no quorum: spread the voters over three zones"
             ),
         }
     }
@@ -176,11 +177,12 @@ impl FaultTolerance {
         match self.least() {
             None if plan.degrade && plan.beside.way == Way::BeforeData => None,
             None => Some(
-                "there would be no majority that can be reached, and commands would wait: start those members, or name others"
+                "the plan would leave no reachable quorum, so commands would block: start those members, or choose \
+                 others"
                     .to_owned(),
             ),
             Some(least) if least < now && !plan.degrade => Some(format!(
-                "now {now} more may fail before commands wait, and with that plan {least}: add a member first, or say \
+                "the plan reduces the number of tolerated failures from {now} to {least}: add a member first, or pass \
                  --allow-degraded"
             )),
             Some(_) => None,
@@ -329,14 +331,14 @@ mod tests {
         assert_eq!(told(3, &["x", "y", "z"]), "");
         assert_eq!(
             told(3, &["x", "y", "x"]),
-            "if zone x is lost, the others are no majority"
+            "if zone x is lost, the remaining voters have no quorum"
         );
-        assert_eq!(told(4, &[]), "an even number of voters");
+        assert_eq!(told(4, &[]), "the number of voters is even");
         let halves = FaultTolerance::of(&catalog(4, &["x", "y", "x", "y"]), None, |_| true).cautions;
         assert!(
             halves[0]
                 .to_string()
-                .contains("node 1 and node 3 no longer reach node 2 and node 4"),
+                .contains("node 1 and node 3 are partitioned from node 2 and node 4"),
             "{}",
             halves[0]
         );

@@ -169,29 +169,29 @@ pub(crate) fn plan(catalog: &mut Catalog, at: (Index, TimeMs), request: PlanMemb
 fn check(catalog: &Catalog, request: &PlanMembers) -> Result<(), Decision> {
     let invalid = |why: &str| Err(refused("members_invalid", why));
     if request.reason.len() > limits::REASON_BYTES_MAX {
-        let detail = format!("a reason has {} bytes at most", limits::REASON_BYTES_MAX);
+        let detail = format!("the reason exceeds the limit of {} bytes", limits::REASON_BYTES_MAX);
         return Err(refused("reason_too_long", detail));
     }
     let (after, beside) = (request.after(catalog), &request.beside);
     if after.is_empty() {
-        return invalid("a cluster needs a voter: name one at least");
+        return invalid("a cluster requires at least one voter");
     }
     if let Some(stranger) = request.voters.iter().find(|id| !catalog.cluster.nodes.contains_key(id)) {
-        let detail = format!("there is no node {stranger}: start it with --join first");
+        let detail = format!("node {stranger} is not registered: start it with --join first");
         return Err(refused("unknown_node", detail));
     }
     if request.before != catalog.voters {
-        return invalid("the voters have changed meanwhile: look again");
+        return invalid("the voters have changed since the plan was made: review the members, and try again");
     }
     if after == catalog.voters && beside.dropped.is_empty() {
-        return invalid("those are the voters already");
+        return invalid("the cluster already has exactly those voters");
     }
     if let Err(why) = newcomers::check(catalog, beside).and_then(|()| check_beside(catalog, &after, beside)) {
         return invalid(&why);
     }
     match catalog.members_change() {
         Some((id, ..)) => {
-            let detail = format!("change {id} of the members is under way: wait for it, or abort it");
+            let detail = format!("membership change {id} is in progress: wait for it, or abort it");
             Err(refused("change_running", detail))
         }
         None => Ok(()),
@@ -204,17 +204,21 @@ fn check_beside(catalog: &Catalog, after: &BTreeSet<NodeId>, beside: &Membership
     } = beside;
     let others = &catalog.voters - after;
     if let Some(node) = demoted.difference(&others).next() {
-        return Err(format!("node {node} loses no vote by that"));
+        let name = catalog.node_name(*node);
+        return Err(format!(
+            "{name} cannot be demoted, because the plan does not remove it from the voters"
+        ));
     }
     let is_learner = |node: &NodeId| catalog.cluster.nodes.contains_key(node) && !catalog.voters.contains(node);
     if let Some(node) = dropped.iter().find(|node| !is_learner(node) || after.contains(node)) {
-        return Err(format!("node {node} is no member without a vote"));
+        let name = catalog.node_name(*node);
+        return Err(format!("{name} is not a learner"));
     }
     let differ = after.symmetric_difference(&catalog.voters).count();
     if *way == Way::OneStep && differ != 1 {
         return Err(format!(
-            "{differ} voters differ, and one at a time can change in a single step: two majorities with no member in common could \
-             decide otherwise; leave out --one-step"
+            "the plan changes {differ} voters, but a single step can safely change only one, because the old and new \
+             quorums must overlap: omit --one-step"
         ));
     }
     Ok(())
@@ -242,7 +246,7 @@ pub(super) fn perform_step(
         }
         Step::Approve | Step::Finalize | Step::Revert | Step::Confirm => Err(refused(
             "step_refused",
-            format!("change {id} of the members waits for nobody: abort it, or let it go on"),
+            format!("membership change {id} does not support that step: abort it, or let it complete"),
         )),
     }
 }
@@ -342,11 +346,11 @@ impl Catalog {
         let without = |(recovered, _): &(&Recovered, u64)| recovered.how.dead.contains(&node);
         match recoveries.into_iter().find(without) {
             Some((recovered, epoch)) => format!(
-                "the cluster lost most of its members, and went on without node {node} in its epoch {epoch}, from entry {} on; what this \
-                 node has taken since then is in no other",
+                "the cluster lost its quorum, and was recovered without node {node} in epoch {epoch}, starting at \
+                 entry {}; any entries that this node has accepted since then exist on no other node",
                 recovered.index
             ),
-            None => format!("node {node} was taken out of the cluster"),
+            None => format!("node {node} was removed from the cluster"),
         }
     }
 

@@ -26,23 +26,29 @@ pub(super) fn check(catalog: &Catalog, beside: &MembershipOptions) -> Result<(),
     }
     if beside.way != Way::BeforeData {
         return Err(
-            "a member whose node does not exist yet can only vote before it has the data: --join-first".to_owned(),
+            "adding a member whose node has not started yet requires --join-first, which makes it a voter before it \
+             has the data"
+                .to_owned(),
         );
     }
     let (members, limit) = (&catalog.cluster.nodes, limits::ADDRESS_BYTES_MAX);
     if members.len() + beside.expected.len() > limits::NODES_MAX {
-        return Err(format!("a cluster registers {} nodes at most", limits::NODES_MAX));
+        return Err(format!(
+            "the cluster is limited to {} registered nodes",
+            limits::NODES_MAX
+        ));
     }
     let mut names: BTreeSet<&str> = members.values().map(|node| node.name.as_str()).collect();
     for Newcomer { name, peer_address } in &beside.expected {
         let is_given = |text: &str| (1..=limit).contains(&text.len());
         if name == UNNAMED || !is_given(name) || !is_given(peer_address) {
             return Err(format!(
-                "a member whose node does not exist yet needs a name of its own and a peer address, of {limit} bytes at most each"
+                "a member whose node has not started yet requires a unique name and a peer address, each of at most \
+                 {limit} bytes"
             ));
         }
         if !names.insert(name) {
-            return Err(format!("a member is called {name:?} already"));
+            return Err(format!("a member named {name:?} already exists"));
         }
     }
     Ok(())

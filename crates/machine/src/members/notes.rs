@@ -93,14 +93,14 @@ variants!(MemberNote {
 pub(crate) fn note(catalog: &mut Catalog, index: Index, request: NoteMember) -> Decision {
     let NoteMember { node, what } = request;
     if !catalog.cluster.nodes.contains_key(&node) {
-        return refused("unknown_node", format!("there is no node {node}"));
+        return refused("unknown_node", format!("node {node} is not registered"));
     }
-    let is_voter = catalog.voters.contains(&node);
+    let (name, is_voter) = (catalog.node_name(node), catalog.voters.contains(&node));
     let members = &mut catalog.cluster.members;
     let notes = members.notes.entry(node).or_default();
     let refusal = match what {
         MemberNote::Zone { name } if name.len() > limits::ZONE_BYTES_MAX => {
-            let detail = format!("a zone's name has {} bytes at most", limits::ZONE_BYTES_MAX);
+            let detail = format!("the zone name exceeds the limit of {} bytes", limits::ZONE_BYTES_MAX);
             Some(refused("members_invalid", detail))
         }
         MemberNote::Zone { name } => {
@@ -108,7 +108,7 @@ pub(crate) fn note(catalog: &mut Catalog, index: Index, request: NoteMember) -> 
             None
         }
         MemberNote::Learner { stays: true } if is_voter => {
-            let detail = format!("node {node} votes: take its vote with `members demote`");
+            let detail = format!("{name} is a voter: demote it with `seachange members demote`");
             Some(refused("members_invalid", detail))
         }
         MemberNote::Learner { stays } => {
@@ -128,7 +128,7 @@ pub(crate) fn note(catalog: &mut Catalog, index: Index, request: NoteMember) -> 
             None
         }
         MemberNote::Lead if !is_voter => {
-            let detail = format!("node {node} has no vote, so it cannot lead");
+            let detail = format!("{name} is not a voter, so it cannot become the leader");
             Some(refused("members_invalid", detail))
         }
         MemberNote::Lead => {

@@ -30,7 +30,7 @@ pub(crate) fn register(catalog: &mut Catalog, register: RegisterNode) -> Decisio
     ];
     if texts.iter().any(|text| text.len() > limits::ADDRESS_BYTES_MAX) {
         let reason = format!(
-            "a node's name, addresses and version have {} bytes at most, each",
+            "a node's name, addresses and version are each limited to {} bytes",
             limits::ADDRESS_BYTES_MAX
         );
         return refused("node_invalid", reason);
@@ -38,7 +38,7 @@ pub(crate) fn register(catalog: &mut Catalog, register: RegisterNode) -> Decisio
     let level = catalog.cluster.level;
     if known.is_none() && register.level_max < level && level > Level(1) {
         let reason = format!(
-            "the cluster is at level {level}, and {} runs a binary that knows levels up to {}: give it a newer one",
+            "the cluster is at level {level}, but {} runs a binary that supports levels up to {}: upgrade its binary",
             register.name, register.level_max
         );
         return refused("level_unknown_to_member", reason);
@@ -47,7 +47,7 @@ pub(crate) fn register(catalog: &mut Catalog, register: RegisterNode) -> Decisio
     if known.is_none() && catalog.cluster.nodes.len() >= limits::NODES_MAX {
         return refused(
             "too_many_nodes",
-            format!("a cluster registers {} nodes at most", limits::NODES_MAX),
+            format!("the cluster is limited to {} registered nodes", limits::NODES_MAX),
         );
     }
     let id = known.unwrap_or(catalog.cluster.node_next);

@@ -15,17 +15,17 @@ pub(super) fn check(catalog: &Catalog, plan: &PlanMigration) -> Result<(), Strin
         ..
     } = plan;
     if *cluster == catalog.cluster.id {
-        return Err("the rows would come from this very cluster: give the addresses of the other one".to_owned());
+        return Err("the source is this cluster itself: specify the addresses of the other cluster".to_owned());
     }
     if plan.follow && catalog.serves() && catalog.cluster.service.predecessors.contains(cluster) {
         return Err(
-            "this cluster serves the clients of that one: what changes is written here, and what lies there is older"
+            "this cluster has taken over from the source cluster, so the source's data is older than the data here"
                 .to_owned(),
         );
     }
     let Some(version) = catalog.active_version(application) else {
         return Err(format!(
-            "application {application:?} does not answer here: install it first"
+            "application {application:?} is not active on this cluster: install it first"
         ));
     };
     let is_address = |address: &String| !address.is_empty() && address.len() <= limits::ADDRESS_BYTES_MAX;
@@ -33,11 +33,11 @@ pub(super) fn check(catalog: &Catalog, plan: &PlanMigration) -> Result<(), Strin
     let is_sent = *cluster == ClusterId(0) && from.is_empty();
     if from.is_empty() != is_sent || from.len() > limits::MIGRATION_ADDRESSES_MAX || !from.iter().all(is_address) {
         let most = limits::MIGRATION_ADDRESSES_MAX;
-        return Err(format!("the other cluster has 1 to {most} addresses"));
+        return Err(format!("specify 1 to {most} addresses for the source cluster"));
     }
     let most = limits::MANIFEST_ITEMS_MAX;
     if (tables.is_empty() && streams.is_empty()) || tables.len().max(streams.len()) > most {
-        return Err(format!("1 to {most} tables may come"));
+        return Err(format!("specify 1 to {most} tables to migrate"));
     }
     let is_its = |stream: &String| {
         let name = stream.strip_prefix(application.as_str());
@@ -45,10 +45,10 @@ pub(super) fn check(catalog: &Catalog, plan: &PlanMigration) -> Result<(), Strin
         stream.len() <= 3 * limits::NAME_BYTES_MAX && name.is_some_and(|name| !name.ends_with(".changes"))
     };
     if let Some(stream) = streams.iter().find(|stream| !is_its(stream)) {
-        return Err(format!("{stream:?} is no stream that {application} emits"));
+        return Err(format!("{stream:?} is not an event stream of {application}"));
     }
     if *rate == 0 {
-        return Err("no rows a second would come: give 1 or more, or pause it".to_owned());
+        return Err("the rate must be at least 1 row per second; to stop temporarily, pause the migration".to_owned());
     }
     let mut places = 0..tables.len();
     places.try_for_each(|position| check_table(catalog, (plan, version), position))
@@ -71,11 +71,11 @@ fn check_table(
     } = &tables[position];
     let program_bytes = program.len().max(undo.len());
     if from.len().max(to.len()) > limits::NAME_BYTES_MAX || program_bytes > limits::MANIFEST_BYTES_MAX {
-        return Err(format!("the name of table {to:?}, or its program, is too long"));
+        return Err(format!("the name or the program of table {to:?} is too long"));
     }
     if !command.is_empty() && version.manifest.command(command).is_none() {
         return Err(format!(
-            "{application} version {} takes no command {command:?}",
+            "{application} version {} does not accept command {command:?}",
             version.manifest.version
         ));
     }
@@ -86,19 +86,19 @@ fn check_table(
     }
     if command.is_empty() && version.manifest.table(to).is_none() {
         return Err(format!(
-            "{application} version {} has no table {to:?} here, which rows of table {from:?} could go to",
+            "{application} version {} has no table {to:?} to receive the rows of table {from:?}",
             version.manifest.version
         ));
     }
     if tables[..position].iter().any(|other| other.to == *to) {
-        return Err(format!("the rows of two tables would go to table {to:?}"));
+        return Err(format!("two source tables have the same target table {to:?}"));
     }
     let fills = |(_, _, other): &(_, _, &Migration)| {
         other.plan.application == *application && other.plan.tables.iter().any(|other| other.to == *to)
     };
     if let Some((id, ..)) = catalog.migrations().find(fills) {
         return Err(format!(
-            "migration {id} brings rows to table {to:?} already: stop it first"
+            "migration {id} is already copying rows to table {to:?}: stop it first"
         ));
     }
     Ok(())

@@ -274,7 +274,7 @@ impl Machine {
 
     /// Returns a refusal if the entry must wait until it is decided which cluster serves.
     pub(crate) fn not_serving(&self, body: &Body) -> Option<Decision> {
-        let reason = "this cluster does not serve now: nothing was done";
+        let reason = "this cluster is not serving clients, so the request had no effect";
         self.catalog.must_defer(body).then(|| refused("not_serving", reason))
     }
 
@@ -323,7 +323,7 @@ fn hand_over(catalog: &mut Catalog, (index, time): (Index, TimeMs), request: Han
     match (step, serving) {
         (HandoverStep::Announce { addresses }, _) => announce(catalog, index, (to, addresses)),
         (HandoverStep::Fence { addresses, .. }, _) if to == catalog.cluster.id || !are_addresses(&addresses) => {
-            let reason = "another cluster takes over, and says where its nodes are";
+            let reason = "a handover requires a different target cluster and valid addresses for its nodes";
             refused("handover_invalid", reason)
         }
         (HandoverStep::Fence { addresses, hold_ms }, serving) => {
@@ -355,12 +355,13 @@ fn hand_over(catalog: &mut Catalog, (index, time): (Index, TimeMs), request: Han
         }
         (HandoverStep::Lift { .. }, Serving::HandedOver { fence, .. }) if is_its(&fence) => refused(
             "handed_over",
-            "this cluster has handed over already, and there is no way back but the same way from there",
+            "this cluster has already handed over, which can only be undone by a takeover in the opposite direction",
         ),
         // The fence has already been lifted, or never existed.
         (HandoverStep::Lift { .. }, _) => Decision::Done { index },
         (HandoverStep::Commit { .. }, _) => {
-            let reason = "the fence was lifted before that, and this cluster serves on: take over anew";
+            let reason =
+                "the fence was lifted before the handover, so this cluster is still serving: start the takeover again";
             refused("fence_lifted", reason)
         }
         (HandoverStep::Reopen, _) => not_elsewhere(),
@@ -370,7 +371,8 @@ fn hand_over(catalog: &mut Catalog, (index, time): (Index, TimeMs), request: Han
 fn not_elsewhere() -> Decision {
     refused(
         "handover_invalid",
-        "this cluster has not handed over to any other, or is about to take over again: abort that first",
+        "this cluster has not handed over to another cluster, or is already taking over again (abort that takeover \
+         first)",
     )
 }
 
@@ -382,13 +384,15 @@ fn announce(catalog: &mut Catalog, index: Index, (to, addresses): (ClusterId, Ve
         return Decision::Done { index };
     }
     if to == own || !are_addresses(&addresses) {
-        let reason = "another cluster may take over, and says where its nodes are";
+        let reason = "a successor must be a different cluster, with valid addresses for its nodes";
         return refused("handover_invalid", reason);
     }
     if heirs.len() >= limits::HEIRS_MAX && !heirs.contains_key(&to) {
         let most = limits::HEIRS_MAX;
-        let reason =
-            format!("{most} other clusters follow this one already: stop the migrations that are not needed there");
+        let reason = format!(
+            "{most} other clusters already replicate from this cluster: stop their migrations that are no longer \
+                 needed"
+        );
         return refused("handover_invalid", reason);
     }
     heirs.insert(to, addresses);
@@ -423,7 +427,7 @@ fn set_fence(catalog: &mut Catalog, request: Fence, serving: Serving) -> Decisio
         }
         _ => refused(
             "not_serving",
-            "this cluster does not serve its clients now, and cannot hand them over: another one is about to, or does",
+            "this cluster cannot hand over, because another cluster is serving its clients or is about to",
         ),
     }
 }
@@ -447,7 +451,8 @@ fn resolve_ownership(catalog: &mut Catalog, (index, time): (Index, TimeMs), requ
         _ => return None,
     };
     if serves && !is_same {
-        let reason = "it has taken over from the cluster whose backup this one began with, and not from this one";
+        let reason = "the other cluster took over from the cluster whose backup this cluster was restored from, not from this \
+             cluster";
         return Some(refused("handover_invalid", reason));
     }
     let addresses = unheard.remove(&request.to)?;

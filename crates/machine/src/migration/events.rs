@@ -74,7 +74,7 @@ impl Machine {
         let fitting = stream.filter(|stream| end(stream) == request.from || begins(end(stream)));
         let Some(stream) = fitting else {
             let reason = format!(
-                "these events are not what migration {} takes next: something came in between",
+                "the event batch for migration {} is stale: the migration has changed since the batch was proposed",
                 request.change
             );
             return refused("no_filling", reason);

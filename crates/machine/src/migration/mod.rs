@@ -222,7 +222,7 @@ pub(crate) fn control(catalog: &mut Catalog, index: Index, request: ControlMigra
     let Some(migration) = catalog.migration_mut(request.change) else {
         return refused(
             "unknown_change",
-            format!("no migration {} is under way", request.change),
+            format!("migration {} is not in progress", request.change),
         );
     };
     let ControlMigration {
@@ -233,7 +233,10 @@ pub(crate) fn control(catalog: &mut Catalog, index: Index, request: ControlMigra
         ..
     } = request;
     if rate == Some(0) {
-        return refused("migration_invalid", "give 1 row a second or more, or pause it");
+        return refused(
+            "migration_invalid",
+            "the rate must be at least 1 row per second; to stop temporarily, pause the migration",
+        );
     }
     if let Some(trouble) = trouble {
         migration.source_error = trouble;
@@ -256,8 +259,7 @@ pub(super) fn perform_step(catalog: &mut Catalog, id: ChangeId, step: Step) -> R
         Step::Abort => {
             let cluster = catalog.migration_mut(id).map(|migration| migration.plan.cluster);
             if let Some((takeover, _)) = catalog.takeover().filter(|(_, one)| Some(one.plan.cluster) == cluster) {
-                let reason =
-                    format!("change {takeover} takes over from there, and needs all that comes: abort that first");
+                let reason = format!("takeover {takeover} depends on this migration: abort that change first");
                 return Err(refused("step_refused", reason));
             }
             lifecycle::end(catalog, id, Stage::Aborted);
@@ -265,7 +267,7 @@ pub(super) fn perform_step(catalog: &mut Catalog, id: ChangeId, step: Step) -> R
         }
         Step::Switch | Step::Approve | Step::Finalize | Step::Revert | Step::Confirm => Err(refused(
             "step_refused",
-            format!("migration {id} copies rows, and takes no such step: stop it, or let it go on"),
+            format!("migration {id} does not support that step: stop it, or let it continue"),
         )),
     }
 }
@@ -357,12 +359,15 @@ impl fmt::Display for PendingImport {
         match stuck {
             Some(row) => write!(
                 formatter,
-                "a row cannot be taken into table {table} ({row}): mend what is wrong and go on (seachange migrate resume), or leave it \
-                 out (--skip)"
+                "a row cannot be imported into table {table} ({}): fix the cause and resume (seachange migrate \
+                 resume), or skip the row (--skip)",
+                row.message()
             ),
-            None if *paused => write!(formatter, "table {table} has {read} rows so far, and is paused"),
-            None if !trouble.is_empty() => write!(formatter, "table {table} has {read} rows so far: {trouble}"),
-            None => write!(formatter, "table {table} has {read} rows so far"),
+            None if *paused => write!(formatter, "table {table} is paused after {read} rows"),
+            None if !trouble.is_empty() => {
+                write!(formatter, "{read} rows of table {table} have been copied: {trouble}")
+            }
+            None => write!(formatter, "{read} rows of table {table} have been copied"),
         }
     }
 }

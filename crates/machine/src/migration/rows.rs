@@ -124,7 +124,7 @@ impl Machine {
             });
         let Some((spec, progress, tables)) = found else {
             let reason = format!(
-                "these rows are not what migration {} takes next: something came in between",
+                "the row batch for migration {} is stale: the migration has changed since the batch was proposed",
                 request.change
             );
             return Ok(refused("no_filling", reason));

@@ -84,7 +84,7 @@ pub enum CallError {
     #[error("{0}")]
     NotReady(String),
     /// The engine failed. The node must stop.
-    #[error("the engine that runs applications failed: {0}")]
+    #[error("the application engine failed: {0}")]
     Engine(String),
 }
 

@@ -137,7 +137,7 @@ record!(TimedReply { reply, times });
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum SubmitError {
     /// This node is not the leader. The request was not applied.
-    #[error("this node does not lead the cluster")]
+    #[error("this node is not the leader")]
     NotLeader {
         /// The leader, if known.
         leader: Option<NodeId>,
@@ -146,7 +146,7 @@ pub enum SubmitError {
     #[error("the outcome is unknown: {0}")]
     OutcomeUnknown(String),
     /// Too many requests are queued. The request was not applied.
-    #[error("the node has too much waiting: {0}")]
+    #[error("the node is overloaded: {0}")]
     Overloaded(String),
     /// The request exceeds a size limit, and was not applied.
     #[error("{0}")]
@@ -155,7 +155,7 @@ pub enum SubmitError {
     #[error("the disk is full: {0}")]
     DiskFull(String),
     /// The node is stopping or cannot serve. The request was not applied.
-    #[error("the node cannot serve: {0}")]
+    #[error("the node is unavailable: {0}")]
     Unavailable(String),
 }
 

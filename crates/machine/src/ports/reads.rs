@@ -111,12 +111,12 @@ fn because(reason: &str) -> String {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ReadError {
     /// The application does not exist.
-    #[error("there is no application {0:?}")]
+    #[error("application {0:?} does not exist")]
     UnknownApplication(String),
     /// The application has been removed.
     #[error(
-        "application {application:?} was removed by entry {}{}: it answers nothing, and its data is kept until it is purged; \
-         install it again (seachange app install), and it answers with that data",
+        "application {application:?} was removed by entry {}{}. Its data is retained until it is purged: reinstall it \
+         (seachange app install) to serve that data again",
         removed.index,
         because(&removed.reason)
     )]
@@ -126,12 +126,12 @@ pub enum ReadError {
         removed: Removed,
     },
     /// The active version has no such table.
-    #[error("application {application:?} keeps no table {table:?}")]
+    #[error("application {application:?} has no table {table:?}")]
     UnknownTable { application: String, table: String },
     /// The table has no such index.
     #[error(
         "table {table:?} has no index {index:?}: {}",
-        if known.is_empty() { "it has none".to_owned() } else { format!("it has {}", known.join(", ")) }
+        if known.is_empty() { "it has no indexes".to_owned() } else { format!("its indexes are {}", known.join(", ")) }
     )]
     UnknownIndex {
         table: String,
@@ -144,12 +144,10 @@ pub enum ReadError {
     #[error("application {application:?} has no query {query:?}")]
     UnknownQuery { application: String, query: String },
     /// No such stream.
-    #[error("there is no stream {0:?}")]
+    #[error("stream {0:?} does not exist")]
     UnknownStream(String),
     /// The stream is a partition of a plain topic, which holds Kafka records rather than events.
-    #[error(
-        "{0:?} is no stream of events: a partition of a plain topic is read with a client of Kafka's, such as kcat"
-    )]
+    #[error("{0:?} is a partition of a Kafka topic, not an event stream: read it with a Kafka client such as kcat")]
     Partition(String),
     /// This node's data on disk is corrupt.
     #[error("this node's data is damaged: {0}")]
@@ -161,10 +159,10 @@ pub enum ReadError {
     #[error("{0}")]
     CopyUnderWay(String),
     /// The copy is not in progress on this node. It has ended or timed out.
-    #[error("no such copy is under way at this node")]
+    #[error("that copy is not in progress on this node")]
     UnknownCopy,
     /// The entry has been purged from the log.
-    #[error("entry {wanted} is no longer in this node's log, which begins with entry {first}")]
+    #[error("entry {wanted} has been purged from this node's log, which starts at entry {first}")]
     EntriesPurged {
         /// The requested index.
         wanted: Index,
@@ -172,7 +170,7 @@ pub enum ReadError {
         first: Index,
     },
     /// An event cannot be downcast to the requested version.
-    #[error("event {offset} of stream {stream} cannot be given in version {version}: {why}")]
+    #[error("event {offset} of stream {stream} cannot be converted to version {version}: {why}")]
     EventVersionUnserved {
         stream: String,
         /// The event's offset.
@@ -183,26 +181,26 @@ pub enum ReadError {
         why: String,
     },
     /// The table's feed is disabled, because no client has requested it yet.
-    #[error("the feed of table {table:?} is off: its changes are not kept")]
+    #[error("the feed of table {table:?} is disabled, so its changes are not recorded")]
     FeedOff { table: String },
     /// The requested changes have been trimmed, or precede the start of the feed.
-    #[error("changes of table {table:?} since then are gone")]
+    #[error("the requested changes of table {table:?} are no longer available")]
     ChangesGone { table: String },
     /// The requested events precede the start of the stream.
-    #[error("events of stream {stream:?} before {start} are removed")]
+    #[error("events of stream {stream:?} before offset {start} have been trimmed")]
     EventsTrimmed {
         stream: String,
         /// The stream's start offset.
         start: Offset,
     },
     /// The application failed while serving the read.
-    #[error("the application failed: {0}")]
+    #[error("the application failed: {}", .0.message())]
     Failed(Failure),
     /// No leader could confirm that the read is linearizable.
-    #[error("the read could not be confirmed as fresh: {0}")]
+    #[error("the read could not be confirmed as linearizable: {0}")]
     Unconfirmed(String),
     /// This node cannot serve the read at the moment.
-    #[error("this node cannot answer: {0}")]
+    #[error("this node cannot serve the read: {0}")]
     Unavailable(String),
 }
 

@@ -102,9 +102,9 @@ pub(crate) fn plan(catalog: &mut Catalog, at: (Index, TimeMs), plan: PlanSecurit
     if let Some((id, change, _)) = catalog.security_change() {
         let message = match change.stage {
             Stage::Switched => {
-                format!("change {id} can still be taken back: finalize it first (seachange change finalize {id})")
+                format!("change {id} can still be reverted: finalize it first (seachange change finalize {id})")
             }
-            _ => format!("change {id} is under way: wait for it, or abort it"),
+            _ => format!("change {id} is in progress: wait for it, or abort it"),
         };
         return refused("change_running", message);
     }
@@ -113,7 +113,7 @@ pub(crate) fn plan(catalog: &mut Catalog, at: (Index, TimeMs), plan: PlanSecurit
         let most = limits::SECURITY_BYTES_MAX;
         return refused(
             "security_invalid",
-            format!("the authorities take {bytes} bytes, and {most} are the most"),
+            format!("the CA certificates total {bytes} bytes, which exceeds the limit of {most} bytes"),
         );
     }
     let securing = SecurityChange {
@@ -180,7 +180,7 @@ pub(crate) fn perform_step(
     index: Index,
     (id, step): (ChangeId, Step),
 ) -> Result<ChangeEventKind, Decision> {
-    let unknown = || refused("unknown_change", format!("there is no change {id}"));
+    let unknown = || refused("unknown_change", format!("change {id} does not exist"));
     let change = catalog.changes.get(&id).ok_or_else(unknown)?;
     let Subject::Security(securing) = &change.subject else {
         return Err(unknown());
@@ -223,7 +223,7 @@ pub(crate) fn perform_step(
         }
         Step::Confirm | Step::Approve => Err(refused(
             "step_refused",
-            format!("change {id} waits for nobody to say so: it switches once every voter is ready"),
+            format!("change {id} needs no confirmation or approval: it switches when every voter is ready"),
         )),
     }
 }

@@ -118,7 +118,7 @@ impl Stop {
 fn panic_message(panic: &(dyn std::any::Any + Send)) -> String {
     let text = panic.downcast_ref::<&str>().copied();
     let text = text.or_else(|| panic.downcast_ref::<String>().map(String::as_str));
-    format!("a panic: {}", text.unwrap_or("it says nothing"))
+    format!("a panic: {}", text.unwrap_or("no message"))
 }
 
 impl From<StateError> for Stop {
@@ -427,7 +427,7 @@ pub(crate) fn system_rows<T: Codec>(rows: &dyn StateRead, prefix: &[u8]) -> Resu
 pub(crate) fn decode<T: Codec>(key: &[u8], bytes: &[u8]) -> Result<T, StateError> {
     T::from_bytes(bytes).map_err(|error| {
         StateError::Damaged(format!(
-            "the machine's own row {:?} cannot be read: {error}",
+            "system row {:?} cannot be decoded: {error}",
             String::from_utf8_lossy(key)
         ))
     })

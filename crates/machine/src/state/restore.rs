@@ -41,7 +41,8 @@ pub fn restore_row(
         return Ok((row, None));
     }
     let catalog = Catalog::from_bytes(&row.document);
-    let mut catalog = catalog.map_err(|error| StateError::Damaged(format!("the catalog cannot be read: {error}")))?;
+    let mut catalog =
+        catalog.map_err(|error| StateError::Damaged(format!("the catalog cannot be decoded: {error}")))?;
     let node = catalog.cluster.node_next;
     let own = std::mem::replace(&mut catalog.cluster.id, cluster);
     catalog.cluster.node_next.0 += 1;

@@ -72,7 +72,7 @@ impl Machine {
                 Err((code, reason)) => return Ok(refused(code, reason)),
             };
             if wanted > end {
-                let reason = format!("stream {stream} ends at {end}: it cannot begin at {wanted}, beyond its end");
+                let reason = format!("cannot trim stream {stream} to offset {wanted}: the stream ends at offset {end}");
                 return Ok(refused("offset_past_end", reason));
             }
             // Ignore a stream that has already been trimmed further.
@@ -98,7 +98,7 @@ impl Machine {
             }
             None => Err((
                 "unknown_stream",
-                format!("there is no stream {stream:?}: seachange stream list shows those there are"),
+                format!("stream {stream:?} does not exist: `seachange stream list` lists the streams"),
             )),
         }
     }
@@ -110,13 +110,13 @@ fn require_served(catalog: &Catalog, stream: &str, version: u16) -> Result<(), R
     let emitted = catalog.event_version(stream);
     if version == 0 || version > emitted {
         let reason =
-            format!("events of {stream} are emitted in version {emitted}: pin to that one, or to an earlier one");
+            format!("events of {stream} are emitted in version {emitted}: pin to that version or an earlier one");
         return Err(("event_version_unserved", reason));
     }
     if version < emitted && catalog.downcast_chain(stream, emitted, version).is_none() {
         let reason = format!(
-            "events of {stream} are emitted in version {emitted}, and the manifest in force has no downcast that brings \
-             them into version {version}: pin to {emitted}, or bring a version of the application with one"
+            "events of {stream} are emitted in version {emitted}, and the active manifest has no downcast to version \
+             {version}: pin to version {emitted}, or upgrade the application to a version with that downcast"
         );
         return Err(("event_version_unserved", reason));
     }
@@ -142,8 +142,8 @@ fn require_served(catalog: &Catalog, stream: &str, version: u16) -> Result<(), R
         Ok(())
     } else {
         let reason = format!(
-            "while change {id} is {}, version {other} of {name} may answer, which has no downcast of events of {stream} \
-                 into version {version}: end that change first, or pin to a later version",
+            "while change {id} is {}, version {other} of {name} can become active, and it has no downcast of {stream} \
+             to version {version}: complete that change first, or pin to a later version",
             change.stage.name()
         );
         Err(("event_version_unserved", reason))

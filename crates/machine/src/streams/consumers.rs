@@ -118,7 +118,7 @@ impl ConsumerStore {
         }
         if known.is_none() && !crate::apps::manifest::is_name(name) {
             let reason = format!(
-                "{name:?} cannot name a consumer: use 1 to {} of a-z 0-9 - _, a letter first",
+                "invalid consumer name {name:?}: use 1 to {} characters from a-z 0-9 - _, starting with a letter",
                 limits::NAME_BYTES_MAX
             );
             return Err(("consumer_invalid", reason));
@@ -129,7 +129,7 @@ impl ConsumerStore {
         }
         if known.is_none() && self.shared.count() >= limits::CONSUMERS_MAX {
             let reason = format!(
-                "a cluster keeps {} consumers at most: remove one that nobody uses (seachange consumer list, \
+                "the cluster has reached the limit of {} consumers: remove an unused one (seachange consumer list, \
                  seachange consumer remove)",
                 limits::CONSUMERS_MAX
             );
@@ -206,7 +206,7 @@ impl ConsumerStore {
 }
 
 pub(crate) fn unknown_consumer(stream: &str, name: &str) -> Refusal {
-    let reason = format!("stream {stream} has no consumer {name:?}: seachange consumer list shows those there are");
+    let reason = format!("stream {stream} has no consumer {name:?}: `seachange consumer list` lists the consumers");
     ("unknown_consumer", reason)
 }
 
@@ -217,27 +217,29 @@ fn check_move(commit: &Commit<'_>, known: Option<Offset>, start: Offset, end: Of
     if let Some(expected) = commit.expected
         && known != Some(expected)
     {
-        let stands = known.map_or_else(|| "does not exist".to_owned(), |known| format!("stands at {known}"));
+        let stands = known.map_or_else(|| "does not exist".to_owned(), |known| format!("is at offset {known}"));
         let reason = format!(
-            "consumer {name} of stream {stream} {stands}, and was expected at {expected}: somebody else reads under \
-             its name, or moved it; look at it again, and give each reader a name of its own"
+            "consumer {name} of stream {stream} {stands}, but was expected at offset {expected}: another client uses \
+             the same name or has moved the consumer. Read its offset again, and give each reader its own name"
         );
         return Err(("consumer_moved", reason));
     }
     if offset > end {
-        let reason = format!("stream {stream} ends at {end}: a consumer cannot stand at {offset}, beyond its end");
+        let reason = format!("cannot move the consumer to offset {offset}: stream {stream} ends at offset {end}");
         return Err(("offset_past_end", reason));
     }
     if offset < start {
-        let reason =
-            format!("stream {stream} begins at {start}: a consumer cannot go on from {offset}, which is removed");
+        let reason = format!(
+            "cannot move the consumer to offset {offset}, which has been trimmed: stream {stream} starts at \
+                 offset {start}"
+        );
         return Err(("events_trimmed", reason));
     }
     match known {
         Some(known) if offset < known && !commit.reset => {
             let reason = format!(
-                "consumer {name} of stream {stream} stands at {known}, and {offset} lies before that: it would get \
-                 events again; ask for a reset if that is what you want"
+                "consumer {name} of stream {stream} is at offset {known}, so moving it back to {offset} would \
+                 redeliver events: request a reset if that is intended"
             );
             Err(("consumer_goes_back", reason))
         }
@@ -255,7 +257,7 @@ fn read_row<'k>(key: &[u8], rest: &'k [u8], row: &Row) -> Result<(&'k str, &'k s
     let Some((stream, name)) = names else {
         let key = String::from_utf8_lossy(key);
         return Err(StateError::Damaged(format!(
-            "the machine's own row {key:?} has a key that names no consumer"
+            "system row {key:?} does not have a valid consumer key"
         )));
     };
     Ok((stream, name, crate::state::machine::decode(key, &row.document)?))

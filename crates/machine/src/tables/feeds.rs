@@ -99,7 +99,7 @@ impl Machine {
             .and_then(|tables| tables.get(table))
             .copied()
         else {
-            let reason = format!("application {application:?} keeps no table {table:?}: there is nothing to follow");
+            let reason = format!("cannot change the feed: application {application:?} has no table {table:?}");
             return refused("unknown_table", reason);
         };
         if self.catalog.feed(application, table).is_some() == *on {

@@ -1,5 +1,5 @@
-//! Command failures as structured data, which is stored in replies, sessions and change records. The message is
-//! formatted only for display (`words.rs`), so rewording a message cannot make nodes diverge.
+//! Command failures as structured data, which is stored in replies, sessions and change records. Nodes compare
+//! only the failure's code.
 //!
 //! At level 1, nodes store and compare the messages themselves. At that level, a failure is converted to its message
 //! before it is stored ([`Failure::into_stored`]).

@@ -1,7 +1,7 @@
-//! The messages of failures.
+//! The frozen messages of failures.
 //!
-//! At level 1, nodes compare these messages, and some of those nodes may run the first release. The messages must
-//! therefore not change while level 1 is supported (`words.level-1.txt`).
+//! Level 1 stores and compares these messages, and later levels store them as the reason why a row could not be
+//! converted or moved. They must never change (`words.level-1.txt`). To show a failure, use [`Failure::message`].
 
 use std::fmt::{Display, Formatter, Result};
 
@@ -10,7 +10,23 @@ use super::{
     UnconvertedRow, UnmovedRow,
 };
 use crate::security::access;
-use crate::{ChangeId, Removed, limits};
+use crate::{ChangeId, Removed, limits, translate};
+
+impl Failure {
+    /// Returns the message for display. `Display` produces the frozen message for replicated state.
+    #[must_use]
+    pub fn message(&self) -> String {
+        translate(&self.to_string())
+    }
+}
+
+impl Cause {
+    /// Returns the message for display. `Display` produces the frozen message for replicated state.
+    #[must_use]
+    pub fn message(&self) -> String {
+        translate(&self.to_string())
+    }
+}
 
 impl Display for Failure {
     fn fmt(&self, formatter: &mut Formatter<'_>) -> Result {
@@ -41,11 +57,11 @@ impl Display for Cause {
                 application,
                 version,
                 command,
-                requested: asked,
+                requested,
                 taken,
             } => write!(
                 formatter,
-                "{application} version {version} does not take version {asked} of command {command}: it takes {taken:?}"
+                "{application} version {version} does not take version {requested} of command {command}: it takes {taken:?}"
             ),
             Cause::SequenceReused { session, sequence } => write!(
                 formatter,
@@ -84,7 +100,7 @@ impl Display for Cause {
                 "the application gave a timer that cannot be understood: it is a JSON object with `at_ms`, `command` and `payload`",
             ),
             Cause::Arriving { application, change } => arriving(formatter, application, *change),
-            Cause::Denied { name, action: wish } => formatter.write_str(&access::denied(name, wish)),
+            Cause::Denied { name, action } => formatter.write_str(&access::denied(name, action)),
             Cause::InvalidHostCall { done } => {
                 write!(formatter, "the application asked the host for what it may not: {done}")
             }
@@ -404,6 +420,69 @@ mod tests {
         ];
         let all = format!("{}{}\n", lines.concat(), others.join("\n"));
         expect_test::expect_file!["words.level-1.txt"].assert_eq(&all);
+    }
+
+    /// Returns the causes that `of_level_1` omits.
+    fn other_causes() -> Vec<Cause> {
+        let denied = |name: &str| Cause::Denied {
+            name: name.into(),
+            action: "send ledger open".into(),
+        };
+        let unmoved = |why| Cause::Unmoved {
+            row: UnmovedRow {
+                from: "accounts".into(),
+                to: "people".into(),
+                key: Bytes::from_static(b"ada"),
+                why,
+            },
+        };
+        let unknown = |removed| Cause::UnknownApplication {
+            name: "ledger".into(),
+            removed,
+        };
+        vec![
+            unknown(None),
+            unknown(Some(Removed {
+                index: Index(5),
+                time: TimeMs(1),
+                version: Version(1),
+                reason: "unused".into(),
+            })),
+            Cause::SequenceReused {
+                session: SessionId(7),
+                sequence: Sequence(2),
+            },
+            Cause::Trapped {
+                why: Some("out of range".into()),
+            },
+            Cause::Skipped {
+                index: Index(7),
+                by: Index(9),
+                reason: "crashes the server".into(),
+            },
+            Cause::InvalidBounds { index: "a/b".into() },
+            Cause::InvalidTimer,
+            Cause::Arriving {
+                application: "ledger".into(),
+                change: ChangeId(4),
+            },
+            denied("ada@example.com"),
+            denied(crate::ANONYMOUS),
+            unmoved(TransformFailure::NoTransform {
+                application: "transform".into(),
+            }),
+            unmoved(TransformFailure::TooLarge { bytes: 5 }),
+            unmoved(TransformFailure::OutOfFuel),
+            unmoved(TransformFailure::TooDeep),
+            unmoved(TransformFailure::Trapped),
+        ]
+    }
+
+    #[test]
+    fn failures_are_displayed_in_current_wording() {
+        let causes = of_level_1().into_iter().chain(other_causes());
+        let messages: String = causes.map(|cause| Failure::from(cause).message() + "\n").collect();
+        expect_test::expect_file!["words.displayed.txt"].assert_eq(&messages);
     }
 
     #[test]

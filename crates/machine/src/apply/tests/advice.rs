@@ -59,5 +59,5 @@ fn rejected_step_names_stage_once() {
     };
     let said = reason(run.control(Body::ChangeStep(revert)));
     assert_eq!(said.matches("finalized").count(), 1, "{said}");
-    assert!(said.contains("no way back"), "{said}");
+    assert!(said.contains("it is permanent"), "{said}");
 }

@@ -206,7 +206,7 @@ fn transform_removal_is_blocked_by_dependents() {
     let program = "programs of notes: the upcast of command put from version 1 to 3 (version 2); ";
     says(
         &mut run,
-        &[program, &format!("change {change} is to bring them: abort it")],
+        &[program, &format!("change {change} would install them: abort it")],
     );
     assert_eq!(run.step(change, Step::Abort), "done");
     let change = run.contracted(Safeguards::default(), vec![upcast(1, 3, "!")]);

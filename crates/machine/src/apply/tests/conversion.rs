@@ -164,8 +164,8 @@ fn conversion_pauses_throttles_and_restarts_after_revert() {
     run.batch(1);
     assert_eq!(steer(&mut run, Some(true), Some(7)), "done");
     assert_eq!((run.batch(1), run.conversion().rate), (None, 7));
-    assert!(steer(&mut run, None, Some(0)).contains("or pause it"));
-    assert!(steer(&mut run, None, Some(crate::limits::CONVERSION_RATE_MAX + 1)).contains("rows a second"));
+    assert!(steer(&mut run, None, Some(0)).contains("pause the conversion"));
+    assert!(steer(&mut run, None, Some(crate::limits::CONVERSION_RATE_MAX + 1)).contains("rows per second"));
     assert_eq!(steer(&mut run, Some(false), None), "done");
     assert!(run.batch(1).is_some());
     // Conversion is suspended while version 5 can be reverted. It then restarts, and finds the rows that version 5
@@ -179,7 +179,7 @@ fn conversion_pauses_throttles_and_restarts_after_revert() {
     while run.batch(3).is_some() {}
     assert_eq!(run.shapes(), [2, 2, 2, 2]);
     assert_eq!(run.stored("k0"), "2/behind in shape 2");
-    assert!(steer(&mut Run::new(), None, None).contains("nothing to steer"));
+    assert!(steer(&mut Run::new(), None, None).contains("has no row conversion"));
 }
 
 #[test]

@@ -207,7 +207,7 @@ fn pin_requires_servable_version_and_existing_consumer() {
         consumer: "audit".into(),
     };
     run.control(Body::RemoveConsumer(remove));
-    assert_eq!(run.machine.catalog().pins, BTreeMap::new());
+    assert!(run.machine.catalog().pins.is_empty());
 }
 
 #[test]
@@ -235,6 +235,6 @@ fn dry_run_reports_effect_on_pinned_consumers() {
         );
     };
     says(&safeguards(&[(2, 1, "!")], None), "go on giving audit (version 1)");
-    says(&safeguards(&[], None), "breaks who reads its events");
+    says(&safeguards(&[], None), "would break consumers");
     says(&safeguards(&[], Some("because")), "which is allowed: because");
 }

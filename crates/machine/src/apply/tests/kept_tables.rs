@@ -89,8 +89,12 @@ fn redeclared_table_regains_its_rows() {
         let named_again = run.warnings(with_tables(3, &[("totals", 1)]));
         run.finalize_tables(3, &[("totals", 1)]);
         let (found, says_dropped, says_again) = match level {
-            Level(1) => (None, "out of reach for good", "begins empty"),
-            _ => (Some(&b"7"[..]), "has them again", "has the rows that version 1 left"),
+            Level(1) => (None, "permanently inaccessible", "starts empty"),
+            _ => (
+                Some(&b"7"[..]),
+                "can read them",
+                "contains the rows that version 1 wrote",
+            ),
         };
         assert_eq!(run.total(), found, "at level {level}");
         assert!(dropped[0].contains(says_dropped), "{dropped:?}");
@@ -157,7 +161,7 @@ fn purged_table_is_empty_when_redeclared() {
         Decision::Refused { code, reason } => (code, reason),
         other => panic!("taken: {other:?}"),
     };
-    assert!(refused(run.purge_totals()).1.contains("there is no application"));
+    assert!(refused(run.purge_totals()).1.contains("does not exist"));
     run.finalize_tables(1, &[("totals", 1)]);
     run.write_total();
     assert!(

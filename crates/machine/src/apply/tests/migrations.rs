@@ -172,15 +172,15 @@ fn invalid_migration_plans_are_rejected() {
     for (change, why) in [
         (
             &(move |plan: &mut PlanMigration| plan.cluster = own) as &dyn Fn(&mut PlanMigration),
-            "this very cluster",
+            "this cluster itself",
         ),
         (&|plan| plan.application = "ledger".into(), "install it first"),
         (
             &|plan| plan.tables[0].to = "pages".into(),
             "has no table \"pages\" here",
         ),
-        (&|plan| plan.tables.push(plan.tables[0].clone()), "two tables would go"),
-        (&|plan| plan.rate = 0, "1 or more"),
+        (&|plan| plan.tables.push(plan.tables[0].clone()), "same target table"),
+        (&|plan| plan.rate = 0, "at least 1 row"),
         (
             &|plan| plan.from = vec!["a:1".into(); MIGRATION_ADDRESSES_MAX + 1],
             "addresses",
@@ -201,7 +201,7 @@ fn rows_can_be_imported_through_a_command() {
     by_command.tables[0].to = "elsewhere".into();
     by_command.tables[0].command = "import".into();
     let unknown = run.control(Body::PlanMigration(by_command.clone()));
-    assert!(matches!(unknown, Decision::Refused { reason, .. } if reason.contains("takes no command")));
+    assert!(matches!(unknown, Decision::Refused { reason, .. } if reason.contains("does not accept command")));
     by_command.tables[0].command = "put".into();
     let change = run.migrating(by_command);
     assert_eq!(

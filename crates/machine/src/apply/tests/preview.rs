@@ -173,7 +173,7 @@ fn preview_lists_steps_and_revert_conditions() {
         upgrade.steps[2].what.ends_with("notes from shape 1 to 2"),
         "{upgrade:?}"
     );
-    let keep = "it goes back by itself at the very command on which version 2 traps and version 1 does not; unless it is \
+    let keep = "the change is reverted automatically at the first command on which version 2 traps and version 1 does not; unless it is \
                 confirmed within 600 s of log time";
     assert_eq!(upgrade.steps[3].what, keep);
     let tried = Safeguards {
@@ -191,7 +191,7 @@ fn preview_lists_steps_and_revert_conditions() {
     assert_eq!(names(&tried)[2..4], ["verify", "rehearse"]);
     for step in &tried.steps[2..4] {
         // There are two nodes.
-        assert!(step.what.contains("on the node beside the leader"), "{}", step.what);
+        assert!(step.what.contains("on the follower"), "{}", step.what);
     }
     let final_at_once = ahead(&run, &plan_of(Run::manifest(2, 1, &[]), true), Safeguards::default());
     assert_eq!(names(&final_at_once), ["plan", "prepare", "switch"]);

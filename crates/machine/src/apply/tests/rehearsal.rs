@@ -369,11 +369,16 @@ fn switch_waits_for_enough_rehearsed_commands() {
     assert_eq!(next, Some(expected), "node 1 leads");
     assert_eq!(fixture.run.step(change, Step::Switch), "change_blocked");
     let first = fixture.open(change, Index(0)).unwrap();
-    assert!(fixture.open(change, Index(0)).unwrap_err().contains("another window"));
+    assert!(
+        fixture
+            .open(change, Index(0))
+            .unwrap_err()
+            .contains("another rehearsal window")
+    );
     assert_eq!(
         fixture.report(change, first, 2, found(2, 0, 9)),
         "no_rehearsal",
-        "it is still open"
+        "is still open"
     );
     let second = fixture.open(change, first).unwrap();
     assert_eq!(

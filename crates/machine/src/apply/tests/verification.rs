@@ -68,7 +68,7 @@ fn switch_waits_for_assigned_verifiers() {
     run.ready(1, change);
     run.ready(2, change);
     assert!(
-        run.waits(change)[0].contains("it begins once"),
+        run.waits(change)[0].contains("starts when every voter"),
         "{:?}",
         run.waits(change)
     );

@@ -85,19 +85,17 @@ impl EventContract {
         if count > limits::MANIFEST_ITEMS_MAX {
             let most = limits::MANIFEST_ITEMS_MAX;
             return Err(Error(format!(
-                "{count} versions of events or downcasts: {most} are the most"
+                "{count} event versions or downcasts exceed the limit of {most}"
             )));
         }
         for (stream, version) in &self.versions {
             if !manifest.streams.contains(stream) {
                 return Err(Error(format!(
-                    "the version of the events of {stream}: there is no such stream under `streams`"
+                    "an event version is declared for {stream}, which is not listed under `streams`"
                 )));
             }
             if *version == 0 {
-                return Err(Error(format!(
-                    "version 0 of the events of {stream}: versions count from 1"
-                )));
+                return Err(Error(format!("the event version of {stream} must be at least 1")));
             }
         }
         self.downcasts
@@ -109,26 +107,26 @@ impl EventContract {
         let Downcast { stream, from, to, .. } = cast;
         let refuse = |reason: String| Err(Error(format!("{}: {reason}", cast.describe())));
         if !manifest.streams.contains(stream) {
-            return refuse("there is no such stream under `streams`".to_owned());
+            return refuse("the stream is not listed under `streams`".to_owned());
         }
         if *to == 0 || to >= from {
-            return refuse("a downcast goes from a version to an earlier one, counted from 1".to_owned());
+            return refuse("the target version must be at least 1 and lower than the source version".to_owned());
         }
         let emitted = self.version_of(stream);
         if *from > emitted {
             return refuse(format!(
-                "no event has that version: version {emitted} is emitted (`event_version` says which)"
+                "the source version is higher than the emitted version {emitted} (see `event_version`)"
             ));
         }
         let same = |other: &&Downcast| other.stream == *stream && other.from == *from;
         if self.downcasts.iter().filter(same).count() > 1 {
-            return refuse("there is another one from that version".to_owned());
+            return refuse("another downcast has the same source version".to_owned());
         }
         // All downcasts of a stream may form one chain, so their total number is limited.
         let of_stream = self.downcasts.iter().filter(|other| other.stream == *stream).count();
         if of_stream > limits::UPCASTS_MAX {
             return refuse(format!(
-                "the stream has {of_stream} of them, which may come one after the other: {} are the most",
+                "the stream has {of_stream} downcasts, which exceeds the limit of {}",
                 limits::UPCASTS_MAX
             ));
         }
@@ -319,24 +317,24 @@ mod tests {
             );
         };
         assert_eq!(contract(3, &[(3, 2), (2, 1)]).check(&manifest()), Ok(()));
-        says(&contract(0, &[]), "count from 1");
-        says(&contract(3, &[(3, 3)]), "to an earlier one");
-        says(&contract(3, &[(3, 0)]), "to an earlier one");
-        says(&contract(3, &[(4, 1)]), "no event has that version");
-        says(&contract(3, &[(3, 1), (3, 2)]), "another one");
+        says(&contract(0, &[]), "at least 1");
+        says(&contract(3, &[(3, 3)]), "lower than the source");
+        says(&contract(3, &[(3, 0)]), "lower than the source");
+        says(&contract(3, &[(4, 1)]), "higher than the emitted");
+        says(&contract(3, &[(3, 1), (3, 2)]), "same source version");
         let mut other = contract(3, &[(3, 1)]);
         other.downcasts[0].stream = "ledger.none".into();
-        says(&other, "no such stream");
+        says(&other, "not listed under");
         other = contract(3, &[]);
         other.versions.insert("ledger.none".into(), 2);
-        says(&other, "no such stream");
+        says(&other, "not listed under");
         let long: Vec<(u16, u16)> = (1..=1 + limits::UPCASTS_MAX as u16).map(|to| (to + 1, to)).collect();
-        says(&contract(100, &long), "one after the other");
+        says(&contract(100, &long), "downcasts, which exceeds");
         let many = (0..=limits::MANIFEST_ITEMS_MAX).map(|number| (number.to_string(), 2));
         let many = EventContract {
             versions: many.collect(),
             downcasts: vec![],
         };
-        says(&many, "are the most");
+        says(&many, "exceed the limit");
     }
 }

@@ -204,24 +204,24 @@ impl Contract {
             + self.config.len();
         if bytes > limits::CONTRACT_BYTES_MAX {
             return Err(Error(format!(
-                "its programs and schemas have {bytes} bytes: {} are the most",
+                "its programs and schemas total {bytes} bytes, which exceeds the limit of {} bytes",
                 limits::CONTRACT_BYTES_MAX
             )));
         }
         let count = self.upcasts.len().max(self.schemas.len());
         if count > limits::MANIFEST_ITEMS_MAX {
             let most = limits::MANIFEST_ITEMS_MAX;
-            return Err(Error(format!("{count} upcasts or schemas: {most} are the most")));
+            return Err(Error(format!("{count} upcasts or schemas exceed the limit of {most}")));
         }
         if let Some(declared) = self.differences.iter().find(|declared| declared.is_blank()) {
             let at = &declared.at;
             return Err(Error(format!(
-                "the condition of the expected difference {at} is empty: leave out `when` to expect it always"
+                "the condition of the expected difference {at} is empty: omit `when` to always expect the difference"
             )));
         }
         if let Some((what, _)) = self.programs().find(|(_, program)| program.trim().is_empty()) {
             return Err(Error(format!(
-                "{what} has no program: give one in jq, `.` to leave all as it is"
+                "{what} has no program: provide a jq program, or `.` to leave the input unchanged"
             )));
         }
         self.upcasts
@@ -237,7 +237,7 @@ impl Contract {
             )));
         }
         if !self.config.is_empty() && !json::is_object(self.config.as_bytes()) {
-            return Err(Error("its configuration is no JSON object".into()));
+            return Err(Error("its configuration must be a JSON object".into()));
         }
         indexes::check(&self.indexes, manifest)?;
         moves::check(&self.moves, manifest)?;
@@ -259,7 +259,7 @@ impl Contract {
             )))
         };
         if self.upcasts_of(manifest, command, *version).is_none() {
-            return refuse("nobody takes that version, neither as it is nor through programs");
+            return refuse("that version is not accepted, either directly or through an upcast");
         }
         match self
             .schemas
@@ -268,17 +268,19 @@ impl Contract {
             .count()
         {
             1 => Ok(()),
-            _ => refuse("there is another one of that version"),
+            _ => refuse("another schema is declared for the same version"),
         }
     }
 
     fn check_differences(&self) -> Result<(), Error> {
         let (count, most) = (self.differences.len(), limits::EXPECTED_MAX);
         if count > most {
-            return Err(Error(format!("{count} expected differences: {most} are the most")));
+            return Err(Error(format!(
+                "{count} expected differences exceed the limit of {most}"
+            )));
         }
         match self.differences.iter().find(|declared| !declared.at.is_valid()) {
-            Some(declared) => Err(Error(format!("{} names no difference", declared.at))),
+            Some(declared) => Err(Error(format!("{} is not a valid expected difference", declared.at))),
             None => Ok(()),
         }
     }
@@ -291,27 +293,29 @@ impl Contract {
             )))
         };
         let Some(spec) = manifest.command(command) else {
-            return refuse("there is no such command under `commands`".to_owned());
+            return refuse("the command is not listed under `commands`".to_owned());
         };
         if *from == 0 || to <= from {
-            return refuse("an upcast goes from a version, counted from 1, to a later one".to_owned());
+            return refuse("the source version must be at least 1 and lower than the target version".to_owned());
         }
         if spec.versions.contains(from) {
-            return refuse(format!("version {from} is taken as it is: leave out one of the two"));
+            return refuse(format!(
+                "version {from} is also accepted directly: remove either the upcast or that version"
+            ));
         }
         let same = |other: &&Upcast| other.command == *command && other.from == *from;
         if self.upcasts.iter().filter(same).count() > 1 {
-            return refuse("there is another one from that version".to_owned());
+            return refuse("another upcast has the same source version".to_owned());
         }
         match self.upcasts_of(manifest, command, *from) {
             Some(path) if path.len() > limits::UPCASTS_MAX => refuse(format!(
-                "it takes {} programs, one after the other: {} are the most",
+                "it requires a chain of {} upcasts, which exceeds the limit of {}",
                 path.len(),
                 limits::UPCASTS_MAX
             )),
             Some(_) => Ok(()),
             None => refuse(format!(
-                "it ends at a version that is not taken: {:?} are",
+                "the chain of upcasts does not end at an accepted version (accepted: {:?})",
                 spec.versions
             )),
         }
@@ -493,12 +497,12 @@ mod tests {
         let at: Expected = "reply:transfer/fee".parse().unwrap();
         assert_eq!(check(with(limits::EXPECTED_MAX, &at, ".new == 1")), Ok(()));
         let many = check(with(limits::EXPECTED_MAX + 1, &at, ""));
-        assert!(many.is_err_and(|reason| reason.contains("are the most")));
+        assert!(many.is_err_and(|reason| reason.contains("the limit of")));
         let unfit = Expected {
             name: String::new(),
             ..at.clone()
         };
-        assert!(check(with(1, &unfit, "")).is_err_and(|reason| reason.contains("names no difference")));
+        assert!(check(with(1, &unfit, "")).is_err_and(|reason| reason.contains("not a valid expected difference")));
         // Only a difference with a condition has a program, and needs the transform application.
         let count = |when| with(1, &at, when).programs().count();
         assert_eq!((count(""), count("true")), (0, 1));
@@ -529,18 +533,18 @@ mod tests {
             );
         };
         assert_eq!(refusal(&[(1, 2), (3, 4)]), None);
-        says(&[(2, 4)], "taken as it is");
-        says(&[(1, 1)], "to a later one");
-        says(&[(0, 2)], "to a later one");
-        says(&[(1, 3)], "not taken");
-        says(&[(1, 2), (1, 4)], "another one");
-        says(&[(3, 4), (5, 2)], "to a later one");
+        says(&[(2, 4)], "also accepted directly");
+        says(&[(1, 1)], "lower than the target");
+        says(&[(0, 2)], "lower than the target");
+        says(&[(1, 3)], "does not end at an accepted");
+        says(&[(1, 2), (1, 4)], "same source version");
+        says(&[(3, 4), (5, 2)], "lower than the target");
         let mut other = contract(&[(1, 2)]);
         other.upcasts[0].command = "open".into();
         assert!(
             other
                 .check(&manifest(&[2]))
-                .is_err_and(|error| error.0.contains("no such command"))
+                .is_err_and(|error| error.0.contains("not listed under"))
         );
         other = contract(&[(1, 2)]);
         other.upcasts[0].program = " ".into();
@@ -553,7 +557,7 @@ mod tests {
         assert!(
             other
                 .check(&manifest(&[2]))
-                .is_err_and(|error| error.0.contains("are the most"))
+                .is_err_and(|error| error.0.contains("the limit of"))
         );
         let schema = |version| CommandSchema {
             command: "transfer".into(),
@@ -570,13 +574,13 @@ mod tests {
             contract.check(&manifest(&[2])).map_err(|error| error.0)
         };
         assert_eq!(with(&[1, 2]), Ok(()));
-        assert!(with(&[3]).is_err_and(|reason| reason.contains("nobody takes")));
-        assert!(with(&[2, 2]).is_err_and(|reason| reason.contains("another one")));
-        assert!(with(&[2; limits::MANIFEST_ITEMS_MAX + 1]).is_err_and(|reason| reason.contains("are the most")));
+        assert!(with(&[3]).is_err_and(|reason| reason.contains("is not accepted")));
+        assert!(with(&[2, 2]).is_err_and(|reason| reason.contains("another schema")));
+        assert!(with(&[2; limits::MANIFEST_ITEMS_MAX + 1]).is_err_and(|reason| reason.contains("the limit of")));
         let many: Vec<(u16, u16)> = (10..=10 + limits::MANIFEST_ITEMS_MAX as u16)
             .map(|from| (from, from + 1))
             .collect();
-        says(&many, "are the most");
+        says(&many, "the limit of");
         let long: Vec<(u16, u16)> = (10..=10 + limits::UPCASTS_MAX as u16)
             .map(|from| (from, from + 1))
             .collect();
@@ -584,7 +588,7 @@ mod tests {
         assert!(
             contract(&long)
                 .check(&accepted)
-                .is_err_and(|error| error.0.contains("one after the other"))
+                .is_err_and(|error| error.0.contains("requires a chain"))
         );
     }
 }

@@ -44,8 +44,9 @@ impl Machine {
         let catalog = self.catalog.clone();
         let known = Tables::of(&catalog, name).and_then(|tables| Some((tables.id(&convert.table)?, tables)));
         let Some((id, tables)) = known.filter(|_| due.as_ref() == Some(convert)) else {
-            let reason =
-                format!("these rows of {name} are not what is to be converted next: something came in between");
+            let reason = format!(
+                "the conversion batch for {name} is stale: the conversion has changed since the batch was proposed"
+            );
             return Ok(refused("no_conversion", reason));
         };
         let found = next_rows(&*world.txn, id, &convert.after, convert.rows)?;

@@ -208,7 +208,7 @@ pub(crate) fn control(catalog: &mut Catalog, index: Index, request: &ControlConv
     );
     if conversions.is_none() && indexes.is_none() && moving.is_none() {
         let reason = format!(
-            "no rows of {} have another shape than they should, nor do any move or belong into a new index: there is nothing to steer",
+            "{} has no row conversion, table move or index backfill in progress",
             request.application
         );
         return refused("no_conversion", reason);
@@ -217,7 +217,10 @@ pub(crate) fn control(catalog: &mut Catalog, index: Index, request: &ControlConv
         .rate
         .is_some_and(|rate| rate == 0 || rate > limits::CONVERSION_RATE_MAX)
     {
-        let reason = format!("1 to {} rows a second, or pause it", limits::CONVERSION_RATE_MAX);
+        let reason = format!(
+            "the rate must be between 1 and {} rows per second; to stop temporarily, pause the conversion",
+            limits::CONVERSION_RATE_MAX
+        );
         return refused("no_conversion", reason);
     }
     for conversion in conversions.into_iter().flat_map(BTreeMap::values_mut) {

@@ -151,8 +151,9 @@ impl FromStr for Expected {
     fn from_str(text: &str) -> Result<Expected, String> {
         let unfit = || {
             format!(
-                "{text:?} names no difference: give reply:COMMAND, events:STREAM, rows:TABLE, way-back:TABLE, timers:COMMAND or \
-                 expiry:TABLE. Append a JSON pointer, as in rows:accounts/balance, if only that part may differ"
+                "invalid expected difference {text:?}: use reply:COMMAND, events:STREAM, rows:TABLE, way-back:TABLE, \
+                 timers:COMMAND or expiry:TABLE. Append a JSON pointer, as in rows:accounts/balance, if only that \
+                 part may differ"
             )
         };
         let (word, rest) = text.split_once(':').ok_or_else(unfit)?;

@@ -70,22 +70,22 @@ pub(crate) fn open_window(catalog: &mut Catalog, index: Index, time: TimeMs, ope
         nodes,
     } = open;
     let Some(change) = catalog.changes.get(&id) else {
-        return refused("unknown_change", format!("there is no change {id}"));
+        return refused("unknown_change", format!("change {id} does not exist"));
     };
     let stage = change.stage;
     if stage != Stage::Ready || catalog.rehearsal_plan(id).is_none() {
-        let reason = format!("change {id} has nothing to rehearse now: it is {}", stage.name());
+        let reason = format!("change {id} cannot be rehearsed now: it is {}", stage.name());
         return refused("no_rehearsal", reason);
     }
     if nodes.is_empty() || !nodes.iter().all(|node| is_ready(change, *node)) {
         return refused(
             "no_rehearsal",
-            "only nodes that are ready to run the version can rehearse it",
+            "a rehearsal requires nodes that are ready to run the version",
         );
     }
     let rehearsal = catalog.rehearsals.entry(id).or_default();
     if rehearsal.open.unwrap_or_default() != after {
-        let reason = format!("another window of change {id} is open by now");
+        let reason = format!("another rehearsal window of change {id} is already open");
         return refused("no_rehearsal", reason);
     }
     close(rehearsal, time);
@@ -125,17 +125,14 @@ pub(crate) fn end_rehearsal(catalog: &mut Catalog, id: ChangeId) {
 /// Records a node's findings for a window. The window counts once all of its nodes have reported the same digest.
 pub(crate) fn record_findings(catalog: &mut Catalog, index: Index, time: TimeMs, report: WindowReport) -> Decision {
     if !report.findings.is_valid() {
-        return refused(
-            "no_rehearsal",
-            "findings of that size are nothing that a node would send",
-        );
+        return refused("no_rehearsal", "the report exceeds the size limits");
     }
     let (name, id) = (catalog.node_name(report.node), report.change);
     let thorough = catalog.safeguards(id).is_some_and(|safeguards| safeguards.thorough);
     let aspects = Aspect::known_in(catalog);
     let plan = catalog.rehearsal_plan(id).cloned();
     let Some((rehearsal, plan)) = catalog.rehearsals.get_mut(&id).zip(plan) else {
-        return refused("no_rehearsal", format!("change {id} is not rehearsed"));
+        return refused("no_rehearsal", format!("change {id} has no rehearsal"));
     };
     let before = rehearsal.has_seen_enough(&plan);
     let Some(window) = rehearsal.windows.get_mut(&report.window) else {
@@ -144,7 +141,7 @@ pub(crate) fn record_findings(catalog: &mut Catalog, index: Index, time: TimeMs,
     };
     let Some(closed) = window.closed.filter(|_| window.nodes.contains(&report.node)) else {
         let reason = format!(
-            "{name} does not rehearse in window {}, or it is still open",
+            "{name} is not assigned to rehearsal window {}, or the window is still open",
             report.window
         );
         return refused("no_rehearsal", reason);

@@ -41,15 +41,18 @@ fn is_requested(catalog: &Catalog, id: ChangeId) -> bool {
 pub(crate) fn assign(catalog: &mut Catalog, index: Index, time: TimeMs, assign: AssignVerification) -> Decision {
     let id = assign.change;
     let Some(change) = catalog.changes.get(&id) else {
-        return refused("unknown_change", format!("there is no change {id}"));
+        return refused("unknown_change", format!("change {id} does not exist"));
     };
     if change.stage != Stage::Ready || !is_requested(catalog, id) {
-        return refused("no_rehearsal", format!("change {id} has no rows to look at now"));
+        return refused(
+            "no_rehearsal",
+            format!("change {id} has no rows to verify at this stage"),
+        );
     }
     if assign.nodes.is_empty() || !assign.nodes.iter().all(|node| is_ready(change, *node)) {
         return refused(
             "no_rehearsal",
-            "only nodes that are ready to run the version can look at rows for it",
+            "row verification requires nodes that are ready to run the version",
         );
     }
     let data = &mut catalog.rehearsals.entry(id).or_default().data;
@@ -68,15 +71,12 @@ pub(crate) fn record_verification(
     report: VerificationReport,
 ) -> Decision {
     if !report.rows.is_valid() {
-        return refused(
-            "no_rehearsal",
-            "findings of that size are nothing that a node would send",
-        );
+        return refused("no_rehearsal", "the report exceeds the size limits");
     }
     let (id, node) = (report.change, catalog.named(report.node));
     let data = catalog.rehearsals.get_mut(&id).map(|rehearsal| &mut rehearsal.data);
     let Some(data) = data.filter(|data| !data.nodes.is_empty()) else {
-        let reason = format!("nobody was asked to look at rows for change {id}");
+        let reason = format!("no node is assigned to verify rows for change {id}");
         return refused("no_rehearsal", reason);
     };
     if data.nodes.insert(report.node) {

@@ -152,35 +152,36 @@ impl Feature {
     pub fn fault(self) -> &'static str {
         match self {
             Feature::KeptTables => {
-                "a table that one version drops and a later one names again comes back empty: its old rows cannot be reached"
+                "if a version drops a table and a later version declares it again, the table is empty and its old \
+                 rows are inaccessible"
             }
             Feature::RequestHashes => {
-                "a different command under a used session and sequence gets the first command's reply, and is not applied"
+                "a different command that reuses a session and sequence number receives the first command's reply, \
+                 and is not applied"
             }
             Feature::PanicTexts => {
-                "a command on which an application panics fails without the panic's text, which stands in the nodes' logs alone"
+                "if an application panics, the command's error omits the panic message, which appears only in the \
+                 node logs"
             }
-            Feature::AbsentVoters => {
-                "a change of an application waits for a voter that is down, for as long as it is down"
-            }
+            Feature::AbsentVoters => "an application upgrade waits indefinitely for a voter that is down",
             Feature::WordlessDigests => {
-                "nodes whose binaries have other words for the same failure are taken for nodes with other data"
+                "nodes whose binaries word the same failure differently are reported as diverged"
             }
             Feature::Settings => {
-                "streams are trimmed as the flags of whichever node leads say: nothing can be set for the cluster"
+                "there are no cluster-wide settings, so stream retention depends on the flags of the current leader"
             }
-            Feature::Members => {
-                "a member that is gone for good votes for ever: it can be neither taken out nor replaced"
+            Feature::Members => "a permanently lost voter cannot be removed or replaced",
+            Feature::Indexes => "tables cannot have indexes, so applications must maintain their own",
+            Feature::Feeds => "tables have no change feeds, so clients must read a table again to detect changes",
+            Feature::Timers => "applications have no timers, so an external client must send scheduled commands",
+            Feature::Moves => "rows cannot be moved between tables, so applications must copy them",
+            Feature::Config => "versions have no configuration, so settings must be compiled into the code",
+            Feature::TableUse => "the time of a table's last write is not recorded",
+            Feature::Migrations => "rows cannot be migrated from another cluster, and must be copied manually",
+            Feature::Access => {
+                "there is no access control or audit stream, so any client that reaches a node has full access"
             }
-            Feature::Indexes => "tables can have no indexes: an application keeps those that it needs by itself",
-            Feature::Feeds => "tables cannot be followed: whoever wants to know what has changed reads them again",
-            Feature::Timers => "applications have no timers: somebody outside must send what is to happen later",
-            Feature::Moves => "rows cannot move from table to table: an application copies them by itself",
-            Feature::Config => "a version has no configuration: what could stand in one is built into its code",
-            Feature::TableUse => "nobody can say when a table was written last",
-            Feature::Migrations => "rows cannot come from another cluster: somebody copies them by hand",
-            Feature::Access => "whoever reaches a node may do everything, and nobody can say who did",
-            Feature::Topics => "Kafka's clients are not served",
+            Feature::Topics => "Kafka clients are not supported",
             Feature::UniqueIds => {
                 "after a recovery or a restore, session ids can be issued again, and a command can then be acknowledged without being applied"
             }
@@ -202,9 +203,11 @@ impl Feature {
             Feature::DocumentsUpgrade => {
                 "documents are deleted at their old expiry time after a collection's expire_after_ms is removed or extended"
             }
-            Feature::Takeovers => "no other cluster can take over with its clients: they are led over by hand",
+            Feature::Takeovers => {
+                "another cluster cannot take over this cluster's clients, which must be redirected manually"
+            }
             Feature::PassedCommands => {
-                "a command over HTTP that reaches another node than the leader goes on over a new connection, which takes time"
+                "a follower forwards each HTTP command to the leader over a new connection, which adds latency"
             }
         }
     }

@@ -73,7 +73,7 @@ pub(crate) fn raise(catalog: &mut Catalog, (index, time): (Index, TimeMs), reque
     let RaiseWithout { level, without } = request;
     if level.0 != catalog.cluster.level.0 + 1 {
         let reason = format!(
-            "the level is {}: it is raised one by one, and never lowered",
+            "the cluster is at level {}: the level can only be raised one step at a time, and cannot be lowered",
             catalog.cluster.level
         );
         return refused("level_out_of_order", reason);
@@ -85,7 +85,7 @@ pub(crate) fn raise(catalog: &mut Catalog, (index, time): (Index, TimeMs), reque
         .find(|node| node.level_max < level);
     if let Some(node) = behind {
         let reason = format!(
-            "node {} knows levels up to {}: give it a newer binary first",
+            "node {} supports levels up to {}: upgrade its binary first",
             node.name, node.level_max
         );
         return refused("level_unknown_to_member", reason);

@@ -77,7 +77,7 @@ pub(super) fn read(reader: &mut Reader<'_>, count: usize) -> Result<Vec<Option<A
         let caller = listed.get(position).cloned();
         caller
             .map(Some)
-            .ok_or_else(|| reader.invalid("a request is of a caller that is not listed"))
+            .ok_or_else(|| reader.invalid("a request refers to a caller that is not listed"))
     };
     (0..count).map(|_| one(reader)).collect()
 }

@@ -113,12 +113,14 @@ impl Request {
     /// Returns a human-readable message that names the oversized field.
     pub fn check_size(&self) -> Result<(), String> {
         let sizes = [
-            ("application's name", self.application.len(), limits::NAME_BYTES_MAX),
-            ("command's name", self.command.len(), limits::NAME_BYTES_MAX),
+            ("application name", self.application.len(), limits::NAME_BYTES_MAX),
+            ("command name", self.command.len(), limits::NAME_BYTES_MAX),
             ("payload", self.payload.len(), limits::COMMAND_BYTES_MAX),
         ];
         match sizes.into_iter().find(|(_, bytes, most)| bytes > most) {
-            Some((what, bytes, most)) => Err(format!("the {what} has {bytes} bytes: {most} are the most")),
+            Some((what, bytes, most)) => Err(format!(
+                "the {what} is {bytes} bytes, which exceeds the limit of {most} bytes"
+            )),
             None => Ok(()),
         }
     }

@@ -102,7 +102,7 @@ impl Machine {
                 return Ok((page.rows, true));
             }
         }
-        let access = &self.catalog.cluster.access;
+        let access: &Access = &self.catalog.cluster.access;
         if *kind < ACCESS && *access != Access::default() && !page.add(vec![ACCESS], || access.to_bytes()) {
             return Ok((page.rows, true));
         }
@@ -125,14 +125,15 @@ impl Machine {
                 }
                 Some((&(SESSION | CONSUMER | TIMER | ACCESS), _)) => None,
                 _ => {
-                    let why = "the other cluster has something that this release does not know: run a newer one here";
+                    let why =
+                        "the source cluster has client state that this release does not support: upgrade this cluster";
                     return Ok(Err(why.to_owned()));
                 }
             };
             if let Some(id) = known {
                 return Ok(Err(format!(
-                    "session {id} is open in both clusters: have this cluster's own clients end, and take over half an hour after their last \
-                     command"
+                    "session {id} is open in both clusters: stop this cluster's own clients, and start the takeover \
+                     30 minutes after their last command"
                 )));
             }
             let document = row.value.clone();

@@ -193,32 +193,34 @@ pub(crate) fn plan(catalog: &mut Catalog, at: (Index, TimeMs), plan: PlanTakeove
 fn check(catalog: &Catalog, plan: &PlanTakeover) -> Result<(), String> {
     let cluster = plan.cluster;
     if cluster == catalog.cluster.id {
-        return Err("a cluster cannot take over from itself: give the addresses of the other one".to_owned());
+        return Err("a cluster cannot take over from itself: specify the addresses of the other cluster".to_owned());
     }
     if plan.from.is_empty() || plan.from.len() > limits::MIGRATION_ADDRESSES_MAX {
         let most = limits::MIGRATION_ADDRESSES_MAX;
-        return Err(format!("the other cluster has 1 to {most} addresses"));
+        return Err(format!("specify 1 to {most} addresses for the source cluster"));
     }
     if let Some((id, _)) = catalog.takeover() {
-        return Err(format!("change {id} takes over already: wait for its end, or abort it"));
+        return Err(format!(
+            "takeover {id} is already in progress: wait for it, or abort it"
+        ));
     }
     match &catalog.cluster.service.serving {
         Serving::Here if catalog.cluster.service.predecessors.contains(&cluster) => {
-            return Err("this cluster serves the clients of that one already".to_owned());
+            return Err("this cluster has already taken over from that cluster".to_owned());
         }
         Serving::Here => {}
         Serving::HandedOver { fence, .. } if fence.to == cluster => {}
         Serving::HandedOver { fence, .. } => {
             let to = fence.to.0;
             return Err(format!(
-                "cluster {to:016x} serves in the place of this one: take over from that"
+                "cluster {to:016x} has taken over from this cluster: take over from that cluster instead"
             ));
         }
         Serving::Unresolved { .. } => {
-            return Err("it is not known yet whether another cluster has taken over from this one".to_owned());
+            return Err("it is not yet known whether another cluster has taken over from this cluster".to_owned());
         }
         Serving::Fenced { .. } | Serving::TakingOver { .. } => {
-            return Err("another cluster is just taking over from this one".to_owned());
+            return Err("another cluster is currently taking over from this cluster".to_owned());
         }
     }
     let behind = catalog.migrations_from(cluster).find(|(_, change, migration)| {
@@ -226,8 +228,8 @@ fn check(catalog: &Catalog, plan: &PlanTakeover) -> Result<(), String> {
     });
     match behind {
         Some((id, ..)) => Err(format!(
-            "migration {id} of the cluster that is to take over has not brought all rows yet, or waits: see `seachange migrate show {id} \
-             --at` there, and take over once changes come as they happen"
+            "migration {id} on the target cluster has not copied all rows, or is blocked: check it with `seachange \
+             migrate show {id} --at` on that cluster, and take over when it has caught up"
         )),
         None => Ok(()),
     }
@@ -236,14 +238,14 @@ fn check(catalog: &Catalog, plan: &PlanTakeover) -> Result<(), String> {
 /// Performs a step that an operator requested.
 pub(crate) fn perform_step(catalog: &mut Catalog, id: ChangeId, step: Step) -> Result<ChangeEventKind, Decision> {
     let Some((stage, takeover)) = catalog.takeover_mut(id) else {
-        return Err(refused("unknown_change", format!("there is no change {id}")));
+        return Err(refused("unknown_change", format!("change {id} does not exist")));
     };
     let cluster = takeover.plan.cluster;
     match (step, *stage) {
         (Step::Abort, _) if takeover.decided => Err(refused(
             "step_refused",
             format!(
-                "cluster {:016x} has handed over already: `seachange migrate revert` leads back",
+                "cluster {:016x} has already handed over: use `seachange migrate revert` to switch back",
                 cluster.0
             ),
         )),
@@ -262,13 +264,13 @@ pub(crate) fn perform_step(catalog: &mut Catalog, id: ChangeId, step: Step) -> R
         (Step::Revert, _) => Err(refused(
             "step_refused",
             format!(
-                "cluster {:016x} takes over again from there: `seachange migrate revert`",
+                "to revert, cluster {:016x} must take over again: run `seachange migrate revert`",
                 cluster.0
             ),
         )),
         _ => Err(refused(
             "step_refused",
-            format!("change {id} takes over from another cluster, and goes on by itself: wait, or abort it"),
+            format!("change {id} is a takeover, which proceeds automatically: wait for it, or abort it"),
         )),
     }
 }
@@ -298,7 +300,7 @@ impl Machine {
         let id = request.change;
         let catalog = self.catalog.clone();
         let Some((_, takeover)) = catalog.takeover().filter(|(one, _)| *one == id) else {
-            let reason = format!("change {id} does not take over from any cluster now");
+            let reason = format!("change {id} is not a takeover in progress");
             return Ok(refused("unknown_change", reason));
         };
         let is_known = |fence| takeover.fence == Some(fence);
@@ -345,7 +347,9 @@ impl Machine {
             | TakeoverStep::Carry { .. }
             | TakeoverStep::Open { .. }
             | TakeoverStep::Fail { .. } => {
-                let reason = format!("change {id} has come another way: something came in between");
+                let reason = format!(
+                    "the step for takeover {id} is stale: the takeover has changed since the step was proposed"
+                );
                 return Ok(refused("takeover_passed", reason));
             }
         }

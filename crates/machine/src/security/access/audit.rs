@@ -44,7 +44,7 @@ impl Codec for Box<Attributed> {
         let by = Codec::decode(reader)?;
         let number = u64::decode(reader)?;
         if number == Body::ASKED {
-            return Err(reader.invalid("an entry that somebody has asked for holds another one"));
+            return Err(reader.invalid("an attributed entry contains another attributed entry"));
         }
         let body = Body::decode(number, reader)?;
         Ok(Box::new(Attributed { by, body }))
@@ -91,7 +91,12 @@ impl Machine {
         // lock out all others.
         let counts = access.required || matches!(body, Body::ChangeAccess(_));
         let is_refused = counts && !access.evaluate(by.caller.as_ref(), &action).is_allowed();
-        is_refused.then(|| refused("permission_denied", action::denied(by.name(), &action)))
+        is_refused.then(|| {
+            refused(
+                "permission_denied",
+                crate::translate(&action::denied(by.name(), &action)),
+            )
+        })
     }
 
     /// Returns the failure outcome of a command if its caller lacks the permission to send it.

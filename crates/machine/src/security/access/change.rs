@@ -91,7 +91,7 @@ pub(crate) fn change(
         return refused(code, reason);
     }
     if after.evaluate(None, &Action::to(Right::Administer)).is_allowed() {
-        let message = "whoever shows no credentials cannot say who may do what: give the role to a principal";
+        let message = "anonymous clients cannot be administrators: grant the role to a principal";
         return refused("access_invalid", message);
     }
     let is_owner = by.caller.as_ref().is_some_and(|caller| caller.owner.is_some());
@@ -106,18 +106,19 @@ pub(crate) fn change(
         is_begun && !after.still_administers(by.caller.as_ref(), revoked)
     };
     if is_lost {
-        let message = "whoever asks for it could not administer the cluster any more, and perhaps nobody: have another administrator do it";
+        let message = "the change would remove your own administrator access, and could leave the cluster without an \
+             administrator: ask another administrator to make it";
         return refused("last_administrator", message);
     }
     let bytes = after.to_bytes().len();
     if bytes > limits::ACCESS_BYTES_MAX {
         let message = format!(
-            "roles and tokens would take {bytes} bytes, and {} are the most: revoke tokens that have expired",
+            "roles and tokens would total {bytes} bytes, which exceeds the limit of {} bytes: revoke expired tokens",
             limits::ACCESS_BYTES_MAX
         );
         return refused("access_invalid", message);
     }
-    catalog.cluster.access = after;
+    catalog.cluster.access = after.into();
     Decision::Done { index }
 }
 
@@ -127,7 +128,8 @@ fn recover(catalog: &mut Catalog, (index, time): (Index, TimeMs), by: &Requester
     let voters = &catalog.voters;
     let owned = by.caller.as_ref().and_then(|caller| caller.owner);
     let Some(node) = owned.filter(|node| voters.contains(node)) else {
-        let message = "only the owner of a voter's data directory can say that: run it on the machine of one";
+        let message =
+            "only the owner of a voter's data directory can recover access: run the command on a voter's machine";
         return refused("permission_denied", message);
     };
     let access = &mut catalog.cluster.access;
@@ -167,7 +169,8 @@ impl Access {
             } => {
                 if principal == ANONYMOUS {
                     let message = format!(
-                        "{ANONYMOUS} is whoever shows no credentials, and has no token: name another principal"
+                        "{ANONYMOUS} represents clients without credentials, and cannot have a token: choose another \
+                         principal"
                     );
                     return Err(("access_invalid", message));
                 }
@@ -188,12 +191,13 @@ impl Access {
             }
             ChangeAccess::RevokeToken { token } => {
                 if self.tokens.remove(&token).is_none() {
-                    return Err(("unknown_token", format!("there is no token {token}")));
+                    return Err(("unknown_token", format!("token {token} does not exist")));
                 }
             }
             ChangeAccess::Require { credentials } => {
                 if credentials && !self.has_administrator() {
-                    let message = "nobody could administer the cluster any more: make an administrator first (seachange access begin)";
+                    let message =
+                        "the cluster would have no administrator: create one first (seachange access bootstrap)";
                     return Err(("last_administrator", message.to_owned()));
                 }
                 self.required = credentials;
@@ -243,7 +247,7 @@ impl Access {
 
     fn require_custom_role(&self, role: &str) -> Result<(), Rejection> {
         if grant::built_in(role).is_some() {
-            let message = format!("every cluster has the role {role}, and it stays as it is: make one of another name");
+            let message = format!("role {role} is built in, and cannot be changed: create a role with another name");
             return Err(("access_invalid", message));
         }
         if is_name(role) {
@@ -251,7 +255,7 @@ impl Access {
         } else {
             Err((
                 "access_invalid",
-                format!("{role:?} can name no role: use a-z 0-9 - _, a letter first"),
+                format!("invalid role name {role:?}: use characters from a-z 0-9 - _, starting with a letter"),
             ))
         }
     }
@@ -263,15 +267,17 @@ pub(super) fn check_principal(name: &str) -> Result<(), Rejection> {
     let is_sound = !name.is_empty() && name.len() <= limits::PRINCIPAL_BYTES_MAX && !name.chars().any(char::is_control);
     if !is_sound || name == OWNER {
         let most = limits::PRINCIPAL_BYTES_MAX;
-        let message =
-            format!("{name:?} can name nobody: use 1 to {most} bytes without control characters, and not {OWNER}");
+        let message = format!(
+            "invalid principal name {name:?}: use 1 to {most} bytes without control characters; {OWNER} is \
+                 reserved"
+        );
         return Err(("access_invalid", message));
     }
     Ok(())
 }
 
 fn unknown_role(role: &str) -> Rejection {
-    let message = format!("there is no role {role:?}: seachange role list shows those there are");
+    let message = format!("role {role:?} does not exist: `seachange role list` lists the roles");
     ("unknown_role", message)
 }
 

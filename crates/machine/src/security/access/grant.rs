@@ -154,7 +154,7 @@ impl Codec for Pattern {
     }
     fn decode(reader: &mut Reader<'_>) -> Result<Self, Error> {
         let text = reader.text()?;
-        Pattern::read(text).ok_or_else(|| reader.invalid("that is no pattern of names"))
+        Pattern::read(text).ok_or_else(|| reader.invalid("invalid name pattern"))
     }
 }
 
@@ -213,14 +213,18 @@ impl fmt::Display for Grant {
 pub enum ParseGrantError {
     /// The first word is not a known right.
     #[error(
-        "{0:?} is no right: there are see, read, query, send, follow, consume, produce, create, manage, change, operate, administer and vouch"
+        "unknown right {0:?}: the rights are see, read, query, send, follow, consume, produce, create, manage, \
+         change, operate, administer and vouch"
     )]
     Right(String),
     /// The grant has more patterns than its right accepts.
-    #[error("{0:?} names too much: `{1}` takes {2} names behind it")]
+    #[error("too many names in {0:?}: `{1}` accepts at most {2}")]
     Names(String, &'static str, usize),
     /// A pattern is invalid.
-    #[error("{0:?} names nothing: write a name of a-z 0-9 - _ and . with a star at its end for all that begin so")]
+    #[error(
+        "invalid name pattern {0:?}: use characters from a-z 0-9 - _ and ., with an optional trailing * to match a \
+         prefix"
+    )]
     Pattern(String),
 }
 

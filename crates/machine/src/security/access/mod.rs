@@ -60,12 +60,15 @@ impl Caller {
     pub fn validation_error(&self) -> Option<String> {
         let is_reserved = self.name == ANONYMOUS || self.name == OWNER;
         if is_reserved || change::check_principal(&self.name).is_err() {
-            return Some(format!("{:?} can name no principal", self.name));
+            return Some(format!("invalid principal name {:?}", self.name));
         }
         let (bytes, most) = (self.bytes(), limits::CALLER_BYTES_MAX);
         (bytes > most).then(|| {
             let (name, groups) = (&self.name, self.groups.len());
-            format!("{name} belongs to {groups} groups, whose names take {bytes} bytes, and {most} are the most")
+            format!(
+                "{name} belongs to {groups} groups, whose names total {bytes} bytes, which exceeds the limit of \
+                 {most} bytes"
+            )
         })
     }
 

@@ -141,23 +141,23 @@ impl fmt::Display for PendingIndex {
         if !self.has_violations() {
             write!(
                 formatter,
-                "index {index} of table {table} is being filled: {looked} rows so far"
+                "index {index} of table {table} is being backfilled: {looked} rows so far"
             )?;
             return if self.paused {
-                formatter.write_str(", and paused (seachange app convert APP --resume)")
+                formatter.write_str("; paused (seachange app convert APP --resume)")
             } else {
                 Ok(())
             };
         }
         let alike = describe_rows(
             self.duplicates,
-            "has the same values as another",
-            "have the same values as others",
+            "has the same values as another row",
+            "have the same values as other rows",
         );
         let failed = describe_rows(
             self.failed,
-            "cannot be brought into its shape",
-            "cannot be brought into its shape",
+            "cannot be converted to the table's shape",
+            "cannot be converted to the table's shape",
         );
         let unique = if alike.is_some() { "unique " } else { "" };
         let kinds: Vec<String> = alike.into_iter().chain(failed).collect();
@@ -167,8 +167,12 @@ impl fmt::Display for PendingIndex {
             kinds.join(", and ")
         )?;
         match &self.first {
-            Some(first) => write!(formatter, " ({first}): change or delete such rows, or abort the change"),
-            None => formatter.write_str(": abort the change; planned again, it says which"),
+            Some(first) => write!(
+                formatter,
+                " ({}): update or delete those rows, or abort the change",
+                first.message()
+            ),
+            None => formatter.write_str(": abort the change, and plan it again to identify the rows"),
         }
     }
 }
@@ -192,7 +196,8 @@ impl Machine {
             Tables::after_upgrade(&catalog, upgrade, &nothing)
         };
         let Some((stored, tables)) = stored.zip(Tables::of(&catalog, name).or_else(to_come)) else {
-            let reason = format!("these rows of {name} are not what is to be indexed next: something came in between");
+            let reason =
+                format!("the index batch for {name} is stale: the backfill has changed since the batch was proposed");
             return Ok(refused("no_filling", reason));
         };
         let found = next_rows(&*world.txn, stored.rows_of, &fill.after, fill.rows)?;
@@ -206,7 +211,7 @@ impl Machine {
                 Err(Misuse::Failed(_)) if catalog.has(Feature::UniqueValues) => {}
                 Err(Misuse::Stop(stop)) => return Err(stop),
                 // Below that level, conversion failures are recorded with the index, so this error is unexpected.
-                Err(Misuse::Failed(failure)) => return Err(Stop::Fault(failure.to_string())),
+                Err(Misuse::Failed(failure)) => return Err(Stop::Fault(failure.message())),
             }
         }
         let listed = (context.take_indexing(), context.into_effects());
@@ -294,7 +299,7 @@ impl Machine {
         let DropIndex { application, index: id } = request;
         let indexes = self.catalog.indexes.get(application);
         if !indexes.is_some_and(|indexes| indexes.dropped.contains(id)) {
-            let reason = format!("table {id} of {application} holds nothing that nobody needs");
+            let reason = format!("table {id} of {application} is not awaiting deletion");
             return Ok(refused("no_filling", reason));
         }
         if self.delete_rows(*id, limits::PURGE_ROWS_MAX, world)? < limits::PURGE_ROWS_MAX {

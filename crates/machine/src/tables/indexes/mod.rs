@@ -107,6 +107,16 @@ pub(crate) fn describe_rows(count: u64, one: &str, more: &str) -> Option<String>
 }
 
 impl RowViolation {
+    /// Returns the description for display. `Display` produces the frozen description for replicated state.
+    #[must_use]
+    pub fn message(&self) -> String {
+        let key = String::from_utf8_lossy(&self.key);
+        match &self.duplicate_of {
+            Some(other) => format!("{key:?} conflicts with {:?}", String::from_utf8_lossy(other)),
+            None => format!("{key:?}: {}", crate::translate(&self.why)),
+        }
+    }
+
     /// Returns whether this sample refers to the row `key`.
     pub(crate) fn refers_to(&self, key: &[u8]) -> bool {
         self.key == key || self.duplicate_of.as_ref().is_some_and(|like| like == key)
@@ -187,32 +197,32 @@ pub(crate) fn check(indexes: &[TableIndex], manifest: &Manifest) -> Result<(), E
     for index in indexes {
         let refuse = |why: String| Err(Error(format!("index {:?} of table {}: {why}", index.name, index.table)));
         if !is_name(&index.name) {
-            return refuse("it is no name: use a-z 0-9 - _, a letter first".into());
+            return refuse("invalid name: use characters from a-z 0-9 - _, starting with a letter".into());
         }
         if manifest.table(&index.table).is_none() {
-            return refuse("there is no such table".into());
+            return refuse("the table is not declared".into());
         }
         let of_table = of_table.entry(&index.table).or_default();
         if !of_table.insert(&index.name) {
-            return refuse("there is another one of that name".into());
+            return refuse("another index of the table has the same name".into());
         }
         if of_table.len() > limits::INDEXES_OF_TABLE_MAX {
             return refuse(format!(
-                "{} indexes of a table are the most",
+                "a table is limited to {} indexes",
                 limits::INDEXES_OF_TABLE_MAX
             ));
         }
         let count = index.fields.len();
         if count == 0 || count > limits::INDEX_FIELDS_MAX {
             return refuse(format!(
-                "it has {count} fields: 1 to {} are allowed",
+                "it has {count} fields, but must have between 1 and {}",
                 limits::INDEX_FIELDS_MAX
             ));
         }
         let is_pointer = |field: &&String| field.starts_with('/') && field.len() <= limits::POINTER_BYTES_MAX;
         if let Some(field) = index.fields.iter().find(|field| !is_pointer(field)) {
             return refuse(format!(
-                "{field:?} is no JSON pointer of up to {} bytes",
+                "{field:?} is not a JSON pointer of at most {} bytes",
                 limits::POINTER_BYTES_MAX
             ));
         }

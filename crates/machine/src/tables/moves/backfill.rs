@@ -107,29 +107,36 @@ impl fmt::Display for PendingMove {
             ..
         } = self;
         if !self.has_violations() {
-            write!(formatter, "rows of table {from} move to table {to}: {looked} so far")?;
+            write!(
+                formatter,
+                "rows are being moved from table {from} to table {to}: {looked} so far"
+            )?;
             return if self.paused {
-                formatter.write_str(", and paused (seachange app convert APP --resume)")
+                formatter.write_str("; paused (seachange app convert APP --resume)")
             } else {
                 Ok(())
             };
         }
         let clashes = describe_rows(
             self.clashes,
-            "wants a place that another one has",
-            "want places that others have",
+            "has the same target key as another row",
+            "have the same target keys as other rows",
         );
         let failed = describe_rows(self.failed, "cannot be moved", "cannot be moved");
         let kinds: Vec<String> = clashes.into_iter().chain(failed).collect();
-        write!(formatter, "from table {from} to table {to}, {}", kinds.join(", and "))?;
+        write!(
+            formatter,
+            "in the move from table {from} to table {to}, {}",
+            kinds.join(", and ")
+        )?;
         if let Some(first) = &self.first {
-            write!(formatter, " ({first})")?;
+            write!(formatter, " ({})", first.message())?;
         }
-        formatter.write_str(": change or delete such rows")?;
+        formatter.write_str(": update or delete those rows")?;
         if self.failed > 0 {
             write!(
                 formatter,
-                ", leave those out that cannot be moved (seachange change approve {})",
+                ", skip the rows that cannot be moved (seachange change approve {})",
                 self.change
             )?;
         }
@@ -152,7 +159,8 @@ impl Machine {
         let number = usize::try_from(fill.number).unwrap_or(usize::MAX);
         let one = moving.and_then(|moving| Some((moving, moving.moves.get(number)?)));
         let Some(((moving, one), tables)) = one.zip(Tables::of(&catalog, name)) else {
-            let reason = format!("these rows of {name} are not what is to be moved next: something came in between");
+            let reason =
+                format!("the move batch for {name} is stale: the move has changed since the batch was proposed");
             return Ok(refused("no_filling", reason));
         };
         let found = next_rows(&*world.txn, one.from, &fill.after, fill.rows)?;
@@ -173,7 +181,7 @@ impl Machine {
             Ok(()) => {}
             Err(Misuse::Stop(stop)) => return Err(stop),
             // A row that cannot be moved is recorded with the move, so this error is unexpected.
-            Err(Misuse::Failed(failure)) => return Err(Stop::Fault(failure.to_string())),
+            Err(Misuse::Failed(failure)) => return Err(Stop::Fault(failure.message())),
         }
         let listed = (context.take_indexing(), context.into_effects());
         world.converter.end_entry();

@@ -85,10 +85,10 @@ impl TableMove {
 
     /// Returns every jq program of the move, with a human-readable description of its purpose.
     pub(crate) fn programs(&self) -> impl Iterator<Item = (String, &str)> {
-        let ways = [("there", &self.forward), ("back", &self.back)];
+        let ways = [("forward", &self.forward), ("back", &self.back)];
         ways.into_iter().flat_map(|(way, direction)| {
-            let what = format!("the move from table {} to table {}, {way}", self.from, self.to);
-            let key = jq(&direction.key).map(|text| (format!("{what}, for the key"), text));
+            let what = format!("the move from table {} to table {} ({way})", self.from, self.to);
+            let key = jq(&direction.key).map(|text| (format!("the key program of {what}"), text));
             key.into_iter().chain(jq(&direction.document).map(|text| (what, text)))
         })
     }
@@ -108,7 +108,7 @@ fn jq(program: &Option<MoveProgram>) -> Option<&str> {
 pub(crate) fn check(moves: &[TableMove], manifest: &Manifest) -> Result<(), Error> {
     if moves.len() > limits::MOVES_MAX {
         let most = limits::MOVES_MAX;
-        return Err(Error(format!("{} moves: {most} are the most", moves.len())));
+        return Err(Error(format!("{} moves exceed the limit of {most}", moves.len())));
     }
     let mut seen = BTreeSet::new();
     for one in moves {
@@ -118,11 +118,11 @@ pub(crate) fn check(moves: &[TableMove], manifest: &Manifest) -> Result<(), Erro
             return refuse(format!("version {} has no table {to}", manifest.version));
         }
         if !seen.insert((from, to)) {
-            return refuse("there is another one between the two".into());
+            return refuse("another move is declared between the same tables".into());
         }
         if since.0 == 0 || *since > manifest.version {
             return refuse(format!(
-                "`since` is the first version that has it so: 1 to {}",
+                "`since` must be the version that introduced the move, between 1 and {}",
                 manifest.version
             ));
         }
@@ -140,13 +140,13 @@ pub(crate) fn check(moves: &[TableMove], manifest: &Manifest) -> Result<(), Erro
         let touches = |other: &&TableMove| other.from == *from || other.to == *to;
         let is_alone = moves.iter().filter(touches).count() == 1;
         if from == to && one.is_whole() && one.forward.key.is_none() && is_alone {
-            return refuse("it moves nothing: leave it out, or say what changes".into());
+            return refuse("the move has no effect: remove it, or specify a program".into());
         }
         let others = moves.iter().filter(|other| other.to == *to);
         if others.clone().any(|other| other.is_whole() != one.is_whole()) {
             return refuse(format!(
-                "other rows move to {to} too, some whole and some through programs, which would write over each other: give each \
-                 move a program, or none"
+                "table {to} is the target of both whole-row moves and moves with programs, which would overwrite each \
+                 other: give a program to all of those moves, or to none"
             ));
         }
     }
@@ -162,7 +162,7 @@ fn check_fields(fields: &[String]) -> Option<String> {
     if let Some(field) = fields.iter().find(|field| !is_pointer(field)) {
         let most = limits::POINTER_BYTES_MAX;
         return Some(format!(
-            "{field:?} is no JSON pointer of up to {most} bytes: / and ~ within a name are written ~1 and ~0"
+            "{field:?} is not a JSON pointer of at most {most} bytes: escape / as ~1 and ~ as ~0 within a name"
         ));
     }
     let is_within = |field: &String, other: &String| {
@@ -173,7 +173,7 @@ fn check_fields(fields: &[String]) -> Option<String> {
     for (at, field) in fields.iter().enumerate() {
         let mut others = fields.iter().enumerate().filter(|(other, _)| *other != at);
         if let Some((_, other)) = others.find(|(_, other)| is_within(field, other)) {
-            return Some(format!("field {field} is within {other}: name one of them"));
+            return Some(format!("field {field} is contained in {other}: list only one of them"));
         }
     }
     None
@@ -184,13 +184,15 @@ impl TableMove {
     fn missing_reverse(&self, due: &[&TableMove]) -> Option<&'static str> {
         let others = due.iter().filter(|other| other.to == self.to);
         if !self.is_whole() && self.back.document.is_none() {
-            return Some("`back` says what becomes of a row that is carried back");
+            return Some("add `back`, which converts a moved row back");
         }
         if self.forward.key.is_some() && self.back.key.is_none() {
-            return Some("`back_key` says under which key such a row lay");
+            return Some("add `back_key`, which returns a moved row's original key");
         }
         if self.is_whole() && others.count() > 1 && self.back.key.is_none() {
-            return Some("`back_key` says which rows go back there, and gives null for the others");
+            return Some(
+                "add `back_key`, which returns the key for rows of that source table, and null for other rows",
+            );
         }
         None
     }
@@ -207,7 +209,8 @@ fn other_shape(one: &TableMove, before: &Manifest, manifest: &Manifest) -> Optio
     let is_known = from.shape == to.shape || to.converts.contains(&from.shape);
     (!is_made && !is_known).then(|| {
         format!(
-            "rows of table {} have shape {}, and table {} has shape {}: name the first under its `converts`, and have `migrate` do it",
+            "table {} has shape {}, but table {} has shape {}: add the source shape to the target's `converts`, and \
+             handle it in `migrate`",
             one.from, from.shape, one.to, to.shape
         )
     })
@@ -224,8 +227,8 @@ fn check_removed(catalog: &Catalog, name: &str, declared: &[TableMove]) -> Resul
         return Ok(());
     }
     let reason = format!(
-        "rows of {name} lie as version {version} had them, which was removed, and this version has them in other tables: install \
-         version {version} again, and then this one"
+        "the rows of {name} are stored in the tables of version {version}, which was removed, and this version uses \
+         other tables: reinstall version {version}, and then upgrade to this version"
     );
     Err(refused("rows_unmoved", reason))
 }
@@ -246,8 +249,8 @@ pub(crate) fn check_due(catalog: &Catalog, plan: &PlanApplication, safeguards: &
     if let Some(one) = declared.iter().find(is_new) {
         let tables: Vec<&str> = before.tables.iter().map(|table| table.name.as_str()).collect();
         let reason = format!(
-            "rows are to move from table {}, which version {} does not have: it has {}; if they moved with an earlier version, say which \
-             (`since = N`)",
+            "a move has the source table {}, which version {} does not have (its tables are {}). If an earlier \
+             version moved the rows, specify that version (`since = N`)",
             one.from,
             before.version,
             tables.join(", ")
@@ -267,16 +270,17 @@ pub(crate) fn check_due(catalog: &Catalog, plan: &PlanApplication, safeguards: &
         };
         if let Some(table) = unsaid {
             let reason = format!(
-                "rows move from table {from} to table {to}, and version {} keeps a table {table}: if they moved with an earlier version, \
-                 say which (`since = N`); else say what becomes of the rows that version {} has there, with a move from {table}, and to it",
+                "rows move from table {from} to table {to}, but version {} still declares table {table}. If an \
+                 earlier version moved the rows, specify that version (`since = N`). Otherwise, declare moves both \
+                 from and to {table}, to define what happens to the rows that version {} stores there",
                 plan.manifest.version, before.version
             );
             return Err(refused("rows_unmoved", reason));
         }
         if catalog.kept_table(name, to).is_some() {
             let reason = format!(
-                "rows move to table {to}, and an earlier version has left rows under that name: delete those first (seachange app purge \
-                 {name} --table {to} --for-good), or name the table otherwise"
+                "rows move to table {to}, but a retained table of an earlier version has that name: purge it first \
+                 (seachange app purge {name} --table {to} --permanent), or use another table name"
             );
             return Err(refused("rows_unmoved", reason));
         }
@@ -285,8 +289,8 @@ pub(crate) fn check_due(catalog: &Catalog, plan: &PlanApplication, safeguards: &
         }
         if let Some(missing) = one.missing_reverse(&due).filter(|_| !plan.finalize) {
             let reason = format!(
-                "the move from table {from} to table {to} has no way back, so that the change could not be taken back: {missing}; or \
-                 plan it without a way back (--no-way-back)"
+                "the move from table {from} to table {to} is not reversible, so the change could not be reverted: \
+                 {missing}; or plan the change as irreversible (--finalize)"
             );
             return Err(refused("rows_unmoved", reason));
         }

@@ -139,7 +139,7 @@ impl Machine {
     ) -> Result<Decision, Stop> {
         let (application, most) = (&request.application, limits::TIMER_RETRY_BATCH_MAX);
         if !self.catalog.applications.contains_key(application) {
-            let reason = self.catalog.no_application(application).to_string();
+            let reason = self.catalog.no_application(application).message();
             return Ok(refused("unknown_application", reason));
         }
         // During a takeover, the other cluster may already have copied the timer.
@@ -151,7 +151,7 @@ impl Machine {
         let is_valid = |key: &Bytes| (1..=limits::KEY_BYTES_MAX).contains(&key.len());
         if !(1..=most).contains(&request.keys.len()) || !request.keys.iter().all(is_valid) {
             let reason = format!(
-                "nothing was changed: give 1 to {most} timer keys of 1 to {} bytes each",
+                "nothing was changed: specify 1 to {most} timer keys of 1 to {} bytes each",
                 limits::KEY_BYTES_MAX
             );
             return Ok(refused("malformed", reason));

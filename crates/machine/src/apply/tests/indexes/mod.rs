@@ -203,7 +203,7 @@ fn switch_waits_for_index_backfill() {
     let change = run.prepared((2, 1, &[]), &[index("mail", "/mail", true)]);
     assert_eq!(
         run.blocked_by(change),
-        ["index mail of table notes is being filled: 0 rows so far"]
+        ["index mail of table notes is being backfilled: 0 rows so far"]
     );
     assert_eq!(run.step(change, Step::Switch), "change_blocked");
     assert!(run.fill(2));
@@ -213,7 +213,7 @@ fn switch_waits_for_index_backfill() {
     run.outcome("put", "k3 gone");
     while run.fill(2) {}
     run.check_indexes();
-    let unfit = "unique index mail of table notes: 1 row has the same values as another (\"k4\", like \"k0\"): change or delete such \
+    let unfit = "unique index mail of table notes: 1 row has the same values as another row (\"k4\" conflicts with \"k0\"): update or delete those \
                  rows, or abort the change";
     assert_eq!(run.blocked_by(change), [unfit]);
     assert_eq!(run.outcome("put", r#"k4 {"mail":8}"#), r#"applied {"mail":9}"#);
@@ -335,7 +335,7 @@ fn shape_change_maintains_old_and_new_index() {
     run.outcome("put", r#"b {"owner":"torn"}"#);
     let change = run.prepared((2, 2, &[1]), &[index("owner", "/holder", false)]);
     while run.fill(10) {}
-    assert!(run.blocked_by(change)[0].contains("1 row cannot be brought into its shape (\"b\": "));
+    assert!(run.blocked_by(change)[0].contains("1 row cannot be converted to the table's shape (\"b\": "));
     // A write that the upcoming version cannot read still succeeds. Rewriting the row in a readable form clears the
     // blocker.
     assert!(run.outcome("put", r#"c {"owner":"torn"}"#).starts_with("applied"));
@@ -382,30 +382,30 @@ fn invalid_index_declarations_are_rejected() {
         let refused = check(indexes).expect_err(what);
         assert!(refused.contains(what), "{refused}");
     };
-    says(&[good.clone(), good.clone()], "another one of that name");
-    says(&[index("Owner", "/owner", false)], "no name");
+    says(&[good.clone(), good.clone()], "has the same name");
+    says(&[index("Owner", "/owner", false)], "invalid name");
     says(&[index("owner", "owner", false)], "JSON pointer");
     says(
         &[TableIndex {
             table: "x".into(),
             ..good.clone()
         }],
-        "no such table",
+        "not declared",
     );
     let fields = |count: usize| TableIndex {
         fields: vec!["/a".into(); count],
         ..good.clone()
     };
     assert_eq!(check(&[fields(crate::limits::INDEX_FIELDS_MAX)]), Ok(()));
-    says(&[fields(crate::limits::INDEX_FIELDS_MAX + 1)], "are allowed");
-    says(&[fields(0)], "are allowed");
+    says(&[fields(crate::limits::INDEX_FIELDS_MAX + 1)], "must have between");
+    says(&[fields(0)], "must have between");
     let many = |count: usize| -> Vec<TableIndex> {
         (0..count)
             .map(|number| index(&format!("i{number}"), "/a", false))
             .collect()
     };
     assert_eq!(check(&many(crate::limits::INDEXES_OF_TABLE_MAX)), Ok(()));
-    says(&many(crate::limits::INDEXES_OF_TABLE_MAX + 1), "are the most");
+    says(&many(crate::limits::INDEXES_OF_TABLE_MAX + 1), "is limited to");
 }
 
 proptest! {

@@ -188,8 +188,8 @@ fn split_and_revert_preserve_concurrent_writes() {
     assert_eq!(
         run.blocked_by(change),
         [
-            "rows of table notes move to table notes: 0 so far",
-            "rows of table notes move to table colors: 0 so far"
+            "rows are being moved from table notes to table notes: 0 so far",
+            "rows are being moved from table notes to table colors: 0 so far"
         ]
     );
     assert_eq!(run.step(change, Step::Switch), "change_blocked");
@@ -269,8 +269,8 @@ fn unmovable_rows_block_until_fixed_or_approved() {
     ]);
     let change = run.plan_moves(&["notes"], by_owner(), false);
     while run.move_rows(100) {}
-    let waits = "from table notes to table notes, 2 rows cannot be moved (\"b\": seven has no place): change or delete such rows, \
-                 leave those out that cannot be moved (seachange change approve 10), or abort the change";
+    let waits = "in the move from table notes to table notes, 2 rows cannot be moved (\"b\": seven has no place): update or delete those rows, \
+                 skip the rows that cannot be moved (seachange change approve 10), or abort the change";
     assert_eq!(run.blocked_by(change), [waits]);
     assert_eq!(
         run.outcome("put", r#"b {"owner":"Bob"}"#),
@@ -348,7 +348,7 @@ fn lossy_or_conflicting_moves_are_rejected() {
             &["notes"][..],
             vec![whole("notes", "notes")],
             "manifest_invalid",
-            "it moves nothing",
+            "has no effect",
         ),
         (
             &["notes"],
@@ -360,13 +360,13 @@ fn lossy_or_conflicting_moves_are_rejected() {
             &["notes", "pages"],
             vec![whole("notes", "pages")],
             "rows_unmoved",
-            "what becomes of the rows",
+            "what happens to the rows",
         ),
         (
             &["pages"],
             vec![whole("notes", "pages"), whole("notes", "pages")],
             "manifest_invalid",
-            "there is another one",
+            "another move is declared",
         ),
         (
             &["pages"],
@@ -375,7 +375,7 @@ fn lossy_or_conflicting_moves_are_rejected() {
                 one_move("others", "pages", ["rest", "rest-back"], None),
             ],
             "manifest_invalid",
-            "write over each other",
+            "overwrite each other",
         ),
     ] {
         match run.control(plan_of(tables, moves, false)) {
@@ -390,11 +390,14 @@ fn lossy_or_conflicting_moves_are_rejected() {
         Decision::Refused { reason, .. } => reason,
         other => panic!("{other:?}"),
     };
-    assert!(many(crate::limits::MOVES_MAX).contains("there is another one"));
+    assert!(many(crate::limits::MOVES_MAX).contains("another move is declared"));
     assert!(many(crate::limits::MOVES_MAX + 1).contains("65 moves: 64 are the most"));
     match run.control(plan_of(&["notes"], vec![whole("older", "notes")], false)) {
         Decision::Refused { reason, .. } => {
-            assert!(reason.contains("version 1 does not have: it has notes"), "{reason}")
+            assert!(
+                reason.contains("version 1 does not have (its tables are notes"),
+                "{reason}"
+            )
         }
         other => panic!("{other:?}"),
     }
