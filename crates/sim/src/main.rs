@@ -163,7 +163,7 @@ fn scenario(file: &PathBuf, accept: bool) -> anyhow::Result<bool> {
     if accept && passed {
         std::fs::write(file, now)?;
     } else if now != text {
-        println!("{name}: it prints something else than what is recorded:\n{now}");
+        println!("{name}: the output differs from the recorded output:\n{now}");
         return Ok(false);
     }
     Ok(passed)

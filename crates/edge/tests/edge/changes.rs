@@ -266,7 +266,7 @@ async fn change_record_shows_safeguards_and_revert() {
         refusals: 2,
         cause: Some(RevertCause::Failed(
             "transfer".into(),
-            Failure::new(FailureCode::FuelExhausted, "the application used up its fuel"),
+            Failure::new(FailureCode::FuelExhausted, "a detail"),
         )),
     };
     served.fake.change_with(|state| {
@@ -278,7 +278,7 @@ async fn change_record_shows_safeguards_and_revert() {
     assert_eq!(shown["reverts_on_trap"], true);
     assert_eq!(shown["confirm_by_ms"], 1005);
     assert_eq!((&shown["refusals"], &shown["refusals_max"]), (&json!(2), &json!(3)));
-    let cause = json!({"code": "fuel_exhausted", "command": "transfer", "detail": "the application used up its fuel"});
+    let cause = json!({"code": "fuel_exhausted", "command": "transfer", "detail": "a detail"});
     assert_eq!(shown["reverted"], json!({"index": 8, "command": 3, "cause": cause}));
     served.fake.change_with(|state| state.log_ahead_ms = 1_000);
     let shown = served.http.get("/v1/changes/9").await.json();

@@ -257,10 +257,7 @@ async fn node_that_applied_skipped_entry_is_rebuilt() {
     assert_eq!(world.add(&[&a, &b], 1).await, "2");
     let c = world.start("c", &[1], None).await;
     let (c, reason) = world.start_again("c", c).await;
-    assert!(
-        reason.contains("is skipped, and this node has applied that"),
-        "{reason}"
-    );
+    assert!(reason.contains("has already applied"), "{reason}");
     let c = world.catch_up("c", c, &[&a, &b]).await;
     assert_eq!(total(&c, Consistency::Stale).await.1, "2");
     futures::join!(shut_down(a), shut_down(b), shut_down(c));

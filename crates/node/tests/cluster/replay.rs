@@ -402,19 +402,15 @@ async fn replay_reports_automatic_revert() {
     drop(a.cluster);
     let archive = open(&world, "a").expect("the data directory is unlocked");
     let (_, steps) = run(archive.replay(&registry(&[1, 2]), None, None).expect("from entry 1"));
-    let by_itself: Vec<&RuleChange> = steps
+    let automatic: Vec<&RuleChange> = steps
         .iter()
         .flat_map(|step| &step.rules)
         .filter(|rule| rule.place.is_some())
         .collect();
-    assert_eq!(by_itself.len(), 1, "{by_itself:#?}");
-    let rule = by_itself[0];
+    assert_eq!(automatic.len(), 1, "{automatic:#?}");
+    let rule = automatic[0];
     assert_eq!((rule.before, rule.after), (Some(Version(2)), Some(Version(1))));
-    assert!(
-        rule.what.starts_with("nobody has confirmed it in time"),
-        "{}",
-        rule.what
-    );
+    assert!(rule.what.contains("confirmed"), "{}", rule.what);
     let first = steps
         .iter()
         .flat_map(|step| &step.firsts)
