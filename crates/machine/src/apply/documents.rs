@@ -63,6 +63,6 @@ impl Machine {
             position: 0,
             command: "switch",
         };
-        self.commit_effects((&mut effects, indexing), &tables, &author, world.txn)
+        self.commit_effects(&mut effects, indexing, &tables, &author, world.txn)
     }
 }

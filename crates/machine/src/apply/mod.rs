@@ -20,7 +20,8 @@ pub(crate) use context::{CommandContext, DirectedMove, Indexing, NoContext, Tabl
 pub(crate) use effects::Effects;
 pub(crate) use internal::Origin;
 pub(crate) use requests::{
-    CommandResult, Keep, WriteOrigin, command_outcome, replace_row, required_upcasts, trap_failure, upcast_payload,
+    CommandPosition, CommandResult, Keep, WriteOrigin, command_outcome, replace_row, required_upcasts, trap_failure,
+    upcast_payload,
 };
 
 use crate::apps::archive;
@@ -96,8 +97,8 @@ impl Machine {
     ) -> Result<Decision, Stop> {
         match (by, body) {
             (Some(by), Body::ChangeAccess(request)) => {
-                let at = (index, self.position.time);
-                Ok(access::change(self.catalog_mut(), at, by, request))
+                let time = self.position.time;
+                Ok(access::change(self.catalog_mut(), index, time, by, request))
             }
             (Some(by), Body::OpenSession) => Ok(self.open_session(index, by.caller.as_ref())),
             (_, body) => self.apply_control(index, body, world),

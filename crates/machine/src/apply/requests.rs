@@ -46,6 +46,14 @@ pub(crate) struct CommandResult<'a> {
     pub(crate) effects: &'a Effects,
 }
 
+/// The position of a command in the log.
+#[derive(Clone, Copy)]
+pub(crate) struct CommandPosition {
+    pub(crate) index: Index,
+    /// The command's position within its entry, from 0.
+    pub(crate) position: usize,
+}
+
 impl Machine {
     pub(crate) fn apply_requests(
         &mut self,
@@ -156,7 +164,7 @@ impl Machine {
         let hash = self.catalog.has(Feature::RequestHashes);
         let hash = hash.then(|| RequestHash::of(request.application, request.command, request.payload));
         let caller = request.caller.as_ref().map(|caller| caller.name.as_str());
-        let outcome = match self.sessions.look_up((claim, caller), hash, self.position.time) {
+        let outcome = match self.sessions.look_up(claim, caller, hash, self.position.time) {
             SessionLookup::New => run(self)?.into_stored(&self.catalog),
             SessionLookup::Repeat(reply) => return Ok(reply),
             SessionLookup::SequenceReused => {
@@ -195,14 +203,15 @@ impl Machine {
         request: &RequestView<'_>,
         world: &mut World<'_>,
     ) -> Result<Outcome, Stop> {
-        self.run_from(Origin::Client, (index, position), request, world)
+        self.run_from(Origin::Client, index, position, request, world)
     }
 
     /// Runs a command under the active version, or under the previous one if the command causes an automatic revert.
     pub(crate) fn run_from(
         &mut self,
         origin: Origin,
-        (index, position): (Index, usize),
+        index: Index,
+        position: usize,
         request: &RequestView<'_>,
         world: &mut World<'_>,
     ) -> Result<Outcome, Stop> {
@@ -225,13 +234,14 @@ impl Machine {
             request.version,
             self.position.time,
         );
-        let outcome = self.call(&tables, (index, position), request, &upcasts, world, Keep::Effects)?;
+        let at = CommandPosition { index, position };
+        let outcome = self.call(&tables, at, request, &upcasts, world, Keep::Effects)?;
         let before = match &outcome {
             Outcome::Failed(_) | Outcome::Refused(_) if origin == Origin::Client && was_internal(&catalog, request) => {
                 None
             }
-            Outcome::Failed(failure) => self.retry_with_previous_version((index, position), failure, request, world)?,
-            Outcome::Refused(reply) => self.count_refusal((index, position), reply, request, world)?,
+            Outcome::Failed(failure) => self.retry_with_previous_version(index, position, failure, request, world)?,
+            Outcome::Refused(reply) => self.count_refusal(index, position, reply, request, world)?,
             Outcome::Applied(_) | Outcome::SessionExpired => None,
         };
         if before.is_some() {
@@ -244,12 +254,13 @@ impl Machine {
     pub(crate) fn call(
         &mut self,
         tables: &Tables<'_>,
-        (index, place): (Index, usize),
+        at: CommandPosition,
         request: &RequestView<'_>,
         upcasts: &[&Upcast],
         world: &mut World<'_>,
         keep: Keep,
     ) -> Result<Outcome, Stop> {
+        let CommandPosition { index, position: place } = at;
         let manifest = &tables.version.manifest;
         let converted = if upcasts.is_empty() {
             None
@@ -287,7 +298,7 @@ impl Machine {
                     outcome: &outcome,
                     effects: &effects,
                 };
-                self.rehearse(request, (index, place), (tables, &played), world);
+                self.rehearse(request, at, tables, &played, world);
             }
             if let Outcome::Applied(_) = outcome {
                 let command = request.command;
@@ -296,7 +307,7 @@ impl Machine {
                     position: place,
                     command,
                 };
-                self.commit_effects((&mut effects, indexing), tables, &author, world.txn)?;
+                self.commit_effects(&mut effects, indexing, tables, &author, world.txn)?;
             }
         }
         self.effects = effects.cleared();
@@ -306,7 +317,8 @@ impl Machine {
     /// Commits all writes and events of a successful call to the state.
     pub(crate) fn commit_effects(
         &mut self,
-        (effects, indexing): (&mut Effects, Option<Box<Indexing>>),
+        effects: &mut Effects,
+        indexing: Option<Box<Indexing>>,
         tables: &Tables<'_>,
         author: &WriteOrigin<'_>,
         txn: &mut dyn StateTxn,
@@ -368,8 +380,9 @@ impl Machine {
 
     /// Appends an event to a stream, and includes it in the digest.
     #[inline(always)]
-    pub(crate) fn emit(&mut self, stream: &String, given: EventData<'_>, version: u16, txn: &mut dyn StateTxn) {
-        self.emit_at(self.position.time, stream, given, version, txn);
+    pub(crate) fn emit(&mut self, stream: &String, data: EventData<'_>, version: u16, txn: &mut dyn StateTxn) {
+        let (key, value) = data;
+        self.emit_at(self.position.time, stream, key, value, version, txn);
     }
 
     /// Like `emit`, but with an explicit timestamp.
@@ -378,7 +391,8 @@ impl Machine {
         &mut self,
         time: TimeMs,
         stream: &String,
-        (key, value): EventData<'_>,
+        key: Option<&[u8]>,
+        value: &[u8],
         version: u16,
         txn: &mut dyn StateTxn,
     ) {

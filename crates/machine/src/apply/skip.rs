@@ -235,7 +235,7 @@ mod tests {
             sequence: Sequence(1),
             settled: Sequence(1),
         };
-        let known = machine.sessions.look_up((&claim, None), None, TimeMs(2001));
+        let known = machine.sessions.look_up(&claim, None, None, TimeMs(2001));
         assert!(
             matches!(&known, SessionLookup::Repeat(reply) if reply.index == Index(7) && is_skipped(&reply.outcome)),
             "{known:?}"

@@ -1,6 +1,6 @@
 //! Automatic reverts, triggered by the safeguards in a change's plan.
 
-use crate::apply::{Keep, Tables, required_upcasts};
+use crate::apply::{CommandPosition, Keep, Tables, required_upcasts};
 use crate::log::codec::Codec;
 use crate::log::entry::RequestView;
 use crate::state::machine::{Machine, Stop, World};
@@ -31,7 +31,8 @@ impl Machine {
     /// not fail, reverts the change and returns that version's outcome. Otherwise, returns `None`.
     pub(crate) fn retry_with_previous_version(
         &mut self,
-        (index, place): (Index, usize),
+        index: Index,
+        place: usize,
         failure: &Failure,
         request: &RequestView<'_>,
         world: &mut World<'_>,
@@ -43,7 +44,8 @@ impl Machine {
         if !before.guarded.safeguards.revert_on_trap {
             return Ok(None);
         }
-        let outcome = match before.call(self, (index, place), request, world, Keep::Effects)? {
+        let command = CommandPosition { index, position: place };
+        let outcome = match before.call(self, command, request, world, Keep::Effects)? {
             Outcome::Failed(_) | Outcome::SessionExpired => return Ok(None),
             // The old version also refuses the payload, so the failed upcast is no reason to revert.
             refused @ Outcome::Refused(_) if failure.code() == FailureCode::CastFailed => return Ok(Some(refused)),
@@ -67,7 +69,8 @@ impl Machine {
     /// applied the command. When the limit is exceeded, reverts the change and returns the previous version's outcome.
     pub(crate) fn count_refusal(
         &mut self,
-        (index, place): (Index, usize),
+        index: Index,
+        place: usize,
         reply: &[u8],
         request: &RequestView<'_>,
         world: &mut World<'_>,
@@ -81,7 +84,8 @@ impl Machine {
         };
         let is_last = before.guarded.refusals >= max;
         let keep = if is_last { Keep::Effects } else { Keep::Nothing };
-        let outcome = match before.call(self, (index, place), request, world, keep)? {
+        let command = CommandPosition { index, position: place };
+        let outcome = match before.call(self, command, request, world, keep)? {
             Outcome::Failed(_) | Outcome::Refused(_) | Outcome::SessionExpired => return Ok(None),
             outcome @ Outcome::Applied(_) => outcome,
         };
@@ -115,7 +119,7 @@ impl Machine {
         let guarded = self.catalog.guarded.get(&id);
         // Older binaries do not record the cause. To produce the same history, record it only for `thorough` plans.
         let cause = Some(cause).filter(|_| guarded.is_some_and(|guarded| guarded.safeguards.thorough));
-        change::revert_on_trigger(self.catalog_mut(), id, (at, time), trigger, cause);
+        change::revert_on_trigger(self.catalog_mut(), id, at, time, trigger, cause);
         self.deadline = self.catalog.deadline();
         // Include the revert in the digest that the nodes compare.
         id.encode(&mut self.trail);
@@ -150,7 +154,7 @@ impl<'c> PreviousVersion<'c> {
     fn call(
         &self,
         machine: &mut Machine,
-        at: (Index, usize),
+        at: CommandPosition,
         request: &RequestView<'_>,
         world: &mut World<'_>,
         keep: Keep,

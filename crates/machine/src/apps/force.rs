@@ -17,7 +17,8 @@ use crate::{
 pub(crate) fn force(
     catalog: &mut Catalog,
     index: Index,
-    (manifest, contract): (Manifest, Contract),
+    manifest: Manifest,
+    contract: Contract,
     code: Code,
 ) -> Result<Vec<Decision>, Decision> {
     let (name, to) = (manifest.application.clone(), manifest.version);
@@ -78,7 +79,7 @@ fn check_readable(catalog: &Catalog, name: &str, stored: &[(String, BTreeSet<Sha
             continue;
         };
         let is_unread =
-            |shape: &&Shape| **shape != reads && catalog.converter(version, None, table, (**shape, reads)).is_none();
+            |shape: &&Shape| **shape != reads && catalog.converter(version, None, table, **shape, reads).is_none();
         if let Some(shape) = shapes.iter().find(is_unread) {
             let reason = format!(
                 "table {table} may contain rows of shape {shape}, but version {} reads shape {reads}, and no \

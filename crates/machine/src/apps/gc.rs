@@ -66,7 +66,8 @@ impl Catalog {
         reader: &'a ApplicationVersion,
         candidate: Option<&'a ApplicationVersion>,
         table: &str,
-        (from, to): (Shape, Shape),
+        from: Shape,
+        to: Shape,
     ) -> Option<&'a ApplicationVersion> {
         let kept = self.retained_versions(&reader.manifest.application).rev();
         std::iter::once(reader).chain(candidate).chain(kept).find(|version| {
@@ -97,7 +98,7 @@ impl Catalog {
                 for shape in shapes.into_iter().filter(|shape| *shape != table.shape) {
                     // Rows are read both by the active version and by a candidate that is tested before its switch.
                     let converters = [None, candidate]
-                        .map(|candidate| self.converter(reader, candidate, &table.name, (shape, table.shape)));
+                        .map(|candidate| self.converter(reader, candidate, &table.name, shape, table.shape));
                     let found = converters.into_iter().flatten();
                     callable.extend(found.map(|version| version.manifest.version));
                 }

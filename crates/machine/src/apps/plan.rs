@@ -59,7 +59,8 @@ fn plan_with(
         catalog,
         (index, time),
         Subject::Application(upgrade),
-        (what, ""),
+        what,
+        "",
     ))
 }
 

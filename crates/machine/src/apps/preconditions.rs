@@ -211,14 +211,14 @@ fn check_manifest(_: &Catalog, plan: &PlanApplication, _: &Safeguards) -> Result
 fn check_running(catalog: &Catalog, plan: &PlanApplication, _: &Safeguards) -> Result<(), Decision> {
     let name = &plan.manifest.application;
     match catalog.running_change(name) {
-        Some(running) => Err(change_running(running)),
+        Some((id, change, upgrade)) => Err(change_running(id, change, upgrade)),
         None => Ok(()),
     }
 }
 
 /// Returns the rejection for an operation on an application that has a running change. The message names the steps that
 /// can end the change in its current stage.
-pub(crate) fn change_running((id, change, upgrade): (ChangeId, &Change, &Upgrade)) -> Decision {
+pub(crate) fn change_running(id: ChangeId, change: &Change, upgrade: &Upgrade) -> Decision {
     let ends_by_itself = upgrade.finalize || upgrade.from.is_none();
     let first = match change.stage {
         Stage::Preparing | Stage::Ready if ends_by_itself => "wait until it has switched, or abort it first",

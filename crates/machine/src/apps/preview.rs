@@ -83,7 +83,7 @@ pub fn preview(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safeguard
     }
     if let Some(before) = before {
         warn(before, plan, safeguards, &mut checks);
-        report_dropped_tables(catalog, (plan, safeguards), &mut checks);
+        report_dropped_tables(catalog, plan, safeguards, &mut checks);
         report_upcasts(before, safeguards, &mut checks);
         report_event_versions(catalog, plan, safeguards, &mut checks);
         report_unknown_differences(before, plan, safeguards, &mut checks);
@@ -212,11 +212,7 @@ fn warn(before: &Manifest, plan: &PlanApplication, safeguards: &Safeguards, chec
 }
 
 /// Adds a warning for tables that the active version declares and the new one does not.
-fn report_dropped_tables(
-    catalog: &Catalog,
-    (plan, safeguards): (&PlanApplication, &Safeguards),
-    checks: &mut Vec<Check>,
-) {
+fn report_dropped_tables(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safeguards, checks: &mut Vec<Check>) {
     let after = &plan.manifest;
     let dropped = tables_dropped(catalog, plan, safeguards);
     if dropped.is_empty() {
@@ -382,7 +378,7 @@ fn steps(
     }
     let when = match &safeguards.rehearse {
         Some(rehearse) => {
-            let what = describe_rehearsal(catalog, (before.version, to), rehearse);
+            let what = describe_rehearsal(catalog, before.version, to, rehearse);
             steps.push(step("rehearse", what, abort));
             "as soon as those checks have passed"
         }
@@ -430,7 +426,7 @@ fn describe_test_nodes(catalog: &Catalog) -> &'static str {
     }
 }
 
-fn describe_rehearsal(catalog: &Catalog, (from, to): (Version, Version), plan: &RehearsalPlan) -> String {
+fn describe_rehearsal(catalog: &Catalog, from: Version, to: Version, plan: &RehearsalPlan) -> String {
     let commands = (plan.commands > 0).then(|| format!("{} commands", plan.commands));
     let time = (plan.for_ms > 0).then(|| format!("{} s", plan.for_ms.div_ceil(1000)));
     let enough: Vec<String> = commands.into_iter().chain(time).collect();
@@ -479,8 +475,10 @@ fn describe_backfill(catalog: &Catalog, plan: &PlanApplication, safeguards: &Saf
         let rows_of = application.tables.get(&index.table).copied();
         let rows_of = rows_of.or_else(|| catalog.kept_table(name, &index.table));
         let shape = plan.manifest.table(&index.table).map(|table| table.shape);
-        let known = |place| catalog.indexes.get(name)?.find(index, place);
-        rows_of.zip(shape).is_some_and(|place| known(place).is_none())
+        let existing = |table, shape| catalog.indexes.get(name)?.find(index, table, shape);
+        rows_of
+            .zip(shape)
+            .is_some_and(|(table, shape)| existing(table, shape).is_none())
     };
     let declared = safeguards.contract.iter().flat_map(|contract| &contract.indexes);
     let new: Vec<String> = declared

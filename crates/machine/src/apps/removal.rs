@@ -27,8 +27,8 @@ impl Machine {
         else {
             return refused("unknown_application", self.catalog.no_application(&name).message());
         };
-        if let Some(running) = self.catalog.running_change(&name) {
-            return change::change_running(running);
+        if let Some((id, running, upgrade)) = self.catalog.running_change(&name) {
+            return change::change_running(id, running, upgrade);
         }
         let brings = |migration: &Migration| migration.plan.application == name;
         if let Some((id, ..)) = self.catalog.migrations().find(|(.., migration)| brings(migration)) {

@@ -30,7 +30,7 @@ pub fn report(catalog: &Catalog, id: ChangeId, now: TimeMs) -> Report {
         Stage::Preparing | Stage::Ready => {}
         Stage::Switched | Stage::Finalized | Stage::Aborted | Stage::Reverted => return Report::default(),
     }
-    let mut blockers = blockers(catalog, (id, change, upgrade), now);
+    let mut blockers = blockers(catalog, id, change, upgrade, now);
     if blockers.is_empty() {
         let since = change.history.last().map_or(now, |event| event.time);
         let moves = moves::blockers(catalog, id).into_iter();
@@ -56,7 +56,7 @@ pub fn report(catalog: &Catalog, id: ChangeId, now: TimeMs) -> Report {
     Report { blockers, due }
 }
 
-fn blockers(catalog: &Catalog, (id, change, upgrade): (ChangeId, &Change, &Upgrade), now: TimeMs) -> Vec<Blocker> {
+fn blockers(catalog: &Catalog, id: ChangeId, change: &Change, upgrade: &Upgrade, now: TimeMs) -> Vec<Blocker> {
     let planned = change.history.first().map_or(now, |event| event.time);
     let waited_s = now.0.saturating_sub(planned.0) / 1000;
     let mut blockers: Vec<Blocker> = Vec::new();

@@ -173,8 +173,8 @@ impl Machine {
         let Some(id) = self.catalog.kept_table(application, table) else {
             return Ok(refused("table_not_kept", not_kept(&self.catalog, purge)));
         };
-        if let Some(running) = self.catalog.running_change(application) {
-            return Ok(change::change_running(running));
+        if let Some((id, running, upgrade)) = self.catalog.running_change(application) {
+            return Ok(change::change_running(id, running, upgrade));
         }
         if self.delete_rows(id, limits::PURGE_ROWS_MAX, world)? < limits::PURGE_ROWS_MAX {
             let catalog = self.catalog_mut();

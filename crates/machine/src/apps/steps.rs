@@ -16,8 +16,10 @@ use crate::{
 /// Performs a step that the change's stage allows. Returns the history event, or the rejection.
 pub(crate) fn perform_step(
     catalog: &mut Catalog,
-    (index, time): (Index, TimeMs),
-    (id, step): (ChangeId, Step),
+    index: Index,
+    time: TimeMs,
+    id: ChangeId,
+    step: Step,
 ) -> Result<ChangeEventKind, Decision> {
     match step {
         Step::Switch => switch(catalog, index, time, id),
@@ -240,7 +242,8 @@ pub(super) fn abort(catalog: &mut Catalog, time: TimeMs, id: ChangeId) -> Result
 pub(crate) fn revert_on_trigger(
     catalog: &mut Catalog,
     id: ChangeId,
-    (at, time): (AutomaticRevert, TimeMs),
+    at: AutomaticRevert,
+    time: TimeMs,
     trigger: Trigger,
     cause: Option<RevertCause>,
 ) {

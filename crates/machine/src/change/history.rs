@@ -669,7 +669,8 @@ impl Catalog {
     }
 
     /// Builds an event in the form that the cluster's level stores.
-    pub(crate) fn event(&self, (index, time): (Index, TimeMs), what: ChangeEventKind, reason: &str) -> ChangeEvent {
+    pub(crate) fn event(&self, at: (Index, TimeMs), what: ChangeEventKind, reason: &str) -> ChangeEvent {
+        let (index, time) = at;
         let event = ChangeEvent {
             index,
             time,

@@ -17,7 +17,8 @@ pub(crate) fn begin(
     catalog: &mut Catalog,
     at: (Index, TimeMs),
     subject: Subject,
-    (what, reason): (ChangeEventKind, &str),
+    what: ChangeEventKind,
+    reason: &str,
 ) -> ChangeId {
     let id = ChangeId(at.0.0);
     let change = Change {
@@ -95,7 +96,7 @@ pub(crate) fn take_step(catalog: &mut Catalog, index: Index, time: TimeMs, reque
         // The Raft configuration has not started to change, for example because too few of the new voters are
         // reachable.
         (Step::Abort, Stage::Switched) if members::has_not_begun(catalog, &change.subject) => {
-            members::perform_step(catalog, index, (request.change, request.step))
+            members::perform_step(catalog, index, request.change, request.step)
         }
         (Step::Approve, Stage::Switched) => {
             let refusal = step_refused(request, change);
@@ -103,13 +104,13 @@ pub(crate) fn take_step(catalog: &mut Catalog, index: Index, time: TimeMs, reque
         }
         (Step::Switch | Step::Abort | Step::Approve, Stage::Preparing | Stage::Ready)
         | (Step::Finalize | Step::Revert | Step::Confirm, Stage::Switched) => match &change.subject {
-            Subject::Application(_) => apps::perform_step(catalog, (index, time), (request.change, request.step)),
+            Subject::Application(_) => apps::perform_step(catalog, index, time, request.change, request.step),
             Subject::Members(_) if stage != Stage::Switched => {
-                members::perform_step(catalog, index, (request.change, request.step))
+                members::perform_step(catalog, index, request.change, request.step)
             }
             Subject::Migration(_) => migration::perform_step(catalog, request.change, request.step),
             Subject::Takeover(_) => takeover::perform_step(catalog, request.change, request.step),
-            Subject::Security(_) => tls::perform_step(catalog, index, (request.change, request.step)),
+            Subject::Security(_) => tls::perform_step(catalog, index, request.change, request.step),
             // The Raft configuration is already changing, and that must run to completion.
             Subject::Members(_) => Err(step_refused(request, change)),
             // A level raise is complete with its only entry.

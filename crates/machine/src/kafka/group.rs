@@ -159,7 +159,8 @@ impl Group {
 
     pub(super) fn join(
         &mut self,
-        (id, is_new): (String, bool),
+        id: String,
+        is_new: bool,
         protocol_type: String,
         mut member: Member,
     ) -> Result<(), Code> {

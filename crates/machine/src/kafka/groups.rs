@@ -49,14 +49,14 @@ impl ApplyContext<'_, '_> {
                 is_new,
                 protocol_type,
                 member,
-            } => group.join((id, is_new), protocol_type, member)?,
+            } => group.join(id, is_new, protocol_type, member)?,
             GroupStep::Assign { by, assignments } => group.assign(&by, assignments)?,
             GroupStep::Leave { id, instance } => group.leave(id, &instance)?,
             GroupStep::Evict { members } => group.evict(&members),
             GroupStep::Settle { generation } => group.settle(generation),
             GroupStep::Commit { by, offsets } => {
                 may_commit(&group, by.as_ref(), &offsets)?;
-                moves = self.moves(caller, (name, &mut group), offsets)?;
+                moves = self.moves(caller, name, &mut group, offsets)?;
             }
             GroupStep::Delete => return self.delete_group(caller, name, before.as_deref()).map(|()| 0),
         }
@@ -79,7 +79,8 @@ impl ApplyContext<'_, '_> {
     fn moves(
         &self,
         caller: Option<&Caller>,
-        (name, group): (&str, &mut Group),
+        name: &str,
+        group: &mut Group,
         offsets: Vec<Committed>,
     ) -> Result<OffsetUpdates, KafkaError> {
         let consumers = self.machine.consumers();

@@ -48,7 +48,7 @@ impl ApplyContext<'_, '_> {
             }
         };
         let base = match sequenced {
-            Some(sequenced) => self.append_once(caller, (&topic, partition), (sequenced, count), append)?,
+            Some(sequenced) => self.append_once(caller, &topic, partition, sequenced, count, append)?,
             None => append(self)?,
         };
         Ok(base.0)

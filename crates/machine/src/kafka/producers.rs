@@ -74,17 +74,17 @@ impl ApplyContext<'_, '_> {
     pub(super) fn append_once(
         &mut self,
         caller: Option<&Caller>,
-        (topic, partition): (&str, u32),
-        (
-            Sequenced {
-                producer: id,
-                epoch,
-                first,
-            },
-            count,
-        ): (Sequenced, u32),
+        topic: &str,
+        partition: u32,
+        sequenced: Sequenced,
+        count: u32,
         append: impl FnOnce(&mut Self) -> Result<Offset, OperationError>,
     ) -> Result<Offset, OperationError> {
+        let Sequenced {
+            producer: id,
+            epoch,
+            first,
+        } = sequenced;
         let known: Option<Producer> = self.get(&Kind::Producer.key(&[&id.to_be_bytes()]))?;
         if known.as_ref().is_some_and(|known| known.principal != name_of(caller)) {
             return Err(Code::INVALID_PRODUCER_ID_MAPPING

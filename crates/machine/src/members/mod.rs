@@ -162,7 +162,8 @@ pub(crate) fn plan(catalog: &mut Catalog, at: (Index, TimeMs), request: PlanMemb
         catalog,
         at,
         Subject::Members(Roster { before, after }),
-        (what, &reason),
+        what,
+        &reason,
     ))
 }
 
@@ -228,7 +229,8 @@ fn check_beside(catalog: &Catalog, after: &BTreeSet<NodeId>, beside: &Membership
 pub(super) fn perform_step(
     catalog: &mut Catalog,
     index: Index,
-    (id, step): (ChangeId, Step),
+    id: ChangeId,
+    step: Step,
 ) -> Result<ChangeEventKind, Decision> {
     match step {
         Step::Abort => {

@@ -53,7 +53,7 @@ pub struct Recovered {
 }
 record!(Recovered { index, time, how });
 
-pub(crate) fn recover(catalog: &mut Catalog, (index, time): (Index, TimeMs), how: Recover) -> Decision {
+pub(crate) fn recover(catalog: &mut Catalog, index: Index, time: TimeMs, how: Recover) -> Decision {
     if let Some((id, ..)) = catalog.members_change() {
         lifecycle::end(catalog, id, Stage::Aborted);
         catalog.record_event(id, (index, time), ChangeEventKind::Aborted);

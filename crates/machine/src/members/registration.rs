@@ -85,7 +85,7 @@ impl Catalog {
             Body::PlanMembers(plan) if newcomers::check(self, &plan.beside).is_ok() => {
                 self.expect(&plan.beside.expected);
             }
-            Body::Recover(how) => drop(recovery::recover(self, (index, TimeMs(0)), how)),
+            Body::Recover(how) => drop(recovery::recover(self, index, TimeMs(0), how)),
             _ => {}
         }
     }

@@ -51,12 +51,13 @@ pub(super) fn check(catalog: &Catalog, plan: &PlanMigration) -> Result<(), Strin
         return Err("the rate must be at least 1 row per second; to stop temporarily, pause the migration".to_owned());
     }
     let mut places = 0..tables.len();
-    places.try_for_each(|position| check_table(catalog, (plan, version), position))
+    places.try_for_each(|position| check_table(catalog, plan, version, position))
 }
 
 fn check_table(
     catalog: &Catalog,
-    (plan, version): (&PlanMigration, &ApplicationVersion),
+    plan: &PlanMigration,
+    version: &ApplicationVersion,
     position: usize,
 ) -> Result<(), String> {
     let PlanMigration {

@@ -285,21 +285,21 @@ impl Machine {
         request: HandOver,
         world: &mut World<'_>,
     ) -> Result<Decision, Stop> {
-        let at = (index, self.position.time);
+        let time = self.position.time;
         let others = self.catalog.cluster.service.others();
         match request.step {
             HandoverStep::Reopen if !others.is_empty() && self.catalog.takeover().is_none() => {
-                self.reopen(at, &others, world)?;
+                self.reopen(index, time, &others, world)?;
                 Ok(Decision::Done { index })
             }
-            _ => Ok(hand_over(self.catalog_mut(), at, request)),
+            _ => Ok(hand_over(self.catalog_mut(), index, time, request)),
         }
     }
 
     /// Resumes serving after the other cluster has been lost. Its activity since the handover is unknown, so anything
     /// that it may have executed must not run again. All sessions are therefore expired, and timers that became due in
     /// the meantime are deleted.
-    fn reopen(&mut self, at: (Index, TimeMs), others: &Successors, world: &mut World<'_>) -> Result<(), Stop> {
+    fn reopen(&mut self, index: Index, time: TimeMs, others: &Successors, world: &mut World<'_>) -> Result<(), Stop> {
         self.sessions.forget_all();
         self.forget_timers_due(world)?;
         let catalog = self.catalog_mut();
@@ -307,21 +307,21 @@ impl Machine {
         catalog.cluster.service.serving = Serving::Here;
         catalog.cluster.service.successors.clear();
         for other in others.keys() {
-            super::end_from(catalog, *other, at);
+            super::end_from(catalog, *other, (index, time));
         }
         Ok(())
     }
 }
 
-fn hand_over(catalog: &mut Catalog, (index, time): (Index, TimeMs), request: HandOver) -> Decision {
-    if let Some(decision) = resolve_ownership(catalog, (index, time), &request) {
+fn hand_over(catalog: &mut Catalog, index: Index, time: TimeMs, request: HandOver) -> Decision {
+    if let Some(decision) = resolve_ownership(catalog, index, time, &request) {
         return decision;
     }
     let HandOver { to, change, step } = request;
     let is_its = |fence: &Fence| fence.to == to && fence.change == change;
     let serving = catalog.cluster.service.serving.clone();
     match (step, serving) {
-        (HandoverStep::Announce { addresses }, _) => announce(catalog, index, (to, addresses)),
+        (HandoverStep::Announce { addresses }, _) => announce(catalog, index, to, addresses),
         (HandoverStep::Fence { addresses, .. }, _) if to == catalog.cluster.id || !are_addresses(&addresses) => {
             let reason = "a handover requires a different target cluster and valid addresses for its nodes";
             refused("handover_invalid", reason)
@@ -376,7 +376,7 @@ fn not_elsewhere() -> Decision {
     )
 }
 
-fn announce(catalog: &mut Catalog, index: Index, (to, addresses): (ClusterId, Vec<String>)) -> Decision {
+fn announce(catalog: &mut Catalog, index: Index, to: ClusterId, addresses: Vec<String>) -> Decision {
     let own = catalog.cluster.id;
     let heirs = &mut catalog.cluster.service.successors;
     if addresses.is_empty() {
@@ -434,7 +434,7 @@ fn set_fence(catalog: &mut Catalog, request: Fence, serving: Serving) -> Decisio
 
 /// Applies another cluster's response to the question of which cluster serves. Returns `None` if the entry is not a
 /// response for the current unresolved period.
-fn resolve_ownership(catalog: &mut Catalog, (index, time): (Index, TimeMs), request: &HandOver) -> Option<Decision> {
+fn resolve_ownership(catalog: &mut Catalog, index: Index, time: TimeMs, request: &HandOver) -> Option<Decision> {
     let (id, service) = (catalog.cluster.id, &mut catalog.cluster.service);
     let Serving::Unresolved {
         pending: unheard,

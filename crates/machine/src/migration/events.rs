@@ -85,8 +85,14 @@ impl Machine {
         }
         self.trail.clear();
         for event in &request.events {
-            let given = (event.key.as_deref(), &event.value[..]);
-            self.emit_at(event.time, stream, given, event.version, world.txn);
+            self.emit_at(
+                event.time,
+                stream,
+                event.key.as_deref(),
+                &event.value,
+                event.version,
+                world.txn,
+            );
         }
         self.position.digest.chain(&self.trail);
         let at = (index, self.position.time);

@@ -212,7 +212,7 @@ pub(crate) fn plan(catalog: &mut Catalog, at: (Index, TimeMs), plan: PlanMigrati
         streams: vec![StreamProgress::default(); plan.streams.len()],
         plan,
     };
-    let id = lifecycle::begin(catalog, at, Subject::Migration(migration), (what, ""));
+    let id = lifecycle::begin(catalog, at, Subject::Migration(migration), what, "");
     settle(catalog, id, at);
     Decision::Planned(id)
 }

@@ -134,7 +134,7 @@ impl Machine {
         for (position, row) in request.rows.iter().enumerate() {
             let taken = match progress.skip.take_if(|key| *key == row.key) {
                 Some(_) => Ok(ImportResult::LeftOut),
-                None => self.import_row((index, position), (&tables, spec), row, world)?,
+                None => self.import_row(index, position, &tables, spec, row, world)?,
             };
             match taken {
                 Ok(ImportResult::Written) => progress.written += 1,
@@ -168,12 +168,12 @@ impl Machine {
             row.why.clear();
         }
         self.position.digest.chain(&compared.to_bytes());
-        self.store_progress((request.change, position), progress, index);
+        self.store_progress(request.change, position, progress, index);
         Ok(Decision::Done { index })
     }
 
     /// Stores a table's progress.
-    fn store_progress(&mut self, (change, position): (ChangeId, usize), progress: TableProgress, index: Index) {
+    fn store_progress(&mut self, change: ChangeId, position: usize, progress: TableProgress, index: Index) {
         let time = self.position.time;
         let catalog = self.catalog_mut();
         if let Some(migration) = catalog.migration_mut(change) {
@@ -188,13 +188,15 @@ impl Machine {
     /// Imports one row. The inner error is the reason why it cannot be imported.
     fn import_row(
         &mut self,
-        (index, place): (Index, usize),
-        (tables, spec): (&Tables<'_>, &MigrationTable),
+        index: Index,
+        place: usize,
+        tables: &Tables<'_>,
+        spec: &MigrationTable,
         row: &ImportedRow,
         world: &mut World<'_>,
     ) -> Result<Result<ImportResult, String>, Stop> {
         if !spec.command.is_empty() {
-            return self.send_row((index, place), (tables, spec), row, world);
+            return self.send_row(index, place, tables, spec, row, world);
         }
         let seed = (index.0, place as u64);
         let read = &*world.txn;
@@ -213,7 +215,7 @@ impl Machine {
                     position: place,
                     command,
                 };
-                self.commit_effects((&mut effects, indexing), tables, &author, world.txn)?;
+                self.commit_effects(&mut effects, indexing, tables, &author, world.txn)?;
                 Ok(Ok(taken))
             }
             outcome => Ok(Err(failure_message(&outcome))),
@@ -224,8 +226,10 @@ impl Machine {
     /// not succeed.
     fn send_row(
         &mut self,
-        (index, position): (Index, usize),
-        (tables, spec): (&Tables<'_>, &MigrationTable),
+        index: Index,
+        position: usize,
+        tables: &Tables<'_>,
+        spec: &MigrationTable,
         row: &ImportedRow,
         world: &mut World<'_>,
     ) -> Result<Result<ImportResult, String>, Stop> {

@@ -124,7 +124,7 @@ pub(crate) fn plan(catalog: &mut Catalog, at: (Index, TimeMs), plan: PlanSecurit
     let what = ChangeEventKind::SecurityPlanned {
         what: securing.to_string(),
     };
-    Decision::Planned(lifecycle::begin(catalog, at, Subject::Security(securing), (what, "")))
+    Decision::Planned(lifecycle::begin(catalog, at, Subject::Security(securing), what, ""))
 }
 
 /// Moves the running security change between `Preparing` and `Ready`.
@@ -178,7 +178,8 @@ pub(crate) fn report(catalog: &Catalog, id: ChangeId, change: &Change) -> Report
 pub(crate) fn perform_step(
     catalog: &mut Catalog,
     index: Index,
-    (id, step): (ChangeId, Step),
+    id: ChangeId,
+    step: Step,
 ) -> Result<ChangeEventKind, Decision> {
     let unknown = || refused("unknown_change", format!("change {id} does not exist"));
     let change = catalog.changes.get(&id).ok_or_else(unknown)?;

@@ -359,7 +359,7 @@ impl Machine {
         let index = self.position.applied;
         // Modify a copy, so that a refusal leaves the catalog unchanged.
         let mut catalog = Catalog::clone(&self.catalog);
-        let refusals = crate::change::force(&mut catalog, index, (manifest, contract), code)?;
+        let refusals = crate::change::force(&mut catalog, index, manifest, contract, code)?;
         *self.catalog_mut() = catalog;
         self.deadline = self.catalog.deadline();
         Ok(refusals)

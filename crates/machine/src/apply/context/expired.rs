@@ -138,7 +138,7 @@ impl CommandContext<'_> {
             return self.merged(table, bounds.0, bounds.1, limit, reverse);
         }
         let prefix = key_of(&owner_of_rows(self.application(), table), b"");
-        self.filtered(table, bounds, (limit, reverse), |rows| {
+        self.filtered(table, bounds, limit, reverse, |rows| {
             let Some((first, last)) = rows.keys().next().zip(rows.keys().next_back()) else {
                 return Ok(());
             };
@@ -165,7 +165,8 @@ impl CommandContext<'_> {
     /// Scans an index of `table` like [`CommandContext::merged`], without the entries of expired rows.
     pub(super) fn live_index_entries(
         &self,
-        (index, table): (TableId, TableId),
+        index: TableId,
+        table: TableId,
         bounds: Bounds<'_>,
         limit: usize,
         reverse: bool,
@@ -173,7 +174,7 @@ impl CommandContext<'_> {
         if !self.hides_expired(table) {
             return self.merged(index, bounds.0, bounds.1, limit, reverse);
         }
-        self.filtered(index, bounds, (limit, reverse), |entries| {
+        self.filtered(index, bounds, limit, reverse, |entries| {
             for (place, length) in std::mem::take(entries) {
                 if !self.look_up_expired(table, &position_of(&place, &length.document).1)? {
                     entries.insert(place, length);
@@ -188,11 +189,12 @@ impl CommandContext<'_> {
     fn filtered(
         &self,
         table: TableId,
-        (start, end): Bounds<'_>,
-        (limit, reverse): (usize, bool),
+        bounds: Bounds<'_>,
+        limit: usize,
+        reverse: bool,
         filter: impl Fn(&mut BTreeMap<Bytes, Row>) -> Result<(), Misuse>,
     ) -> Result<Page, Misuse> {
-        let (mut start, mut end) = (start.to_vec(), end.map(<[u8]>::to_vec));
+        let (mut start, mut end) = (bounds.0.to_vec(), bounds.1.map(<[u8]>::to_vec));
         let (mut found, mut bytes, mut page_rows) = (BTreeMap::new(), 0, limit);
         loop {
             let (mut page, is_cut) = self.merged(table, &start, end.as_deref(), page_rows, reverse)?;

@@ -43,7 +43,14 @@ impl CommandContext<'_> {
         if !timers::has_holds(catalog, self.application()) {
             return Ok(expiry_time(&timer.document));
         }
-        Ok(timers::effective_expiry(self.state, catalog, row, &timer.document)?)
+        let (table, key) = row;
+        Ok(timers::effective_expiry(
+            self.state,
+            catalog,
+            table,
+            key,
+            &timer.document,
+        )?)
     }
 
     /// Sets a row's expiry time, or clears it if `at` is `None`.
@@ -79,12 +86,7 @@ impl CommandContext<'_> {
     }
 
     /// Copies a row's expiry time to its counterpart on the other side of a move.
-    pub(super) fn copy_expiry(
-        &mut self,
-        one: &StoredMove,
-        back: bool,
-        (key, place): (&[u8], &[u8]),
-    ) -> Result<(), Misuse> {
+    pub(super) fn copy_expiry(&mut self, one: &StoredMove, back: bool, key: &[u8], place: &[u8]) -> Result<(), Misuse> {
         let (from, to) = one.sides(back);
         let is_part = matches!(one.direction(back).document, Some(MoveProgram::Pick { .. }));
         if !self.has_expiring(from.id) || (back && is_part) {

@@ -16,7 +16,7 @@ impl CommandContext<'_> {
             None => None,
             Some(document) if !spec.program.is_empty() => self.translate(spec, key, Some(document))?,
             Some(document) if row.shape == shape => Some(document.clone()),
-            Some(document) => Some(self.convert(self.tables.version, table, key, document, (row.shape, shape))?),
+            Some(document) => Some(self.convert(self.tables.version, table, key, document, row.shape, shape)?),
         };
         let is_left_out = document.is_none() && row.document.is_some();
         let existing = self.get(table, key)?;

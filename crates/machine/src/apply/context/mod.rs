@@ -152,7 +152,7 @@ impl<'a> Tables<'a> {
         from: Shape,
         to: Shape,
     ) -> Option<&'a ApplicationVersion> {
-        self.catalog.converter(reader, self.candidate, table, (from, to))
+        self.catalog.converter(reader, self.candidate, table, from, to)
     }
 }
 
@@ -253,7 +253,7 @@ impl<'a> CommandContext<'a> {
         if row.shape == shape {
             return Ok(row.document.clone());
         }
-        self.convert(self.tables.version, table, key, &row.document, (row.shape, shape))
+        self.convert(self.tables.version, table, key, &row.document, row.shape, shape)
     }
 
     /// Converts a document between two shapes, with the converter that `reader` would use.
@@ -263,10 +263,11 @@ impl<'a> CommandContext<'a> {
         table: &str,
         key: &[u8],
         document: &[u8],
-        (from, to): (Shape, Shape),
+        from: Shape,
+        to: Shape,
     ) -> Result<Bytes, Misuse> {
         let version = self.tables.converter(reader, table, from, to);
-        self.convert_by(version, table, key, document, (from, to))
+        self.convert_by(version, table, key, document, from, to)
     }
 
     /// Converts a document with the version returned by [`Tables::converter`]. Fails if that is `None`.
@@ -276,9 +277,10 @@ impl<'a> CommandContext<'a> {
         table: &str,
         key: &[u8],
         document: &[u8],
-        (from, to): (Shape, Shape),
+        from: Shape,
+        to: Shape,
     ) -> Result<Bytes, Misuse> {
-        let failed = |why| Misuse::Failed(Cause::unconverted(table, key, (from, to), why));
+        let failed = |why| Misuse::Failed(Cause::unconverted(table, key, from, to, why));
         let Some(version) = version else {
             return Err(failed(ConversionFailure::NoConverter));
         };
@@ -347,7 +349,7 @@ impl<'a> CommandContext<'a> {
             return Ok(());
         }
         // Test the conversion with the same code that would read the row after a revert.
-        self.convert(reader, table, key, document, (shape, before.shape))
+        self.convert(reader, table, key, document, shape, before.shape)
             .map(drop)
     }
 
@@ -387,8 +389,8 @@ impl<'a> CommandContext<'a> {
     ) -> Result<(Vec<Pair>, bool), Misuse> {
         let (id, shape) = match self.tables.find(table) {
             Ok(found) => found,
-            Err(_) if self.is_timer_table(table) => return self.scan_timers((start, end), limit, reverse),
-            Err(_) => return self.scan_index(table, (start, end), limit, reverse),
+            Err(_) if self.is_timer_table(table) => return self.scan_timers(start, end, limit, reverse),
+            Err(_) => return self.scan_index(table, start, end, limit, reverse),
         };
         let end = end.map(bound);
         // Read one extra row to find out whether more follow.

@@ -98,7 +98,8 @@ impl CommandContext<'_> {
     /// Returns the application's timers in key order. See [`CommandContext::scan_page`].
     pub(super) fn scan_timers(
         &mut self,
-        (start, end): (&[u8], Option<&[u8]>),
+        start: &[u8],
+        end: Option<&[u8]>,
         limit: usize,
         reverse: bool,
     ) -> Result<(Vec<Pair>, bool), Misuse> {

@@ -350,7 +350,7 @@ impl Cause {
         Cause::UndeclaredStream { name }.into()
     }
 
-    pub(crate) fn unconverted(table: &str, key: &[u8], (from, to): (Shape, Shape), why: ConversionFailure) -> Failure {
+    pub(crate) fn unconverted(table: &str, key: &[u8], from: Shape, to: Shape, why: ConversionFailure) -> Failure {
         let (table, key) = (table.to_owned(), Bytes::copy_from_slice(key));
         let row = UnconvertedRow {
             table,

@@ -108,7 +108,8 @@ impl Sessions {
     /// a sequence number counts as a retry.
     pub(crate) fn look_up(
         &mut self,
-        (claim, caller): (&IdempotencyKey, Option<&str>),
+        claim: &IdempotencyKey,
+        caller: Option<&str>,
         request: Option<RequestHash>,
         now: TimeMs,
     ) -> SessionLookup {
@@ -298,7 +299,7 @@ mod tests {
     }
 
     fn look_up(sessions: &mut Sessions, claim: &IdempotencyKey, now: TimeMs) -> SessionLookup {
-        sessions.look_up((claim, None), None, now)
+        sessions.look_up(claim, None, None, now)
     }
 
     #[test]
@@ -307,7 +308,7 @@ mod tests {
         sessions.open(SessionId(7), None, TimeMs(0));
         let hash = |payload: &[u8]| Some(RequestHash::of("ledger", "open", payload));
         sessions.remember(&claim(1, 1), hash(b"one"), reply(1));
-        let known = |sessions: &mut Sessions, hash| sessions.look_up((&claim(1, 1), None), hash, TimeMs(1));
+        let known = |sessions: &mut Sessions, hash| sessions.look_up(&claim(1, 1), None, hash, TimeMs(1));
         assert_eq!(known(&mut sessions, hash(b"one")), SessionLookup::Repeat(reply(1)));
         assert_eq!(known(&mut sessions, hash(b"two")), SessionLookup::SequenceReused);
         assert_eq!(
@@ -318,7 +319,7 @@ mod tests {
         // A reply from before the level was raised has no hash, so reuse cannot be detected.
         sessions.remember(&claim(2, 1), None, reply(2));
         assert_eq!(
-            sessions.look_up((&claim(2, 1), None), hash(b"two"), TimeMs(1)),
+            sessions.look_up(&claim(2, 1), None, hash(b"two"), TimeMs(1)),
             SessionLookup::Repeat(reply(2))
         );
     }

@@ -27,7 +27,9 @@ struct Converted {
     /// The key of the last examined row.
     last: Option<Bytes>,
     /// The resulting index updates. Another version's converter may have produced the existing entries.
-    indexes: (Option<Box<Indexing>>, Effects),
+    indexing: Option<Box<Indexing>>,
+    /// The writes of those index updates.
+    effects: Effects,
 }
 
 impl Machine {
@@ -51,13 +53,13 @@ impl Machine {
         };
         let found = next_rows(&*world.txn, id, &convert.after, convert.rows)?;
         let all = found.rows.len();
-        let converted = self.convert_batch((&tables, id), index, convert, found.rows, world)?;
+        let converted = self.convert_batch(&tables, id, index, convert, found.rows, world)?;
         let (examined, count) = (converted.examined, converted.rows.len() as u64);
         let more = found.more || examined < all as u64;
         for (key, row) in converted.rows {
             replace_row(&mut self.position.digest, world.txn, id, &key, Some(row))?;
         }
-        self.commit_indexing(name, converted.indexes, world)?;
+        self.commit_indexing(name, converted.indexing, converted.effects, world)?;
         let time = self.position.time;
         let known = self.catalog_mut().conversions.get_mut(name);
         if let Some(conversion) = known.and_then(|conversions| conversions.get_mut(&convert.table)) {
@@ -82,7 +84,8 @@ impl Machine {
     /// Converts those rows that are not in the target shape yet.
     fn convert_batch(
         &self,
-        (tables, id): (&Tables<'_>, TableId),
+        tables: &Tables<'_>,
+        id: TableId,
         index: Index,
         convert: &ConvertRows,
         rows: Vec<(Bytes, Row)>,
@@ -101,8 +104,15 @@ impl Machine {
             if row.shape == convert.to {
                 continue;
             }
-            let shapes = (row.shape, convert.to);
-            match context.convert(tables.version, &convert.table, &key, &row.document, shapes) {
+
+            match context.convert(
+                tables.version,
+                &convert.table,
+                &key,
+                &row.document,
+                row.shape,
+                convert.to,
+            ) {
                 Ok(document) => {
                     bytes += document.len();
                     let row = Row {
@@ -116,7 +126,8 @@ impl Machine {
                 Err(Misuse::Stop(stop)) => return Err(stop),
             }
         }
-        converted.indexes = (context.take_indexing(), context.into_effects());
+        converted.indexing = context.take_indexing();
+        converted.effects = context.into_effects();
         world.converter.end_entry();
         Ok(converted)
     }

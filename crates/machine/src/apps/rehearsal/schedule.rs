@@ -9,15 +9,14 @@ use crate::tables::json;
 use crate::tables::timers::{TIMER_TABLE, key_of, owner_of_rows, parts};
 use crate::{Applications, Row, Schedule, StateRead, Stop, TimeMs, TransformError};
 
-/// One version's tables, and the effects of the command under it.
-pub(super) type Side<'s> = (&'s Tables<'s>, &'s Effects);
-
 /// Returns the schedules of the active and the new version. Both cover every timer and expiry that either version has written, so
 /// leaving a timer alone equals setting it to the value that it has.
 pub(super) fn schedules(
     state: &dyn StateRead,
-    (tables, real): Side<'_>,
-    (new_tables, new): Side<'_>,
+    tables: &Tables<'_>,
+    real: &Effects,
+    new_tables: &Tables<'_>,
+    new: &Effects,
     converter: &mut dyn Applications,
 ) -> Result<(Schedule, Schedule), Stop> {
     let manifest = &tables.version.manifest;

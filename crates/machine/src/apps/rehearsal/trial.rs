@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use super::schedule::schedules;
-use crate::apply::{CommandContext, CommandResult, Effects, Tables, command_outcome, required_upcasts, upcast_payload};
+use crate::apply::{
+    CommandContext, CommandPosition, CommandResult, Effects, Tables, command_outcome, required_upcasts, upcast_payload,
+};
 use crate::apps::contract::events::{EVENT_VERSION_FIRST, apply_downcasts};
 use crate::log::entry::RequestView;
 use crate::state::machine::{Machine, Stop, World};
@@ -18,14 +20,24 @@ use crate::{
 /// Placeholders count down from this id. No real table uses them, so they read as empty.
 const PLACEHOLDER_TABLE: TableId = TableId(u32::MAX);
 
+/// A command to rehearse, with the active version's tables and result.
+#[derive(Clone, Copy)]
+struct TrialCommand<'a> {
+    request: &'a RequestView<'a>,
+    at: CommandPosition,
+    tables: &'a Tables<'a>,
+    real: &'a CommandResult<'a>,
+}
+
 impl Machine {
     /// Runs a command under the upcoming version, if this node is rehearsing it. `real` is the result under the active
     /// version, which has not reached the state yet.
     pub(crate) fn rehearse(
         &self,
         request: &RequestView<'_>,
-        place: (Index, usize),
-        (tables, real): (&Tables<'_>, &CommandResult<'_>),
+        at: CommandPosition,
+        tables: &Tables<'_>,
+        real: &CommandResult<'_>,
         world: &mut World<'_>,
     ) {
         let Some(rehearser) = world.rehearser.as_deref_mut() else {
@@ -34,14 +46,18 @@ impl Machine {
         let Some((id, upgrade, window)) = open_window(&self.catalog, request.application) else {
             return;
         };
-        if !rehearser.wants(id, window, place.0, place.1) {
+        if !rehearser.wants(id, window, at.index, at.position) {
             return;
         }
         // An error that would stop the node during apply only ends the trial, because a trial's effects are discarded.
         let read = &*world.txn;
-        let tried = Stop::catch_panic(|| {
-            self.run_trial(request, place, (id, upgrade), (tables, real), (read, &mut *rehearser))
-        });
+        let command = TrialCommand {
+            request,
+            at,
+            tables,
+            real,
+        };
+        let tried = Stop::catch_panic(|| self.run_trial(command, id, upgrade, read, &mut *rehearser));
         if let Err(stop) = tried {
             rehearser.failed(id, &stop);
         }
@@ -49,24 +65,30 @@ impl Machine {
 
     fn run_trial(
         &self,
-        request: &RequestView<'_>,
-        (index, place): (Index, usize),
-        (id, upgrade): (ChangeId, &Upgrade),
-        (tables, real): (&Tables<'_>, &CommandResult<'_>),
-        (read, rehearser): (&dyn StateRead, &mut dyn Rehearser),
+        command: TrialCommand<'_>,
+        id: ChangeId,
+        upgrade: &Upgrade,
+        read: &dyn StateRead,
+        rehearser: &mut dyn Rehearser,
     ) -> Result<(), Stop> {
+        let TrialCommand {
+            request,
+            at,
+            tables,
+            real,
+        } = command;
         let catalog = &*self.catalog;
         let ids = candidate_table_ids(catalog, upgrade, tables);
         let Some(candidate) = Tables::after_upgrade(catalog, upgrade, &ids) else {
             return Ok(());
         };
         let (applications, converter) = rehearser.hosts();
-        let seed = (index.0, place as u64);
+        let seed = (at.index.0, at.position as u64);
         let raised = match required_upcasts(&candidate, request) {
             Ok(upcasts) => upcast_payload(&candidate, &upcasts, request, &mut *converter)?,
             Err(failure) => Err(failure),
         };
-        let mut context = CommandContext::writing(&candidate, read, converter, self.position.time, index, seed)
+        let mut context = CommandContext::writing(&candidate, read, converter, self.position.time, at.index, seed)
             .expiring_at(self.expired_until())
             .sent_by(&request.caller);
         let manifest = &candidate.version.manifest;
@@ -91,18 +113,14 @@ impl Machine {
         let mut old = real.end(tables);
         let both_applied = matches!((&old.outcome, &new.outcome), (Outcome::Applied(_), Outcome::Applied(_)));
         if both_applied && catalog.has(Feature::RehearsedTimers) {
-            (old.schedule, new.schedule) = schedules(
-                read,
-                (tables, real.effects),
-                (&candidate, &effects),
-                context.converter(),
-            )?;
+            (old.schedule, new.schedule) =
+                schedules(read, tables, real.effects, &candidate, &effects, context.converter())?;
         }
         rehearser.tried(Trial {
             wordless: catalog.has(Feature::WordlessDigests),
             change: id,
-            index,
-            place,
+            index: at.index,
+            place: at.position,
             command: request.command,
             real: old,
             new,
@@ -203,12 +221,12 @@ fn convert_to_previous<'a>(
             end.rows.insert(place, Some(row.document.clone()));
             continue;
         }
-        let down = match context.convert(before, name, key, &row.document, (row.shape, old.shape)) {
+        let down = match context.convert(before, name, key, &row.document, row.shape, old.shape) {
             Ok(down) => down,
             Err(Misuse::Stop(stop)) => return Err(stop),
             Err(Misuse::Failed(failure)) => return Ok((failed(failure), Vec::new())),
         };
-        let again = match context.convert(tables.version, name, key, &down, (old.shape, row.shape)) {
+        let again = match context.convert(tables.version, name, key, &down, old.shape, row.shape) {
             Ok(again) => Ok(again),
             Err(Misuse::Stop(stop)) => return Err(stop),
             Err(Misuse::Failed(failure)) => Err(failure),

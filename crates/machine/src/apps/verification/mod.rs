@@ -196,6 +196,13 @@ pub fn verify_rows(
         let Some(table_id) = ids.get(&table.name).filter(|_| !has_moved) else {
             continue;
         };
+        let round_trip = RoundTrip {
+            now: &now,
+            candidate: &candidate,
+            table: &table.name,
+            old,
+            new: table.shape,
+        };
         let mut failure = None;
         state.scan(*table_id, &[], None, false, &mut |key, row| {
             if row.shape == table.shape && old.is_none_or(|old| old == table.shape) {
@@ -203,13 +210,10 @@ pub fn verify_rows(
             }
             let mut context =
                 CommandContext::reading(&candidate, state, converter, TimeMs::default(), Index::default());
-            let both = (old, table.shape);
+
             // Catch panics before they reach the store's scan, which would treat them as corruption of its files.
-            let looked = Stop::catch_panic(|| {
-                let row = (table.name.as_str(), key, row);
-                check_round_trip(&mut context, (&now, &candidate), row, both, is_equal)
-            });
-            match looked {
+            let result = Stop::catch_panic(|| check_round_trip(&mut context, round_trip, key, row, is_equal));
+            match result {
                 Ok(None) => {}
                 Ok(Some(why)) => found.fail(&table.name, key, why),
                 Err(stop) => failure = Some(stop),
@@ -232,14 +236,32 @@ pub fn verify_rows(
     Ok(found)
 }
 
+/// The conversions to verify for one table.
+#[derive(Clone, Copy)]
+struct RoundTrip<'a> {
+    now: &'a Tables<'a>,
+    candidate: &'a Tables<'a>,
+    table: &'a str,
+    /// The table's shape in the active version, if that version declares the table.
+    old: Option<Shape>,
+    new: Shape,
+}
+
 /// Converts a row to the new shape and back. Returns a description of the problem, if there is one.
 fn check_round_trip<'a>(
     context: &mut CommandContext<'a>,
-    (now, candidate): (&'a Tables<'a>, &'a Tables<'a>),
-    (table, key, row): (&str, &[u8], &Row),
-    (old, new): (Option<Shape>, Shape),
+    round_trip: RoundTrip<'a>,
+    key: &[u8],
+    row: &Row,
     is_equal: &dyn Fn(&[u8], &[u8]) -> bool,
 ) -> Result<Option<String>, Stop> {
+    let RoundTrip {
+        now,
+        candidate,
+        table,
+        old,
+        new,
+    } = round_trip;
     // The current reading must not use the upcoming version's code. After the switch, that code may be used in both
     // directions.
     let mut convert = |(by, reader): (&Tables<'a>, &Tables<'a>), document: &[u8], (from, to)| {
@@ -247,7 +269,7 @@ fn check_round_trip<'a>(
             Ok(Bytes::copy_from_slice(document))
         } else {
             let version = by.converter(reader.version, table, from, to);
-            context.convert_by(version, table, key, document, (from, to))
+            context.convert_by(version, table, key, document, from, to)
         }
     };
     let mut all = || -> Result<Option<(Bytes, Bytes)>, Misuse> {

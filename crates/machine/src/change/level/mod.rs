@@ -69,7 +69,7 @@ fn leaves_majority(catalog: &Catalog, without: &BTreeSet<NodeId>) -> bool {
 
 /// Raises the level, or rejects the request. The members in `without` will need a newer binary before they can continue
 /// to apply entries.
-pub(crate) fn raise(catalog: &mut Catalog, (index, time): (Index, TimeMs), request: RaiseWithout) -> Decision {
+pub(crate) fn raise(catalog: &mut Catalog, index: Index, time: TimeMs, request: RaiseWithout) -> Decision {
     let RaiseWithout { level, without } = request;
     if level.0 != catalog.cluster.level.0 + 1 {
         let reason = format!(
@@ -113,7 +113,7 @@ pub(crate) fn raise(catalog: &mut Catalog, (index, time): (Index, TimeMs), reque
         without: without.iter().map(|node| catalog.named(*node)).collect(),
     };
     let subject = Subject::Level(Raise { from, to: level });
-    let id = lifecycle::begin(catalog, (index, time), subject, (what, ""));
+    let id = lifecycle::begin(catalog, (index, time), subject, what, "");
     if let Some(change) = catalog.changes.get_mut(&id) {
         change.stage = Stage::Finalized;
         change.switch_index = Some(index);

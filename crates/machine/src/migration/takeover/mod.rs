@@ -186,7 +186,7 @@ pub(crate) fn plan(catalog: &mut Catalog, at: (Index, TimeMs), plan: PlanTakeove
         before: catalog.cluster.service.serving.clone(),
         predecessors: BTreeSet::new(),
     };
-    Decision::Planned(lifecycle::begin(catalog, at, Subject::Takeover(takeover), (what, "")))
+    Decision::Planned(lifecycle::begin(catalog, at, Subject::Takeover(takeover), what, ""))
 }
 
 /// Validates a plan. The error is a human-readable reason.
@@ -309,7 +309,7 @@ impl Machine {
             TakeoverStep::Fenced { fence }
                 if takeover.fence.is_none() && catalog.cluster.service.serving.is_unchanged(&takeover.before) =>
             {
-                self.note_fence((id, fence), index);
+                self.note_fence(id, fence, index);
             }
             TakeoverStep::Fenced { fence } if is_known(fence) => {}
             TakeoverStep::Carry {
@@ -332,11 +332,11 @@ impl Machine {
                 }
             }
             TakeoverStep::Open { fence, forced } if is_known(fence) && (takeover.carried || forced) => {
-                self.activate_and_open((id, takeover, forced), index, world)?;
+                self.activate_and_open(id, takeover, forced, index, world)?;
             }
             TakeoverStep::Fail { reason, lifted } if !takeover.decided => {
                 if lifted || takeover.fence.is_none() {
-                    self.give_up((id, takeover), reason, index, world)?
+                    self.give_up(id, takeover, reason, index, world)?
                 } else {
                     if let Some((_, takeover)) = self.catalog_mut().takeover_mut(id) {
                         takeover.giving_up.get_or_insert(reason);
@@ -356,7 +356,7 @@ impl Machine {
         Ok(Decision::Done { index })
     }
 
-    fn note_fence(&mut self, (id, fence): (ChangeId, Index), index: Index) {
+    fn note_fence(&mut self, id: ChangeId, fence: Index, index: Index) {
         let at = (index, self.position.time);
         let catalog = self.catalog_mut();
         catalog.cluster.service.fences += 1;
@@ -372,7 +372,9 @@ impl Machine {
     /// This cannot be undone.
     fn activate_and_open(
         &mut self,
-        (id, takeover, forced): (ChangeId, &Takeover, bool),
+        id: ChangeId,
+        takeover: &Takeover,
+        forced: bool,
         index: Index,
         world: &mut World<'_>,
     ) -> Result<(), Stop> {
@@ -382,12 +384,12 @@ impl Machine {
             (takeover.decided, takeover.cleared) = (true, cleared);
         }
         if cleared && self.activate_staged(takeover.is_reverse(), world)? {
-            self.open((id, takeover, forced), index);
+            self.open(id, takeover, forced, index);
         }
         Ok(())
     }
 
-    fn open(&mut self, (id, takeover, forced): (ChangeId, &Takeover, bool), index: Index) {
+    fn open(&mut self, id: ChangeId, takeover: &Takeover, forced: bool, index: Index) {
         let at = (index, self.position.time);
         let cluster = takeover.plan.cluster;
         let catalog = self.catalog_mut();
@@ -408,7 +410,8 @@ impl Machine {
 
     fn give_up(
         &mut self,
-        (id, takeover): (ChangeId, &Takeover),
+        id: ChangeId,
+        takeover: &Takeover,
         reason: String,
         index: Index,
         world: &mut World<'_>,

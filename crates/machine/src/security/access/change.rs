@@ -73,12 +73,13 @@ type Rejection = (&'static str, String);
 /// Applies an access change, or rejects it and leaves the state unchanged.
 pub(crate) fn change(
     catalog: &mut Catalog,
-    (index, time): (Index, TimeMs),
+    index: Index,
+    time: TimeMs,
     by: &Requester,
     request: ChangeAccess,
 ) -> Decision {
     if request == ChangeAccess::Recover {
-        return recover(catalog, (index, time), by);
+        return recover(catalog, index, time, by);
     }
     let before = &catalog.cluster.access;
     let mut after = before.clone();
@@ -124,7 +125,7 @@ pub(crate) fn change(
 
 /// Records an owner's recovery request. A majority is sufficient, because root access to a majority of the voters
 /// already allows writing arbitrary log entries.
-fn recover(catalog: &mut Catalog, (index, time): (Index, TimeMs), by: &Requester) -> Decision {
+fn recover(catalog: &mut Catalog, index: Index, time: TimeMs, by: &Requester) -> Decision {
     let voters = &catalog.voters;
     let owned = by.caller.as_ref().and_then(|caller| caller.owner);
     let Some(node) = owned.filter(|node| voters.contains(node)) else {

@@ -204,8 +204,8 @@ impl Machine {
         let time = self.position.time;
         let mut context = CommandContext::writing(&tables, &*world.txn, world.converter, time, index, (index.0, 0));
         for (key, row) in &found.rows {
-            let listed = context.index_row((fill.index, stored), key, Some(row));
-            match listed.and_then(|()| context.sample_duplicate((fill.index, stored), key)) {
+            let listed = context.index_row(fill.index, stored, key, Some(row));
+            match listed.and_then(|()| context.sample_duplicate(fill.index, stored, key)) {
                 Ok(()) => {}
                 // In a rescan, a row that cannot be converted keeps its entry.
                 Err(Misuse::Failed(_)) if catalog.has(Feature::UniqueValues) => {}
@@ -214,9 +214,9 @@ impl Machine {
                 Err(Misuse::Failed(failure)) => return Err(Stop::Fault(failure.message())),
             }
         }
-        let listed = (context.take_indexing(), context.into_effects());
+        let (indexing, effects) = (context.take_indexing(), context.into_effects());
         world.converter.end_entry();
-        self.commit_indexing(name, listed, world)?;
+        self.commit_indexing(name, indexing, effects, world)?;
         if let Some(stored) = self.stored_index(name, fill.index) {
             stored.scanned += found.rows.len() as u64;
             if let Some((last, _)) = found.rows.last() {
@@ -235,7 +235,8 @@ impl Machine {
     pub(crate) fn commit_indexing(
         &mut self,
         name: &str,
-        (indexing, mut effects): (Option<Box<Indexing>>, Effects),
+        indexing: Option<Box<Indexing>>,
+        mut effects: Effects,
         world: &mut World<'_>,
     ) -> Result<(), Stop> {
         let digest = &mut self.position.digest;

@@ -165,7 +165,7 @@ impl Default for Indexes {
 
 impl Indexes {
     /// Returns the stored index that matches a declaration for the given table and shape.
-    pub(crate) fn find(&self, spec: &TableIndex, (rows_of, shape): (TableId, Shape)) -> Option<TableId> {
+    pub(crate) fn find(&self, spec: &TableIndex, rows_of: TableId, shape: Shape) -> Option<TableId> {
         let is_it = |index: &StoredIndex| {
             index.rows_of == rows_of
                 && index.shape == shape
@@ -259,10 +259,10 @@ pub(crate) fn settle(catalog: &mut Catalog, name: &str, time: TimeMs, empty: Tab
         ahead,
     } in needed(catalog, name)
     {
-        if settled.find(spec, (rows_of, shape)).is_some() {
+        if settled.find(spec, rows_of, shape).is_some() {
             continue;
         }
-        let existing = known.and_then(|known| known.find(spec, (rows_of, shape)));
+        let existing = known.and_then(|known| known.find(spec, rows_of, shape));
         let existing = existing.and_then(|id| Some((id, before.remove(&id)?)));
         let (id, mut index) = existing.unwrap_or_else(|| {
             let id = table_next;

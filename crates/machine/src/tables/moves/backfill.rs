@@ -183,9 +183,9 @@ impl Machine {
             // A row that cannot be moved is recorded with the move, so this error is unexpected.
             Err(Misuse::Failed(failure)) => return Err(Stop::Fault(failure.message())),
         }
-        let listed = (context.take_indexing(), context.into_effects());
+        let (indexing, effects) = (context.take_indexing(), context.into_effects());
         world.converter.end_entry();
-        self.commit_indexing(name, listed, world)?;
+        self.commit_indexing(name, indexing, effects, world)?;
         let moves = self.catalog_mut().moves.get_mut(name);
         let moving = moves.and_then(|moves| moves.running.as_mut());
         if let Some(one) = moving.and_then(|moving| moving.moves.get_mut(number)) {

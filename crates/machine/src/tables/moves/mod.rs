@@ -175,7 +175,8 @@ impl RunningMoves {
     /// Returns a field of `document` that no move from its table copies in the given direction.
     pub(crate) fn dropped_field(
         &self,
-        (number, back): (usize, bool),
+        number: usize,
+        back: bool,
         document: Option<&[u8]>,
     ) -> Result<Option<String>, NotAnObject> {
         let source = |one: &StoredMove| one.sides(back).0.id;
@@ -255,7 +256,7 @@ pub(crate) fn settle(catalog: &mut Catalog, name: &str, time: TimeMs) {
     if let Some((id, Stage::Ready, Some(from), to)) = running
         && catalog.moving(name).is_none()
     {
-        begin(catalog, name, time, (id, from, to));
+        begin(catalog, name, time, id, from, to);
     }
 }
 
@@ -270,7 +271,7 @@ pub(crate) fn due<'c>(catalog: &'c Catalog, name: &str, from: Version, moves: &'
     due.collect()
 }
 
-fn begin(catalog: &mut Catalog, name: &str, time: TimeMs, (change, from, to): (ChangeId, Version, Version)) {
+fn begin(catalog: &mut Catalog, name: &str, time: TimeMs, change: ChangeId, from: Version, to: Version) {
     let Some(application) = catalog.applications.get(name) else {
         return;
     };

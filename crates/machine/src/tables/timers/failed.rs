@@ -179,7 +179,8 @@ impl Machine {
     /// Stores a timer again after its command has failed, due at its next retry.
     pub(super) fn keep_failed(
         &mut self,
-        (application, key): (&str, &[u8]),
+        application: &str,
+        key: &[u8],
         document: &[u8],
         failure: &TimerFailure,
         world: &mut World<'_>,

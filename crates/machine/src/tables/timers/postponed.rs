@@ -16,7 +16,8 @@ impl Machine {
     /// Records that an application's timer was postponed until `due`.
     pub(super) fn mark_postponed(
         &mut self,
-        (application, key): (&str, &[u8]),
+        application: &str,
+        key: &[u8],
         due: TimeMs,
         world: &mut World<'_>,
     ) -> Result<(), Stop> {
@@ -30,11 +31,11 @@ impl Machine {
     /// Makes one batch of postponed timers due for each application that can run them. The entry that runs a batch resumes the next.
     pub(super) fn resume_postponed(&mut self, world: &mut World<'_>) -> Result<(), Stop> {
         let mut start = vec![POSTPONED];
-        while let Some((first, _)) = markers((&start, &[POSTPONED + 1]), 1, world)?.pop() {
+        while let Some((first, _)) = markers(&start, &[POSTPONED + 1], 1, world)?.pop() {
             let name = first[1..].split(|byte| *byte == 0).next().unwrap_or_default();
             let end = [&[POSTPONED], name, &[1]].concat();
             if !self.must_wait(&String::from_utf8_lossy(name)) {
-                for (marker, due) in markers((&first, &end), limits::TIMER_RETRY_BATCH_MAX, world)? {
+                for (marker, due) in markers(&first, &end, limits::TIMER_RETRY_BATCH_MAX, world)? {
                     self.resume(&marker, &due, world)?;
                 }
                 self.timer_next = next_due(&*world.txn)?;
@@ -67,7 +68,7 @@ impl Machine {
 }
 
 /// Returns the keys and values of up to `count` markers in a range.
-fn markers((start, end): (&[u8], &[u8]), count: usize, world: &World<'_>) -> Result<Vec<(Bytes, Bytes)>, Stop> {
+fn markers(start: &[u8], end: &[u8], count: usize, world: &World<'_>) -> Result<Vec<(Bytes, Bytes)>, Stop> {
     let mut found = Vec::new();
     world.txn.scan(TIMER_TABLE, start, Some(end), false, &mut |key, row| {
         found.push((Bytes::copy_from_slice(key), row.document.clone()));

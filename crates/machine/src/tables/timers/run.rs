@@ -17,7 +17,13 @@ const EXPIRE: &str = "expire";
 const CLEAR_DROPPED: &str = "clear_dropped";
 
 impl Machine {
-    pub(super) fn run_timer(&mut self, at: (Index, usize), timer: &Due, world: &mut World<'_>) -> Result<(), Stop> {
+    pub(super) fn run_timer(
+        &mut self,
+        index: Index,
+        position: usize,
+        timer: &Due,
+        world: &mut World<'_>,
+    ) -> Result<(), Stop> {
         let (owner, key) = (timer.owner.as_str(), &timer.key[..]);
         let (application, ending) = application_of(owner);
         let (by_key, by_time) = (key_of(owner, key), due_key(timer.at, owner, key));
@@ -42,7 +48,7 @@ impl Machine {
             return self.postpone(timer, &document, world);
         }
         if let Some(table) = ending {
-            let has_failed = self.delete_expired_row(at, application, (table, key), world)?;
+            let has_failed = self.delete_expired_row(index, position, application, table, key, world)?;
             if has_failed && self.catalog.has(Feature::HiddenExpiredRows) {
                 // Without its timer, the expired row would be visible again.
                 self.postpone(timer, &document, world)?;
@@ -53,7 +59,7 @@ impl Machine {
         let sees_expired_rows = has_holds(&self.catalog, application)
             && Timer::read(&document).is_some_and(|timer| timer.command == CLEAR_DROPPED);
         self.timer_due = Some(if sees_expired_rows { TimeMs(0) } else { timer.at });
-        let result = self.run_command(at, (application, key), &document, world);
+        let result = self.run_command(index, position, application, key, &document, world);
         self.timer_due = None;
         result
     }
@@ -70,7 +76,7 @@ impl Machine {
     pub(super) fn postpone(&mut self, timer: &Due, document: &[u8], world: &mut World<'_>) -> Result<(), Stop> {
         let later = TimeMs(self.position.time.0.saturating_add(limits::TIMER_PUT_OFF_MS));
         if let (application, None) = application_of(&timer.owner) {
-            self.mark_postponed((application, &timer.key), later, world)?;
+            self.mark_postponed(application, &timer.key, later, world)?;
         }
         self.replace(&key_of(&timer.owner, &timer.key), Some(row_of(later, document)), world)?;
         self.replace(&due_key(later, &timer.owner, &timer.key), Some(Bytes::new()), world)
@@ -79,8 +85,10 @@ impl Machine {
     /// Runs the command of a dequeued timer. Stores the timer again if the command fails. A refusal is final.
     fn run_command(
         &mut self,
-        at: (Index, usize),
-        (application, key): (&str, &[u8]),
+        index: Index,
+        position: usize,
+        application: &str,
+        key: &[u8],
         document: &[u8],
         world: &mut World<'_>,
     ) -> Result<(), Stop> {
@@ -98,15 +106,15 @@ impl Machine {
             payload: read.payload,
         };
         let outcome = self
-            .run_from(Origin::Timer, at, &request, world)?
+            .run_from(Origin::Timer, index, position, &request, world)?
             .into_stored(&self.catalog);
-        let reply = Reply { index: at.0, outcome };
+        let reply = Reply { index, outcome };
         reply.encode_for_digest(&self.catalog, &mut self.trail);
         let outcome = reply.outcome;
         let retry = match &outcome {
             Outcome::Failed(failure) if self.catalog.has(Feature::FailedTimers) => {
                 let failure = TimerFailure::new(previous, failure, self.position.time);
-                self.keep_failed((application, key), document, &failure, world)?;
+                self.keep_failed(application, key, document, &failure, world)?;
                 Some(failure)
             }
             Outcome::Applied(_) | Outcome::Refused(_) | Outcome::Failed(_) | Outcome::SessionExpired => None,
@@ -114,7 +122,7 @@ impl Machine {
         if let Outcome::Applied(_) = outcome {
             self.end_hold(application, key, world)?;
         }
-        self.report_failure((application, read.command, key), &outcome, retry.as_ref(), world);
+        self.report_failure(application, read.command, key, &outcome, retry.as_ref(), world);
         self.commands_run.push((request.to_request(), outcome));
         Ok(())
     }
@@ -122,7 +130,9 @@ impl Machine {
     /// Reports a refusal or a failure in `APP.timers.failed`, because no client waits for a timer's reply.
     fn report_failure(
         &mut self,
-        (application, command, key): (&str, &str, &[u8]),
+        application: &str,
+        command: &str,
+        key: &[u8],
         outcome: &Outcome,
         retry: Option<&TimerFailure>,
         world: &mut World<'_>,
@@ -148,9 +158,11 @@ impl Machine {
     /// Deletes an expired row, as a command of the application would. Returns whether the deletion failed.
     fn delete_expired_row(
         &mut self,
-        (index, place): (Index, usize),
+        index: Index,
+        place: usize,
         application: &str,
-        (table, key): (TableId, &[u8]),
+        table: TableId,
+        key: &[u8],
         world: &mut World<'_>,
     ) -> Result<bool, Stop> {
         let catalog = self.catalog.clone();
@@ -176,9 +188,9 @@ impl Machine {
                 position: place,
                 command,
             };
-            self.commit_effects((&mut effects, indexing), &tables, &author, world.txn)?;
+            self.commit_effects(&mut effects, indexing, &tables, &author, world.txn)?;
         }
-        self.report_failure((application, EXPIRE, key), &outcome, None, world);
+        self.report_failure(application, EXPIRE, key, &outcome, None, world);
         Ok(!matches!(outcome, Outcome::Applied(_)))
     }
 }

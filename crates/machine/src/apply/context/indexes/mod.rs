@@ -105,9 +105,9 @@ impl<'a> CommandContext<'a> {
             };
             for (id, index) in indexes.stored.iter().filter(|(_, index)| index.rows_of == table) {
                 if index.spec.unique {
-                    self.backfill_fingerprint((*id, index), &key)?;
+                    self.backfill_fingerprint(*id, index, &key)?;
                 }
-                self.index_row((*id, index), &key, row.as_ref())?;
+                self.index_row(*id, index, &key, row.as_ref())?;
             }
             if is_own {
                 // A row's index entries may be much larger than the row itself.
@@ -127,7 +127,8 @@ impl<'a> CommandContext<'a> {
     /// Updates one index for the current state of a row. `row` is `None` if the row was deleted.
     pub(crate) fn index_row(
         &mut self,
-        (id, index): (TableId, &StoredIndex),
+        id: TableId,
+        index: &StoredIndex,
         key: &[u8],
         row: Option<&Row>,
     ) -> Result<(), Misuse> {
@@ -151,11 +152,11 @@ impl<'a> CommandContext<'a> {
             self.news(id).forget(key);
         }
         if let Some(before) = before {
-            self.remove_entry((id, index), key, &before)?;
+            self.remove_entry(id, index, key, &before)?;
         }
         let document = now.as_ref().map(|now| now.0.clone());
         if let Some(now) = &now {
-            self.add_entry((id, index), key, now, reason)?;
+            self.add_entry(id, index, key, now, reason)?;
         }
         self.write_index(id, &listing_key, document);
         Ok(())
@@ -165,7 +166,7 @@ impl<'a> CommandContext<'a> {
     pub(crate) fn reindex_row(&mut self, table: TableId, key: &[u8], row: &Row) -> Result<(), Stop> {
         let stored = self.tables.indexes().into_iter().flat_map(|indexes| &indexes.stored);
         for (id, index) in stored.filter(|(_, index)| index.rows_of == table) {
-            match self.index_row((*id, index), key, Some(row)) {
+            match self.index_row(*id, index, key, Some(row)) {
                 // An index that cannot process the row keeps its previous entry.
                 Ok(()) | Err(Misuse::Failed(_)) => {}
                 Err(Misuse::Stop(stop)) => return Err(stop),
@@ -186,26 +187,22 @@ impl<'a> CommandContext<'a> {
         self.effects.writes.insert(id, key, row);
     }
 
-    fn remove_entry(
-        &mut self,
-        (id, index): (TableId, &StoredIndex),
-        key: &[u8],
-        before: &Listing,
-    ) -> Result<(), Misuse> {
+    fn remove_entry(&mut self, id: TableId, index: &StoredIndex, key: &[u8], before: &Listing) -> Result<(), Misuse> {
         if before.is_unconvertible() {
             self.news(id).failed -= 1;
             return Ok(());
         }
         self.write_index(id, &before.value_key(key), None);
         if index.spec.unique {
-            self.release_value((id, index), key, before)?;
+            self.release_value(id, index, key, before)?;
         }
         Ok(())
     }
 
     fn add_entry(
         &mut self,
-        (id, index): (TableId, &StoredIndex),
+        id: TableId,
+        index: &StoredIndex,
         key: &[u8],
         now: &Listing,
         reason: Option<String>,
@@ -221,7 +218,7 @@ impl<'a> CommandContext<'a> {
             return Ok(());
         }
         if index.spec.unique {
-            self.claim_value((id, index), key, now)?;
+            self.claim_value(id, index, key, now)?;
         }
         // Store the length of the indexed values. The rest of the entry's key is the row's key.
         let length = u16::try_from(now.values().len()).unwrap_or(u16::MAX);
@@ -246,7 +243,7 @@ impl<'a> CommandContext<'a> {
         }
         let table = index.spec.table.as_str();
         let reader = self.reader_of(table, index.shape).unwrap_or(self.tables.version);
-        match self.convert(reader, table, key, &row.document, (row.shape, index.shape)) {
+        match self.convert(reader, table, key, &row.document, row.shape, index.shape) {
             Ok(document) => Ok((listing_of(&index.spec, &document), None)),
             Err(Misuse::Failed(failure)) if index.pending_change.is_some() || !self.is_enforced(index) => {
                 Ok((Listing::unconvertible(), Some(failure.to_string())))
@@ -318,9 +315,7 @@ impl<'a> CommandContext<'a> {
         let spec = declared.find(|spec| spec.table == table && spec.name == index)?;
         let (rows_of, shape) = tables.find(table).ok()?;
         Some(ResolvedIndex {
-            id: tables
-                .indexes()
-                .and_then(|indexes| indexes.find(spec, (rows_of, shape))),
+            id: tables.indexes().and_then(|indexes| indexes.find(spec, rows_of, shape)),
             fields: spec.fields.len(),
             table: &spec.table,
             rows_of,
@@ -333,7 +328,8 @@ impl<'a> CommandContext<'a> {
     pub(super) fn scan_index(
         &mut self,
         name: &str,
-        (start, end): (&[u8], Option<&[u8]>),
+        start: &[u8],
+        end: Option<&[u8]>,
         limit: usize,
         reverse: bool,
     ) -> Result<(Vec<Pair>, bool), Misuse> {
@@ -350,7 +346,7 @@ impl<'a> CommandContext<'a> {
         self.index_writes(true)?;
         let bounds = (&range.start[..], Some(&range.end[..]));
         let (found, mut more) =
-            self.live_index_entries((id, resolved.rows_of), bounds, limit.saturating_add(1), reverse)?;
+            self.live_index_entries(id, resolved.rows_of, bounds, limit.saturating_add(1), reverse)?;
         more |= found.len() > limit;
         let ordered: Box<dyn Iterator<Item = (Bytes, Row)>> = if reverse {
             Box::new(found.into_iter().rev().take(limit))

@@ -19,7 +19,8 @@ impl CommandContext<'_> {
     /// Records that a row has taken a value of a unique index.
     pub(super) fn claim_value(
         &mut self,
-        (id, index): (TableId, &StoredIndex),
+        id: TableId,
+        index: &StoredIndex,
         key: &[u8],
         now: &Listing,
     ) -> Result<(), Misuse> {
@@ -37,7 +38,7 @@ impl CommandContext<'_> {
                 duplicate_of: Some(like),
                 why: String::new(),
             };
-            let live = self.first_live((id, index), key, &prefix, like.clone())?;
+            let live = self.first_live(id, index, key, &prefix, like.clone())?;
             let news = self.news(id);
             news.duplicates += 1;
             news.add_sample(sample(like));
@@ -57,7 +58,8 @@ impl CommandContext<'_> {
     /// Records that a row has given up a value of a unique index.
     pub(super) fn release_value(
         &mut self,
-        (id, index): (TableId, &StoredIndex),
+        id: TableId,
+        index: &StoredIndex,
         key: &[u8],
         before: &Listing,
     ) -> Result<(), Misuse> {
@@ -74,7 +76,7 @@ impl CommandContext<'_> {
         };
         self.news(id).duplicates -= 1;
         let was_live = was_taken || !self.was_expired(index.rows_of, key)?;
-        if was_live && self.first_live((id, index), key, &prefix, like)?.is_some() {
+        if was_live && self.first_live(id, index, key, &prefix, like)?.is_some() {
             self.news(id).growth.entry(prefix).or_default().rows -= 1;
         }
         Ok(())
@@ -89,7 +91,8 @@ impl CommandContext<'_> {
     /// Returns the first row that has not expired among those that share the values of `key`, starting at the result of [`Self::like`].
     fn first_live(
         &self,
-        (id, index): (TableId, &StoredIndex),
+        id: TableId,
+        index: &StoredIndex,
         key: &[u8],
         prefix: &[u8],
         mut like: Bytes,
@@ -150,11 +153,7 @@ impl CommandContext<'_> {
 
     /// Adds the fingerprint of a row's stored document if the background scan has not reached the row yet. Otherwise, rewriting one
     /// of two existing duplicates would count as creating the duplicate.
-    pub(super) fn backfill_fingerprint(
-        &mut self,
-        (id, index): (TableId, &StoredIndex),
-        key: &[u8],
-    ) -> Result<(), Misuse> {
+    pub(super) fn backfill_fingerprint(&mut self, id: TableId, index: &StoredIndex, key: &[u8]) -> Result<(), Misuse> {
         if index.done.is_some() || !self.has_fingerprints() {
             return Ok(());
         }
@@ -168,7 +167,7 @@ impl CommandContext<'_> {
         }
         let stored = self.state.get(index.rows_of, key)?;
         let own = std::mem::take(&mut self.news(id).growth);
-        let listed = self.index_row((id, index), key, stored.as_ref());
+        let listed = self.index_row(id, index, key, stored.as_ref());
         self.news(id).growth = own;
         match listed {
             // A stored row that cannot be converted must remain replaceable.
@@ -178,7 +177,7 @@ impl CommandContext<'_> {
     }
 
     /// Adds a row to the index's samples if it is a duplicate that no sample names.
-    pub(crate) fn sample_duplicate(&mut self, (id, index): (TableId, &StoredIndex), key: &[u8]) -> Result<(), Misuse> {
+    pub(crate) fn sample_duplicate(&mut self, id: TableId, index: &StoredIndex, key: &[u8]) -> Result<(), Misuse> {
         if index.duplicates == 0 || index.samples.len() >= limits::CONVERSION_SAMPLES_MAX || !self.has_fingerprints() {
             return Ok(());
         }

@@ -154,7 +154,7 @@ impl<'a> CommandContext<'a> {
     fn try_propagate(&mut self, directed: DirectedMove<'a>, key: &[u8]) -> Result<(), Misuse> {
         let document = self.document_at(directed, !directed.back, self.tables.version, key)?;
         if !directed.stored_move().is_linked {
-            return self.put_moved(directed, (key, document), key);
+            return self.put_moved(directed, key, document, key);
         }
         let place = match &document {
             Some(document) => self.target_key(directed, key, document)?,
@@ -175,20 +175,20 @@ impl<'a> CommandContext<'a> {
                         why: String::new(),
                     });
                 }
-                self.link(directed, (key, place), true);
+                self.link(directed, key, place, true);
             }
         }
         match place {
-            Some(place) => self.put_moved(directed, (key, document), &place),
+            Some(place) => self.put_moved(directed, key, document, &place),
             None => Ok(()),
         }
     }
 
     /// Removes a row from its target key `place`.
     fn vacate(&mut self, directed: DirectedMove<'a>, key: &[u8], place: &[u8]) -> Result<(), Misuse> {
-        self.link(directed, (key, place), false);
+        self.link(directed, key, place, false);
         let Some(rival) = self.conflicting_row(directed, place)? else {
-            return self.put_moved(directed, (key, None), place);
+            return self.put_moved(directed, key, None, place);
         };
         // The conflicting row now has one competitor fewer for the key, so it is propagated again.
         let news = self.news_of(directed);
@@ -207,7 +207,7 @@ impl<'a> CommandContext<'a> {
                 None => Ok(()),
             }
         } else {
-            self.put_moved(directed, (key, None), key)
+            self.put_moved(directed, key, None, key)
         };
         match left {
             Err(Misuse::Failed(_)) => Ok(()),
@@ -219,7 +219,8 @@ impl<'a> CommandContext<'a> {
     fn put_moved(
         &mut self,
         directed: DirectedMove<'a>,
-        (key, document): (&[u8], Option<Bytes>),
+        key: &[u8],
+        document: Option<Bytes>,
         place: &[u8],
     ) -> Result<(), Misuse> {
         if place.is_empty() || place.len() > limits::KEY_BYTES_MAX {
@@ -229,7 +230,7 @@ impl<'a> CommandContext<'a> {
                 format!("its key there would have {bytes} bytes: 1 to {most} are allowed"),
             ));
         }
-        self.note_part(directed, (key, place), document.is_some())?;
+        self.note_part(directed, key, place, document.is_some())?;
         let (_, target) = directed.sides();
         // The reader is the version that owns the target table.
         let reader = self
@@ -244,12 +245,10 @@ impl<'a> CommandContext<'a> {
             None => document,
             // No other move contributes to the target row.
             Some(_) if document.is_none() && is_alone => None,
-            Some(program) => {
-                self.target_document(directed, program, (key, document.as_deref()), existing.as_deref())?
-            }
+            Some(program) => self.target_document(directed, program, key, document.as_deref(), existing.as_deref())?,
         };
         if document == existing {
-            return self.copy_expiry(directed.stored_move(), directed.back, (key, place));
+            return self.copy_expiry(directed.stored_move(), directed.back, key, place);
         }
         if let Some(document) = document
             .as_ref()
@@ -267,7 +266,7 @@ impl<'a> CommandContext<'a> {
         let row = document.map(|document| Row { shape, document });
         self.effects.writes.insert(target.id, place, row);
         self.note_indexed(target.id, place);
-        self.copy_expiry(directed.stored_move(), directed.back, (key, place))
+        self.copy_expiry(directed.stored_move(), directed.back, key, place)
     }
 
     /// Reads a row on one side of a move, in that side's shape. A row on the old side is then converted to the new
@@ -287,7 +286,7 @@ impl<'a> CommandContext<'a> {
         let document = if row.shape == side.shape {
             row.document
         } else {
-            self.convert(reader, side.name, key, &row.document, (row.shape, side.shape))?
+            self.convert(reader, side.name, key, &row.document, row.shape, side.shape)?
         };
         if is_before {
             self.in_later_shape(directed, key, document, true).map(Some)
@@ -308,13 +307,13 @@ impl<'a> CommandContext<'a> {
         if !one.is_converted {
             return Ok(document);
         }
-        let shapes = if up {
+        let (from, to) = if up {
             (one.from_shape, one.to_shape)
         } else {
             (one.to_shape, one.from_shape)
         };
         let version = self.tables.other_version(directed.moving.to);
-        self.convert_by(version, &one.spec.to, key, &document, shapes)
+        self.convert_by(version, &one.spec.to, key, &document, from, to)
     }
 
     /// Returns a row's key in the target table, or `None` if the key program filters the row out.
@@ -328,14 +327,14 @@ impl<'a> CommandContext<'a> {
             return Ok(Some(Bytes::copy_from_slice(key)));
         };
         let input = program_input(key, Some(document), None);
-        let Some(said) = self.run_program(directed, key, program, input)? else {
+        let Some(output) = self.run_program(directed, key, program, input)? else {
             return Ok(None);
         };
-        match json::text(said.trim_ascii()) {
+        match json::text(output.trim_ascii()) {
             Some(place) => Ok(Some(Bytes::from(place.into_owned()))),
             None => {
-                let said = String::from_utf8_lossy(&said);
-                Err(directed.failed_with(key, format!("its key there is to be a text or null, and is {said}")))
+                let output = String::from_utf8_lossy(&output);
+                Err(directed.failed_with(key, format!("its key there is to be a text or null, and is {output}")))
             }
         }
     }
@@ -346,7 +345,8 @@ impl<'a> CommandContext<'a> {
         &mut self,
         directed: DirectedMove<'a>,
         program: &MoveProgram,
-        (key, document): (&[u8], Option<&[u8]>),
+        key: &[u8],
+        document: Option<&[u8]>,
         existing: Option<&[u8]>,
     ) -> Result<Option<Bytes>, Misuse> {
         let (base, fields, from) = match program {
@@ -357,15 +357,15 @@ impl<'a> CommandContext<'a> {
             }
         };
         let is_part = matches!(program, MoveProgram::Pick { .. });
-        let said = |why: NotAnObject| directed.failed_with(key, why.to_string());
-        let way = (directed.number, directed.back);
-        if let Some(field) = directed.moving.dropped_field(way, document).map_err(said)? {
+        let failed = |why: NotAnObject| directed.failed_with(key, why.to_string());
+        let dropped = directed.moving.dropped_field(directed.number, directed.back, document);
+        if let Some(field) = dropped.map_err(failed)? {
             let why = format!(
                 "no move takes along its field {field}: name it under `fields`, or make the document by a program"
             );
             return Err(directed.failed_with(key, why));
         }
-        let made = with_fields_of(base, from, fields, is_part).map_err(said)?;
+        let made = with_fields_of(base, from, fields, is_part).map_err(failed)?;
         let is_nothing = made == b"{}" && (base.is_none() || is_part);
         Ok((!is_nothing).then(|| made.into()))
     }
@@ -450,7 +450,7 @@ impl<'a> CommandContext<'a> {
     }
 
     /// Adds or removes the link between a row and its key on the other side.
-    fn link(&mut self, directed: DirectedMove<'_>, (key, place): (&[u8], &[u8]), is_there: bool) {
+    fn link(&mut self, directed: DirectedMove<'_>, key: &[u8], place: &[u8], is_there: bool) {
         let (old, new) = if directed.back { (place, key) } else { (key, place) };
         let pair = Pair {
             number: directed.number,

@@ -20,7 +20,8 @@ impl<'a> CommandContext<'a> {
     pub(super) fn note_part(
         &mut self,
         directed: DirectedMove<'a>,
-        (key, place): (&[u8], &[u8]),
+        key: &[u8],
+        place: &[u8],
         exists: bool,
     ) -> Result<(), Misuse> {
         let DirectedMove { moving, number, back } = directed;

@@ -133,7 +133,8 @@ impl Hold {
     /// Applies the changes to an expiry time that was set at the entry `set_at`. `extend` returns the time that one change yields.
     fn apply(
         &self,
-        (mut at, set_at): (TimeMs, Index),
+        mut at: TimeMs,
+        set_at: Index,
         extend: impl Fn(&RuleChange, TimeMs) -> Option<u64>,
     ) -> Option<TimeMs> {
         for change in self.changes.iter().filter(|change| set_at <= change.index) {
@@ -179,7 +180,8 @@ pub(crate) fn stamp(at: TimeMs, set_at: Index) -> Vec<u8> {
 pub(crate) fn effective_expiry(
     state: &dyn StateRead,
     catalog: &Catalog,
-    (table, key): (TableId, &[u8]),
+    table: TableId,
+    key: &[u8],
     timer: &Bytes,
 ) -> Result<Option<TimeMs>, StateError> {
     let stored = expiry_time(timer);
@@ -199,10 +201,10 @@ pub(crate) fn effective_expiry(
     };
     // A time that was set below level 3 has no stamp, and precedes every change.
     let set_at = parts(timer).and_then(|(_, stamp)| stamp.get(size_of::<u64>()..)?.first_chunk().copied());
-    let expiry = (at, Index(set_at.map_or(0, u64::from_be_bytes)));
+    let set_at = Index(set_at.map_or(0, u64::from_be_bytes));
     Ok(match scope {
-        Scope::Files => hold.apply(expiry, |_, _| None),
-        Scope::Versions(_) => hold.apply(expiry, |change, at| {
+        Scope::Files => hold.apply(at, set_at, |_, _| None),
+        Scope::Versions(_) => hold.apply(at, set_at, |change, at| {
             let latest = change.last_time.0.saturating_add(change.lifetime_ms?);
             Some(at.0.saturating_add(change.added_ms).min(latest))
         }),
@@ -210,7 +212,7 @@ pub(crate) fn effective_expiry(
             .get(table, key)?
             .and_then(|row| hold.rule_start(&row.document, at))
         {
-            Some(start) => hold.apply(expiry, |change, _| Some(start.saturating_add(change.lifetime_ms?))),
+            Some(start) => hold.apply(at, set_at, |change, _| Some(start.saturating_add(change.lifetime_ms?))),
             None => stored,
         },
     })

@@ -310,7 +310,7 @@ impl Machine {
         let Some(row) = world.txn.get(TIMER_TABLE, &key_of(&timer.owner, &timer.key))? else {
             return Ok(false);
         };
-        let at = effective_expiry(&*world.txn, &self.catalog, (table, &timer.key), &row.document)?;
+        let at = effective_expiry(&*world.txn, &self.catalog, table, &timer.key, &row.document)?;
         let is_held = at != expiry_time(&row.document) && at.is_none_or(|at| at > self.position.time);
         if let Some((_, document)) = parts(&row.document).filter(|_| is_held) {
             self.replace(&due_key(timer.at, &timer.owner, &timer.key), None, world)?;

@@ -129,7 +129,7 @@ impl Machine {
             if is_expiry && self.postpone_if_held(timer, world)? {
                 has_held_rows = true;
             } else {
-                self.run_timer((index, position), timer, world)?;
+                self.run_timer(index, position, timer, world)?;
             }
             if is_expiry {
                 self.keep_expired(timer, world)?;
