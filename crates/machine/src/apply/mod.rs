@@ -77,6 +77,7 @@ impl Machine {
             self.write_audit(index, by, &audit_record.with_outcome(&decision), world.txn);
         }
         self.position.digest.chain(&self.trail);
+        debug_assert!(self.timer_due.is_none(), "a timer is still marked as running");
         self.position.applied = index;
         Ok(Output::Decision(decision))
     }

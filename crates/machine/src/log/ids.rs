@@ -27,13 +27,13 @@ macro_rules! number {
     };
 }
 
-number!(/// Position of an entry in the replicated log, from 1.
+number!(/// The position of an entry in the replicated log, starting at 1.
     Index(u64));
-number!(/// A leader's term.
+number!(/// A Raft term. Each term has at most one leader.
     Term(u64));
-number!(/// A node, unique to its incarnation: never used again after the node is removed.
+number!(/// The id of a node. It is never reused, so a removed node that rejoins gets a new id.
     NodeId(u64));
-number!(/// A cluster, drawn at random when it is founded.
+number!(/// The id of a cluster, generated randomly when the cluster is created.
     ClusterId(u64));
 impl ClusterId {
     /// Returns the id as it appears in the API and in messages: 16 hexadecimal digits.
@@ -43,25 +43,26 @@ impl ClusterId {
     }
 }
 
-number!(/// A client's session. The value is opaque: it implies neither age nor order.
+number!(/// The id of a client session. The value is opaque: it implies neither age nor order.
     SessionId(u64));
-number!(/// Position of a request within its session, from 1.
+number!(/// The sequence number of a request within its session, starting at 1.
     Sequence(u64));
-number!(/// A change: the index of the entry that planned it.
+number!(/// The id of a change, which is the index of the entry that planned it.
     ChangeId(u64));
-number!(/// A numbered release of an application, from 1.
+number!(/// The version number of an application, starting at 1.
     Version(u32));
-number!(/// A numbered form of a table's documents, from 1.
+number!(/// The version number of a table's document format, starting at 1.
     Shape(u16));
-number!(/// A table of one application, never used again.
+number!(/// The id of a stored table. It is never reused.
     TableId(u32));
-number!(/// Dense position of an event in its stream, from 0.
+number!(/// The position of an event in its stream, starting at 0. Offsets are consecutive.
     Offset(u64));
-number!(/// Milliseconds since the Unix epoch, as stamped by a leader.
+number!(/// A time in milliseconds since the Unix epoch. In the log, it comes from the leader's clock.
     TimeMs(u64));
-number!(/// The numbered set of node features that the cluster as a whole has switched on.
+number!(/// A cluster's feature level, which determines its formats and behavior. It is 0 before the first entry, and is never
+    /// lowered.
     Level(u16));
-number!(/// The numbered meter that a module was instrumented with.
+number!(/// The version of the fuel metering rules with which a module is instrumented.
     MeterNumber(u16));
 
 /// A Raft group of a cluster. A cluster has one group, but the formats allow for more. A record without a group belongs

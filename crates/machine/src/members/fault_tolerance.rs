@@ -240,6 +240,7 @@ fn halves(catalog: &Catalog, voters: &BTreeSet<NodeId>, zones: &BTreeMap<&str, V
     };
     let between_zones = (1..choices).map(chosen).find(|side| side.len() == half);
     let one = between_zones.unwrap_or_else(|| voters.iter().take(half).copied().collect());
+    debug_assert!(one.len() == half && one.is_subset(voters));
     let names = |nodes: BTreeSet<NodeId>| nodes.into_iter().map(|node| catalog.named(node)).collect();
     let other = names(voters - &one);
     Some(Caution::Halves { one: names(one), other })

@@ -74,7 +74,7 @@ pub(crate) enum SessionLookup {
 #[derive(Debug, Default)]
 pub(crate) struct Sessions {
     open: BTreeMap<SessionId, Session>,
-    /// The total accounted size of all sessions' replies.
+    /// The total accounted size of all sessions' replies. Invariant: it is the sum of their `bytes`.
     bytes: u64,
     dirty: BTreeSet<SessionId>,
 }
@@ -102,6 +102,7 @@ impl Sessions {
         };
         self.open.insert(id, session);
         self.dirty.insert(id);
+        debug_assert!(self.open.len() <= limits::SESSIONS_MAX);
     }
 
     /// Looks up a request by its idempotency key and its caller's name. Without a request hash, any request that reuses
@@ -195,6 +196,8 @@ impl Sessions {
 
     /// Evicts the least recently used session.
     fn forget_oldest(&mut self) {
+        // The callers evict until the limits are met, so they would loop forever if the total were wrong.
+        debug_assert_eq!(self.bytes, self.open.values().map(|session| session.bytes).sum::<u64>());
         let oldest = self
             .open
             .iter()
