@@ -228,9 +228,9 @@ fn halves(catalog: &Catalog, voters: &BTreeSet<NodeId>, zones: &BTreeMap<&str, V
     if voters.is_empty() || voters.len() % 2 == 1 {
         return None;
     }
-    let groups: Vec<&Vec<NodeId>> = zones.values().collect();
     // Limit the search to 16 zones. With more, there is about one voter per zone anyway.
-    let choices = 1_u32 << groups.len().min(16);
+    let groups: Vec<&Vec<NodeId>> = zones.values().take(16).collect();
+    let choices = 1_u32 << groups.len();
     let chosen = |choice: u32| -> BTreeSet<NodeId> {
         let taken = groups
             .iter()
@@ -315,6 +315,14 @@ mod tests {
             voters: (1..=voters).map(NodeId).collect(),
             ..Catalog::default()
         }
+    }
+
+    #[test]
+    fn voters_in_many_zones_are_halved() {
+        let zones: Vec<String> = (0..34).map(|zone| format!("z{zone:02}")).collect();
+        let zones: Vec<&str> = zones.iter().map(String::as_str).collect();
+        let cautions = FaultTolerance::of(&catalog(34, &zones), None, |_| true).cautions;
+        assert!(matches!(&cautions[..], [Caution::Halves { one, other }] if one.len() == 17 && other.len() == 17));
     }
 
     #[test]
