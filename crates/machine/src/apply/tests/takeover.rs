@@ -490,6 +490,33 @@ fn reopening_expires_all_sessions() {
     assert_eq!(blue.outcome("put", "a two"), "applied one");
 }
 
+/// The other cluster may have run the timer. Level 2 must continue to run it again, as release 0.2.0 does.
+#[test]
+fn reopening_discards_timers_after_row_expiries() {
+    for (level, runs) in [(2, 1), (3, 0)] {
+        let mut blue = Run::of(BLUE, Level(level));
+        blue.switched(1, 1, &[]);
+        blue.notes.act = Some(|context| {
+            for row in 0..crate::limits::TIMERS_OF_ENTRY_MAX {
+                let key = row.to_string();
+                context.put("notes", key.as_bytes(), b"{}")?;
+                context.put("/until/notes", key.as_bytes(), b"8000")?;
+            }
+            context.put(TIMERS, b"late", br#"{"at_ms":9000,"command":"put","payload":"a one"}"#)
+        });
+        assert_eq!(blue.outcome("put", ""), "applied ");
+        blue.notes.act = None;
+        let change = ChangeId(9);
+        let fence = blue.fence(change);
+        blue.hand_over(change, HandoverStep::Commit { fence }).unwrap();
+        blue.time = 10_000;
+        blue.hand_over(change, HandoverStep::Reopen).unwrap();
+        let ran = [blue.run_timers(10_000), blue.run_timers(10_000)].concat();
+        assert_eq!(ran.len(), runs, "level {level}");
+        assert_eq!(blue.machine.timer_next(), None);
+    }
+}
+
 #[test]
 fn recovered_cluster_waits_for_ownership_resolution() {
     let lost = || {

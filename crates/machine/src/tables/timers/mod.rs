@@ -16,8 +16,8 @@ use bytes::Bytes;
 pub use failed::FAILED_TIMERS;
 pub(crate) use failed::{failure_key, has_failed, list_failed, with_failure};
 pub(crate) use holds::{effective_expiry, has_holds, stamp};
-use queue::due;
 pub(crate) use queue::next_due;
+use queue::{due, due_of_applications};
 pub use retry::{ResolveTimers, TimerAction};
 pub use version::{TIMER_VERSION_PREFIX, timer_command};
 pub(crate) use version::{highest_version, with_version};
@@ -25,7 +25,7 @@ pub(crate) use version::{highest_version, with_version};
 use super::json;
 use crate::apps::manifest::is_name;
 use crate::state::machine::{Machine, Stop, World};
-use crate::{Outcome, Request, TableId, TimeMs};
+use crate::{Feature, Outcome, Request, TableId, TimeMs};
 
 /// The table name under which an application accesses its timers. It is not a valid name for an ordinary table.
 pub const TIMERS: &str = "/timers";
@@ -166,9 +166,16 @@ impl Machine {
     }
 
     /// Deletes the application timers that are due.
+    ///
+    /// Below level 3, this stops at the first full page of due row expiries, and misses the timers after it. That
+    /// behavior is replicated, so it must not change.
     pub(crate) fn forget_timers_due(&mut self, world: &mut World<'_>) -> Result<(), Stop> {
         loop {
-            let due = due(&*world.txn, self.position.time)?;
+            let due = if self.catalog.has(Feature::FairTimers) {
+                due_of_applications(&*world.txn, self.position.time)?
+            } else {
+                due(&*world.txn, self.position.time)?
+            };
             let of_applications = due.iter().filter(|timer| !timer.owner.contains('/'));
             let keys: Vec<(&str, &[u8], TimeMs)> = of_applications
                 .map(|timer| (timer.owner.as_str(), &timer.key[..], timer.at))
@@ -178,7 +185,6 @@ impl Machine {
                 self.replace(&key_of(owner, key), None, world)?;
                 self.replace(&due_key(*at, owner, key), None, world)?;
             }
-            // Row expiries are not deleted, and may precede application timers in the time index.
             if keys.is_empty() {
                 break;
             }

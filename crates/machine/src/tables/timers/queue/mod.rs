@@ -65,6 +65,17 @@ pub(super) fn due(state: &dyn StateRead, now: TimeMs) -> Result<Vec<Due>, StateE
     Ok(found)
 }
 
+/// Returns all application timers that are due at `now`, without row expiries.
+pub(super) fn due_of_applications(state: &dyn StateRead, now: TimeMs) -> Result<Vec<Due>, StateError> {
+    let mut found = Vec::new();
+    state.scan(TIMER_TABLE, &[BY_TIME], Some(&due_bound(now)), false, &mut |key, _| {
+        let timer = IndexKey::parse(key).filter(|timer| !timer.owner.contains(&b'/'));
+        found.extend(timer.map(|timer| timer.to_due()));
+        true
+    })?;
+    Ok(found)
+}
+
 /// Returns the time of the earliest pending timer.
 pub(crate) fn next_due(state: &dyn StateRead) -> Result<Option<TimeMs>, StateError> {
     let mut next = None;
