@@ -10,8 +10,8 @@ use proptest::prelude::*;
 use crate::allocations::peak_bytes;
 use crate::limits::PEER_FRAME_BYTES_MAX;
 use crate::mutations::{cases, hostile};
-use crate::peer::calls::{Forwarded, Proposed};
 use crate::peer::frames::{self, Frame, Hello, Kind, Welcome};
+use crate::peer::messages::{Forwarded, Proposed};
 
 /// Returns the maximum memory that a decoder may use for an input of the given size. A frame's body is allocated in
 /// steps of at most 1 MiB.

@@ -1,13 +1,32 @@
 //! A running node. It participates in a Raft group, applies the log, and performs the background work of changes.
 //!
-//! A command passes through these modules: [`driver`] batches and proposes it, `raft` replicates it, [`applier`]
-//! applies it, and [`replies`] delivers the reply. This crate knows nothing about HTTP or the client protocol. The
-//! client-facing servers use it through [`machine::Cluster`].
+//! This crate knows nothing about HTTP or the client protocol. The client-facing servers use it through
+//! [`machine::Cluster`].
+//!
+//! The modules form layers. A module uses only those in earlier rows:
+//!
+//! | Modules | Responsibility |
+//! |---|---|
+//! | `limits`, `log_code` | Constants |
+//! | `state`, `metrics` | State that all other modules share |
+//! | `peer` | The peer protocol |
+//! | `storage` | Checkpoints, snapshots and repair |
+//! | `raft` | Replication and elections |
+//! | `pipeline`, `background`, `replay` | The path of a command; building blocks for tasks; offline replay |
+//! | `apps`, `kafka`, `maintenance`, `members`, `migration`, `security`, `streams`, `tables` | Each feature's tasks |
+//! | `service` | The interfaces that the node serves |
+//! | `tasks` | Starts each task with its dependencies |
+//! | `lifecycle` | Startup, shutdown and restore |
 
 mod apps;
+mod background;
+#[doc(hidden)]
+pub mod decoders;
 mod kafka;
 mod lifecycle;
 pub mod limits;
+pub mod log_code;
+mod maintenance;
 mod members;
 mod metrics;
 mod migration;
@@ -16,22 +35,22 @@ mod pipeline;
 mod raft;
 pub mod replay;
 mod security;
+mod service;
+mod state;
 mod storage;
 mod streams;
 mod tables;
 mod tasks;
 
-pub use lifecycle::log_code;
-pub use lifecycle::node::{Config, MaintenanceOptions, Node, StartError};
-pub use lifecycle::status::{ExitReason, request_rebuild};
+pub use lifecycle::node::{Config, Node, StartError};
+pub use lifecycle::restore::{RESTORE_STAGING, RestoreOptions, Restored, backup_catalog, restore};
 pub use members::recovery::{Recovery, Survivor, collect, recover};
-pub use metrics::{EntryTimes, Observed};
-#[doc(hidden)]
-pub use peer::decoders;
-pub use storage::maintenance::Maintenance;
-pub use storage::restore::{RESTORE_STAGING, RestoreOptions, Restored, backup_catalog, restore};
+pub use metrics::EntryTimes;
+pub use service::metrics_page::Observed;
+pub use state::lifecycle::{ExitReason, request_rebuild};
+pub use storage::maintenance::{Maintenance, MaintenanceOptions};
 pub use storage::snapshots::StorageProblem;
-pub use tasks::duties::Retention;
+pub use streams::retention::Retention;
 
 #[cfg(test)]
 #[path = "../../../testing/allocations.rs"]

@@ -6,8 +6,8 @@ use std::sync::Arc;
 use environment::Moment;
 use machine::{Body, Catalog, DropModule, NodeId, TimeMs};
 
+use crate::background::{Due, Duty, LeaderView};
 use crate::limits::COLLECTION_INTERVAL;
-use crate::tasks::duties::{Due, Duty, LeaderView};
 
 #[derive(Default)]
 pub(crate) struct GarbageCollection {

@@ -12,7 +12,7 @@ use machine::{
 };
 use tracing::{info, warn};
 
-use crate::pipeline::applied_state::AppliedSummary;
+use crate::state::applied_state::AppliedSummary;
 use crate::tasks::TaskContext;
 
 /// Delay before retrying a version that could not be prepared. The failure may have been local and transient.

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use environment::Moment;
 use machine::{Body, ChangeId, Index, OpenWindow, change};
 
+use crate::background::{Due, Duty, LeaderView};
 use crate::limits::REHEARSAL_WINDOW;
-use crate::tasks::duties::{Due, Duty, LeaderView};
 
 /// For each change, the currently open window and the time at which this leader first saw it.
 #[derive(Default)]

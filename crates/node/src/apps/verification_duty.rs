@@ -2,7 +2,7 @@
 
 use machine::{Body, change};
 
-use crate::tasks::duties::{Due, Duty, LeaderView};
+use crate::background::{Due, Duty, LeaderView};
 
 pub(crate) struct Verification;
 

@@ -3,7 +3,7 @@
 use machine::Body;
 use machine::kafka::Cleaning;
 
-use crate::tasks::duties::{Due, Duty, LeaderView};
+use crate::background::{Due, Duty, LeaderView};
 
 #[derive(Default)]
 pub(crate) struct Cleaner {

@@ -1,4 +1,3 @@
-//! Reads and compaction of Kafka topics.
+//! Compaction of Kafka topics.
 
 pub(crate) mod compaction;
-pub(crate) mod topics;

@@ -8,14 +8,13 @@ use store::log;
 use tracing::{info, warn};
 
 use super::node::{Config, StartError};
-use super::status::state_directory;
-use super::status::unusable;
+use super::restore::RESTORE_STAGING;
 use crate::limits::PEER_CALL_TIMEOUT;
 use crate::peer;
-use crate::peer::calls::Proposed;
 use crate::peer::frames::{self, Frame, Kind};
+use crate::peer::messages::Proposed;
 use crate::peer::startup_listener::StartupListener;
-use crate::storage::restore::RESTORE_STAGING;
+use crate::state::lifecycle::{state_directory, unusable};
 
 /// Maximum number of join attempts.
 const JOIN_ATTEMPTS: u32 = 30;

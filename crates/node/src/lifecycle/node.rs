@@ -16,15 +16,14 @@ use store::streams::StreamOptions;
 use tracing::warn;
 
 use super::start;
-use super::status::{ExitReason, Lifecycle};
-use crate::limits;
-use crate::metrics::Observed;
-use crate::pipeline::applier::ApplierMessage;
+use crate::members::leadership::hand_over;
 use crate::pipeline::driver::Event;
-use crate::pipeline::handle::Handle;
-use crate::storage::maintenance::Maintenance;
-use crate::tasks::duties::Retention;
-use crate::tasks::hand_over;
+use crate::service::handle::Handle;
+use crate::service::metrics_page::Observed;
+use crate::state::lifecycle::{ExitReason, Lifecycle};
+use crate::storage::applier_message::ApplierMessage;
+use crate::storage::maintenance::{Maintenance, MaintenanceOptions};
+use crate::streams::retention::Retention;
 
 /// The configuration of a node.
 pub struct Config {
@@ -61,34 +60,6 @@ pub struct Config {
     pub retention: Retention,
     /// Options for snapshots, scrubs and the disk reserve.
     pub upkeep: MaintenanceOptions,
-}
-
-/// Options for a node's background maintenance.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct MaintenanceOptions {
-    /// Size in bytes of the applied entries that triggers a snapshot.
-    pub snapshot_log_bytes: u64,
-    /// Number of entries retained in the log before the newest snapshot.
-    pub log_keep_entries: u64,
-    /// Maximum size in bytes of the snapshot and log that are retained to allow a replay across a change. Zero disables
-    /// this retention.
-    pub replay_keep_bytes: u64,
-    /// Interval between scrubs of all data on disk.
-    pub scan_interval: Duration,
-    /// Free disk space in bytes below which the node rejects writes.
-    pub disk_reserve_bytes: u64,
-}
-
-impl Default for MaintenanceOptions {
-    fn default() -> Self {
-        MaintenanceOptions {
-            snapshot_log_bytes: limits::SNAPSHOT_LOG_BYTES,
-            log_keep_entries: limits::LOG_KEEP_ENTRIES,
-            replay_keep_bytes: limits::REPLAY_KEEP_BYTES,
-            scan_interval: limits::SCAN_INTERVAL,
-            disk_reserve_bytes: limits::DISK_RESERVE_BYTES,
-        }
-    }
 }
 
 /// An error that prevented a node from starting.

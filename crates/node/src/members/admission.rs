@@ -9,7 +9,7 @@ use machine::{Catalog, Feature, Index, NodeId, Roster, Stage, Way};
 use tracing::{info, warn};
 
 use super::leadership::hand_over_to;
-use crate::peer::calls::responsive_members;
+use super::probes::responsive_members;
 use crate::raft::View;
 use crate::tasks::TaskContext;
 

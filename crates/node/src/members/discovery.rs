@@ -35,7 +35,7 @@ async fn discover(context: &TaskContext, join: Option<&String>) {
     let hello = Hello {
         peer_address: peers.own_address().to_owned(),
         level_max: peers.level_max(),
-        ..crate::storage::maintenance::hello(peers.cluster(), context.node)
+        ..Hello::new(peers.cluster(), context.node)
     };
     let heard = peers.address_book().into_values();
     let mut addresses: Vec<String> = join.cloned().into_iter().chain(heard).collect();

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use machine::{Catalog, NodeId, Stage, may_fail};
 
 use crate::limits::CLOCK_CALL_TIMEOUT;
-use crate::peer::calls::LeaderCalls;
 use crate::peer::frames::Kind;
+use crate::raft::LeaderCalls;
 
 /// Returns the reason why `node` must not be drained now, if there is one.
 pub async fn refusal(leader: &LeaderCalls, catalog: &Catalog, node: NodeId) -> Option<String> {

@@ -8,6 +8,7 @@ use machine::{ClusterId, NodeId};
 use tracing::{error, info};
 
 use crate::peer::address_book;
+use crate::peer::frames::Hello;
 use crate::tasks::TaskContext;
 
 /// Interval between probes of members that have been seen at several addresses.
@@ -41,7 +42,7 @@ async fn probe(
     silent: &mut ProbeFailures,
 ) -> BTreeSet<String> {
     // Connect anonymously, because members treat a closed connection from the leader as a sign that it has failed.
-    let hello = crate::storage::maintenance::hello(ClusterId(0), NodeId(0));
+    let hello = Hello::new(ClusterId(0), NodeId(0));
     let mut found = BTreeSet::new();
     for address in addresses {
         let answer = address_book::query(&context.environment, &address, &hello).await.ok();

@@ -8,9 +8,10 @@ use machine::log::codec::Codec;
 use machine::{Feature, Index, NodeId};
 use tracing::{info, warn};
 
+use super::probes::reaches;
 use crate::limits::{PEER_CALL_TIMEOUT, REACH_INTERVAL};
-use crate::peer::calls::{TransferReason, reaches};
 use crate::peer::frames::Kind;
+use crate::peer::messages::TransferReason;
 use crate::raft::Group;
 use crate::tasks::TaskContext;
 

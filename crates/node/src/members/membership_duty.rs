@@ -9,8 +9,8 @@ use machine::{
 };
 
 use super::absence_duty::Absent;
+use crate::background::{Due, Duty, LeaderView};
 use crate::limits::REPLACE_AFTER;
-use crate::tasks::duties::{Due, Duty, LeaderView};
 
 #[derive(Default)]
 pub(crate) struct Members {
@@ -128,8 +128,8 @@ mod tests {
     use machine::{Catalog, ClusterCatalog, Index, Level, Node, TimeMs};
 
     use super::*;
-    use crate::pipeline::applied_state::AppliedSummary;
     use crate::raft::MemberView;
+    use crate::state::applied_state::AppliedSummary;
 
     fn catalog() -> Catalog {
         let node = |id: u64, name: &str| Node {

@@ -13,9 +13,9 @@ use store::format::notes;
 use store::log::{Identity, Log, LogOptions, Record, Vote};
 use store::state::{Backend, Error as BackendError, State, StateOptions};
 
-use crate::lifecycle::status::{state_directory, unusable};
 use crate::limits::RECOVERY_READ_BYTES;
 use crate::raft::{self, Members};
+use crate::state::lifecycle::{state_directory, unusable};
 use crate::storage::checkpoint;
 use crate::storage::repair::wait_for;
 

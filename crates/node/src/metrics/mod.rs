@@ -1,9 +1,8 @@
 //! The node's metrics. They are used for monitoring, and do not affect the replicated state.
 
+mod elections;
 mod entries;
-mod page;
 mod peers;
-mod watch;
 
 use std::sync::Arc;
 
@@ -12,13 +11,11 @@ use environment::{Clock, Moment};
 use machine::{Entry, FailureCode, Index, NodeId, Outcome, Output, SubmitError};
 use tracing::{error, info, warn};
 
+pub use elections::Elections;
 pub use entries::{Entries, EntryTimes, Stage};
-pub use page::Observed;
 pub use peers::{PeerMetrics, PeerMetricsMap};
-pub use watch::{Elections, GroupWatch};
 
 use crate::limits::{APPLY_SLOW, CHECKPOINT_SLOW, OVERLOAD_WARNING_INTERVAL};
-use crate::raft::{Applied, Committed, CommittedPayload};
 
 /// All metrics of one node.
 pub struct Metrics {
@@ -186,22 +183,18 @@ impl Metrics {
 
     /// Records that an entry whose apply started at `begun` has been applied. Returns the current time, which is the
     /// start time for the next entry.
-    pub fn entry_applied(&self, committed: &Committed, begun: Moment, applied: &Applied) -> Moment {
-        let index = committed.index;
+    pub fn entry_applied(&self, index: Index, entry: Option<&[u8]>, output: Option<&Output>, begun: Moment) -> Moment {
         let now = self.clock.now();
         let took = now - begun;
         if took >= APPLY_SLOW {
-            let kind = match &committed.what {
-                CommittedPayload::Machine(payload) => Entry::kind_of(payload).unwrap_or_default(),
-                CommittedPayload::Blank | CommittedPayload::Members(_) => 0,
-            };
+            let kind = entry.and_then(Entry::kind_of).unwrap_or_default();
             let took_ms = took.as_millis();
             warn!(node = %self.node, %index, kind, took_ms, "an entry was slow to apply and delayed all later entries");
         }
         self.entries.record(index, Stage::ApplyBegun, begun);
         self.entries.record(index, Stage::Applied, now);
         self.apply.entry.time(took);
-        if let Applied::Output(Output::Replies(replies)) = applied {
+        if let Some(Output::Replies(replies)) = output {
             self.apply.command.time_each(took, replies.len() as u64);
             let of =
                 |wanted: fn(&Outcome) -> bool| replies.iter().filter(|reply| wanted(&reply.outcome)).count() as u64;

@@ -2,7 +2,7 @@
 
 use machine::{Body, Change, ChangeId, ChangeStep, Migration, Stage, Step, TimeMs};
 
-use crate::tasks::duties::{Due, Duty, LeaderView};
+use crate::background::{Due, Duty, LeaderView};
 
 pub(crate) struct Deadlines;
 

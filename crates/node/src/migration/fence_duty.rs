@@ -2,7 +2,7 @@
 
 use machine::{Body, HandOver, HandoverStep, Serving};
 
-use crate::tasks::duties::{Due, Duty, LeaderView};
+use crate::background::{Due, Duty, LeaderView};
 
 pub(crate) struct Fences;
 

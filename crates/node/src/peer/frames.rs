@@ -8,9 +8,8 @@ use std::io;
 
 use bytes::{Bytes, BytesMut};
 use environment::Stream;
-use machine::log::codec;
-use machine::log::codec::{Codec, Reader};
-use machine::{ClusterId, GroupId, Level, NodeId, record};
+use machine::log::codec::{self, Codec, Reader};
+use machine::{ClusterId, GroupId, LEVEL_MAX, Level, NodeId, record};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt};
 
 use crate::limits::PEER_FRAME_BYTES_MAX;
@@ -160,6 +159,20 @@ pub struct Hello {
     /// and an unreachable node cannot register a new one. A node without an id sends a marker instead, by which it
     /// recognizes its own connections.
     pub peer_address: String,
+}
+
+impl Hello {
+    /// Returns the hello of this binary, without a peer address.
+    pub fn new(cluster: ClusterId, node: NodeId) -> Hello {
+        Hello {
+            version_min: VERSION_MIN,
+            version_max: VERSION_MAX,
+            cluster,
+            node,
+            level_max: LEVEL_MAX,
+            peer_address: String::new(),
+        }
+    }
 }
 
 impl Codec for Hello {

@@ -2,12 +2,10 @@
 
 pub mod address_book;
 pub mod caller;
-pub(crate) mod calls;
-#[doc(hidden)]
-pub mod decoders;
 pub mod frames;
+pub mod handshake;
 pub(crate) mod latency;
-pub mod server;
+pub mod messages;
 pub mod startup_listener;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,7 +19,7 @@ use parking_lot::Mutex;
 
 use crate::limits::{PEER_CONNECT_TIMEOUT, PEER_HELLO_TIMEOUT};
 use crate::metrics::Metrics;
-use crate::pipeline::applied_state::AppliedState;
+use crate::state::applied_state::AppliedState;
 use frames::{Dismissed, Hello};
 
 /// Maximum number of addresses retained for a member that keeps announcing new ones.
@@ -272,7 +270,7 @@ impl Peers {
         let hello = Hello {
             peer_address: self.address.clone(),
             level_max: self.level_max,
-            ..crate::storage::maintenance::hello(self.cluster, self.node)
+            ..Hello::new(self.cluster, self.node)
         };
         let connected = connect(&self.environment, &address, &hello).await;
         let (stream, welcome) = connected.inspect_err(|error| {
@@ -311,7 +309,7 @@ mod tests {
     use machine::{Catalog, Node};
 
     use super::*;
-    use crate::pipeline::applied_state::AppliedSummary;
+    use crate::state::applied_state::AppliedSummary;
 
     #[tokio::test]
     async fn host_certificate_matches_registered_address() {
@@ -333,7 +331,7 @@ mod tests {
         });
         let metrics = Arc::new(Metrics::new(NodeId(1), environment.clock.clone()));
         let peers = Peers::new(environment, ClusterId(7), "a.example:7071".into(), published, metrics);
-        let hello = crate::storage::maintenance::hello(ClusterId(7), NodeId(2));
+        let hello = Hello::new(ClusterId(7), NodeId(2));
         assert_eq!(peers.caller_certificate_mismatch(&hello, &["b.example".into()]), None);
         assert!(
             peers

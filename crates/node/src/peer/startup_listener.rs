@@ -14,7 +14,7 @@ use futures::future::{Either, select};
 use machine::{ClusterId, LEVEL_MAX, NodeId};
 
 use super::frames::{self, Hello, Kind};
-use super::server::{read_hello, refuse};
+use super::handshake::{read_hello, refuse};
 use crate::limits::{PEER_CONNECTIONS_MAX, PEER_HELLO_TIMEOUT};
 
 /// The rejection message that callers receive.

@@ -7,33 +7,26 @@ use std::time::Duration;
 use environment::channel::{mpsc, oneshot};
 use environment::{Disk, Environment, Moment};
 use host::{Host, RehearsalHost};
-use machine::{Index, Level, Machine, Output, RowSums, Scanned, Stop, World};
+use machine::{Index, Level, Output, RowSums, Scanned, Stop, World};
 use parking_lot::RwLock;
 use store::EntryTxn;
 use store::format::identity;
 use store::log::Log;
 use store::snapshot::Header;
-use store::state::{Backend, State, View};
+use store::state::{Backend, View};
 use store::streams::{Streams, Trimmed};
 use tracing::info;
 
-use super::applied_state::{AppliedState, AppliedSummary};
-use super::progress::Progress;
-use crate::lifecycle::quarantine::Quarantine;
 use crate::limits::{APPEND_BYTES_MAX, APPLY_BATCH_MAX, CHECKPOINT_INTERVAL, PARK_RETRY, REHEARSAL_BACKLOG_MAX};
 use crate::metrics::Metrics;
-use crate::raft::{Applied, Batch, Committed, CommittedPayload, Queue, Responder};
-use crate::storage::checkpoint;
-use crate::storage::checkpoint::{Done, MembersRow, Plan};
+use crate::raft::{self, Applied, Batch, Committed, CommittedPayload, Queue, Responder};
+use crate::state::applied_state::{AppliedState, AppliedSummary};
+use crate::state::progress::Progress;
+use crate::state::quarantine::Quarantine;
+use crate::state::shared::SharedState;
+use crate::storage::applier_message::{ApplierMessage, RowsAsOf};
+use crate::storage::checkpoint::{self, Done, MembersRow, Plan};
 use crate::storage::snapshots::{SnapshotStore, StorageProblem};
-
-/// The state machine and its tables. Only the applier writes to them, and many tasks read them.
-pub struct SharedState {
-    /// The deterministic state machine.
-    pub machine: Machine,
-    /// The state machine's tables.
-    pub state: State,
-}
 
 /// The state and dependencies of the apply loop.
 pub struct Applier {
@@ -77,25 +70,6 @@ pub struct Applier {
     pub applied_bytes: Arc<AtomicU64>,
     /// The node's metrics.
     pub measures: Arc<Metrics>,
-}
-
-/// A view of all rows, and the index of the last entry that it reflects.
-pub type RowsAsOf = (Index, Arc<dyn View>);
-
-/// A control message for the applier.
-pub enum ApplierMessage {
-    /// A checkpoint has completed or failed.
-    Checkpointed(Result<Done, String>),
-    /// Create a snapshot from the next checkpoint.
-    Snapshot(oneshot::Sender<Result<Arc<Header>, StorageProblem>>),
-    /// Verify all data on disk as of the next checkpoint.
-    Scan(oneshot::Sender<Result<Scanned, StorageProblem>>),
-    /// Return a view of the rows as of the next checkpoint.
-    View(oneshot::Sender<Result<RowsAsOf, StorageProblem>>),
-    /// A snapshot or scrub has finished and no longer needs the stream files.
-    ListingReleased,
-    /// Write a checkpoint and stop.
-    Stop(oneshot::Sender<()>),
 }
 
 /// The reason why the apply loop ended.
@@ -269,7 +243,9 @@ impl Applier {
         for committed in rest.iter_mut() {
             match self.apply_one(&mut guard, committed) {
                 Ok(reply) => {
-                    begun = self.measures.entry_applied(committed, begun, &reply);
+                    begun =
+                        self.measures
+                            .entry_applied(committed.index, committed.machine_entry(), reply.output(), begun);
                     replies.push((std::mem::replace(&mut committed.responder, Responder::none()), reply));
                     applied += 1;
                 }
@@ -340,8 +316,8 @@ impl Applier {
                 Ok(Applied::Nothing)
             }
             CommittedPayload::Members(membership) => {
-                let row = checkpoint::members_row(index, term, membership.clone());
-                let (voters, learners) = checkpoint::members_of(membership);
+                let row = raft::members_record(index, term, membership.clone()).map(MembersRow);
+                let (voters, learners) = raft::members(membership);
                 machine.apply_members(index, voters, learners);
                 self.members = row;
                 Ok(Applied::Nothing)

@@ -16,8 +16,9 @@ use parking_lot::Mutex;
 
 use crate::limits::{BATCH_IDLE_MAX, BATCH_PART_BYTES, BATCHES_MAX, PEER_SUBMIT_TIMEOUT};
 use crate::peer::caller::Error as CallError;
-use crate::peer::calls::{Forwarded, LeaderCalls, map_leader_error};
 use crate::peer::frames::Kind;
+use crate::peer::messages::{Forwarded, map_leader_error};
+use crate::raft::LeaderCalls;
 
 /// The replies to the next commands of a batch, in order.
 #[derive(Debug, Clone, PartialEq, Eq)]

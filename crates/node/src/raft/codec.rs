@@ -264,7 +264,7 @@ pub fn decode_transfer(bytes: &[u8]) -> Result<TransferLeaderRequest<Types>, Err
     Ok(TransferLeaderRequest::new(from, to, last))
 }
 
-/// Decodes the bytes as each kind of Raft message. See [`crate::peer::decoders`].
+/// Decodes the bytes as each kind of Raft message. See [`crate::decoders`].
 pub fn decode_as_each(bytes: &Bytes) {
     let _ = decode_append(bytes);
     let _ = decode_append_response(bytes);

@@ -24,8 +24,8 @@ use crate::limits::{APPEND_ENTRIES_MAX, ELECTION_MS_MAX, ELECTION_MS_MIN, HEARTB
 use crate::metrics::Metrics;
 use crate::peer::Peers;
 use crate::peer::caller::{Caller, Callers};
-use crate::pipeline::progress::Progress;
-use crate::storage::retained::ReplayRetention;
+use crate::state::progress::Progress;
+use crate::storage::replay_retention::ReplayRetention;
 
 pub(super) type Handle = Raft<Types, StateMachine>;
 

@@ -5,6 +5,8 @@
 //! flushed locally.
 
 mod codec;
+mod group_watch;
+mod leader_calls;
 mod log_store;
 mod network;
 mod queue;
@@ -24,6 +26,8 @@ pub use group::{
     Group, GroupError, GroupParts, MemberView, Members, Proposal, View, entry_of, is_alive, lone_voter_record,
     machine_record, members_of, members_record,
 };
+pub use group_watch::GroupWatch;
+pub use leader_calls::LeaderCalls;
 pub use queue::{Batch, Committed, CommittedPayload, Queue, Responder};
 pub use serve::PeerService;
-pub use types::{Applied, Membership, members};
+pub use types::{Applied, members};

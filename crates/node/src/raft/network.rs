@@ -31,8 +31,8 @@ use crate::limits::{CALL_TIMEOUT_FACTOR, PEER_CALL_TIMEOUT, PEER_INPUT_BYTES, SN
 use crate::metrics::PeerMetrics;
 use crate::peer::Peers;
 use crate::peer::caller::{self, Caller, Callers};
-use crate::peer::calls::Offer;
 use crate::peer::frames::{self, Frame, Kind};
+use crate::peer::messages::Offer;
 
 type Rpc<T> = Result<T, RPCError<Types>>;
 

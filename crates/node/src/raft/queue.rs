@@ -86,17 +86,19 @@ impl Committed {
 
     /// Returns the skip decision in this entry, if it skips an earlier entry.
     pub fn skip(&self) -> Option<SkipEntry> {
+        machine::skip_in(self.machine_entry()?).filter(|skip| skip.entry < self.index)
+    }
+
+    /// Returns the encoded state machine entry, unless this is a blank or membership entry.
+    pub fn machine_entry(&self) -> Option<&[u8]> {
         match &self.what {
-            CommittedPayload::Machine(payload) => machine::skip_in(payload).filter(|skip| skip.entry < self.index),
+            CommittedPayload::Machine(payload) => Some(payload),
             CommittedPayload::Blank | CommittedPayload::Members(_) => None,
         }
     }
 
     fn bytes(&self) -> usize {
-        match &self.what {
-            CommittedPayload::Machine(payload) => payload.len(),
-            CommittedPayload::Blank | CommittedPayload::Members(_) => 0,
-        }
+        self.machine_entry().map_or(0, <[u8]>::len)
     }
 }
 

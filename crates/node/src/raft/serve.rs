@@ -8,16 +8,15 @@ use environment::channel::mpsc;
 use futures::StreamExt;
 use machine::NodeId;
 use openraft::EntryPayload;
-use openraft::raft::AppendEntriesRequest;
-use openraft::raft::AppendEntriesResponse;
+use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
 
 use super::codec;
 use super::group::Group;
 use super::succession::Succession;
 use super::types::{Entry, Payload, Types};
-use crate::lifecycle::status::Lifecycle;
 use crate::peer::frames::{self, Frame, Kind};
+use crate::state::lifecycle::Lifecycle;
 use crate::storage::disk_space::{DiskSpace, Purpose};
 
 /// Maximum number of append requests per stream that are queued for the local log.

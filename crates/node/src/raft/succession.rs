@@ -8,8 +8,8 @@ use environment::Environment;
 use machine::NodeId;
 
 use super::group::Group;
-use crate::lifecycle::status::Lifecycle;
 use crate::limits::{ELECTION_MS_MAX, SUCCESSION_ATTEMPTS, SUCCESSION_SPREAD_MS};
+use crate::state::lifecycle::Lifecycle;
 
 /// Starts an election early when the leader's process has exited.
 ///

@@ -54,6 +54,16 @@ pub enum Applied {
     Unknown(String),
 }
 
+impl Applied {
+    /// Returns the state machine's output, if there is one.
+    pub fn output(&self) -> Option<&Output> {
+        match self {
+            Applied::Output(output) => Some(output),
+            Applied::Nothing | Applied::Unknown(_) => None,
+        }
+    }
+}
+
 /// Converts an openraft index, which starts at 0, to an [`Index`], which starts at 1 so that 0 can mean "no entry".
 pub fn to_index(raft_index: u64) -> Index {
     Index(raft_index + 1)

@@ -16,9 +16,9 @@ use super::overlay_disk::OverlayDisk;
 use super::player::Skips;
 use super::proof::Witnesses;
 use super::{Error, Proof, Replay, Source, Witness};
-use crate::lifecycle::status::Lifecycle;
 use crate::limits::{APPEND_BYTES_MAX, REPLAY_COPY_BYTES, REPLAY_LOAD_ROWS};
 use crate::raft::Committed;
+use crate::state::lifecycle::Lifecycle;
 use crate::storage::repair::OpenBackend;
 
 /// Options for reading the node's own checkpoint. The backend writes to its directory when it is opened, so a copy is

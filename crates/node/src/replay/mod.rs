@@ -6,14 +6,14 @@
 mod archive;
 mod candidate;
 mod copy;
+mod difference_checker;
 mod error;
-mod judging;
 mod overlay_disk;
 mod player;
 mod proof;
 mod recording;
-mod replaying;
-mod rules;
+mod rule_changes;
+mod runner;
 mod tables;
 mod what_if;
 
@@ -23,7 +23,7 @@ pub use copy::{LogCopy, SnapshotCopy, discard};
 pub use error::{Error, Source};
 pub use proof::{Proof, Witness};
 pub use recording::{RecordedEntry, Recording, Trial, Tried};
-pub use replaying::{First, Replay, Step};
-pub use rules::RuleChange;
+pub use rule_changes::RuleChange;
+pub use runner::{First, Replay, Step};
 pub use tables::{RowDiffers, RowRead, TableCompared};
 pub use what_if::{Compared, EmittedEvent, EventsDiffer, OutcomesDiffer, WhatIf};

@@ -15,7 +15,7 @@ use machine::{
 use store::format::{self, Format, RECORDING};
 use store::state::{Backend, MemoryBackend, State, Write};
 
-use super::judging::DifferenceChecker;
+use super::difference_checker::DifferenceChecker;
 use super::player::Player;
 use super::tables::{TableCompared, compare_tables};
 use super::what_if::{differing_events, emitted};

@@ -1,14 +1,13 @@
 //! Checkpoints. The tables, the state machine's internal rows and the membership become durable atomically, after the
 //! streams are synced.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use machine::log::codec::{Codec, Error, Reader};
 use machine::{
-    CheckpointMeta, EventView, GroupId, Index, NODE_TABLE, NodeId, Row, RowSums, SYSTEM_TABLE, Shape, StateDigest,
-    StateError, StateRead, StateTxn, TableId, Term,
+    CheckpointMeta, EventView, GroupId, Index, NODE_TABLE, Row, RowSums, SYSTEM_TABLE, Shape, StateDigest, StateError,
+    StateRead, StateTxn, TableId, Term,
 };
 use parking_lot::RwLock;
 use store::log::Record;
@@ -17,8 +16,7 @@ use store::streams::{Listing, Removal, Streams, SyncJob};
 use tracing::warn;
 
 use super::snapshots::StorageProblem;
-use crate::pipeline::applier::SharedState;
-use crate::raft::{self, Membership};
+use crate::state::shared::SharedState;
 
 /// Key of the membership row. Node-local rows are not part of the state machine or of any digest.
 const MEMBERS_KEY: &[u8] = b"members";
@@ -61,16 +59,6 @@ impl MembersRow {
             payload,
         }))
     }
-}
-
-/// Builds the membership row for the entry at `index`.
-pub fn members_row(index: Index, term: Term, membership: Membership) -> Option<MembersRow> {
-    raft::members_record(index, term, membership).map(MembersRow)
-}
-
-/// Returns the voters and the learners.
-pub fn members_of(membership: &Membership) -> (BTreeSet<NodeId>, BTreeSet<NodeId>) {
-    raft::members(membership)
 }
 
 /// Loads the membership as of the last checkpoint.

@@ -15,7 +15,7 @@ use store::log::{self, Log, Record, write_page};
 use super::maintenance::Maintenance;
 use super::snapshots::ChunkRequest;
 use crate::limits::{COPY_IDLE, COPY_PAGE_BYTES, COPY_PAGE_ENTRIES};
-use crate::pipeline::applied_state::AppliedState;
+use crate::state::applied_state::AppliedState;
 
 /// Serves copies of this node's snapshots and log.
 pub struct Copies {

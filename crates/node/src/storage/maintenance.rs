@@ -3,23 +3,52 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
 
 use environment::Environment;
 use environment::channel::{mpsc, oneshot};
 use environment::measure::Counter;
-use machine::{ClusterId, Index, LEVEL_MAX, NodeId, Scanned, Stop};
+use machine::{ClusterId, Index, NodeId, Scanned, Stop};
 use store::snapshot::Header;
 use tracing::{info, warn};
 
+use super::applier_message::{ApplierMessage, RowsAsOf};
 use super::repair::{Source, sync_incoming};
-use super::retained::ReplayRetention;
+use super::replay_retention::ReplayRetention;
 use super::snapshots::{ChunkRequest, SnapshotStore, StorageProblem};
-use crate::lifecycle::status::Lifecycle;
-use crate::limits::REBUILD_RETRY;
-use crate::peer::calls::Offer;
-use crate::peer::frames::{self, Hello};
-use crate::pipeline::applied_state::AppliedState;
-use crate::pipeline::applier::{ApplierMessage, RowsAsOf};
+use crate::limits::{self, REBUILD_RETRY};
+use crate::peer::frames::Hello;
+use crate::peer::messages::Offer;
+use crate::state::applied_state::AppliedState;
+use crate::state::lifecycle::Lifecycle;
+
+/// Options for a node's background maintenance.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct MaintenanceOptions {
+    /// Size in bytes of the applied entries that triggers a snapshot.
+    pub snapshot_log_bytes: u64,
+    /// Number of entries retained in the log before the newest snapshot.
+    pub log_keep_entries: u64,
+    /// Maximum size in bytes of the snapshot and log that are retained to allow a replay across a change. Zero disables
+    /// this retention.
+    pub replay_keep_bytes: u64,
+    /// Interval between scrubs of all data on disk.
+    pub scan_interval: Duration,
+    /// Free disk space in bytes below which the node rejects writes.
+    pub disk_reserve_bytes: u64,
+}
+
+impl Default for MaintenanceOptions {
+    fn default() -> Self {
+        MaintenanceOptions {
+            snapshot_log_bytes: limits::SNAPSHOT_LOG_BYTES,
+            log_keep_entries: limits::LOG_KEEP_ENTRIES,
+            replay_keep_bytes: limits::REPLAY_KEEP_BYTES,
+            scan_interval: limits::SCAN_INTERVAL,
+            disk_reserve_bytes: limits::DISK_RESERVE_BYTES,
+        }
+    }
+}
 
 /// A handle for requesting snapshots and scans, and for fetching snapshots from other nodes. Clones share the same
 /// state.
@@ -262,7 +291,7 @@ impl Maintenance {
     async fn fetch(&self, offer: Offer) {
         let shared = &*self.0;
         info!(applied = %shared.published.facts().applied, offered = %offer.index, "this node needs entries that the leader has purged: fetching a snapshot");
-        let hello = hello(shared.cluster, shared.node);
+        let hello = Hello::new(shared.cluster, shared.node);
         let fetched = async {
             let mut source = Source::connect(&shared.environment, &offer.from, &hello).await?;
             let header = source.bundle(shared.condition.data(), offer.index).await?;
@@ -292,16 +321,4 @@ pub const STOPPING: &str = "the node is stopping";
 
 fn stopping() -> String {
     STOPPING.to_owned()
-}
-
-/// Returns the handshake message that this node sends to its peers.
-pub fn hello(cluster: ClusterId, node: NodeId) -> Hello {
-    Hello {
-        version_min: frames::VERSION_MIN,
-        version_max: frames::VERSION_MAX,
-        cluster,
-        node,
-        level_max: LEVEL_MAX,
-        peer_address: String::new(),
-    }
 }

@@ -12,9 +12,9 @@ use machine::kafka::{Config, Topic, is_partition};
 use machine::{Body, Catalog, Offset, Setting, TimeMs, TrimStreams};
 use store::streams::{StreamReader, StreamSpan};
 
+use crate::background::{Due, Duty, LeaderView};
 use crate::limits::RETENTION_INTERVAL;
-use crate::pipeline::applied_state::AppliedState;
-use crate::tasks::duties::{Due, Duty, LeaderView};
+use crate::state::applied_state::AppliedState;
 
 /// See [`start_within`].
 const OVERDUE_MS_MIN: u64 = 60_000;

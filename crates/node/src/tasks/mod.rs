@@ -15,45 +15,27 @@ use parking_lot::RwLock;
 use store::log::Log;
 use store::streams::StreamReader;
 
-use crate::apps::modules;
-use crate::apps::rehearsal_task;
-use crate::apps::verification_task;
-use crate::lifecycle::announce;
-use crate::lifecycle::departure;
-use crate::lifecycle::node::MaintenanceOptions;
+use crate::apps::{modules, rehearsal_task, verification_task};
 use crate::limits::EXECUTOR_INTERVAL;
-use crate::members::admission;
-use crate::members::attributes;
-use crate::members::clock_task;
-use crate::members::clocks::Clocks;
-use crate::members::discovery;
-use crate::members::duplicate_detection;
+use crate::maintenance::{digest_comparison, snapshots};
 use crate::members::fitness::Fitness;
-use crate::members::fitness_task;
 use crate::members::followers::Followers;
-use crate::members::leadership;
+use crate::members::{
+    admission, attributes, clock_task, departure, discovery, duplicate_detection, fitness_task, leadership,
+    registration,
+};
 use crate::metrics::Metrics;
-use crate::migration::availability;
-use crate::migration::copy;
-use crate::migration::ownership;
-use crate::migration::rollback;
-use crate::migration::takeover;
-use crate::peer::calls::LeaderCalls;
-use crate::pipeline::applied_state::AppliedState;
-use crate::pipeline::applier::SharedState;
-use crate::raft::Group;
+use crate::migration::copy::{self, Lags};
+use crate::migration::{availability, ownership, rollback, takeover};
+use crate::raft::{Group, LeaderCalls};
 use crate::security::tls;
-use crate::storage::digest_comparison;
+use crate::state::applied_state::AppliedState;
+use crate::state::clocks::Clocks;
+use crate::state::shared::SharedState;
 use crate::storage::disk_space::DiskSpace;
-use crate::storage::maintenance::Maintenance;
-use crate::storage::maintenance_task;
-use crate::tables::backfill;
-use crate::tables::timers;
-use duties::Retention;
-
-pub use crate::members::leadership::hand_over;
-pub use crate::migration::copy::Lags;
-pub use crate::storage::maintenance_task::scan_interval;
+use crate::storage::maintenance::{Maintenance, MaintenanceOptions};
+use crate::streams::retention::Retention;
+use crate::tables::{backfill, timers};
 
 /// The dependencies shared by all background tasks.
 #[derive(Clone)]
@@ -105,7 +87,7 @@ impl TaskContext {
     /// node's configured attributes, such as its zone and whether it was named explicitly.
     pub fn start(&self, register: RegisterNode, join: Option<String>, standing: machine::MemberAttributes) {
         self.environment
-            .spawn("announce", announce::run(self.clone(), register));
+            .spawn("announce", registration::run(self.clone(), register));
         self.environment.spawn("modules", modules::run(self.clone()));
         self.environment.spawn("stages", stages::run(self.clone()));
         self.environment.spawn("clocks", clock_task::run(self.clone()));
@@ -116,14 +98,13 @@ impl TaskContext {
         self.environment.spawn("leadership", leadership::run(self.clone()));
         self.environment.spawn("fitness", fitness_task::run(self.clone()));
         self.environment
-            .spawn("snapshots", maintenance_task::make_snapshots(self.clone()));
-        self.environment.spawn("scans", maintenance_task::scan(self.clone()));
+            .spawn("snapshots", snapshots::make_snapshots(self.clone()));
+        self.environment.spawn("scans", snapshots::scan(self.clone()));
         self.environment
-            .spawn_worker("room", maintenance_task::watch_disk_space(self.clone()));
+            .spawn_worker("room", snapshots::watch_disk_space(self.clone()));
         self.environment
             .spawn("comparison", digest_comparison::run(self.clone()));
-        self.environment
-            .spawn("notes", maintenance_task::maintain_notes(self.clone()));
+        self.environment.spawn("notes", snapshots::maintain_notes(self.clone()));
         self.environment
             .spawn("introduction", discovery::run(self.clone(), join));
         self.environment.spawn("twins", duplicate_detection::run(self.clone()));

@@ -16,17 +16,15 @@ use tracing::{info, warn};
 use super::{private, stale_copy_check};
 use crate::lifecycle::identity;
 use crate::lifecycle::node::{Config, StartError};
-use crate::lifecycle::status::{ExitReason, Lifecycle, removal, report_log_damage, unusable};
 use crate::limits::{DISK_START_BYTES_MIN, REBUILD_RETRY, REBUILDS_MAX};
 use crate::members::recovery;
 use crate::peer;
 use crate::peer::frames::{Dismissed, Hello};
-use crate::pipeline::applier::SharedState;
-use crate::storage::checkpoint;
-use crate::storage::checkpoint::Plan;
-use crate::storage::maintenance::hello;
+use crate::state::lifecycle::{ExitReason, Lifecycle, removal, report_log_damage, unusable};
+use crate::state::shared::SharedState;
+use crate::storage::checkpoint::{self, Plan};
 use crate::storage::repair::{Bundle, INCOMING, LogHandling, OpenBackend, RepairContext, install, rebuild};
-use crate::storage::retained::ReplayRetention;
+use crate::storage::replay_retention::ReplayRetention;
 use crate::storage::snapshots::{SnapshotStore, StorageProblem};
 
 /// The node's open on-disk stores.
@@ -281,7 +279,7 @@ async fn wait_for_disk_space(config: &Config, environment: &Environment) {
 
 /// Performs the repair that the local metadata requests. Fails if a member reports that this node was removed.
 async fn repair(site: &RepairContext<'_>, identity: &StoredIdentity) -> Result<(), StartError> {
-    let hello = hello(identity.cluster, identity.node);
+    let hello = Hello::new(identity.cluster, identity.node);
     let dismissed = wait_for_removal(site, &hello);
     let repairing = run_pending_repair(site, &hello);
     futures::pin_mut!(repairing, dismissed);

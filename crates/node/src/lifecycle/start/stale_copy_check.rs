@@ -14,12 +14,13 @@ use store::format::identity::StoredIdentity;
 use store::log::{Log, Vote};
 use tracing::warn;
 
-use crate::lifecycle::status::Lifecycle;
 use crate::limits::STALE_COPY_CHECK_TIMEOUT;
-use crate::peer::frames::{self, Frame, Kind};
+use crate::peer;
+use crate::peer::frames::{self, Frame, Hello, Kind};
+use crate::peer::messages::Front;
 use crate::peer::startup_listener::StartupListener;
-use crate::storage::repair::Front;
-use crate::{peer, raft};
+use crate::raft;
+use crate::state::lifecycle::Lifecycle;
 
 /// Exists in the data directory from the detection of an older copy until its term is certain.
 const TERM_UNCERTAIN_FILE: &str = "term-uncertain";
@@ -186,7 +187,7 @@ async fn call(
     body: Vec<u8>,
 ) -> Option<bytes::Bytes> {
     let exchange = async {
-        let hello = crate::storage::maintenance::hello(identity.cluster, identity.node);
+        let hello = Hello::new(identity.cluster, identity.node);
         let (mut stream, _) = peer::connect(environment, address, &hello).await.ok()?;
         let body = body.into();
         frames::write(&mut stream, &Frame { kind, id: 1, body }).await.ok()?;
@@ -203,7 +204,7 @@ mod tests {
     use store::log::{Identity, LogOptions};
 
     use super::*;
-    use crate::peer::server::read_hello;
+    use crate::peer::handshake::read_hello;
 
     const CLUSTER: ClusterId = ClusterId(5);
 

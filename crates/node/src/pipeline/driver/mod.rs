@@ -12,11 +12,11 @@ use environment::channel::{mpsc, oneshot};
 use machine::log::codec::Codec;
 use machine::{Body, Decision, Entry, Output, PackedRequests, Reply, SubmitError, Term, limits as log_limits, pack};
 
-use super::applied_state::AppliedState;
 use crate::limits::{ENTRIES_IN_FLIGHT_MAX, ENTRY_PACK_BYTES, REQUESTS_WAITING_BYTES_MAX, REQUESTS_WAITING_MAX};
-use crate::members::clocks::Clocks;
 use crate::metrics::Metrics;
 use crate::raft::{Applied, Group, GroupError, Proposal};
+use crate::state::applied_state::AppliedState;
+use crate::state::clocks::Clocks;
 
 /// An input to the driver loop.
 pub enum Event {

@@ -13,7 +13,7 @@ use store::state::{FjallBackend, FjallOptions};
 
 use super::{Admission, Event, LeaderTerm, Submission, how_many_fit, pack};
 use crate::limits::{ENTRY_PACK_BYTES, REQUESTS_WAITING_BYTES_MAX, REQUESTS_WAITING_MAX};
-use crate::pipeline::handle::Handle;
+use crate::service::handle::Handle;
 use crate::{Config, Node};
 
 const TIMEOUT: Duration = Duration::from_secs(60);

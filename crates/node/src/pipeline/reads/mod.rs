@@ -19,11 +19,11 @@ use parking_lot::RwLock;
 use store::streams::StreamReader;
 use tracing::error;
 
-use super::applied_state::AppliedState;
-use super::applier::SharedState;
-use crate::lifecycle::status::Lifecycle;
 use crate::limits::{DOWNCAST_PAGE_FUEL, READERS, READS_WAITING_MAX};
-use crate::members::clocks::Clocks;
+use crate::state::applied_state::AppliedState;
+use crate::state::clocks::Clocks;
+use crate::state::lifecycle::Lifecycle;
+use crate::state::shared::SharedState;
 
 /// The longest that a linearizable read waits for log time to reach the expiry of a row. If the log does not advance, as on a full disk,
 /// the read then treats the row as expired.

@@ -15,8 +15,8 @@ use super::codec;
 use super::types::{Entry, LogId, Types, Vote, from_log_id, to_index, to_log_id};
 use crate::limits::{APPEND_BYTES_MAX, LOG_STALL_MAX};
 use crate::metrics::Metrics;
-use crate::pipeline::progress::Progress;
-use crate::storage::retained::ReplayRetention;
+use crate::state::progress::Progress;
+use crate::storage::replay_retention::ReplayRetention;
 
 /// An adapter from [`Log`] to openraft's log storage traits.
 #[derive(Clone)]

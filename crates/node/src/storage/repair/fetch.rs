@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use environment::{Disk, Environment, Stream, timeout};
+use machine::Index;
 use machine::log::codec::Codec;
-use machine::{Index, NodeId, Term};
 use store::snapshot::{Header, SegmentExtent};
 use store::{durable, streams};
 use tracing::info;
@@ -16,6 +16,7 @@ use crate::limits::{
     DISK_START_BYTES_MIN, PEER_CALL_TIMEOUT, SNAPSHOT_CHUNK_BYTES, SNAPSHOT_CHUNK_TIMEOUT, SNAPSHOT_MAKE_TIMEOUT,
 };
 use crate::peer::frames::{self, Frame, Hello, Kind};
+use crate::peer::messages::Front;
 use crate::storage::snapshots::ChunkRequest;
 
 /// A connection to a node from which a snapshot can be downloaded.
@@ -24,18 +25,6 @@ pub struct Source {
     address: String,
     stream: Box<dyn Stream>,
 }
-
-/// The end of the leader's log.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Front {
-    /// The leader's id.
-    pub leader: NodeId,
-    /// The leader's term.
-    pub term: Term,
-    /// The last index in the leader's log.
-    pub last: Index,
-}
-machine::record!(Front { leader, term, last });
 
 impl Source {
     /// Connects to the node at `address`.

@@ -14,8 +14,8 @@ use store::streams;
 use tracing::info;
 
 use super::bundle::{Bundle, INCOMING};
-use crate::lifecycle::status::{Lifecycle, report_log_damage};
 use crate::limits::INSTALL_BATCH_BYTES;
+use crate::state::lifecycle::{Lifecycle, report_log_damage};
 use crate::storage::checkpoint::node_rows;
 
 /// The handling of the existing log when a snapshot is installed.

@@ -10,6 +10,6 @@ mod install;
 mod rebuild;
 
 pub use bundle::{Bundle, INCOMING};
-pub use fetch::{Front, Source, sync_incoming};
+pub use fetch::{Source, sync_incoming};
 pub use install::{LogHandling, OpenBackend, RepairContext, install, wait_for};
 pub use rebuild::rebuild;

@@ -4,15 +4,15 @@ use std::collections::BTreeMap;
 
 use machine::{Index, NodeId};
 use store::log::Vote;
-use store::snapshot;
-use store::streams;
+use store::{snapshot, streams};
 use tracing::{info, warn};
 
 use super::bundle::{Bundle, INCOMING};
-use super::fetch::{Front, Source, sync_incoming};
+use super::fetch::{Source, sync_incoming};
 use super::install::{LogHandling, RepairContext, install, purged};
 use crate::limits::REBUILD_RETRY;
 use crate::peer::frames::Hello;
+use crate::peer::messages::Front;
 use crate::storage::snapshots::SnapshotStore;
 
 /// Rebuilds the state and the streams, and also the log if `all` is set. Uses this node's own snapshot and log if they

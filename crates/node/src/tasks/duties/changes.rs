@@ -2,7 +2,7 @@
 
 use machine::{Body, ChangeStep, change};
 
-use super::{Due, Duty, LeaderView};
+use crate::background::{Due, Duty, LeaderView};
 use crate::limits::ABSENT_AFTER;
 use crate::members::absence_duty::Absent;
 

@@ -6,7 +6,7 @@ use environment::Moment;
 use machine::{Body, Level, next_level};
 use tracing::info;
 
-use super::{Due, Duty, LeaderView};
+use crate::background::{Due, Duty, LeaderView};
 use crate::limits::RAISE_LEVEL_AFTER;
 
 /// The next level, and the time at which it became possible. Each level has its own waiting period, because the members
@@ -51,8 +51,8 @@ mod tests {
     use machine::{Catalog, Node, NodeId, TimeMs};
 
     use super::*;
-    use crate::pipeline::applied_state::AppliedSummary;
     use crate::raft::MemberView;
+    use crate::state::applied_state::AppliedSummary;
 
     /// Returns what is due at `now` in a cluster of two nodes at `level`. The leader knows level 3. The other node has
     /// registered the level `registered`, and its running binary reports `reported`.

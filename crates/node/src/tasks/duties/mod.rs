@@ -6,80 +6,20 @@
 //! log.
 
 mod changes;
-pub(crate) mod levels;
-
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+mod levels;
 
 use environment::Moment;
-use machine::{Body, Catalog, Decision, Index, Level, NodeId, TimeMs};
+use machine::{Body, Decision, Index};
 use tracing::{debug, info, warn};
 
 use super::TaskContext;
-use crate::apps::garbage_collection;
-use crate::apps::rehearsal_duty;
-use crate::apps::verification_duty;
+use crate::apps::{garbage_collection, rehearsal_duty, verification_duty};
+use crate::background::{Due, Duty, LeaderView};
 use crate::kafka::compaction;
+use crate::maintenance::comparison_duty;
 use crate::members::membership_duty;
-use crate::migration::deadline_duty;
-use crate::migration::fence_duty;
-use crate::pipeline::applied_state::AppliedSummary;
-use crate::raft::MemberView;
-use crate::storage::comparison_duty;
+use crate::migration::{deadline_duty, fence_duty};
 use crate::streams::retention;
-
-pub use crate::streams::retention::Retention;
-
-/// The view of the cluster from which a duty decides.
-pub(crate) struct LeaderView<'l> {
-    /// The state machine's state after the last applied entry.
-    pub(crate) facts: &'l AppliedSummary,
-    /// The members, with their status as seen by this leader.
-    pub(crate) members: &'l [MemberView],
-    /// Members whose logs have been nearly caught up with the leader's for some time.
-    pub(crate) caught_up: &'l BTreeSet<NodeId>,
-    /// The highest level that each member reports supporting.
-    pub(crate) levels: &'l BTreeMap<NodeId, Level>,
-    /// This node's id.
-    pub(crate) node: NodeId,
-    /// Local monotonic time, for measuring durations.
-    pub(crate) now: Moment,
-    /// The log time that the next entry would have.
-    pub(crate) log_time: TimeMs,
-}
-
-impl LeaderView<'_> {
-    pub(crate) fn catalog(&self) -> &Arc<Catalog> {
-        &self.facts.catalog
-    }
-}
-
-/// An entry that a duty wants to propose.
-pub(crate) struct Due {
-    pub(crate) body: Body,
-    /// A description for log messages.
-    pub(crate) what: String,
-}
-
-impl Due {
-    pub(crate) fn new(body: Body, what: impl Into<String>) -> Due {
-        Due {
-            body,
-            what: what.into(),
-        }
-    }
-}
-
-/// A recurring responsibility of the leader.
-pub(crate) trait Duty: Send {
-    /// Returns the next entry that is due, if any. It is called again after each proposed entry.
-    fn next(&mut self, leader_view: &LeaderView<'_>) -> Option<Due>;
-
-    /// Returns the maximum number of entries to propose before moving to the next duty.
-    fn entries_max(&self) -> usize {
-        1
-    }
-}
 
 /// Runs the duties for one term of leadership. `started` is when this node started.
 pub async fn run(context: TaskContext, started: Moment) {

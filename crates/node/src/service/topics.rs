@@ -6,7 +6,7 @@ use std::ops::Range;
 use machine::kafka::State;
 use machine::{Fetched, Index, NodeId, Offset, Pending, ReadError, Role, TimeMs, Topics};
 
-use crate::pipeline::handle::Handle;
+use super::handle::Handle;
 
 impl Topics for Handle {
     fn state(&self) -> (Index, State) {

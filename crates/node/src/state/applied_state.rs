@@ -7,7 +7,7 @@ use machine::{Catalog, ChangeId, Comparison, Consumers, Index, NodeId, Service, 
 use parking_lot::{Mutex, RwLock};
 
 use super::progress::Progress;
-use crate::lifecycle::quarantine::truncate_reason;
+use super::quarantine::truncate_reason;
 
 /// The state machine's metadata, without its tables, as of the last applied entry.
 #[derive(Debug, Clone, Default)]

@@ -1,35 +1,13 @@
-use std::collections::{BTreeSet, VecDeque};
+//! Logs and counts changes of the leader, the term and the membership.
+
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use environment::Moment;
 use machine::{NodeId, Role, Term};
-use parking_lot::Mutex;
 use tracing::{info, warn};
 
-use super::Metrics;
-use crate::limits::{ELECTIONS_MAX, ELECTIONS_WINDOW};
-use crate::raft::View;
-
-/// The start times of recent terms. Each term counts as an election, whether or not it produced a leader.
-#[derive(Debug, Default)]
-pub struct Elections(Mutex<VecDeque<Moment>>);
-
-impl Elections {
-    /// Records the start of a term.
-    fn record(&self, now: Moment) {
-        let mut times = self.0.lock();
-        times.push_back(now);
-        if times.len() > ELECTIONS_MAX {
-            times.pop_front();
-        }
-    }
-
-    /// Returns the number of elections within the last `ELECTIONS_WINDOW`.
-    pub fn recent_count(&self, now: Moment) -> u64 {
-        let times = self.0.lock();
-        times.iter().filter(|at| now - **at < ELECTIONS_WINDOW).count() as u64
-    }
-}
+use super::View;
+use crate::metrics::Metrics;
 
 /// Observes the Raft group after each change, and logs and counts the transitions.
 pub struct GroupWatch {
@@ -175,18 +153,6 @@ mod tests {
             vec![Transition::Leads(Term(5))],
         ];
         assert_eq!(told, expected);
-    }
-
-    #[test]
-    fn elections_are_counted_within_window() {
-        let elections = Elections::default();
-        for _ in 0..=ELECTIONS_MAX {
-            elections.record(Moment::default());
-        }
-        let just = Moment::default() + ELECTIONS_WINDOW;
-        elections.record(just);
-        assert_eq!(elections.recent_count(Moment::default()), ELECTIONS_MAX as u64);
-        assert_eq!(elections.recent_count(just), 1);
     }
 
     #[test]

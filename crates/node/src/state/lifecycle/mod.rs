@@ -159,7 +159,7 @@ impl Lifecycle {
     /// Logs that the data on disk is corrupt.
     pub fn log_data_damage(&self, reason: &str) {
         error!(
-            code = super::log_code::DATA_DAMAGED,
+            code = crate::log_code::DATA_DAMAGED,
             reason, "this node's data is damaged: it stops serving and will be rebuilt"
         );
     }
@@ -243,7 +243,7 @@ fn knows_others(notes: &NodeMetadata, me: NodeId) -> bool {
 /// Logs that the log is corrupt or incomplete. Returns the exit message, which is `reason` followed by the remedy.
 pub fn report_log_damage(data: &Path, reason: &str) -> String {
     error!(
-        code = super::log_code::LOG_DAMAGED,
+        code = crate::log_code::LOG_DAMAGED,
         reason, "this node's log is damaged; stopping"
     );
     format!(

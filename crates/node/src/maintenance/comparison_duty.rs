@@ -5,9 +5,9 @@ use std::time::Duration;
 use environment::Moment;
 use machine::Body;
 
+use super::snapshots::scan_interval;
+use crate::background::{Due, Duty, LeaderView};
 use crate::limits::COMPARE_RETRY;
-use crate::tasks::duties::{Due, Duty, LeaderView};
-use crate::tasks::scan_interval;
 
 pub(crate) struct Marks {
     interval: Duration,

@@ -1,3 +1,5 @@
+//! Renders the node's metrics.
+
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -6,10 +8,10 @@ use machine::{Index, MemberStatus, NodeId, Role};
 use parking_lot::RwLock;
 use store::log::Log;
 
-use super::{EntryTimes, FAILURES, Metrics};
-use crate::pipeline::applier::SharedState;
-use crate::pipeline::handle::Handle;
+use super::handle::Handle;
+use crate::metrics::{EntryTimes, FAILURES, Metrics};
 use crate::raft::Queue;
+use crate::state::shared::SharedState;
 
 /// Maximum time that a scrape waits for the state lock, which a slow command can hold for a long time.
 const STATE_LOCK_TIMEOUT: Duration = Duration::from_millis(20);

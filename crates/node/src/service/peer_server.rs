@@ -11,14 +11,15 @@ use environment::measure::Rarely;
 use environment::{HostLimit, HostPermit, Listener, Stream, timeout};
 use machine::log::codec::{Codec, Reader};
 use machine::{ClusterId, Level, NodeId, Pending, RegisterNode};
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::io::{AsyncRead, AsyncWriteExt, BufReader};
 use tracing::{debug, warn};
 
-use super::Peers;
-use super::frames::{self, Frame, Hello, Kind, MAGIC, VERSION_MAX, VERSION_MIN, Welcome};
 use crate::limits::{PEER_CALLS_MAX, PEER_CONNECTIONS_MAX, PEER_HANDSHAKES_MAX, PEER_HELLO_TIMEOUT, PEER_INPUT_BYTES};
-use crate::pipeline::applied_state::AppliedState;
+use crate::peer::Peers;
+use crate::peer::frames::{self, Frame, Hello, Kind, VERSION_MAX, VERSION_MIN, Welcome};
+use crate::peer::handshake::{invalid, read_hello, refuse};
 use crate::raft::PeerService;
+use crate::state::applied_state::AppliedState;
 
 /// Minimum interval between log messages about failed connections, which any host can cause.
 const LOG_INTERVAL: Duration = Duration::from_secs(1);
@@ -300,41 +301,4 @@ impl Server {
             },
         }
     }
-}
-
-/// Reads the magic bytes and the hello frame that start a connection.
-///
-/// # Errors
-/// Fails on an I/O error, or if the caller sends anything else.
-pub async fn read_hello(stream: &mut Box<dyn Stream>) -> io::Result<Hello> {
-    let mut magic = [0; 8];
-    stream.read_exact(&mut magic).await?;
-    if &magic != MAGIC {
-        return Err(invalid(
-            "received data that is not the peer protocol: is a client using the peer port?",
-        ));
-    }
-    match frames::read(stream).await? {
-        Some(frame) if frame.kind == Kind::Hello => {
-            Hello::from_bytes(&frame.body).map_err(|error| invalid(&error.to_string()))
-        }
-        Some(_) | None => Err(invalid("the first frame is not a hello")),
-    }
-}
-
-/// Sends a frame that rejects the caller's hello, with the reason.
-///
-/// # Errors
-/// Fails on an I/O error.
-pub(super) async fn refuse(stream: &mut Box<dyn Stream>, kind: Kind, reason: &str) -> io::Result<()> {
-    let refusal = Frame {
-        kind,
-        id: 0,
-        body: Bytes::from(reason.to_owned()),
-    };
-    frames::write(stream, &refusal).await
-}
-
-fn invalid(text: &str) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, text.to_owned())
 }

@@ -7,7 +7,7 @@
 use machine::{Index, Stop};
 use store::format::fault::{self, FAULT_FILE, Fault};
 
-use super::status::Lifecycle;
+use super::lifecycle::Lifecycle;
 
 /// Number of times that an entry may stop the node before it is quarantined.
 const STOPS_MAX: u64 = 2;

@@ -21,27 +21,26 @@ use machine::{
 use store::log::Log;
 use store::streams::StreamReader;
 
-use super::applied_state::AppliedState;
-use super::driver::{Admission, Event, LeaderTerm, Replies};
-use super::forwarded_batches;
-use super::progress::Progress;
-use super::reads::{ReadIndexBatcher, Readers};
-use crate::lifecycle::readiness;
+use super::{problems, readiness};
 use crate::limits::{EXECUTOR_INTERVAL, LEVEL_CONFIRM_TIMEOUT, PEER_CALL_TIMEOUT};
-use crate::members::clocks::Clocks;
 use crate::members::drain;
 use crate::members::fitness::Fitness;
 use crate::members::followers::Followers;
+use crate::members::probes::outlook;
 use crate::metrics::Metrics;
-use crate::peer::calls::{LeaderCalls, Proposed, outlook};
 use crate::peer::frames::Kind;
-use crate::raft::{Group, MemberView, is_alive};
+use crate::peer::messages::Proposed;
+use crate::pipeline::driver::{Admission, Event, LeaderTerm, Replies};
+use crate::pipeline::forwarded_batches;
+use crate::pipeline::reads::{ReadIndexBatcher, Readers};
+use crate::raft::{Group, LeaderCalls, MemberView, is_alive};
+use crate::state::applied_state::AppliedState;
+use crate::state::clocks::Clocks;
+use crate::state::progress::Progress;
 use crate::storage::copies::Copies;
 use crate::storage::disk_space::{DiskSpace, Purpose};
 use crate::storage::maintenance::Maintenance;
-use crate::storage::problems;
-use crate::storage::snapshots;
-use crate::storage::snapshots::{ChunkRequest, StorageProblem};
+use crate::storage::snapshots::{self, ChunkRequest, StorageProblem};
 
 /// Maximum time that an integrity check waits for all voters to report their digests.
 const COMPARISON_TIME_MAX: Duration = Duration::from_secs(3);

@@ -13,10 +13,9 @@ use store::state::State;
 
 use super::player::Player;
 use super::proof::Witnesses;
-use super::{Candidate, Error, Proof, RuleChange, Source, Witness, rules};
+use super::{Candidate, Error, Proof, RuleChange, Source, Witness, rule_changes};
 use crate::limits::APPEND_BYTES_MAX;
-use crate::raft::{Committed, CommittedPayload};
-use crate::storage::checkpoint::members_of;
+use crate::raft::{self, Committed, CommittedPayload};
 
 /// A state machine that replays a log.
 pub struct Replay {
@@ -162,7 +161,7 @@ impl Replay {
         match committed.what {
             CommittedPayload::Blank => self.player.machine.apply_blank(index),
             CommittedPayload::Members(membership) => {
-                let (voters, learners) = members_of(&membership);
+                let (voters, learners) = raft::members(&membership);
                 self.player.machine.apply_members(index, voters, learners);
             }
             CommittedPayload::Machine(payload) => {
@@ -172,7 +171,7 @@ impl Replay {
         }
         step.time = self.player.machine.time();
         if !Arc::ptr_eq(&before, self.player.machine.catalog()) {
-            let changed = rules::changed(&before, self.player.machine.catalog(), index, step.time);
+            let changed = rule_changes::changed(&before, self.player.machine.catalog(), index, step.time);
             step.rules.extend(changed);
         }
         self.find_firsts(&mut step)?;
@@ -249,7 +248,8 @@ impl Replay {
         self.purging.retain(|name| removed.contains_key(name));
         if removed.contains_key(&application) && !self.purging.contains(&application) {
             let time = self.player.machine.time();
-            step.rules.push(rules::purge_began(&application, step.index, time));
+            step.rules
+                .push(rule_changes::purge_began(&application, step.index, time));
             self.purging.insert(application);
         }
     }

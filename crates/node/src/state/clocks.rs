@@ -17,8 +17,8 @@ use environment::{Clock, Moment};
 use machine::{NodeId, TimeMs};
 use parking_lot::Mutex;
 
+use super::applied_state::AppliedState;
 use crate::limits::CLOCK_READING_TTL;
-use crate::pipeline::applied_state::AppliedState;
 
 /// This node's view of the voters' clocks. Clones share the same state.
 #[derive(Clone)]
@@ -169,7 +169,7 @@ mod tests {
     use machine::Catalog;
 
     use super::*;
-    use crate::pipeline::applied_state::AppliedSummary;
+    use crate::state::applied_state::AppliedSummary;
 
     /// A clock whose wall time can be set independently of its monotonic time.
     #[derive(Default)]

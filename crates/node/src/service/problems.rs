@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use machine::{Catalog, Change, ChangeId, Migration, NodeId, Serving};
 
-use crate::pipeline::applied_state::{AppliedSummary, DuplicateNodes};
+use crate::state::applied_state::{AppliedSummary, DuplicateNodes};
 
 /// Returns one sentence for each problem.
 pub fn of(facts: &AppliedSummary, twins: &DuplicateNodes) -> Vec<String> {

@@ -9,9 +9,9 @@ use environment::timeout;
 use machine::{Catalog, Index, Setting};
 use tracing::{info, warn};
 
-use super::maintenance::STOPPING;
-use super::snapshots::StorageProblem;
 use crate::limits::{LOG_KEEP_BYTES_MIN, MAINTENANCE_INTERVAL, SNAPSHOT_LARGE_BYTES};
+use crate::storage::maintenance::STOPPING;
+use crate::storage::snapshots::StorageProblem;
 use crate::tasks::TaskContext;
 
 impl TaskContext {

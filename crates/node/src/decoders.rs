@@ -7,8 +7,8 @@ use machine::{
     Decision, Entry, FaultTolerance, PlanMembers, Reply, RequestView, RequestWithCaller, RequestsBy, TimedReply,
 };
 
-use super::calls::{Forwarded, Proposed};
 use crate::peer::frames::{self, Hello, Welcome};
+use crate::peer::messages::{Forwarded, Front, Offer, Proposed};
 
 /// Decodes the bytes as a frame, and as the body of each kind of frame.
 ///
@@ -33,8 +33,8 @@ pub fn peer_frames(bytes: &[u8]) {
     round_trip::<Forwarded<Reply>>(bytes);
     round_trip::<Forwarded<TimedReply>>(bytes);
     round_trip::<Forwarded<Decision>>(bytes);
-    round_trip::<super::calls::Offer>(bytes);
-    round_trip::<crate::storage::repair::Front>(bytes);
+    round_trip::<Offer>(bytes);
+    round_trip::<Front>(bytes);
     round_trip::<store::snapshot::Header>(bytes);
 }
 

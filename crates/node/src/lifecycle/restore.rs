@@ -17,10 +17,10 @@ use store::snapshot::{Header, Reader};
 use store::state::{Backend, Error as BackendError, Write};
 use store::streams;
 
-use super::checkpoint::node_rows;
-use super::repair::{Bundle, wait_for};
 use crate::limits::INSTALL_BATCH_BYTES;
 use crate::raft::lone_voter_record;
+use crate::storage::checkpoint::{MembersRow, node_rows};
+use crate::storage::repair::{Bundle, wait_for};
 
 /// The directory in which a restore keeps temporary files, inside the new data directory.
 pub const RESTORE_STAGING: &str = "restoring";
@@ -174,7 +174,7 @@ fn load(
     let alone = BTreeMap::from([(node, String::new())]);
     let members =
         lone_voter_record((header.index, header.term), node, alone).ok_or("the backup contains no applied entries")?;
-    batch.extend(node_rows(&super::checkpoint::MembersRow(members).to_bytes(), &sums));
+    batch.extend(node_rows(&MembersRow(members).to_bytes(), &sums));
     backend.write(batch).map_err(|error| error.to_string())?;
     Ok((node, level, sums))
 }

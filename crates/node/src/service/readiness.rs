@@ -6,9 +6,9 @@ use environment::timeout;
 use host::Registry;
 use machine::{ApplicationVersion, Catalog, Code, NodeId};
 
-use crate::pipeline::applied_state::AppliedSummary;
-use crate::pipeline::handle::Handle;
-use crate::storage::problems;
+use super::handle::Handle;
+use super::problems;
+use crate::state::applied_state::AppliedSummary;
 
 /// Maximum time that a check waits for startup to finish, so that a node with little to replay passes its first check.
 const STARTUP_WAIT: Duration = Duration::from_millis(400);

@@ -1,0 +1,61 @@
+//! The interface of a duty: a source of entries that the leader proposes on its own initiative.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use environment::Moment;
+use machine::{Body, Catalog, Level, NodeId, TimeMs};
+
+use crate::raft::MemberView;
+use crate::state::applied_state::AppliedSummary;
+
+/// The view of the cluster from which a duty decides.
+pub(crate) struct LeaderView<'l> {
+    /// The state machine's state after the last applied entry.
+    pub(crate) facts: &'l AppliedSummary,
+    /// The members, with their status as seen by this leader.
+    pub(crate) members: &'l [MemberView],
+    /// Members whose logs have been nearly caught up with the leader's for some time.
+    pub(crate) caught_up: &'l BTreeSet<NodeId>,
+    /// The highest level that each member reports supporting.
+    pub(crate) levels: &'l BTreeMap<NodeId, Level>,
+    /// This node's id.
+    pub(crate) node: NodeId,
+    /// Local monotonic time, for measuring durations.
+    pub(crate) now: Moment,
+    /// The log time that the next entry would have.
+    pub(crate) log_time: TimeMs,
+}
+
+impl LeaderView<'_> {
+    pub(crate) fn catalog(&self) -> &Arc<Catalog> {
+        &self.facts.catalog
+    }
+}
+
+/// An entry that a duty wants to propose.
+pub(crate) struct Due {
+    pub(crate) body: Body,
+    /// A description for log messages.
+    pub(crate) what: String,
+}
+
+impl Due {
+    pub(crate) fn new(body: Body, what: impl Into<String>) -> Due {
+        Due {
+            body,
+            what: what.into(),
+        }
+    }
+}
+
+/// A recurring responsibility of the leader.
+pub(crate) trait Duty: Send {
+    /// Returns the next entry that is due, if any. It is called again after each proposed entry.
+    fn next(&mut self, leader_view: &LeaderView<'_>) -> Option<Due>;
+
+    /// Returns the maximum number of entries to propose before moving to the next duty.
+    fn entries_max(&self) -> usize {
+        1
+    }
+}

@@ -1,0 +1,5 @@
+//! Background maintenance of the data on disk: snapshots, scrubs, free space and digest comparisons.
+
+pub(crate) mod comparison_duty;
+pub(crate) mod digest_comparison;
+pub(crate) mod snapshots;

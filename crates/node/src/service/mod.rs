@@ -1,0 +1,10 @@
+//! The interfaces that a running node serves: [`machine::Cluster`] for the client-facing servers, the peer port, and
+//! the metrics page.
+
+pub(crate) mod handle;
+pub(crate) mod metrics_page;
+pub(crate) mod peer_calls;
+pub(crate) mod peer_server;
+mod problems;
+mod readiness;
+mod topics;

@@ -1,0 +1,273 @@
+//! Handles peer RPCs other than Raft's, such as read index requests, control entries for the leader, and joins.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use environment::Environment;
+use machine::log::codec::{Codec, Reader};
+use machine::{
+    Body, Cluster, Entry, Feature, Index, MemberNote, NodeId, NoteMember, Pending, PlanMembers, RegisterNode, Request,
+    RequestWithCaller, RequestsBy, Role, SubmitError, TimedReply,
+};
+
+use super::peer_server::Calls;
+use crate::limits::PEER_CALL_TIMEOUT;
+use crate::members::fitness::Fitness;
+use crate::members::followers::Followers;
+use crate::members::probes::{outlook, reaches};
+use crate::peer::frames::Kind;
+use crate::peer::messages::{Forwarded, Front, Offer, Proposed, TransferReason};
+use crate::pipeline::forwarded_batches::Batches;
+use crate::raft::{Group, LeaderCalls};
+use crate::storage::maintenance::Maintenance;
+use crate::storage::snapshots;
+
+/// The handler for incoming peer RPCs.
+pub struct PeerCallHandler {
+    /// The local interface to the cluster.
+    pub cluster: Arc<dyn Cluster>,
+    /// The Raft group.
+    pub group: Group,
+    /// Forwards requests that only the leader can handle.
+    pub leader: LeaderCalls,
+    /// Creates and reads snapshots, and accepts snapshot offers.
+    pub upkeep: Maintenance,
+    /// Command batches that other nodes have forwarded.
+    pub batches: Batches,
+    /// Clock, tasks and I/O.
+    pub environment: Environment,
+    /// Replication progress of the members.
+    pub followers: Followers,
+    /// Tracks whether this node is fit to lead.
+    pub fitness: Fitness,
+}
+
+impl Calls for PeerCallHandler {
+    fn handle_call(&self, caller: NodeId, kind: Kind, body: Bytes) -> Pending<'_, Result<Vec<u8>, String>> {
+        Box::pin(async move {
+            match kind {
+                Kind::ReadIndex => {
+                    let index = self.group.read_index().await.map_err(|error| error.to_string())?;
+                    Ok(index.to_bytes())
+                }
+                Kind::Propose => {
+                    let entry = Entry::from_bytes(&body).map_err(|error| error.to_string())?;
+                    self.propose(require_node_entry(entry.body)?)
+                        .await
+                        .map(|proposed| proposed.to_bytes())
+                }
+                Kind::Join => self.handle_join(&body).await,
+                Kind::Submit => {
+                    let RequestWithCaller(request) = Codec::from_bytes(&body).map_err(|error| error.to_string())?;
+                    self.fitness.count_forwarded(1);
+                    Ok(Forwarded(self.cluster.submit(request).await).to_bytes())
+                }
+                Kind::Batch => {
+                    let RequestsBy(requests) = Codec::from_bytes(&body).map_err(|error| error.to_string())?;
+                    self.fitness.count_forwarded(requests.len());
+                    Ok(self.batches.begin(requests).await?.to_bytes())
+                }
+                Kind::BatchNext => {
+                    let batch = Codec::from_bytes(&body).map_err(|error| error.to_string())?;
+                    Ok(self.batches.next(batch).await?.to_bytes())
+                }
+                Kind::MayLead => self.may_lead(&body).await,
+                Kind::Outlook => self.outlook(&body).await,
+                Kind::Held => self.last_stored_by(&body).await,
+                Kind::SubmitTimed => {
+                    let RequestWithCaller(request) = Codec::from_bytes(&body).map_err(|error| error.to_string())?;
+                    self.fitness.count_forwarded(1);
+                    Ok(Forwarded(self.submit_timed(request).await).to_bytes())
+                }
+                Kind::Control => {
+                    let entry = Entry::from_bytes(&body).map_err(|error| error.to_string())?;
+                    if let Body::Requests(_) | Body::RequestsBy(_) = entry.body.bare() {
+                        return Err("commands cannot be sent as a control entry".to_owned());
+                    }
+                    Ok(Forwarded(self.cluster.propose(entry.body).await).to_bytes())
+                }
+                Kind::SnapshotOffer => {
+                    let offer = Offer::from_bytes(&body).map_err(|error| error.to_string())?;
+                    Ok(self.upkeep.offered(offer).to_bytes())
+                }
+                Kind::SnapshotHeader => {
+                    let at_least = Index::from_bytes(&body).map_err(|error| error.to_string())?;
+                    self.snapshot_for(caller, at_least).await
+                }
+                Kind::SnapshotRead => self.read_snapshot_chunk(caller, &body).await,
+                Kind::Front => self.front().await.map(|front| front.to_bytes()),
+                Kind::WhoLeads => self.leader.address().map(|address| address.to_bytes()),
+                Kind::Clock => Ok(self.environment.clock.wall_ms().to_bytes()),
+                Kind::Whereabouts => Ok(self.leader.peers().address_book().to_bytes()),
+                Kind::Hello
+                | Kind::Welcome
+                | Kind::Refusal
+                | Kind::Dismissal
+                | Kind::Append
+                | Kind::AppendStream
+                | Kind::Vote
+                | Kind::PreVote
+                | Kind::TransferLeader
+                | Kind::Answer
+                | Kind::Failed => Err("no such call".to_owned()),
+            }
+        })
+    }
+}
+
+impl PeerCallHandler {
+    /// Returns the end of this node's log, after a quorum has confirmed that this node is the leader.
+    async fn front(&self) -> Result<Front, String> {
+        self.group.read_index().await.map_err(|error| error.to_string())?;
+        let view = self.group.view();
+        match view.role {
+            Role::Leader => Ok(Front {
+                leader: self.cluster.status().node,
+                term: view.term,
+                last: view.last,
+            }),
+            Role::Follower | Role::Candidate | Role::Learner => Err("this node is not the leader".to_owned()),
+        }
+    }
+
+    async fn snapshot_for(&self, caller: NodeId, at_least: Index) -> Result<Vec<u8>, String> {
+        let header = self.upkeep.snapshot(at_least).await?;
+        let bytes = self.upkeep.bytes_of(&header).await;
+        self.followers.snapshot_started(caller, header.index, bytes);
+        Ok(header.to_bytes())
+    }
+
+    async fn read_snapshot_chunk(&self, caller: NodeId, request: &[u8]) -> Result<Vec<u8>, String> {
+        let chunk = self.upkeep.read(snapshots::decode_chunk_request(request)?).await?;
+        self.followers.snapshot_progressed(caller, chunk.len() as u64);
+        Ok(chunk)
+    }
+
+    async fn submit_timed(&self, request: Request) -> Result<TimedReply, SubmitError> {
+        let clock = &self.environment.clock;
+        let received = clock.now();
+        let reply = self.cluster.submit(request).await?;
+        let times = self.leader.peers().measures().entries.times(reply.index);
+        let times = times.relative_to(received, clock.now());
+        Ok(TimedReply { reply, times })
+    }
+
+    /// Handles a join request: a registration, optionally followed by the flags `learner` and `named`.
+    async fn handle_join(&self, body: &[u8]) -> Result<Vec<u8>, String> {
+        let mut reader = Reader::new(body);
+        let register = RegisterNode::decode(&mut reader).map_err(|error| error.to_string())?;
+        let mut flag = || match reader.left() {
+            0 => Ok(false),
+            _ => bool::decode(&mut reader).map_err(|error| error.to_string()),
+        };
+        let (learner, named) = (flag()?, flag()?);
+        reader.end().map_err(|error| error.to_string())?;
+        match self.admit(register, learner, named).await {
+            Ok(joined) => Ok(joined.to_bytes()),
+            // The caller interprets a failure as "`named` is not supported" and would repeat the request without it.
+            Err(reason) if named => Ok(Proposed::Refused(reason).to_bytes()),
+            Err(reason) => Err(reason),
+        }
+    }
+
+    /// Registers a node and logs its flags. They must be in the log before the node learns its id, or the leader could promote it.
+    async fn admit(&self, register: RegisterNode, learner: bool, named: bool) -> Result<Proposed, String> {
+        let has_notes = self.cluster.catalog().has(Feature::Members);
+        if learner && !has_notes {
+            return Err("the cluster must be at level 2 to add a permanent learner (--learner)".to_owned());
+        }
+        let text = |error: SubmitError| error.to_string();
+        let joined = self.leader.propose(&*self.cluster, Body::RegisterNode(register)).await;
+        let joined = joined.map_err(text)?;
+        let Proposed::Registered(node) = joined else {
+            return Ok(joined);
+        };
+        let notes = [
+            learner.then_some(MemberNote::Learner { stays: true }),
+            (named && has_notes).then_some(MemberNote::Named),
+        ];
+        for what in notes.into_iter().flatten() {
+            let noted = Body::NoteMember(NoteMember { node, what });
+            if let Proposed::Refused(reason) = self.leader.propose(&*self.cluster, noted).await.map_err(text)? {
+                return Err(reason);
+            }
+        }
+        Ok(joined)
+    }
+
+    /// Checks whether this node can take over as leader. The error is the reason why it should not.
+    async fn may_lead(&self, request: &[u8]) -> Result<Vec<u8>, String> {
+        let status = self.cluster.status();
+        if let Some(reason) = status.refuses.or(status.parked) {
+            return Err(reason);
+        }
+        if let Some(from) = self.upkeep.condition().votes_from() {
+            return Err(format!("it cannot vote until it has received entry {from} again"));
+        }
+        // An empty body requests no further checks. A parked leader sends one, for example.
+        let reason = match request {
+            [] => return Ok(Vec::new()),
+            request => TransferReason::from_bytes(request).map_err(|error| error.to_string())?,
+        };
+        match reason {
+            TransferReason::Slow { slowness } if !self.fitness.is_faster_than(slowness) => {
+                Err("it is as slow as the leader".to_owned())
+            }
+            TransferReason::Slow { .. } => Ok(Vec::new()),
+            TransferReason::Unreachable => {
+                let leader = self.group.other_leader().ok_or("the leader has changed")?;
+                Ok(reaches(&self.environment, &self.cluster.catalog(), leader)
+                    .await
+                    .to_bytes())
+            }
+        }
+    }
+
+    /// Returns the last entry that a member is known to have stored. The leader knows the exact index. Other nodes know
+    /// it as of the last digest comparison.
+    async fn last_stored_by(&self, request: &[u8]) -> Result<Vec<u8>, String> {
+        let mut reader = Reader::new(request);
+        let node = NodeId::decode(&mut reader).map_err(|error| error.to_string())?;
+        let members = self.group.view().members;
+        let matched = members
+            .into_iter()
+            .find(|member| member.node == node)
+            .and_then(|member| member.matched);
+        let mut stored = self.leader.peers().compared(node).max(matched.unwrap_or_default());
+        // The caller may not know the leader, so ask the leader on its behalf. The trailing byte marks a forwarded
+        // request, which is not forwarded again.
+        if let Some(leader) = self.group.other_leader().filter(|_| reader.left() == 0) {
+            let question = [node.to_bytes(), vec![1]].concat();
+            let caller = self.leader.caller(leader);
+            if let Ok(answer) = caller.call(Kind::Held, question, PEER_CALL_TIMEOUT).await {
+                stored = stored.max(Index::from_bytes(&answer).unwrap_or_default());
+            }
+        }
+        Ok(stored.to_bytes())
+    }
+
+    async fn outlook(&self, plan: &[u8]) -> Result<Vec<u8>, String> {
+        let plan: Option<PlanMembers> = Codec::from_bytes(plan).map_err(|error| error.to_string())?;
+        if self.group.is_leader() {
+            Ok(outlook(&self.group, &self.cluster.catalog(), plan.as_ref())
+                .await
+                .to_bytes())
+        } else {
+            Err("this node is not the leader".to_owned())
+        }
+    }
+
+    async fn propose(&self, body: Body) -> Result<Proposed, String> {
+        let decision = self.cluster.propose(body).await.map_err(|error| error.to_string())?;
+        Ok(decision.into())
+    }
+}
+
+/// Rejects any entry other than a node's own reports and registration.
+fn require_node_entry(body: Body) -> Result<Body, String> {
+    if body.any_node_may_submit() {
+        Ok(body)
+    } else {
+        Err("a node may only report and register itself".to_owned())
+    }
+}

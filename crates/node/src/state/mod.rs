@@ -1,0 +1,8 @@
+//! Node-local state that all other modules share: the applied state, log time, and the local metadata.
+
+pub(crate) mod applied_state;
+pub(crate) mod clocks;
+pub(crate) mod lifecycle;
+pub(crate) mod progress;
+pub(crate) mod quarantine;
+pub(crate) mod shared;

@@ -1,0 +1,30 @@
+//! Requests to the applier, which owns the checkpoints that snapshots and scrubs read.
+
+use std::sync::Arc;
+
+use environment::channel::oneshot;
+use machine::{Index, Scanned};
+use store::snapshot::Header;
+use store::state::View;
+
+use super::checkpoint::Done;
+use super::snapshots::StorageProblem;
+
+/// A view of all rows, and the index of the last entry that it reflects.
+pub type RowsAsOf = (Index, Arc<dyn View>);
+
+/// A control message for the applier.
+pub enum ApplierMessage {
+    /// A checkpoint has completed or failed.
+    Checkpointed(Result<Done, String>),
+    /// Create a snapshot from the next checkpoint.
+    Snapshot(oneshot::Sender<Result<Arc<Header>, StorageProblem>>),
+    /// Verify all data on disk as of the next checkpoint.
+    Scan(oneshot::Sender<Result<Scanned, StorageProblem>>),
+    /// Return a view of the rows as of the next checkpoint.
+    View(oneshot::Sender<Result<RowsAsOf, StorageProblem>>),
+    /// A snapshot or scrub has finished and no longer needs the stream files.
+    ListingReleased,
+    /// Write a checkpoint and stop.
+    Stop(oneshot::Sender<()>),
+}
