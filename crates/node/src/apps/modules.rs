@@ -7,13 +7,17 @@ use std::time::Duration;
 use environment::Moment;
 use host::{Registry, transform};
 use machine::{
-    ApplicationVersion, Body, Catalog, ChangeId, Code, Contract, Digest, Index, Machine, NodeReady, Readiness,
-    TransformError, Version,
+    ApplicationVersion, Body, Catalog, ChangeId, Code, Contract, Digest, Machine, NodeReady, Readiness, TransformError,
+    Version,
 };
+use parking_lot::RwLock;
 use tracing::{info, warn};
 
+use crate::background::{LeaderGate, Proposer, StateWatch};
+use crate::metrics::Metrics;
 use crate::state::applied_state::AppliedSummary;
-use crate::tasks::TaskContext;
+use crate::state::shared::SharedState;
+use crate::storage::maintenance::Maintenance;
 
 /// Delay before retrying a version that could not be prepared. The failure may have been local and transient.
 const RETRY_AFTER: Duration = Duration::from_secs(5);
@@ -29,65 +33,165 @@ struct Prepared {
 type PreparedVersions = BTreeMap<Key, Prepared>;
 type Key = (Code, String, u32, Digest, Option<Version>);
 
-pub async fn run(context: TaskContext) {
-    let mut seen = Index::default();
-    let mut found = PreparedVersions::new();
-    loop {
-        let AppliedSummary { applied, catalog, .. } = context.published.facts();
-        for version in catalog.needed() {
-            let key = key_of(&catalog, version);
-            if is_due(&context, version, found.get(&key)) {
-                let readiness = prepare(&context, &catalog, version.clone()).await;
-                record_result(&context, version, key, readiness, &mut found);
+/// The task that compiles and unloads versions.
+pub struct ModuleLoader {
+    pub watch: StateWatch,
+    pub proposer: Proposer,
+    pub gate: LeaderGate,
+    pub shared: Arc<RwLock<SharedState>>,
+    pub registry: Registry,
+    pub upkeep: Maintenance,
+    pub measures: Arc<Metrics>,
+}
+
+impl ModuleLoader {
+    pub async fn run(mut self) {
+        let mut found = PreparedVersions::new();
+        loop {
+            let AppliedSummary { applied, catalog, .. } = self.watch.state.facts();
+            for version in catalog.needed() {
+                let key = key_of(&catalog, version);
+                if self.is_due(version, found.get(&key)) {
+                    let readiness = self.prepare(&catalog, version.clone()).await;
+                    self.record_result(version, key, readiness, &mut found);
+                }
+            }
+            self.watch.state.prepared.set(applied);
+            self.free_unused(&mut found);
+            // A leader waits until it has applied its own report. During replay, an earlier entry may need this task to
+            // compile a module.
+            if !self.gate.is_stale_leader() {
+                self.report(&catalog, &found).await;
+            }
+            if !self.watch.changed().await {
+                return;
             }
         }
-        context.published.prepared.set(applied);
-        free_unused(&context, &mut found);
-        // A leader waits until it has applied its own report. During replay, an earlier entry may need this task to compile a module.
-        if !context.is_stale_leader() {
-            report(&context, &catalog, &found).await;
+    }
+
+    fn is_due(&self, version: &ApplicationVersion, found: Option<&Prepared>) -> bool {
+        match found {
+            None => true,
+            Some(prepared)
+                if matches!(prepared.readiness, Readiness::Ready { .. })
+                    && self.registry.is_ready(&version.code, &version.manifest) =>
+            {
+                false
+            }
+            Some(prepared) => self.watch.now() >= prepared.retry_at,
         }
-        if !context.wait_for_change(&mut seen).await {
+    }
+
+    fn record_result(
+        &self,
+        version: &ApplicationVersion,
+        key: Key,
+        readiness: Readiness,
+        found: &mut PreparedVersions,
+    ) {
+        let again = self.watch.now() + RETRY_AFTER;
+        let changed = found.get(&key).is_none_or(|before| before.readiness != readiness);
+        if changed {
+            log_readiness(version, &readiness);
+        }
+        found.insert(
+            key,
+            Prepared {
+                readiness,
+                retry_at: again,
+            },
+        );
+        if changed {
+            // Wake the applier, which may be parked waiting for this version.
+            self.watch.state.changed.set(self.watch.state.changed.get().next());
+        }
+    }
+
+    /// Frees the compiled code of versions that are no longer needed: those that were retired, aborted before they
+    /// became active, or removed with their application.
+    fn free_unused(&self, found: &mut PreparedVersions) {
+        let is_idle = |catalog: &Catalog, found: &PreparedVersions| {
+            let needed: BTreeSet<&Code> = catalog.needed().map(|version| &version.code).collect();
+            let idle = found.keys().filter(|(code, ..)| !needed.contains(code));
+            idle.cloned().collect::<Vec<Key>>()
+        };
+        if is_idle(&self.watch.catalog(), found).is_empty() {
             return;
         }
-    }
-}
-
-fn is_due(context: &TaskContext, version: &ApplicationVersion, found: Option<&Prepared>) -> bool {
-    match found {
-        None => true,
-        Some(prepared)
-            if matches!(prepared.readiness, Readiness::Ready { .. })
-                && context.registry.is_ready(&version.code, &version.manifest) =>
-        {
-            false
+        // The published catalog can lag, so check the state machine's catalog. Holding the lock blocks apply, so code
+        // cannot be freed between an entry's check for it and its call.
+        let shared = self.shared.read();
+        for key in is_idle(shared.machine.catalog(), found) {
+            let (code, application, number, ..) = &key;
+            self.registry.forget(code);
+            info!(
+                application,
+                version = number,
+                "unloaded a version that is no longer used"
+            );
+            found.remove(&key);
         }
-        Some(prepared) => context.environment.clock.now() >= prepared.retry_at,
     }
-}
 
-fn record_result(
-    context: &TaskContext,
-    version: &ApplicationVersion,
-    key: Key,
-    readiness: Readiness,
-    found: &mut PreparedVersions,
-) {
-    let again = context.environment.clock.now() + RETRY_AFTER;
-    let changed = found.get(&key).is_none_or(|before| before.readiness != readiness);
-    if changed {
-        log_readiness(version, &readiness);
+    /// Compiles a version on a worker thread.
+    async fn prepare(&self, catalog: &Arc<Catalog>, version: ApplicationVersion) -> Readiness {
+        let catalog = catalog.clone();
+        let (shared, registry, measures) = (self.shared.clone(), self.registry.clone(), self.measures.clone());
+        let compile = move || {
+            let module = match &version.code {
+                Code::Wasm { module, .. } => {
+                    let bytes = Machine::module_bytes(&shared.read().state, *module);
+                    Some(bytes.map_err(|error| error.to_string())?)
+                }
+                Code::Native => None,
+            };
+            let begun = measures.clock.now();
+            let prepared = registry.prepare(&version.manifest, &version.code, module.as_deref());
+            measures.compile.time(measures.clock.now() - begun);
+            let instrumented = prepared.map_err(|error| error.to_string())?;
+            compile_programs(&catalog, &version, &registry)?;
+            Ok(Digest(instrumented.0))
+        };
+        match self.upkeep.work("compile", compile).await {
+            Ok(instrumented) => Readiness::Ready { instrumented },
+            Err(reason) => {
+                self.measures.compile_failures.increment();
+                Readiness::Failed { reason }
+            }
+        }
     }
-    found.insert(
-        key,
-        Prepared {
+
+    /// Reports this node's readiness for each running upgrade, unless the log already contains the same report.
+    async fn report(&self, catalog: &Catalog, found: &PreparedVersions) {
+        for (id, change, upgrade) in catalog.upgrades().filter(|(_, change, _)| !change.stage.is_final()) {
+            let version = catalog
+                .applications
+                .get(&upgrade.application)
+                .and_then(|application| application.versions.get(&upgrade.to));
+            let Some(Prepared { readiness, .. }) = version.and_then(|version| found.get(&key_of(catalog, version)))
+            else {
+                continue;
+            };
+            let readiness = match self.watch.state.unfit(id) {
+                Some(reason) => Readiness::Failed { reason },
+                None => readiness.clone(),
+            };
+            if change.readiness.get(&self.proposer.node()) == Some(&readiness) {
+                continue;
+            }
+            self.send_report(id, readiness).await;
+        }
+    }
+
+    async fn send_report(&self, change: ChangeId, readiness: Readiness) {
+        let body = Body::NodeReady(NodeReady {
+            node: self.proposer.node(),
+            change,
             readiness,
-            retry_at: again,
-        },
-    );
-    if changed {
-        // Wake the applier, which may be parked waiting for this version.
-        context.published.changed.set(context.published.changed.get().next());
+        });
+        if let Err(error) = self.proposer.propose(body).await {
+            warn!(%change, %error, "cannot report readiness; retrying");
+        }
     }
 }
 
@@ -110,70 +214,12 @@ fn contract_of<'c>(catalog: &'c Catalog, version: &ApplicationVersion) -> Option
     catalog.contract(&version.manifest.application, version.manifest.version)
 }
 
-/// Frees the compiled code of versions that are no longer needed: those that were retired, aborted before they became
-/// active, or removed with their application.
-fn free_unused(context: &TaskContext, found: &mut PreparedVersions) {
-    let is_idle = |catalog: &Catalog, found: &PreparedVersions| {
-        let needed: BTreeSet<&Code> = catalog.needed().map(|version| &version.code).collect();
-        let idle = found.keys().filter(|(code, ..)| !needed.contains(code));
-        idle.cloned().collect::<Vec<Key>>()
-    };
-    if is_idle(&context.published.catalog(), found).is_empty() {
-        return;
-    }
-    // The published catalog can lag, so check the state machine's catalog. Holding the lock blocks apply, so code
-    // cannot be freed between an entry's check for it and its call.
-    let shared = context.shared.read();
-    for key in is_idle(shared.machine.catalog(), found) {
-        let (code, application, number, ..) = &key;
-        context.registry.forget(code);
-        info!(
-            application,
-            version = number,
-            "unloaded a version that is no longer used"
-        );
-        found.remove(&key);
-    }
-}
-
 fn log_readiness(version: &ApplicationVersion, readiness: &Readiness) {
     let (application, number) = (&version.manifest.application, version.manifest.version);
     match readiness {
         Readiness::Ready { .. } => info!(application, version = %number, "version is ready"),
         Readiness::Failed { reason } => {
             warn!(application, version = %number, reason, "version cannot run on this node")
-        }
-    }
-}
-
-/// Compiles a version on a worker thread.
-async fn prepare(context: &TaskContext, catalog: &Arc<Catalog>, version: ApplicationVersion) -> Readiness {
-    let catalog = catalog.clone();
-    let (shared, registry, measures) = (
-        context.shared.clone(),
-        context.registry.clone(),
-        context.measures.clone(),
-    );
-    let compile = move || {
-        let module = match &version.code {
-            Code::Wasm { module, .. } => {
-                let bytes = Machine::module_bytes(&shared.read().state, *module);
-                Some(bytes.map_err(|error| error.to_string())?)
-            }
-            Code::Native => None,
-        };
-        let begun = measures.clock.now();
-        let prepared = registry.prepare(&version.manifest, &version.code, module.as_deref());
-        measures.compile.time(measures.clock.now() - begun);
-        let instrumented = prepared.map_err(|error| error.to_string())?;
-        compile_programs(&catalog, &version, &registry)?;
-        Ok(Digest(instrumented.0))
-    };
-    match context.upkeep.work("compile", compile).await {
-        Ok(instrumented) => Readiness::Ready { instrumented },
-        Err(reason) => {
-            context.measures.compile_failures.increment();
-            Readiness::Failed { reason }
         }
     }
 }
@@ -199,36 +245,4 @@ fn compile_programs(catalog: &Catalog, version: &ApplicationVersion, registry: &
         })?;
     }
     Ok(())
-}
-
-/// Reports this node's readiness for each running upgrade, unless the log already contains the same report.
-async fn report(context: &TaskContext, catalog: &Catalog, found: &PreparedVersions) {
-    for (id, change, upgrade) in catalog.upgrades().filter(|(_, change, _)| !change.stage.is_final()) {
-        let version = catalog
-            .applications
-            .get(&upgrade.application)
-            .and_then(|application| application.versions.get(&upgrade.to));
-        let Some(Prepared { readiness, .. }) = version.and_then(|version| found.get(&key_of(catalog, version))) else {
-            continue;
-        };
-        let readiness = match context.published.unfit(id) {
-            Some(reason) => Readiness::Failed { reason },
-            None => readiness.clone(),
-        };
-        if change.readiness.get(&context.node) == Some(&readiness) {
-            continue;
-        }
-        send_report(context, id, readiness).await;
-    }
-}
-
-async fn send_report(context: &TaskContext, change: ChangeId, readiness: Readiness) {
-    let body = Body::NodeReady(NodeReady {
-        node: context.node,
-        change,
-        readiness,
-    });
-    if let Err(error) = context.leader.propose(&*context.cluster, body).await {
-        warn!(%change, %error, "cannot report readiness; retrying");
-    }
 }

@@ -1,81 +1,93 @@
 //! Row verification before a switch, if the upgrade requests it. A node that the leader assigns converts every stored
 //! row to the new shape and back, concurrently with apply, and reports the result through the log.
 
-use machine::{Body, Catalog, ChangeId, Index, Stage, Stop, VerificationReport, VerifiedRows, verify_rows};
+use host::Registry;
+use machine::{Body, Catalog, ChangeId, Stage, Stop, VerificationReport, VerifiedRows, verify_rows};
 use tracing::{debug, warn};
 
+use crate::background::{Proposer, StateWatch};
 use crate::limits::VERIFICATION_RETRY;
-use crate::tasks::TaskContext;
+use crate::storage::maintenance::Maintenance;
 
-/// Verifies this node's rows whenever the leader assigns it.
-pub async fn run(context: TaskContext) {
-    let mut seen = Index::default();
-    let mut found: Option<(ChangeId, VerifiedRows)> = None;
-    while context.wait_for_change(&mut seen).await {
-        let catalog = context.published.catalog();
-        let Some(id) = assigned_change(&context, &catalog) else {
-            continue;
-        };
-        let rows = match found.take().filter(|(known, _)| *known == id) {
-            Some((_, rows)) => rows,
-            None => match verify(&context, &catalog, id).await {
-                Ok(rows) => rows,
-                Err(Stop::Fault(reason)) => {
-                    warn!(change = %id, reason, "internal error while verifying the stored rows");
-                    let why = format!("the stored rows could not be verified on this node: {reason}");
-                    context.published.mark_unfit(id, &why);
-                    continue;
-                }
-                Err(stop) => {
-                    let error = stop.reason();
-                    warn!(change = %id, error, "cannot verify the stored rows; retrying");
-                    context.environment.sleep(VERIFICATION_RETRY).await;
-                    continue;
-                }
-            },
-        };
-        // Report the result even if verification took so long that other nodes have been assigned.
-        let (node, verified) = (context.node, rows.clone());
-        let body = Body::Verified(VerificationReport {
-            node,
-            change: id,
-            rows: verified,
-        });
-        if let Err(error) = context.leader.propose(&*context.cluster, body).await {
-            debug!(change = %id, %error, "cannot report the verification result; retrying");
+/// The task that verifies this node's rows.
+pub struct RowVerifier {
+    pub watch: StateWatch,
+    pub proposer: Proposer,
+    pub registry: Registry,
+    pub upkeep: Maintenance,
+}
+
+impl RowVerifier {
+    /// Verifies this node's rows whenever the leader assigns it.
+    pub async fn run(mut self) {
+        let mut found: Option<(ChangeId, VerifiedRows)> = None;
+        while self.watch.changed().await {
+            let catalog = self.watch.catalog();
+            let Some(id) = self.assigned_change(&catalog) else {
+                continue;
+            };
+            let rows = match found.take().filter(|(known, _)| *known == id) {
+                Some((_, rows)) => rows,
+                None => match self.verify(&catalog, id).await {
+                    Ok(rows) => rows,
+                    Err(Stop::Fault(reason)) => {
+                        warn!(change = %id, reason, "internal error while verifying the stored rows");
+                        let why = format!("the stored rows could not be verified on this node: {reason}");
+                        self.watch.state.mark_unfit(id, &why);
+                        continue;
+                    }
+                    Err(stop) => {
+                        let error = stop.reason();
+                        warn!(change = %id, error, "cannot verify the stored rows; retrying");
+                        self.watch.environment.sleep(VERIFICATION_RETRY).await;
+                        continue;
+                    }
+                },
+            };
+            // Report the result even if verification took so long that other nodes have been assigned.
+            let (node, verified) = (self.proposer.node(), rows.clone());
+            let body = Body::Verified(VerificationReport {
+                node,
+                change: id,
+                rows: verified,
+            });
+            if let Err(error) = self.proposer.propose(body).await {
+                debug!(change = %id, %error, "cannot report the verification result; retrying");
+            }
+            found = Some((id, rows));
         }
-        found = Some((id, rows));
     }
-}
 
-/// Returns a change for which this node is assigned to verify its rows and has not reported yet.
-fn assigned_change(context: &TaskContext, catalog: &Catalog) -> Option<ChangeId> {
-    let waits =
-        |(_, rehearsal): &(&ChangeId, &machine::Rehearsal)| rehearsal.data.waiting().any(|node| node == context.node);
-    let mut ids = catalog.rehearsals.iter().filter(waits).map(|(id, _)| *id);
-    ids.find(|id| {
-        let change = catalog.changes.get(id);
-        change.is_some_and(|change| change.stage == Stage::Ready) && context.published.unfit(*id).is_none()
-    })
-}
+    /// Returns a change for which this node is assigned to verify its rows and has not reported yet.
+    fn assigned_change(&self, catalog: &Catalog) -> Option<ChangeId> {
+        let waits = |(_, rehearsal): &(&ChangeId, &machine::Rehearsal)| {
+            rehearsal.data.waiting().any(|node| node == self.proposer.node())
+        };
+        let mut ids = catalog.rehearsals.iter().filter(waits).map(|(id, _)| *id);
+        ids.find(|id| {
+            let change = catalog.changes.get(id);
+            change.is_some_and(|change| change.stage == Stage::Ready) && self.watch.state.unfit(*id).is_none()
+        })
+    }
 
-async fn verify(context: &TaskContext, catalog: &Catalog, id: ChangeId) -> Result<VerifiedRows, Stop> {
-    let (as_of, view) = context.upkeep.view().await.map_err(Stop::Halt)?;
-    let (catalog, registry, published) = (catalog.clone(), context.registry.clone(), context.published.clone());
-    let look = move || {
-        let mut converter = registry.host();
-        let should_continue = || !published.changed.is_closed();
-        let mut rows = verify_rows(
-            &catalog,
-            id,
-            &*view,
-            &mut converter,
-            &host::same_document,
-            &should_continue,
-        )?;
-        rows.as_of = as_of;
-        Ok(rows)
-    };
-    let looked = context.upkeep.work("verify", move || Ok(Stop::catch_panic(look))).await;
-    looked.map_err(Stop::Halt)?
+    async fn verify(&self, catalog: &Catalog, id: ChangeId) -> Result<VerifiedRows, Stop> {
+        let (as_of, view) = self.upkeep.view().await.map_err(Stop::Halt)?;
+        let (catalog, registry, published) = (catalog.clone(), self.registry.clone(), self.watch.state.clone());
+        let look = move || {
+            let mut converter = registry.host();
+            let should_continue = || !published.changed.is_closed();
+            let mut rows = verify_rows(
+                &catalog,
+                id,
+                &*view,
+                &mut converter,
+                &host::same_document,
+                &should_continue,
+            )?;
+            rows.as_of = as_of;
+            Ok(rows)
+        };
+        let looked = self.upkeep.work("verify", move || Ok(Stop::catch_panic(look))).await;
+        looked.map_err(Stop::Halt)?
+    }
 }

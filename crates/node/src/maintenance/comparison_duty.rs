@@ -5,7 +5,7 @@ use std::time::Duration;
 use environment::Moment;
 use machine::Body;
 
-use super::snapshots::scan_interval;
+use super::scrub::scan_interval;
 use crate::background::{Due, Duty, LeaderView};
 use crate::limits::COMPARE_RETRY;
 

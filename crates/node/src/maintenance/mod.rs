@@ -2,4 +2,7 @@
 
 pub(crate) mod comparison_duty;
 pub(crate) mod digest_comparison;
+pub(crate) mod disk_monitor;
+pub(crate) mod local_metadata;
+pub(crate) mod scrub;
 pub(crate) mod snapshots;

@@ -2,103 +2,170 @@
 //! they have caught up, and carries out planned changes of voters.
 
 use std::collections::BTreeSet;
+use std::sync::Arc;
 use std::time::Duration;
 
 use environment::timeout;
-use machine::{Catalog, Feature, Index, NodeId, Roster, Stage, Way};
+use machine::{Catalog, Feature, NodeId, Reads, Roster, Stage, Way};
+use store::log::Log;
 use tracing::{info, warn};
 
+use super::followers::Followers;
 use super::leadership::hand_over_to;
 use super::probes::responsive_members;
-use crate::raft::View;
-use crate::tasks::TaskContext;
+use crate::background::StateWatch;
+use crate::raft::{Group, View};
 
 /// Timeout for a membership change, which completes when its entry is applied.
 const MEMBERS_TIMEOUT: Duration = Duration::from_secs(5);
 
-pub async fn run(context: TaskContext) {
-    let mut seen = Index::default();
-    while context.wait_for_change(&mut seen).await {
-        let view = context.group.view();
-        let now = context.environment.clock.now();
-        let caught_up = context.followers.observe(&view.members, &context.log, view.last, now);
-        // A membership change continues in Raft after the timeout, so this task need not wait for it indefinitely.
-        let taken = timeout(
-            &context.environment,
-            MEMBERS_TIMEOUT,
-            reconcile(&context, &view, &caught_up),
-        )
-        .await;
-        if taken.is_err() {
-            warn!("a membership change is taking a long time; checking again");
-        }
-    }
+/// The leader's task that changes the Raft membership.
+#[derive(Clone)]
+pub struct MembershipReconciler {
+    pub watch: StateWatch,
+    pub group: Group,
+    pub log: Log,
+    pub followers: Followers,
+    pub reads: Arc<dyn Reads>,
 }
 
-async fn reconcile(context: &TaskContext, view: &View, caught_up: &BTreeSet<NodeId>) {
-    let catalog = context.published.catalog();
-    if context.published.facts().applied < view.members_at {
-        // The catalog does not reflect the current Raft membership yet. A new leader must first apply the missing
-        // entries.
-        return;
-    }
-    if view.joint {
-        // This joint configuration was left by a former leader, because this task completes each of its own changes
-        // before starting the next.
-        if let Err(error) = context.group.finish_joint_change().await {
-            warn!(%error, "cannot finish the membership change yet");
+impl MembershipReconciler {
+    pub async fn run(mut self) {
+        while self.watch.changed().await {
+            let view = self.group.view();
+            let now = self.watch.now();
+            let caught_up = self.followers.observe(&view.members, &self.log, view.last, now);
+            // A membership change continues in Raft after the timeout, so this task need not wait for it indefinitely.
+            let taken = timeout(
+                &self.watch.environment,
+                MEMBERS_TIMEOUT,
+                self.reconcile(&view, &caught_up),
+            )
+            .await;
+            if taken.is_err() {
+                warn!("a membership change is taking a long time; checking again");
+            }
         }
-        return;
     }
-    // Remove learners whose node never joined and whose plan was aborted.
-    let orphans = view.members.iter().filter(|member| !member.voter);
-    let orphans = orphans.filter(|member| !catalog.cluster.nodes.contains_key(&member.node));
-    let orphans: BTreeSet<NodeId> = orphans.map(|member| member.node).collect();
-    if catalog.has(Feature::Members) && !orphans.is_empty() {
-        if let Err(error) = context.group.drop_learners(&orphans).await {
-            warn!(%error, "cannot remove abandoned learners yet");
-        }
-        return;
-    }
-    match catalog.members_change() {
-        Some((_, record, roster)) if record.stage == Stage::Switched => change(context, view, &catalog, roster).await,
-        change => admit_nodes(context, view, &catalog, (caught_up, change.is_some())).await,
-    }
-}
 
-/// Adds a registered node as a learner, or promotes an eligible learner. No learner is promoted while a membership
-/// change is `planned`, because the plan determines the next voters.
-async fn admit_nodes(
-    context: &TaskContext,
-    view: &View,
-    catalog: &Catalog,
-    (caught_up, planned): (&BTreeSet<NodeId>, bool),
-) {
-    for (node, known) in &catalog.cluster.nodes {
-        let result = match view.members.iter().find(|member| member.node == *node) {
-            None => {
-                let added = context.group.add_learner(*node, &known.peer_address).await;
-                added.map(|()| "added a node as a learner")
+    async fn reconcile(&self, view: &View, caught_up: &BTreeSet<NodeId>) {
+        let catalog = self.watch.catalog();
+        if self.watch.state.facts().applied < view.members_at {
+            // The catalog does not reflect the current Raft membership yet. A new leader must first apply the missing
+            // entries.
+            return;
+        }
+        if view.joint {
+            // This joint configuration was left by a former leader, because this task completes each of its own changes
+            // before starting the next.
+            if let Err(error) = self.group.finish_joint_change().await {
+                warn!(%error, "cannot finish the membership change yet");
             }
-            Some(member) if member.voter => continue,
-            Some(_) => {
-                if planned || !caught_up.contains(node) || !is_promotable(catalog, *node) {
-                    continue;
-                }
-                // The node's notes follow its registration in the log, and a new leader may not have applied them yet.
-                if context.cluster.fresh().await.is_err() || !is_promotable(&context.published.catalog(), *node) {
-                    return;
-                }
-                let promoted = context.group.promote(*node).await;
-                promoted.map(|()| "promoted a caught-up learner to voter")
+            return;
+        }
+        // Remove learners whose node never joined and whose plan was aborted.
+        let orphans = view.members.iter().filter(|member| !member.voter);
+        let orphans = orphans.filter(|member| !catalog.cluster.nodes.contains_key(&member.node));
+        let orphans: BTreeSet<NodeId> = orphans.map(|member| member.node).collect();
+        if catalog.has(Feature::Members) && !orphans.is_empty() {
+            if let Err(error) = self.group.drop_learners(&orphans).await {
+                warn!(%error, "cannot remove abandoned learners yet");
             }
+            return;
+        }
+        match catalog.members_change() {
+            Some((_, record, roster)) if record.stage == Stage::Switched => self.change(view, &catalog, roster).await,
+            change => self.admit_nodes(view, &catalog, caught_up, change.is_some()).await,
+        }
+    }
+
+    /// Adds a registered node as a learner, or promotes an eligible learner. No learner is promoted while a membership
+    /// change is `planned`, because the plan determines the next voters.
+    async fn admit_nodes(&self, view: &View, catalog: &Catalog, caught_up: &BTreeSet<NodeId>, planned: bool) {
+        for (node, known) in &catalog.cluster.nodes {
+            let result = match view.members.iter().find(|member| member.node == *node) {
+                None => {
+                    let added = self.group.add_learner(*node, &known.peer_address).await;
+                    added.map(|()| "added a node as a learner")
+                }
+                Some(member) if member.voter => continue,
+                Some(_) => {
+                    if planned || !caught_up.contains(node) || !is_promotable(catalog, *node) {
+                        continue;
+                    }
+                    // The node's notes follow its registration in the log, and a new leader may not have applied them
+                    // yet.
+                    if self.reads.fresh().await.is_err() || !is_promotable(&self.watch.catalog(), *node) {
+                        return;
+                    }
+                    let promoted = self.group.promote(*node).await;
+                    promoted.map(|()| "promoted a caught-up learner to voter")
+                }
+            };
+            match result {
+                Ok(what) => info!(%node, name = known.name, what),
+                Err(error) => warn!(%node, %error, "cannot add or promote the node yet"),
+            }
+            // The membership may have changed, so reread it before handling the next node.
+            return;
+        }
+    }
+
+    /// Changes the Raft configuration to the planned members. A leader that will not be a voter transfers leadership
+    /// first.
+    async fn change(&self, view: &View, catalog: &Catalog, roster: &Roster) {
+        let (voters, beside) = (&roster.after, &catalog.cluster.members.beside);
+        let is_unknown = |node: &&NodeId| !view.members.iter().any(|member| member.node == **node);
+        if let Some(node) = voters.iter().find(is_unknown) {
+            // A node that becomes a voter before it has the data may not even be a learner yet.
+            let address = catalog.cluster.nodes.get(node).map(|known| known.peer_address.as_str());
+            if let Err(error) = self.group.add_learner(*node, address.unwrap_or_default()).await {
+                warn!(%node, %error, "cannot add the node as a learner yet");
+            }
+            return;
+        }
+        // Once the change starts, writes also require a majority of the new voters, and the change cannot be undone.
+        if (voters & &responsive_members(&self.group).await).len() * 2 <= voters.len() {
+            return;
+        }
+        let with_vote = |votes: bool| -> BTreeSet<NodeId> {
+            let members = view.members.iter().filter(|member| member.voter == votes);
+            members.map(|member| member.node).collect()
         };
-        match result {
-            Ok(what) => info!(%node, name = known.name, what),
-            Err(error) => warn!(%node, %error, "cannot add or promote the node yet"),
+        let now = with_vote(true);
+        let dropped = &with_vote(false) & &beside.dropped;
+        if now == *voters && dropped.is_empty() {
+            // Raft has completed the change, and the result will be applied soon.
+            return;
         }
-        // The membership may have changed, so reread it before handling the next node.
-        return;
+        let changed = match () {
+            () if now == *voters => self.group.drop_learners(&dropped).await,
+            () if !voters.contains(&self.group.node()) && !voters.is_disjoint(&now) => {
+                let staying: Vec<NodeId> = voters.iter().copied().collect();
+                hand_over_to(&self.watch.environment, &self.group, self.group.node(), &staying).await;
+                return;
+            }
+            // Check the difference again, because another node may have been promoted since the plan was made.
+            () if beside.way == Way::OneStep && now.symmetric_difference(voters).count() == 1 => {
+                self.group.set_voters_at_once(voters).await
+            }
+            // None of the new voters is a voter yet, so transfer leadership to one of them during the joint
+            // configuration and let it finish the change. If this leader removed itself, the new voters would not hold
+            // an election until its lease expired.
+            () if voters.is_disjoint(&now) => {
+                let begun = self.group.begin_voters(voters).await;
+                if begun.is_ok() {
+                    let staying: Vec<NodeId> = voters.iter().copied().collect();
+                    hand_over_to(&self.watch.environment, &self.group, self.group.node(), &staying).await;
+                }
+                begun
+            }
+            () => self.group.set_voters(voters).await,
+        };
+        match changed {
+            Ok(()) => info!(?voters, "membership changed"),
+            Err(error) => warn!(%error, "cannot change the membership yet"),
+        }
     }
 }
 
@@ -106,60 +173,4 @@ async fn admit_nodes(
 fn is_promotable(catalog: &Catalog, node: NodeId) -> bool {
     let replaces = catalog.has(Feature::Members) && catalog.namesake(node).is_some();
     !replaces && !catalog.member_attributes(node).learner
-}
-
-/// Changes the Raft configuration to the planned members. A leader that will not be a voter transfers leadership first.
-async fn change(context: &TaskContext, view: &View, catalog: &Catalog, roster: &Roster) {
-    let (voters, beside) = (&roster.after, &catalog.cluster.members.beside);
-    let is_unknown = |node: &&NodeId| !view.members.iter().any(|member| member.node == **node);
-    if let Some(node) = voters.iter().find(is_unknown) {
-        // A node that becomes a voter before it has the data may not even be a learner yet.
-        let address = catalog.cluster.nodes.get(node).map(|known| known.peer_address.as_str());
-        if let Err(error) = context.group.add_learner(*node, address.unwrap_or_default()).await {
-            warn!(%node, %error, "cannot add the node as a learner yet");
-        }
-        return;
-    }
-    // Once the change starts, writes also require a majority of the new voters, and the change cannot be undone.
-    if (voters & &responsive_members(&context.group).await).len() * 2 <= voters.len() {
-        return;
-    }
-    let with_vote = |votes: bool| -> BTreeSet<NodeId> {
-        let members = view.members.iter().filter(|member| member.voter == votes);
-        members.map(|member| member.node).collect()
-    };
-    let now = with_vote(true);
-    let dropped = &with_vote(false) & &beside.dropped;
-    if now == *voters && dropped.is_empty() {
-        // Raft has completed the change, and the result will be applied soon.
-        return;
-    }
-    let changed = match () {
-        () if now == *voters => context.group.drop_learners(&dropped).await,
-        () if !voters.contains(&context.node) && !voters.is_disjoint(&now) => {
-            let staying: Vec<NodeId> = voters.iter().copied().collect();
-            hand_over_to(&context.environment, &context.group, context.node, &staying).await;
-            return;
-        }
-        // Check the difference again, because another node may have been promoted since the plan was made.
-        () if beside.way == Way::OneStep && now.symmetric_difference(voters).count() == 1 => {
-            context.group.set_voters_at_once(voters).await
-        }
-        // None of the new voters is a voter yet, so transfer leadership to one of them during the joint configuration
-        // and let it finish the change. If this leader removed itself, the new voters would not hold an election until
-        // its lease expired.
-        () if voters.is_disjoint(&now) => {
-            let begun = context.group.begin_voters(voters).await;
-            if begun.is_ok() {
-                let staying: Vec<NodeId> = voters.iter().copied().collect();
-                hand_over_to(&context.environment, &context.group, context.node, &staying).await;
-            }
-            begun
-        }
-        () => context.group.set_voters(voters).await,
-    };
-    match changed {
-        Ok(()) => info!(?voters, "membership changed"),
-        Err(error) => warn!(%error, "cannot change the membership yet"),
-    }
 }

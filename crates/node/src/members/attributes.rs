@@ -1,26 +1,25 @@
 //! Publishes a member's attributes other than its name and addresses. Also clears its drained flag after a restart.
 
 use environment::timeout;
-use machine::{Body, Feature, Index, MemberAttributes, MemberNote, NoteMember};
+use machine::{Body, Feature, MemberAttributes, MemberNote, NoteMember};
 use tracing::warn;
 
+use crate::background::{Proposer, StateWatch};
 use crate::limits::ANNOUNCE_RETRY;
-use crate::tasks::TaskContext;
 
 /// Runs until the catalog matches `own`, which contains the configured zone, the Kafka address, and whether the node
 /// was named explicitly.
-pub async fn run(context: TaskContext, own: MemberAttributes) {
-    let mut seen = Index::default();
-    while context.wait_for_change(&mut seen).await {
-        let catalog = context.published.catalog();
-        if !catalog.has(Feature::Members) || !catalog.cluster.nodes.contains_key(&context.node) {
+pub async fn run(mut watch: StateWatch, proposer: Proposer, own: MemberAttributes) {
+    while watch.changed().await {
+        let catalog = watch.catalog();
+        if !catalog.has(Feature::Members) || !catalog.cluster.nodes.contains_key(&proposer.node()) {
             continue;
         }
         // The local state may be stale after a restart.
-        if context.cluster.fresh().await.is_err() {
+        if proposer.catch_up().await.is_err() {
             continue;
         }
-        let notes = context.published.catalog().member_attributes(context.node);
+        let notes = watch.catalog().member_attributes(proposer.node());
         let what = match () {
             () if notes.drained => MemberNote::Drained { is: false },
             () if own.named && !notes.named => MemberNote::Named,
@@ -31,16 +30,16 @@ pub async fn run(context: TaskContext, own: MemberAttributes) {
             () => return,
         };
         let note = NoteMember {
-            node: context.node,
+            node: proposer.node(),
             what,
         };
-        if let Err(error) = context.leader.propose(&*context.cluster, Body::NoteMember(note)).await {
+        if let Err(error) = proposer.propose(Body::NoteMember(note)).await {
             warn!(%error, "cannot publish this node's attributes yet");
         }
-        let noted = context
-            .published
+        let noted = watch
+            .state
             .changed
-            .until(|| context.published.catalog().member_attributes(context.node) != notes);
-        timeout(&context.environment, ANNOUNCE_RETRY, noted).await.ok();
+            .until(|| watch.catalog().member_attributes(proposer.node()) != notes);
+        timeout(&watch.environment, ANNOUNCE_RETRY, noted).await.ok();
     }
 }

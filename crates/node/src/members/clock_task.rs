@@ -1,84 +1,98 @@
 //! Polls the other members' clocks. Every node does this, so that a new leader already knows the time. A node logs a
 //! warning if its own clock is skewed. The round-trip times also measure the latency between members.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use machine::NodeId;
 use machine::log::codec::Codec;
 use tracing::{info, warn};
 
+use crate::background::StateWatch;
 use crate::limits::{CLOCK_CALL_TIMEOUT, CLOCK_INTERVAL, CLOCK_SKEW_MAX};
+use crate::metrics::Metrics;
 use crate::peer::frames::Kind;
 use crate::peer::latency::Latencies;
-use crate::tasks::TaskContext;
+use crate::raft::Group;
+use crate::state::clocks::Clocks;
 
-pub async fn run(context: TaskContext) {
-    let mut distances = Latencies::default();
-    let (mut was_off, mut was_ahead) = (false, false);
-    loop {
-        let members = context.group.view().members;
-        let others = members.iter().filter(|member| member.node != context.node);
-        let polls = others.map(|member| poll_clock(&context, member.node));
-        for (node, took) in futures::future::join_all(polls).await.into_iter().flatten() {
-            distances.record(node, took);
+/// The task that polls the members' clocks.
+pub struct ClockPoller {
+    pub watch: StateWatch,
+    pub group: Group,
+    pub clocks: Clocks,
+    pub measures: Arc<Metrics>,
+}
+
+impl ClockPoller {
+    pub async fn run(self) {
+        let mut distances = Latencies::default();
+        let (mut was_off, mut was_ahead) = (false, false);
+        loop {
+            let members = self.group.view().members;
+            let others = members.iter().filter(|member| member.node != self.group.node());
+            let polls = others.map(|member| self.poll_clock(member.node));
+            for (node, took) in futures::future::join_all(polls).await.into_iter().flatten() {
+                distances.record(node, took);
+            }
+            distances.adjust_pace(
+                &self.watch.environment,
+                members.iter().filter(|member| member.voter).map(|member| member.node),
+            );
+            was_off = self.report_skew(was_off);
+            was_ahead = self.report_log_time_ahead(was_ahead);
+            if !self.watch.pause(CLOCK_INTERVAL).await {
+                return;
+            }
         }
-        distances.adjust_pace(
-            &context.environment,
-            members.iter().filter(|member| member.voter).map(|member| member.node),
-        );
-        was_off = report_skew(&context, was_off);
-        was_ahead = report_log_time_ahead(&context, was_ahead);
-        if !context.pause(CLOCK_INTERVAL).await {
-            return;
+    }
+
+    /// Reads a member's clock and returns the round-trip time. A response after the timeout is ignored.
+    async fn poll_clock(&self, node: NodeId) -> Option<(NodeId, Duration)> {
+        let begun = self.watch.now();
+        let caller = self.group.caller(node);
+        let answer = caller.call(Kind::Clock, Vec::new(), CLOCK_CALL_TIMEOUT).await.ok()?;
+        let took = self.watch.now() - begun;
+        let shown = u64::from_bytes(&answer).ok()?;
+        // Assume that the response took half of the round trip.
+        let one_way_ms = u64::try_from(took.as_millis() / 2).unwrap_or(u64::MAX);
+        self.clocks.record(node, shown.saturating_add(one_way_ms));
+        Some((node, took))
+    }
+
+    /// Logs once when this node's clock becomes skewed, and once when it recovers. Returns whether it is skewed.
+    fn report_skew(&self, was_off: bool) -> bool {
+        let off_ms = self.clocks.skew_ms();
+        self.measures.clock_skew_ms.set(off_ms.unsigned_abs());
+        let is_off = u128::from(off_ms.unsigned_abs()) > CLOCK_SKEW_MAX.as_millis();
+        match (was_off, is_off) {
+            (false, true) => warn!(
+                node = %self.group.node(),
+                off_ms,
+                "this node's clock differs from the majority of the voters' clocks; synchronize it (log time follows \
+                     the majority)"
+            ),
+            (true, false) => info!(node = %self.group.node(), "this node's clock is synchronized again"),
+            (false, false) | (true, true) => {}
         }
+        is_off
     }
-}
 
-/// Reads a member's clock and returns the round-trip time. A response after the timeout is ignored.
-async fn poll_clock(context: &TaskContext, node: NodeId) -> Option<(NodeId, Duration)> {
-    let begun = context.environment.clock.now();
-    let caller = context.group.caller(node);
-    let answer = caller.call(Kind::Clock, Vec::new(), CLOCK_CALL_TIMEOUT).await.ok()?;
-    let took = context.environment.clock.now() - begun;
-    let shown = u64::from_bytes(&answer).ok()?;
-    // Assume that the response took half of the round trip.
-    let one_way_ms = u64::try_from(took.as_millis() / 2).unwrap_or(u64::MAX);
-    context.clocks.record(node, shown.saturating_add(one_way_ms));
-    Some((node, took))
-}
-
-/// Logs once when this node's clock becomes skewed, and once when it recovers. Returns whether it is skewed.
-fn report_skew(context: &TaskContext, was_off: bool) -> bool {
-    let off_ms = context.clocks.skew_ms();
-    context.measures.clock_skew_ms.set(off_ms.unsigned_abs());
-    let is_off = u128::from(off_ms.unsigned_abs()) > CLOCK_SKEW_MAX.as_millis();
-    match (was_off, is_off) {
-        (false, true) => warn!(
-            node = %context.node,
-            off_ms,
-            "this node's clock differs from the majority of the voters' clocks; synchronize it (log time follows \
-                 the majority)"
-        ),
-        (true, false) => info!(node = %context.node, "this node's clock is synchronized again"),
-        (false, false) | (true, true) => {}
+    /// Logs once when log time gets ahead of the clocks, and once when they catch up. Returns whether it is ahead.
+    fn report_log_time_ahead(&self, was_ahead: bool) -> bool {
+        let ahead_ms = self.clocks.ahead_ms();
+        self.measures.log_ahead_ms.set(ahead_ms);
+        let is_ahead = u128::from(ahead_ms) > CLOCK_SKEW_MAX.as_millis();
+        match (was_ahead, is_ahead) {
+            (false, true) => warn!(
+                node = %self.group.node(),
+                ahead_ms,
+                "log time is ahead of the clocks because they were previously too fast; it advances 10% more slowly \
+                     until they catch up, which lengthens deadlines accordingly; keep the clocks synchronized"
+            ),
+            (true, false) => info!(node = %self.group.node(), "the clocks have caught up with log time"),
+            (false, false) | (true, true) => {}
+        }
+        is_ahead
     }
-    is_off
-}
-
-/// Logs once when log time gets ahead of the clocks, and once when they catch up. Returns whether it is ahead.
-fn report_log_time_ahead(context: &TaskContext, was_ahead: bool) -> bool {
-    let ahead_ms = context.clocks.ahead_ms();
-    context.measures.log_ahead_ms.set(ahead_ms);
-    let is_ahead = u128::from(ahead_ms) > CLOCK_SKEW_MAX.as_millis();
-    match (was_ahead, is_ahead) {
-        (false, true) => warn!(
-            node = %context.node,
-            ahead_ms,
-            "log time is ahead of the clocks because they were previously too fast; it advances 10% more slowly \
-                 until they catch up, which lengthens deadlines accordingly; keep the clocks synchronized"
-        ),
-        (true, false) => info!(node = %context.node, "the clocks have caught up with log time"),
-        (false, false) | (true, true) => {}
-    }
-    is_ahead
 }

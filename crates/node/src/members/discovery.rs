@@ -7,35 +7,36 @@ use std::time::Duration;
 
 use tracing::info;
 
-use crate::peer::address_book;
+use crate::background::StateWatch;
 use crate::peer::frames::{Dismissed, Hello};
-use crate::tasks::TaskContext;
+use crate::peer::{Peers, address_book};
+use crate::state::clocks::Clocks;
+use crate::state::lifecycle::Lifecycle;
 
 /// Interval between discovery attempts while the node cannot reach a majority.
 const DISCOVERY_INTERVAL: Duration = Duration::from_secs(1);
 /// Number of consecutive checks without a majority before discovery starts.
 const CHECKS_BEFORE_DISCOVERY: u32 = 3;
 
-pub async fn run(context: TaskContext, join: Option<String>) {
+pub async fn run(watch: StateWatch, clocks: Clocks, peers: Peers, lifecycle: Lifecycle, join: Option<String>) {
     let mut alone = 0;
-    while context.pause(DISCOVERY_INTERVAL).await {
+    while watch.pause(DISCOVERY_INTERVAL).await {
         // Do not test for a known leader: after a restart, the last leader is assumed until another is elected. A node
         // with no entries knows no voters, and only the member that it joined can tell it that it was removed.
-        let is_connected = !context.published.catalog().voters.is_empty() && context.clocks.sees_majority();
+        let is_connected = !watch.catalog().voters.is_empty() && clocks.sees_majority();
         alone = if is_connected { 0 } else { alone + 1 };
         if alone > CHECKS_BEFORE_DISCOVERY {
-            discover(&context, join.as_ref()).await;
+            discover(&peers, &lifecycle, join.as_ref()).await;
         }
     }
 }
 
 /// Announces this node's address to every member that it can discover.
-async fn discover(context: &TaskContext, join: Option<&String>) {
-    let peers = context.leader.peers();
+async fn discover(peers: &Peers, lifecycle: &Lifecycle, join: Option<&String>) {
     let hello = Hello {
         peer_address: peers.own_address().to_owned(),
         level_max: peers.level_max(),
-        ..Hello::new(peers.cluster(), context.node)
+        ..Hello::new(peers.cluster(), peers.node())
     };
     let heard = peers.address_book().into_values();
     let mut addresses: Vec<String> = join.cloned().into_iter().chain(heard).collect();
@@ -44,15 +45,15 @@ async fn discover(context: &TaskContext, join: Option<&String>) {
         if !visited.insert(address.clone()) {
             continue;
         }
-        let answer = match address_book::query(&context.environment, &address, &hello).await {
+        let answer = match address_book::query(peers.environment(), &address, &hello).await {
             Ok(answer) => answer,
             Err(error) => match Dismissed::of(&error) {
-                Some(why) => return context.upkeep.condition().removed(&why),
+                Some(why) => return lifecycle.removed(&why),
                 // A member that is down is asked again in the next round.
                 None => continue,
             },
         };
-        if answer.node != context.node && peers.record_address(answer.node, &address) {
+        if answer.node != peers.node() && peers.record_address(answer.node, &address) {
             info!(peer = %answer.node, address, "found a member at a new address");
         }
         addresses.extend(answer.known.into_values());

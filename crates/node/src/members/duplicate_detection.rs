@@ -7,9 +7,10 @@ use std::time::Duration;
 use machine::{ClusterId, NodeId};
 use tracing::{error, info};
 
-use crate::peer::address_book;
+use crate::background::StateWatch;
 use crate::peer::frames::Hello;
-use crate::tasks::TaskContext;
+use crate::peer::{Peers, address_book};
+use crate::state::applied_state::AppliedState;
 
 /// Interval between probes of members that have been seen at several addresses.
 const PROBE_INTERVAL: Duration = Duration::from_secs(2);
@@ -18,25 +19,25 @@ const PROBE_FAILURES_MAX: u32 = 3;
 
 type ProbeFailures = BTreeMap<(NodeId, String), u32>;
 
-pub async fn run(context: TaskContext) {
+pub async fn run(watch: StateWatch, peers: Peers) {
     let mut silent = ProbeFailures::new();
-    while context.pause(PROBE_INTERVAL).await {
-        let places = context.leader.peers().ambiguous_addresses();
+    while watch.pause(PROBE_INTERVAL).await {
+        let places = peers.ambiguous_addresses();
         silent.retain(|(node, address), _| places.get(node).is_some_and(|places| places.contains(address)));
         let mut duplicates = BTreeMap::new();
         for (node, addresses) in places {
-            let found = probe(&context, node, addresses, &mut silent).await;
+            let found = probe(&peers, node, addresses, &mut silent).await;
             if found.len() > 1 {
                 duplicates.insert(node, found);
             }
         }
-        report(&context, duplicates);
+        report(&watch.state, duplicates);
     }
 }
 
 /// Probes `addresses`, and returns the advertised address of each process that identifies itself as `node`.
 async fn probe(
-    context: &TaskContext,
+    peers: &Peers,
     node: NodeId,
     addresses: BTreeSet<String>,
     silent: &mut ProbeFailures,
@@ -45,7 +46,7 @@ async fn probe(
     let hello = Hello::new(ClusterId(0), NodeId(0));
     let mut found = BTreeSet::new();
     for address in addresses {
-        let answer = address_book::query(&context.environment, &address, &hello).await.ok();
+        let answer = address_book::query(peers.environment(), &address, &hello).await.ok();
         let answer = answer.filter(|answer| answer.node == node);
         // One process may be reachable at two addresses, so identify it by the address that it advertises.
         if let Some(here) = answer.and_then(|mut answer| answer.known.remove(&node)) {
@@ -56,14 +57,14 @@ async fn probe(
         let failures = silent.entry((node, address.clone())).or_default();
         *failures += 1;
         if *failures >= PROBE_FAILURES_MAX {
-            context.leader.peers().forget(node, &address);
+            peers.forget(node, &address);
         }
     }
     found
 }
 
-fn report(context: &TaskContext, duplicates: BTreeMap<NodeId, BTreeSet<String>>) {
-    let before = context.published.set_duplicates(duplicates.clone());
+fn report(state: &AppliedState, duplicates: BTreeMap<NodeId, BTreeSet<String>>) {
+    let before = state.set_duplicates(duplicates.clone());
     for (node, places) in &duplicates {
         if !before.contains_key(node) {
             let places = places.iter().map(String::as_str).collect::<Vec<_>>().join(" and ");

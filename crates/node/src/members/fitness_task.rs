@@ -2,21 +2,23 @@
 
 use std::time::Duration;
 
-use super::fitness::SyncStats;
-use crate::limits::FITNESS_INTERVAL;
-use crate::tasks::TaskContext;
+use store::log::Log;
 
-pub async fn run(context: TaskContext) {
-    let mut previous = SyncStats::default().sample(&context.log, Duration::ZERO);
+use super::fitness::{Fitness, SyncStats};
+use crate::background::StateWatch;
+use crate::limits::FITNESS_INTERVAL;
+
+pub async fn run(watch: StateWatch, log: Log, fitness: Fitness) {
+    let mut previous = SyncStats::default().sample(&log, Duration::ZERO);
     loop {
-        let begun = context.environment.clock.now();
-        if !context.pause(FITNESS_INTERVAL).await {
+        let begun = watch.now();
+        if !watch.pause(FITNESS_INTERVAL).await {
             return;
         }
-        let passed = context.environment.clock.now() - begun;
-        let now = previous.sample(&context.log, passed);
+        let passed = watch.now() - begun;
+        let now = previous.sample(&log, passed);
         let late = passed.saturating_sub(FITNESS_INTERVAL);
-        context.fitness.observe(late, (previous, now));
+        fitness.observe(late, (previous, now));
         previous = now;
     }
 }

@@ -6,14 +6,17 @@ use std::time::Duration;
 use environment::{Environment, Moment, timeout};
 use machine::log::codec::Codec;
 use machine::{Feature, Index, NodeId};
+use store::log::Log;
 use tracing::{info, warn};
 
+use super::fitness::Fitness;
 use super::probes::reaches;
+use crate::background::StateWatch;
 use crate::limits::{PEER_CALL_TIMEOUT, REACH_INTERVAL};
 use crate::peer::frames::Kind;
 use crate::peer::messages::TransferReason;
-use crate::raft::Group;
-use crate::tasks::TaskContext;
+use crate::raft::{Group, LeaderCalls};
+use crate::storage::disk_space::DiskSpace;
 
 /// Maximum time that a leader may be parked before it hands over. Compiling modules after a restart takes less time.
 const PARKED_MAX: Duration = Duration::from_secs(1);
@@ -23,50 +26,101 @@ const SLOW_TENURE_MIN: Duration = Duration::from_secs(60);
 /// Delay between handover attempts.
 const HANDOVER_RETRY: Duration = Duration::from_secs(10);
 
-pub async fn run(context: TaskContext) {
-    let mut seen = Index::default();
-    let mut tenure: Option<Tenure> = None;
-    while context.wait_for_change(&mut seen).await {
-        if !context.group.is_leader() {
-            tenure = None;
-            continue;
-        }
-        let (facts, now) = (context.published.facts(), context.environment.clock.now());
-        let tenure = tenure.get_or_insert(Tenure {
-            began: now,
-            handled: Index::default(),
-            parked_since: None,
-            next: now,
-            direct_commands: (now, context.fitness.direct_commands()),
-        });
-        tenure.parked_since = facts.parked.as_ref().map(|_| tenure.parked_since.unwrap_or(now));
-        let request = facts.catalog.cluster.members.asked_to_lead;
-        // Ignore requests from earlier terms, which have already succeeded or failed.
-        let is_new = |index| index > tenure.handled && context.log.term_at(index) == context.group.leader_term();
-        if let Some((index, node)) = request.filter(|(index, _)| is_new(*index)) {
-            tenure.handled = index;
-            if node != context.node {
-                hand_over_to(&context.environment, &context.group, context.node, &[node]).await;
+/// The task that decides whether this node should hand over leadership.
+pub struct LeadershipMonitor {
+    pub watch: StateWatch,
+    pub group: Group,
+    pub leader: LeaderCalls,
+    pub log: Log,
+    pub fitness: Fitness,
+    pub disk_space: DiskSpace,
+}
+
+impl LeadershipMonitor {
+    pub async fn run(mut self) {
+        let mut tenure: Option<Tenure> = None;
+        while self.watch.changed().await {
+            if !self.group.is_leader() {
+                tenure = None;
+                continue;
             }
-            continue;
+            let (facts, now) = (self.watch.state.facts(), self.watch.now());
+            let tenure = tenure.get_or_insert(Tenure {
+                began: now,
+                handled: Index::default(),
+                parked_since: None,
+                next: now,
+                direct_commands: (now, self.fitness.direct_commands()),
+            });
+            tenure.parked_since = facts.parked.as_ref().map(|_| tenure.parked_since.unwrap_or(now));
+            let request = facts.catalog.cluster.members.asked_to_lead;
+            // Ignore requests from earlier terms, which have already succeeded or failed.
+            let is_new = |index| index > tenure.handled && self.log.term_at(index) == self.group.leader_term();
+            if let Some((index, node)) = request.filter(|(index, _)| is_new(*index)) {
+                tenure.handled = index;
+                if node != self.group.node() {
+                    hand_over_to(&self.watch.environment, &self.group, self.group.node(), &[node]).await;
+                }
+                continue;
+            }
+            if now < tenure.next {
+                continue;
+            }
+            let (why, able) = match tenure.handover_reason(&self, now) {
+                Some((why, request)) => (why, self.query_candidates(request).await.0),
+                None if tenure.has_no_direct_clients(&self, now) => match self.reachable_candidates().await {
+                    // This was only a probe, so do not delay a handover for another reason.
+                    better if better.is_empty() => continue,
+                    better => ("clients cannot reach it", better),
+                },
+                None => continue,
+            };
+            if !able.is_empty() {
+                warn!(why, "this node is unfit to lead; transferring leadership");
+                hand_over_to(&self.watch.environment, &self.group, self.group.node(), &able).await;
+            }
+            tenure.next = self.watch.now() + HANDOVER_RETRY;
         }
-        if now < tenure.next {
-            continue;
+    }
+
+    /// If most members cannot connect to this node's client port, returns the candidates whose client ports this node
+    /// can reach. Otherwise returns no candidates.
+    async fn reachable_candidates(&self) -> Vec<NodeId> {
+        let (able, reached) = self.query_candidates(Some(TransferReason::Unreachable)).await;
+        if reached.iter().filter(|reached| !**reached).count() * 2 <= reached.len() {
+            return Vec::new();
         }
-        let (why, able) = match tenure.handover_reason(&context, now) {
-            Some((why, request)) => (why, query_candidates(&context, request).await.0),
-            None if tenure.has_no_direct_clients(&context, now) => match reachable_candidates(&context).await {
-                // This was only a probe, so do not delay a handover for another reason.
-                better if better.is_empty() => continue,
-                better => ("clients cannot reach it", better),
-            },
-            None => continue,
+        let catalog = self.watch.catalog();
+        let mut better = Vec::new();
+        for node in able {
+            if reaches(&self.watch.environment, &catalog, node).await {
+                better.push(node);
+            }
+        }
+        better
+    }
+
+    /// Returns the voters that report that they could lead, given this node's reason for handing over. If the reason is
+    /// reachability, also returns whether each of them can reach this node's client port. Nodes of the first release
+    /// cannot be queried, and are assumed to be able to lead.
+    async fn query_candidates(&self, why: Option<TransferReason>) -> (Vec<NodeId>, Vec<bool>) {
+        let catalog = self.watch.catalog();
+        let members = self.group.view().members;
+        let is_candidate = |member: &&crate::raft::MemberView| {
+            member.voter && member.alive && member.node != self.group.node() && !catalog.is_drained(member.node)
         };
-        if !able.is_empty() {
-            warn!(why, "this node is unfit to lead; transferring leadership");
-            hand_over_to(&context.environment, &context.group, context.node, &able).await;
+        let (mut able, mut reached) = (Vec::new(), Vec::new());
+        let request = why.map(|why| why.to_bytes()).unwrap_or_default();
+        for member in members.iter().filter(is_candidate) {
+            let caller = self.leader.caller(member.node);
+            if !catalog.has(Feature::Members) {
+                able.push(member.node);
+            } else if let Ok(answer) = caller.call(Kind::MayLead, request.clone(), PEER_CALL_TIMEOUT).await {
+                able.push(member.node);
+                reached.extend(bool::from_bytes(&answer).ok());
+            }
         }
-        tenure.next = context.environment.clock.now() + HANDOVER_RETRY;
+        (able, reached)
     }
 }
 
@@ -84,16 +138,20 @@ struct Tenure {
 
 impl Tenure {
     /// Returns the reason why this node should not lead, if any, and the condition to send to the candidates.
-    fn handover_reason(&self, context: &TaskContext, now: Moment) -> Option<(&'static str, Option<TransferReason>)> {
+    fn handover_reason(
+        &self,
+        monitor: &LeadershipMonitor,
+        now: Moment,
+    ) -> Option<(&'static str, Option<TransferReason>)> {
         let parked = self.parked_since.is_some_and(|since| now - since >= PARKED_MAX);
         match () {
             () if parked => Some(("it is parked", None)),
-            () if context.published.catalog().is_drained(context.node) => Some(("it is about to be stopped", None)),
+            () if monitor.watch.catalog().is_drained(monitor.group.node()) => Some(("it is about to be stopped", None)),
             // Nodes of the first release cannot report whether they have more disk space.
-            () if !context.published.catalog().has(Feature::Members) => None,
-            () if context.disk_space.is_low() => Some(("it is low on disk space", None)),
-            () if context.fitness.is_slow() && now - self.began >= SLOW_TENURE_MIN => {
-                let slowness = context.fitness.slowness();
+            () if !monitor.watch.catalog().has(Feature::Members) => None,
+            () if monitor.disk_space.is_low() => Some(("it is low on disk space", None)),
+            () if monitor.fitness.is_slow() && now - self.began >= SLOW_TENURE_MIN => {
+                let slowness = monitor.fitness.slowness();
                 Some(("it is slow", Some(TransferReason::Slow { slowness })))
             }
             () => None,
@@ -102,54 +160,14 @@ impl Tenure {
 
     /// Returns whether no client has sent a command directly to this node recently. Either there are no clients, or
     /// they cannot reach this node.
-    fn has_no_direct_clients(&mut self, context: &TaskContext, now: Moment) -> bool {
+    fn has_no_direct_clients(&mut self, monitor: &LeadershipMonitor, now: Moment) -> bool {
         let (at, before) = self.direct_commands;
         if now - at < REACH_INTERVAL {
             return false;
         }
-        self.direct_commands = (now, context.fitness.direct_commands());
-        self.direct_commands.1 == before && context.published.catalog().has(Feature::Members)
+        self.direct_commands = (now, monitor.fitness.direct_commands());
+        self.direct_commands.1 == before && monitor.watch.catalog().has(Feature::Members)
     }
-}
-
-/// If most members cannot connect to this node's client port, returns the candidates whose client ports this node can
-/// reach. Otherwise returns no candidates.
-async fn reachable_candidates(context: &TaskContext) -> Vec<NodeId> {
-    let (able, reached) = query_candidates(context, Some(TransferReason::Unreachable)).await;
-    if reached.iter().filter(|reached| !**reached).count() * 2 <= reached.len() {
-        return Vec::new();
-    }
-    let catalog = context.published.catalog();
-    let mut better = Vec::new();
-    for node in able {
-        if reaches(&context.environment, &catalog, node).await {
-            better.push(node);
-        }
-    }
-    better
-}
-
-/// Returns the voters that report that they could lead, given this node's reason for handing over. If the reason is
-/// reachability, also returns whether each of them can reach this node's client port. Nodes of the first release cannot
-/// be queried, and are assumed to be able to lead.
-async fn query_candidates(context: &TaskContext, why: Option<TransferReason>) -> (Vec<NodeId>, Vec<bool>) {
-    let catalog = context.published.catalog();
-    let members = context.group.view().members;
-    let is_candidate = |member: &&crate::raft::MemberView| {
-        member.voter && member.alive && member.node != context.node && !catalog.is_drained(member.node)
-    };
-    let (mut able, mut reached) = (Vec::new(), Vec::new());
-    let request = why.map(|why| why.to_bytes()).unwrap_or_default();
-    for member in members.iter().filter(is_candidate) {
-        let caller = context.leader.caller(member.node);
-        if !catalog.has(Feature::Members) {
-            able.push(member.node);
-        } else if let Ok(answer) = caller.call(Kind::MayLead, request.clone(), PEER_CALL_TIMEOUT).await {
-            able.push(member.node);
-            reached.extend(bool::from_bytes(&answer).ok());
-        }
-    }
-    (able, reached)
 }
 
 /// Timeout for a voter to take over after a transfer request.

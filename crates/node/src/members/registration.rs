@@ -1,64 +1,107 @@
 //! Registers this node's name and addresses. In a new cluster, proposes the genesis entry instead.
 
+use std::sync::Arc;
+
 use environment::timeout;
-use machine::{Body, Catalog, ClusterId, Genesis, Index, Level, NodeId, RegisterNode};
+use machine::{Body, Catalog, ClusterId, Commands, Genesis, Level, NodeId, RegisterNode, SubmitError};
 use tracing::{info, warn};
 
+use crate::background::{LeaderGate, Proposer, StateWatch};
 use crate::limits::{ANNOUNCE_RETRY, EXECUTOR_INTERVAL};
-use crate::tasks::TaskContext;
+use crate::raft::Group;
 
-pub async fn run(context: TaskContext, register: RegisterNode) {
-    let mut seen = Index::default();
-    let mut registration = Registration {
-        register,
-        follows: false,
-    };
-    loop {
-        if context.is_stale_leader() {
-            // A registration computed from old state could drop a hold on the level, or found the cluster a second time.
-            let replayed = context.published.applied.until(|| !context.is_stale_leader());
-            timeout(&context.environment, EXECUTOR_INTERVAL, replayed).await.ok();
-            if context.published.applied.is_closed() {
-                return;
-            }
-            continue;
-        }
-        let catalog = context.published.catalog();
-        let register = registration.as_of(&catalog, context.node);
-        if is_registered(&catalog, &context, &register) {
-            // The local state may be stale after a restart. A different binary may have run on this node in the
-            // meantime and changed the registration.
-            if context.cluster.fresh().await.is_ok() {
-                let catalog = context.published.catalog();
-                if is_registered(&catalog, &context, &registration.as_of(&catalog, context.node)) {
+/// The task that registers this node. It ends once the catalog contains the registration.
+pub struct Registrar {
+    pub watch: StateWatch,
+    pub proposer: Proposer,
+    pub gate: LeaderGate,
+    pub group: Group,
+    pub commands: Arc<dyn Commands>,
+    pub cluster_id: ClusterId,
+}
+
+impl Registrar {
+    pub async fn run(mut self, register: RegisterNode) {
+        let mut registration = Registration {
+            register,
+            follows: false,
+        };
+        loop {
+            if self.gate.is_stale_leader() {
+                // A registration computed from old state could drop a hold on the level, or found the cluster a second
+                // time.
+                let replayed = self.watch.state.applied.until(|| !self.gate.is_stale_leader());
+                timeout(&self.watch.environment, EXECUTOR_INTERVAL, replayed).await.ok();
+                if self.watch.state.applied.is_closed() {
                     return;
                 }
+                continue;
             }
-            if !context.wait_for_change(&mut seen).await {
+            let catalog = self.watch.catalog();
+            let register = registration.as_of(&catalog, self.proposer.node());
+            if is_registered(&catalog, self.proposer.node(), &register) {
+                // The local state may be stale after a restart. A different binary may have run on this node in the
+                // meantime and changed the registration.
+                if self.proposer.catch_up().await.is_ok() {
+                    let catalog = self.watch.catalog();
+                    if is_registered(
+                        &catalog,
+                        self.proposer.node(),
+                        &registration.as_of(&catalog, self.proposer.node()),
+                    ) {
+                        return;
+                    }
+                }
+                if !self.watch.changed().await {
+                    return;
+                }
+                continue;
+            }
+            match self.step(&catalog, &register).await {
+                // Wait for the registration to be applied locally. Otherwise a lagging node would fill the log with
+                // repeats.
+                Ok(true) => drop(
+                    timeout(
+                        &self.watch.environment,
+                        ANNOUNCE_RETRY,
+                        self.watch
+                            .state
+                            .changed
+                            .until(|| is_registered(&self.watch.catalog(), self.proposer.node(), &register)),
+                    )
+                    .await,
+                ),
+                Ok(false) => {}
+                Err(error) => warn!(%error, "cannot register this node yet"),
+            }
+            if !self.watch.changed().await {
                 return;
             }
-            continue;
         }
-        match step(&context, &catalog, &register).await {
-            // Wait for the registration to be applied locally. Otherwise a lagging node would fill the log with
-            // repeats.
-            Ok(true) => drop(
-                timeout(
-                    &context.environment,
-                    ANNOUNCE_RETRY,
-                    context
-                        .published
-                        .changed
-                        .until(|| is_registered(&context.published.catalog(), &context, &register)),
-                )
-                .await,
-            ),
-            Ok(false) => {}
-            Err(error) => warn!(%error, "cannot register this node yet"),
+    }
+
+    /// Proposes the genesis entry or the registration. Returns true if an entry was proposed.
+    async fn step(&self, catalog: &Catalog, register: &RegisterNode) -> Result<bool, SubmitError> {
+        if catalog.cluster.level == Level(0) {
+            if !self.group.is_leader() {
+                return Ok(false);
+            }
+
+            let founder = register.clone();
+            let genesis = Body::Genesis(Genesis {
+                cluster: self.cluster_id,
+                level: register.level_max,
+                founder,
+            });
+            self.commands.propose(genesis).await?;
+            info!(cluster = format!("{:x}", self.cluster_id.0), "created a new cluster");
+            return Ok(true);
         }
-        if !context.wait_for_change(&mut seen).await {
-            return;
+        if self.group.leader().is_none() {
+            return Ok(false);
         }
+        let body = Body::RegisterNode(register.clone());
+        self.proposer.propose(body).await.map(|_| true)
     }
 }
 
@@ -90,8 +133,8 @@ impl Registration {
     }
 }
 
-fn is_registered(catalog: &Catalog, context: &TaskContext, register: &RegisterNode) -> bool {
-    catalog.cluster.nodes.get(&context.node).is_some_and(|node| {
+fn is_registered(catalog: &Catalog, node: NodeId, register: &RegisterNode) -> bool {
+    catalog.cluster.nodes.get(&node).is_some_and(|node| {
         node.nonce == register.nonce
             && node.name == register.name
             && node.peer_address == register.peer_address
@@ -99,39 +142,6 @@ fn is_registered(catalog: &Catalog, context: &TaskContext, register: &RegisterNo
             && node.level_max == register.level_max
             && node.binary == register.binary
     })
-}
-
-/// Proposes the genesis entry or the registration. Returns true if an entry was proposed.
-async fn step(context: &TaskContext, catalog: &Catalog, register: &RegisterNode) -> Result<bool, String> {
-    if catalog.cluster.level == Level(0) {
-        if !context.group.is_leader() {
-            return Ok(false);
-        }
-        let cluster: ClusterId = context.cluster.status().cluster;
-        let founder = register.clone();
-        let genesis = Body::Genesis(Genesis {
-            cluster,
-            level: register.level_max,
-            founder,
-        });
-        context
-            .cluster
-            .propose(genesis)
-            .await
-            .map_err(|error| error.to_string())?;
-        info!(cluster = format!("{:x}", cluster.0), "created a new cluster");
-        return Ok(true);
-    }
-    if context.group.leader().is_none() {
-        return Ok(false);
-    }
-    let body = Body::RegisterNode(register.clone());
-    context
-        .leader
-        .propose(&*context.cluster, body)
-        .await
-        .map(|_| true)
-        .map_err(|error| error.to_string())
 }
 
 #[cfg(test)]

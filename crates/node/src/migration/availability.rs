@@ -1,15 +1,17 @@
 //! Checks that some cluster serves this cluster's clients. A cluster that has handed over cannot tell from its own log: its successor
 //! may be down, or may have handed back. The checks only read from other clusters.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use client::Error;
 use client::wire::{Code, HandoverRecord, ServedBy};
-use environment::{Moment, timeout};
-use machine::{Catalog, Fence, Index};
+use environment::{Environment, Moment, timeout};
+use machine::{Catalog, Fence, Index, Reads};
 use tracing::warn;
 
-use crate::tasks::TaskContext;
+use super::remote::observer;
+use crate::background::StateWatch;
 
 /// Interval between checks.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -29,29 +31,28 @@ enum Finding {
     Unserved(String),
 }
 
-pub async fn run(context: TaskContext) {
-    let mut seen = Index::default();
-    while context.cluster.fresh().await.is_err() {
-        if !context.wait_for_change(&mut seen).await {
+pub async fn run(mut watch: StateWatch, reads: Arc<dyn Reads>) {
+    while reads.fresh().await.is_err() {
+        if !watch.changed().await {
             return;
         }
     }
     let mut cutover = CutoverTimer::default();
     loop {
-        let catalog = context.published.catalog();
-        let finding = check(&context, &catalog).await;
-        let fault = cutover.fault(finding, catalog.cluster.service.fences, context.environment.clock.now());
+        let catalog = watch.catalog();
+        let finding = check(&watch.environment, &catalog).await;
+        let fault = cutover.fault(finding, catalog.cluster.service.fences, watch.now());
         // The other cluster's response may be newer than `catalog`. Catching up first makes such a fault obsolete before it is visible.
-        if fault.is_none() || context.cluster.fresh().await.is_ok() {
+        if fault.is_none() || reads.fresh().await.is_ok() {
             if let Some(reason) = &fault
-                && context.published.service_fault(&catalog).is_none()
+                && watch.state.service_fault(&catalog).is_none()
             {
                 warn!(reason, "this node is not ready");
             }
-            context.published.set_service_fault(&catalog, fault);
-            context.published.started.set(Index(1));
+            watch.state.set_service_fault(&catalog, fault);
+            watch.state.started.set(Index(1));
         }
-        if !context.pause(CHECK_INTERVAL).await {
+        if !watch.pause(CHECK_INTERVAL).await {
             return;
         }
     }
@@ -81,23 +82,23 @@ impl CutoverTimer {
     }
 }
 
-async fn check(context: &TaskContext, catalog: &Catalog) -> Finding {
+async fn check(environment: &Environment, catalog: &Catalog) -> Finding {
     let service = &catalog.cluster.service;
     match service.successor() {
-        Some(fence) => check_successor(context, &catalog.cluster.id.name(), fence).await,
+        Some(fence) => check_successor(environment, &catalog.cluster.id.name(), fence).await,
         None if service.is_undecided() => Finding::Cutover,
         // An unreachable source does not affect this cluster, so it must not delay startup for long.
-        None => timeout(&context.environment, CHECK_INTERVAL, check_sources(context, catalog))
+        None => timeout(environment, CHECK_INTERVAL, check_sources(environment, catalog))
             .await
             .unwrap_or(Finding::Served),
     }
 }
 
 /// Follows the path of a forwarded request.
-async fn check_successor(context: &TaskContext, own: &str, fence: &Fence) -> Finding {
+async fn check_successor(environment: &Environment, own: &str, fence: &Fence) -> Finding {
     let mut addresses = fence.addresses.clone();
     for _ in 0..HOPS_MAX {
-        let record = match handover_record(context, &addresses).await {
+        let record = match handover_record(environment, &addresses).await {
             Ok(record) => record,
             // The successor is running, and may accept forwarded requests although it does not show this node its state.
             Err(error) if matches!(error.code(), Code::Unauthenticated | Code::PermissionDenied) => {
@@ -130,14 +131,14 @@ async fn check_successor(context: &TaskContext, own: &str, fence: &Fence) -> Fin
 }
 
 /// Detects a migration source that has handed over to this cluster, although this cluster has no record of a takeover.
-async fn check_sources(context: &TaskContext, catalog: &Catalog) -> Finding {
+async fn check_sources(environment: &Environment, catalog: &Catalog) -> Finding {
     let (own, predecessors) = (catalog.cluster.id.name(), &catalog.cluster.service.predecessors);
     let plans = catalog.migrations().map(|(.., migration)| &migration.plan);
     let plans: Vec<_> = plans
         .filter(|plan| plan.whole && !predecessors.contains(&plan.cluster))
         .collect();
     for plan in plans {
-        if let Ok(record) = handover_record(context, &plan.from).await
+        if let Ok(record) = handover_record(environment, &plan.from).await
             && record.served_by == ServedBy::Another
             && record.other.as_ref() == Some(&own)
         {
@@ -154,8 +155,8 @@ fn not_taken_over(old: &str, new: &str) -> Finding {
     ))
 }
 
-async fn handover_record(context: &TaskContext, addresses: &[String]) -> Result<HandoverRecord, Error> {
-    context.observer_of(addresses).map_err(Error::Invalid)?.handover().await
+async fn handover_record(environment: &Environment, addresses: &[String]) -> Result<HandoverRecord, Error> {
+    observer(environment, addresses)?.handover().await
 }
 
 #[cfg(test)]

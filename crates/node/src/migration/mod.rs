@@ -7,5 +7,28 @@ pub(crate) mod fence_duty;
 #[cfg(test)]
 pub(crate) mod mock_cluster;
 pub(crate) mod ownership;
+pub(crate) mod remote;
 pub(crate) mod rollback;
 pub(crate) mod takeover;
+
+use crate::background::NotLeading;
+
+/// The reason why a step of a migration failed and will be retried.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Error {
+    #[error(transparent)]
+    NotLeading(#[from] NotLeading),
+    /// A request to the other cluster failed.
+    #[error(transparent)]
+    Remote(#[from] client::Error),
+    /// This cluster did not accept an entry.
+    #[error(transparent)]
+    Submit(#[from] machine::SubmitError),
+    #[error(transparent)]
+    Read(#[from] machine::ReadError),
+    #[error("a node of the other cluster responded with stale state")]
+    StaleResponse,
+    /// The state of one of the clusters does not allow the step. The message explains it to the operator.
+    #[error("{0}")]
+    Blocked(String),
+}

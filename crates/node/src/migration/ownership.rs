@@ -2,23 +2,24 @@
 //! forgotten a takeover, so it queries each possible successor.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use client::Admin;
 use client::wire::{HandoverRecord, ServedBy, Stage};
-use machine::{Body, ChangeId, ClusterId, HandOver, HandoverStep, Index, Serving};
+use machine::{Body, ChangeId, ClusterId, Commands, HandOver, HandoverStep, Index, Serving};
 use tracing::{info, warn};
 
+use super::Error;
+use super::remote::{RemoteClusters, require_current};
+use crate::background::StateWatch;
 use crate::limits::TAKEOVER_PAUSE;
-use crate::tasks::TaskContext;
-use crate::tasks::leader::require_current;
 
-pub async fn run(context: TaskContext) {
-    let mut seen = Index::default();
+pub async fn run(mut watch: StateWatch, clusters: RemoteClusters, commands: Arc<dyn Commands>) {
     // The last logged error for each possible successor.
     let mut logged = BTreeMap::new();
-    while context.wait_for_change(&mut seen).await {
-        while !context.published.changed.is_closed() {
-            let catalog = context.published.catalog();
+    while watch.changed().await {
+        while !watch.is_stopping() {
+            let catalog = watch.catalog();
             let Serving::Unresolved {
                 pending: unheard,
                 own,
@@ -34,7 +35,10 @@ pub async fn run(context: TaskContext) {
                     now: catalog.cluster.id,
                     index: *index,
                 };
-                if let Err(why) = doubt.resolve(&context, addresses).await
+                if let Err(why) = doubt
+                    .resolve(&clusters, &*commands, addresses)
+                    .await
+                    .map_err(|error| error.to_string())
                     && logged.get(other) != Some(&why)
                 {
                     warn!(
@@ -44,7 +48,7 @@ pub async fn run(context: TaskContext) {
                     logged.insert(*other, why);
                 }
             }
-            context.environment.sleep(TAKEOVER_PAUSE).await;
+            watch.environment.sleep(TAKEOVER_PAUSE).await;
         }
     }
 }
@@ -61,23 +65,32 @@ struct OwnershipCheck {
 
 impl OwnershipCheck {
     /// Queries the other cluster, and records the result in the log.
-    async fn resolve(&self, context: &TaskContext, addresses: &[String]) -> Result<(), String> {
-        let (other, remote) = (self.other.name(), context.other_cluster(addresses).await?);
+    async fn resolve(
+        &self,
+        clusters: &RemoteClusters,
+        commands: &dyn Commands,
+        addresses: &[String],
+    ) -> Result<(), Error> {
+        let (other, remote) = (self.other.name(), clusters.connect(addresses).await?);
         // Only a leader with a quorum responds to this request. A stale node might not know that its cluster has taken
         // over.
-        let record = remote.handover().await.map_err(|error| error.to_string())?;
+        let record = remote.handover().await?;
         if record.cluster != other {
-            return Err(format!(
+            return Err(Error::Blocked(format!(
                 "cluster {} responded at the addresses of {other}",
                 record.cluster
-            ));
+            )));
         }
         let (change, step) = match Ownership::of(&record, &self.own.name()) {
-            Ownership::Undecided => return Err(format!("cluster {other} is in the middle of a takeover")),
+            Ownership::Undecided => {
+                return Err(Error::Blocked(format!(
+                    "cluster {other} is in the middle of a takeover"
+                )));
+            }
             Ownership::Serves if self.own != self.now => {
-                return Err(format!(
+                return Err(Error::Blocked(format!(
                     "cluster {other} has taken over from the cluster whose backup this cluster was restored from"
-                ));
+                )));
             }
             Ownership::Serves => {
                 let change = self.change(&remote, record.index).await?;
@@ -94,13 +107,13 @@ impl OwnershipCheck {
             change,
             step,
         };
-        let decided = context.cluster.propose(Body::HandOver(request)).await;
-        decided.map(drop).map_err(|error| error.to_string())
+        commands.propose(Body::HandOver(request)).await?;
+        Ok(())
     }
 
     /// Returns the change by which the other cluster took over, as of at least index `current` of its log.
-    async fn change(&self, remote: &Admin, current: u64) -> Result<ChangeId, String> {
-        let list = remote.takeovers().await.map_err(|error| error.to_string())?;
+    async fn change(&self, remote: &Admin, current: u64) -> Result<ChangeId, Error> {
+        let list = remote.takeovers().await?;
         require_current(list.index, current)?;
         let all = list.takeovers;
         let serves = |stage| matches!(stage, Stage::Switched | Stage::Finalized);
@@ -146,8 +159,8 @@ mod tests {
             now: ClusterId(7),
             index: Index(1),
         };
-        assert_eq!(doubt.change(&remote, 8).await, Ok(ChangeId(4)));
-        assert!(doubt.change(&remote, 9).await.is_err());
+        assert_eq!(doubt.change(&remote, 8).await.unwrap(), ChangeId(4));
+        assert!(matches!(doubt.change(&remote, 9).await, Err(Error::StaleResponse)));
     }
 
     #[test]

@@ -1,20 +1,24 @@
 //! After a takeover, replicates the successor's rows and events back to this cluster, so that the takeover can be
 //! reverted.
 
+use std::sync::Arc;
+
 use client::Admin;
 use client::wire::{MigrationRecord, Stage, TakeoverRecord};
-use machine::{Body, Catalog, ChangeId, Decision, Fence, Index, MigrationTable, PlanMigration, Serving, Subject};
+use machine::{
+    Body, Catalog, ChangeId, Commands, Decision, Fence, Index, MigrationTable, PlanMigration, Serving, Subject,
+};
 use tracing::{info, warn};
 
+use super::Error;
+use super::remote::{RemoteClusters, require_current};
+use crate::background::StateWatch;
 use crate::limits::TAKEOVER_PAUSE;
-use crate::tasks::TaskContext;
-use crate::tasks::leader::require_current;
 
-pub async fn run(context: TaskContext) {
-    let mut seen = Index::default();
+pub async fn run(mut watch: StateWatch, clusters: RemoteClusters, commands: Arc<dyn Commands>) {
     let (mut logged, mut done) = (String::new(), None);
-    while context.wait_for_change(&mut seen).await {
-        let catalog = context.published.catalog();
+    while watch.changed().await {
+        let catalog = watch.catalog();
         let Serving::HandedOver { fence, index } = &catalog.cluster.service.serving else {
             continue;
         };
@@ -37,9 +41,10 @@ pub async fn run(context: TaskContext) {
             done = Some(*index);
             continue;
         }
-        match plan(&context, &catalog, (fence, *index)).await {
+        match plan(&clusters, &*commands, &catalog, fence, *index).await {
             Ok(()) => done = Some(*index),
-            Err(reason) => {
+            Err(error) => {
+                let reason = error.to_string();
                 if reason != logged {
                     info!(
                         reason,
@@ -47,7 +52,7 @@ pub async fn run(context: TaskContext) {
                     );
                 }
                 logged = reason;
-                context.environment.sleep(TAKEOVER_PAUSE).await;
+                watch.environment.sleep(TAKEOVER_PAUSE).await;
             }
         }
     }
@@ -55,7 +60,7 @@ pub async fn run(context: TaskContext) {
 
 /// Returns whether this reverse migration was planned since the handover. It must not be planned twice, because an
 /// operator may have stopped it.
-fn is_planned(catalog: &Catalog, (fence, handed_over): (&Fence, Index), plan: &PlanMigration) -> bool {
+fn is_planned(catalog: &Catalog, fence: &Fence, handed_over: Index, plan: &PlanMigration) -> bool {
     let mut since = catalog.changes.range(ChangeId(handed_over.0)..);
     since.any(|(_, change)| match &change.subject {
         Subject::Migration(back) => {
@@ -79,18 +84,18 @@ impl Switch {
     ///
     /// # Errors
     /// The other cluster does not serve yet, cannot be reached, or responded with stale state.
-    async fn fetch(successor: &Admin, change: ChangeId) -> Result<Option<Switch>, String> {
-        let current = successor.handover().await.map_err(|error| error.to_string())?.index;
-        let list = successor.takeovers().await.map_err(|error| error.to_string())?;
+    async fn fetch(successor: &Admin, change: ChangeId) -> Result<Option<Switch>, Error> {
+        let current = successor.handover().await?.index;
+        let list = successor.takeovers().await?;
         require_current(list.index, current)?;
         let takeover = list.takeovers.into_iter().find(|one| one.id == change.0);
         let Some((opened, takeover)) = takeover.and_then(|one| Some((one.switch_index?, one))) else {
-            return Err("the successor has not started serving yet".to_owned());
+            return Err(Error::Blocked("the successor has not started serving yet".to_owned()));
         };
         if takeover.stage != Stage::Switched {
             return Ok(None);
         }
-        let list = successor.migrations().await.map_err(|error| error.to_string())?;
+        let list = successor.migrations().await?;
         require_current(list.index, opened)?;
         Ok(Some(Switch {
             takeover,
@@ -101,8 +106,14 @@ impl Switch {
 }
 
 /// Plans a reverse migration for each migration that was part of the takeover.
-async fn plan(context: &TaskContext, catalog: &Catalog, (fence, handed_over): (&Fence, Index)) -> Result<(), String> {
-    let successor = context.other_cluster(&fence.addresses).await?;
+async fn plan(
+    clusters: &RemoteClusters,
+    commands: &dyn Commands,
+    catalog: &Catalog,
+    fence: &Fence,
+    handed_over: Index,
+) -> Result<(), Error> {
+    let successor = clusters.connect(&fence.addresses).await?;
     let Some(Switch {
         takeover,
         opened,
@@ -136,15 +147,14 @@ async fn plan(context: &TaskContext, catalog: &Catalog, (fence, handed_over): (&
             rate: one.rows_per_second,
             deadline: None,
         };
-        if is_planned(catalog, (fence, handed_over), &plan) {
+        if is_planned(catalog, fence, handed_over, &plan) {
             continue;
         }
-        match context.cluster.propose(Body::PlanMigration(plan)).await {
-            Ok(Decision::Refused { reason, .. }) => {
+        match commands.propose(Body::PlanMigration(plan)).await? {
+            Decision::Refused { reason, .. } => {
                 warn!(reason, "cannot set up reverse replication for {}", one.application)
             }
-            Ok(_) => info!("replicating {} back from the successor cluster", one.application),
-            Err(error) => return Err(error.to_string()),
+            _ => info!("replicating {} back from the successor cluster", one.application),
         }
     }
     Ok(())
@@ -168,7 +178,7 @@ mod tests {
     use crate::migration::mock_cluster;
 
     /// Fetches from a cluster that responds to `stale_path` from before the switch at index 9.
-    async fn fetch(stale_path: &'static str) -> Result<Option<u64>, String> {
+    async fn fetch(stale_path: &'static str) -> Result<Option<u64>, Error> {
         let successor = mock_cluster::serve(move |path| {
             let index = if path == stale_path { 8 } else { 9 };
             let fields = match path {
@@ -186,9 +196,9 @@ mod tests {
 
     #[tokio::test]
     async fn stale_remote_lists_are_rejected() {
-        assert_eq!(fetch("none").await, Ok(Some(9)));
+        assert_eq!(fetch("none").await.unwrap(), Some(9));
         for path in ["/v1/takeovers", "/v1/migrations"] {
-            assert!(fetch(path).await.is_err(), "{path}");
+            assert!(matches!(fetch(path).await, Err(Error::StaleResponse)), "{path}");
         }
     }
 }

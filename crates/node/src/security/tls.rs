@@ -1,49 +1,48 @@
 //! Applies the cluster's TLS settings to this node's connections, and reports whether the node is ready for planned
 //! settings.
 
-use environment::Moment;
-use machine::{Body, ChangeId, Digest, Index, NodeReady, Readiness, Security, Stage};
+use environment::{Environment, Moment};
+use machine::{Body, ChangeId, Digest, NodeReady, Readiness, Security, Stage};
 use tracing::warn;
 
+use crate::background::{Proposer, StateWatch};
 use crate::limits::SECURITY_REPORT_INTERVAL;
-use crate::tasks::TaskContext;
 
-pub async fn run(context: TaskContext) {
-    let mut seen = Index::default();
+pub async fn run(mut watch: StateWatch, proposer: Proposer) {
     let mut last_report: Option<(ChangeId, Moment)> = None;
     let mut enforced = Security::default();
     // The stored settings must not wait for the first entry.
-    enforce(&context, &context.published.catalog().cluster.security, &mut enforced);
-    while context.wait_for_change(&mut seen).await {
-        let catalog = context.published.catalog();
-        enforce(&context, &catalog.cluster.security, &mut enforced);
+    enforce(&watch.environment, &watch.catalog().cluster.security, &mut enforced);
+    while watch.changed().await {
+        let catalog = watch.catalog();
+        enforce(&watch.environment, &catalog.cluster.security, &mut enforced);
         let Some((id, change, securing)) = catalog.security_change() else {
             continue;
         };
         let is_asked = matches!(change.stage, Stage::Preparing | Stage::Ready);
-        let now = context.environment.clock.now();
+        let now = watch.now();
         // Rate-limit the reports, because readiness can change each time a client connects or disconnects.
         let is_early = last_report.is_some_and(|(last, at)| last == id && now - at < SECURITY_REPORT_INTERVAL);
         if !is_asked || is_early {
             continue;
         }
-        let obstacle = context.environment.network.stands_against(&as_network(&securing.after));
+        let obstacle = watch.environment.network.stands_against(&as_network(&securing.after));
         let readiness = match obstacle {
             None => Readiness::Ready {
                 instrumented: Digest([0; 32]),
             },
             Some(reason) => Readiness::Failed { reason },
         };
-        if change.readiness.get(&context.node) == Some(&readiness) {
+        if change.readiness.get(&proposer.node()) == Some(&readiness) {
             continue;
         }
         last_report = Some((id, now));
         let report = NodeReady {
-            node: context.node,
+            node: proposer.node(),
             change: id,
             readiness,
         };
-        if let Err(error) = context.leader.propose(&*context.cluster, Body::NodeReady(report)).await {
+        if let Err(error) = proposer.propose(Body::NodeReady(report)).await {
             warn!(%error, "cannot report readiness for the TLS change yet");
         }
     }
@@ -51,8 +50,8 @@ pub async fn run(context: TaskContext) {
 
 /// Applies the cluster's settings to this node's connections. Warns once per change if the node cannot comply, as when a restored
 /// cluster is started without a certificate.
-fn enforce(context: &TaskContext, security: &Security, previous: &mut Security) {
-    let (network, settings) = (&context.environment.network, as_network(security));
+fn enforce(environment: &Environment, security: &Security, previous: &mut Security) {
+    let (network, settings) = (&environment.network, as_network(security));
     network.secure(&settings);
     if security != previous {
         previous.clone_from(security);

@@ -2,13 +2,15 @@
 //! indexes that an upcoming version needs, converts rows to the newest shape once a revert is no longer possible, and
 //! drops unused indexes.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use machine::{Body, Catalog, Decision, Index, limits, next_batch, next_drop, next_fill, next_move};
+use environment::Clock;
+use machine::{Body, Catalog, Commands, Decision, limits, next_batch, next_drop, next_fill, next_move};
 use tracing::{info, warn};
 
+use crate::background::StateWatch;
 use crate::limits::{CONVERSION_PAUSE_FACTOR, CONVERSION_STEP, EXECUTOR_INTERVAL, FILL_PAUSE_FACTOR};
-use crate::tasks::TaskContext;
 
 /// The next entry to propose, with its row count and throttling parameters.
 struct Batch {
@@ -20,15 +22,14 @@ struct Batch {
     pause_factor: u32,
 }
 
-pub async fn run(context: TaskContext) {
-    let mut seen = Index::default();
-    while context.wait_for_change(&mut seen).await {
-        while !context.published.changed.is_closed() {
-            let Some(next) = next(&context.published.catalog()) else {
+pub async fn run(mut watch: StateWatch, commands: Arc<dyn Commands>) {
+    while watch.changed().await {
+        while !watch.is_stopping() {
+            let Some(next) = next(&watch.catalog()) else {
                 break;
             };
-            let pause = propose(&context, next).await;
-            context.environment.sleep(pause).await;
+            let pause = propose(&*commands, &*watch.environment.clock, next).await;
+            watch.environment.sleep(pause).await;
         }
     }
 }
@@ -96,16 +97,16 @@ fn drop_index(catalog: &Catalog) -> Option<Batch> {
 
 /// Proposes a batch, and returns how long to pause before the next one. The pause enforces the rate limit, and also
 /// limits this work's fraction of the elapsed time. The work therefore slows down as the cluster gets busier.
-async fn propose(context: &TaskContext, batch: Batch) -> Duration {
+async fn propose(commands: &dyn Commands, clock: &dyn Clock, batch: Batch) -> Duration {
     let Batch {
         body,
         rows,
         rate,
-        pause_factor: share,
+        pause_factor,
     } = batch;
-    let clock = &context.environment.clock;
+
     let begun = clock.now();
-    match context.cluster.propose(body).await {
+    match commands.propose(body).await {
         Ok(Decision::Refused { reason, .. }) => info!(reason, "a batch of background row processing was rejected"),
         Ok(_) => {}
         Err(error) => {
@@ -115,5 +116,5 @@ async fn propose(context: &TaskContext, batch: Batch) -> Duration {
     }
     let took = clock.now() - begun;
     let due = Duration::from_micros(rows.saturating_mul(1_000_000) / rate.max(1));
-    due.saturating_sub(took).max(took.saturating_mul(share))
+    due.saturating_sub(took).max(took.saturating_mul(pause_factor))
 }

@@ -1,149 +1,247 @@
-//! The node's background tasks. They act on the applied state, and report their results through the log.
+//! Starts the node's background tasks, and gives each one its dependencies.
+//!
+//! Task names appear in the simulator's traces and in thread names. The simulator's results depend on the order in
+//! which the tasks are spawned.
 
-pub(crate) mod duties;
-pub(crate) mod leader;
+mod duties;
 mod stages;
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
-use std::time::Duration;
 
 use environment::Environment;
-use host::Registry;
-use machine::{Cluster, RegisterNode};
+use machine::{MemberAttributes, RegisterNode};
 use parking_lot::RwLock;
-use store::log::Log;
-use store::streams::StreamReader;
 
-use crate::apps::{modules, rehearsal_task, verification_task};
-use crate::limits::EXECUTOR_INTERVAL;
-use crate::maintenance::{digest_comparison, snapshots};
-use crate::members::fitness::Fitness;
-use crate::members::followers::Followers;
-use crate::members::{
-    admission, attributes, clock_task, departure, discovery, duplicate_detection, fitness_task, leadership,
-    registration,
-};
-use crate::metrics::Metrics;
-use crate::migration::copy::{self, Lags};
-use crate::migration::{availability, ownership, rollback, takeover};
-use crate::raft::{Group, LeaderCalls};
+use self::duties::DutyLoop;
+use crate::apps::modules::ModuleLoader;
+use crate::apps::rehearsal_task;
+use crate::apps::verification_task::RowVerifier;
+use crate::background::{LeaderGate, Proposer, StateWatch};
+use crate::maintenance::{digest_comparison, disk_monitor, local_metadata, scrub, snapshots};
+use crate::members::admission::MembershipReconciler;
+use crate::members::clock_task::ClockPoller;
+use crate::members::leadership::LeadershipMonitor;
+use crate::members::registration::Registrar;
+use crate::members::{attributes, departure, discovery, duplicate_detection, fitness_task};
+use crate::migration::copy::{Copier, Lags};
+use crate::migration::remote::RemoteClusters;
+use crate::migration::takeover::TakeoverDriver;
+use crate::migration::{availability, ownership, rollback};
 use crate::security::tls;
-use crate::state::applied_state::AppliedState;
-use crate::state::clocks::Clocks;
+use crate::service::handle::Handle;
 use crate::state::shared::SharedState;
-use crate::storage::disk_space::DiskSpace;
-use crate::storage::maintenance::{Maintenance, MaintenanceOptions};
-use crate::streams::retention::Retention;
+use crate::storage::maintenance::MaintenanceOptions;
+use crate::streams::retention::{Retention, Trims};
 use crate::tables::{backfill, timers};
 
-/// The dependencies shared by all background tasks.
-#[derive(Clone)]
-pub struct TaskContext {
-    /// Clock, tasks and I/O.
-    pub environment: Environment,
-    /// This node's id.
-    pub node: machine::NodeId,
-    /// The Raft group.
-    pub group: Group,
-    /// The local interface to the cluster, for proposing entries.
-    pub cluster: Arc<dyn Cluster>,
-    /// The RPC client for the leader.
-    pub leader: LeaderCalls,
-    /// The applied state.
-    pub published: Arc<AppliedState>,
-    /// The state machine and its tables, from which modules are read.
-    pub shared: Arc<RwLock<SharedState>>,
-    /// The applications that this node can run.
-    pub registry: Registry,
-    /// Snapshots and scrubs.
-    pub upkeep: Maintenance,
-    /// The schedule for snapshots and scrubs.
+/// The parts of a node's configuration that its tasks act on.
+pub struct TaskConfig {
+    pub register: RegisterNode,
+    /// The configured zone and Kafka address, and whether the node was named explicitly.
+    pub attributes: MemberAttributes,
+    /// The configured peer address of a member.
+    pub join: Option<String>,
     pub options: MaintenanceOptions,
-    /// Total size in bytes of the entries applied since startup.
-    pub applied_bytes: Arc<AtomicU64>,
-    /// The local log.
-    pub log: Log,
-    /// Free disk space.
-    pub disk_space: DiskSpace,
-    /// The source of log time.
-    pub clocks: Clocks,
-    /// A reader for all streams.
-    pub streams: StreamReader,
-    /// Retention limits for streams, from this node's flags.
     pub retention: Retention,
-    /// The node's metrics.
-    pub measures: Arc<Metrics>,
-    /// Replication progress of the members.
-    pub followers: Followers,
-    /// Tracks whether this node is fit to lead.
-    pub fitness: Fitness,
-    /// Replication lag behind the source clusters of migrations.
-    pub lags: Arc<Lags>,
 }
 
-impl TaskContext {
-    /// Starts all background tasks. `join` is the configured peer address of a member, if any. `standing` contains this
-    /// node's configured attributes, such as its zone and whether it was named explicitly.
-    pub fn start(&self, register: RegisterNode, join: Option<String>, standing: machine::MemberAttributes) {
-        self.environment
-            .spawn("announce", registration::run(self.clone(), register));
-        self.environment.spawn("modules", modules::run(self.clone()));
-        self.environment.spawn("stages", stages::run(self.clone()));
-        self.environment.spawn("clocks", clock_task::run(self.clone()));
-        self.environment
-            .spawn("verification", verification_task::run(self.clone()));
-        self.environment.spawn("rehearsals", rehearsal_task::run(self.clone()));
-        self.environment.spawn("security", tls::run(self.clone()));
-        self.environment.spawn("leadership", leadership::run(self.clone()));
-        self.environment.spawn("fitness", fitness_task::run(self.clone()));
-        self.environment
-            .spawn("snapshots", snapshots::make_snapshots(self.clone()));
-        self.environment.spawn("scans", snapshots::scan(self.clone()));
-        self.environment
-            .spawn_worker("room", snapshots::watch_disk_space(self.clone()));
-        self.environment
-            .spawn("comparison", digest_comparison::run(self.clone()));
-        self.environment.spawn("notes", snapshots::maintain_notes(self.clone()));
-        self.environment
-            .spawn("introduction", discovery::run(self.clone(), join));
-        self.environment.spawn("twins", duplicate_detection::run(self.clone()));
-        self.environment.spawn("availability", availability::run(self.clone()));
-        self.environment.spawn("departure", departure::run(self.clone()));
-        self.environment
-            .spawn("standing", attributes::run(self.clone(), standing));
-        self.environment
-            .spawn_worker("timer backlog", timers::backlog::count(self.clone()));
-        self.start_leader_tasks();
-    }
+/// Starts all background tasks. `applied_bytes` is the total size of the entries applied since startup.
+pub fn start(node: &Arc<Handle>, shared: &Arc<RwLock<SharedState>>, applied_bytes: Arc<AtomicU64>, config: TaskConfig) {
+    let environment = node.leader.environment();
+    let peers = || node.leader.peers().clone();
+    let lifecycle = || node.upkeep.condition().clone();
+    start_reporting_tasks(environment, node, shared, config.register);
 
-    /// Starts the tasks that decide for the cluster or contact another one. See [`leader`] for when they run.
-    fn start_leader_tasks(&self) {
-        let started = self.environment.clock.now();
-        self.spawn_leader_task("duties", move |context| duties::run(context, started));
-        self.spawn_leader_task("timers", timers::run);
-        self.spawn_leader_task("members", admission::run);
-        self.spawn_leader_task("conversions", backfill::run);
-        self.spawn_leader_task("migrations", copy::run);
-        self.spawn_leader_task("takeover", takeover::run);
-        self.spawn_leader_task("way back", rollback::run);
-        self.spawn_leader_task("doubts", ownership::run);
-    }
+    let monitor = LeadershipMonitor {
+        watch: watch(node),
+        group: node.group.clone(),
+        leader: node.leader.clone(),
+        log: node.log.clone(),
+        fitness: node.fitness.clone(),
+        disk_space: node.disk_space.clone(),
+    };
+    environment.spawn("leadership", monitor.run());
+    let task = fitness_task::run(watch(node), node.log.clone(), node.fitness.clone());
+    environment.spawn("fitness", task);
 
-    /// Waits until the applied state changes or `EXECUTOR_INTERVAL` expires. Returns false if the node is stopping.
-    pub async fn wait_for_change(&self, seen: &mut machine::Index) -> bool {
-        self.wait_for_change_within(EXECUTOR_INTERVAL, seen).await
-    }
+    start_maintenance_tasks(environment, node, applied_bytes, config.options);
 
-    /// Like [`TaskContext::wait_for_change`], but waits for at most the given duration.
-    pub async fn wait_for_change_within(&self, limit: Duration, seen: &mut machine::Index) -> bool {
-        let published = self.published.clone();
-        let before = *seen;
-        let changed = published.changed.until(|| published.changed.get() != before);
-        let sleep = self.environment.sleep(limit);
-        futures::pin_mut!(changed, sleep);
-        futures::future::select(changed, sleep).await;
-        *seen = self.published.changed.get();
-        !self.published.changed.is_closed()
-    }
+    let task = discovery::run(watch(node), node.clocks.clone(), peers(), lifecycle(), config.join);
+    environment.spawn("introduction", task);
+    environment.spawn("twins", duplicate_detection::run(watch(node), peers()));
+    environment.spawn("availability", availability::run(watch(node), node.clone()));
+    environment.spawn("departure", departure::run(watch(node), peers(), lifecycle()));
+    let task = attributes::run(watch(node), proposer(node), config.attributes);
+    environment.spawn("standing", task);
+    let task = timers::backlog::count(watch(node), node.clocks.clone(), shared.clone(), node.measures.clone());
+    environment.spawn_worker("timer backlog", task);
+
+    start_leader_tasks(node, config.options, config.retention);
+    start_migration_tasks(node);
+}
+
+/// Starts the tasks that register this node, and prepare it for changes and report the results.
+fn start_reporting_tasks(
+    environment: &Environment,
+    node: &Arc<Handle>,
+    shared: &Arc<RwLock<SharedState>>,
+    register: RegisterNode,
+) {
+    let registrar = Registrar {
+        watch: watch(node),
+        proposer: proposer(node),
+        gate: gate(node),
+        group: node.group.clone(),
+        commands: node.clone(),
+        cluster_id: node.cluster,
+    };
+    environment.spawn("announce", registrar.run(register));
+    let loader = ModuleLoader {
+        watch: watch(node),
+        proposer: proposer(node),
+        gate: gate(node),
+        shared: shared.clone(),
+        registry: node.registry.clone(),
+        upkeep: node.upkeep.clone(),
+        measures: node.measures.clone(),
+    };
+    environment.spawn("modules", loader.run());
+    environment.spawn("stages", stages::run(watch(node), node.node));
+    let poller = ClockPoller {
+        watch: watch(node),
+        group: node.group.clone(),
+        clocks: node.clocks.clone(),
+        measures: node.measures.clone(),
+    };
+    environment.spawn("clocks", poller.run());
+    let verifier = RowVerifier {
+        watch: watch(node),
+        proposer: proposer(node),
+        registry: node.registry.clone(),
+        upkeep: node.upkeep.clone(),
+    };
+    environment.spawn("verification", verifier.run());
+    environment.spawn("rehearsals", rehearsal_task::run(watch(node), proposer(node)));
+    environment.spawn("security", tls::run(watch(node), proposer(node)));
+}
+
+fn start_maintenance_tasks(
+    environment: &Environment,
+    node: &Arc<Handle>,
+    applied_bytes: Arc<AtomicU64>,
+    options: MaintenanceOptions,
+) {
+    let (group, log) = (|| node.group.clone(), || node.log.clone());
+    let (upkeep, lifecycle) = (|| node.upkeep.clone(), || node.upkeep.condition().clone());
+    let interval_bytes = options.snapshot_log_bytes;
+    let task = snapshots::run(watch(node), upkeep(), group(), log(), applied_bytes, interval_bytes);
+    environment.spawn("snapshots", task);
+    environment.spawn("scans", scrub::run(watch(node), upkeep(), options.scan_interval));
+    let (disk_space, keep_entries) = (node.disk_space.clone(), options.log_keep_entries);
+    let task = disk_monitor::run(watch(node), upkeep(), disk_space, group(), keep_entries);
+    environment.spawn_worker("room", task);
+    let task = digest_comparison::run(watch(node), proposer(node), lifecycle());
+    environment.spawn("comparison", task);
+    environment.spawn("notes", local_metadata::run(watch(node), lifecycle(), group(), log()));
+}
+
+/// Starts the tasks that decide for the cluster.
+fn start_leader_tasks(node: &Arc<Handle>, options: MaintenanceOptions, retention: Retention) {
+    let started = node.leader.environment().clock.now();
+    let duty_loop = DutyLoop {
+        watch: watch(node),
+        group: node.group.clone(),
+        log: node.log.clone(),
+        followers: node.followers.clone(),
+        peers: node.leader.peers().clone(),
+        clocks: node.clocks.clone(),
+        commands: node.clone(),
+    };
+    let (streams, state) = (node.streams.clone(), node.published.clone());
+    spawn_on_leader(node, "duties", move || {
+        let trims = Trims::new(retention, streams.clone(), state.clone());
+        duty_loop
+            .clone()
+            .run(duties::all(trims, options.scan_interval, started))
+    });
+    let (state, clocks, commands, measures) = (watch(node), node.clocks.clone(), node.clone(), node.measures.clone());
+    spawn_on_leader(node, "timers", move || {
+        timers::run(state.clone(), clocks.clone(), commands.clone(), measures.clone())
+    });
+    let reconciler = MembershipReconciler {
+        watch: watch(node),
+        group: node.group.clone(),
+        log: node.log.clone(),
+        followers: node.followers.clone(),
+        reads: node.clone(),
+    };
+    spawn_on_leader(node, "members", move || reconciler.clone().run());
+    let (state, commands) = (watch(node), node.clone());
+    spawn_on_leader(node, "conversions", move || {
+        backfill::run(state.clone(), commands.clone())
+    });
+}
+
+/// Starts the tasks with which the leader contacts other clusters.
+fn start_migration_tasks(node: &Arc<Handle>) {
+    let remote = RemoteClusters {
+        environment: node.leader.environment().clone(),
+        gate: gate(node),
+    };
+    let lags = Arc::<Lags>::default();
+    let copier = Copier {
+        watch: watch(node),
+        remote: remote.clone(),
+        commands: node.clone(),
+        streams: node.clone(),
+        lags: lags.clone(),
+    };
+    spawn_on_leader(node, "migrations", move || copier.clone().run());
+    let driver = TakeoverDriver {
+        watch: watch(node),
+        remote: remote.clone(),
+        commands: node.clone(),
+        lags,
+    };
+    spawn_on_leader(node, "takeover", move || driver.clone().run());
+    let (state, clusters, commands) = (watch(node), remote.clone(), node.clone());
+    spawn_on_leader(node, "way back", move || {
+        rollback::run(state.clone(), clusters.clone(), commands.clone())
+    });
+    let (state, commands) = (watch(node), node.clone());
+    spawn_on_leader(node, "doubts", move || {
+        ownership::run(state.clone(), remote.clone(), commands.clone())
+    });
+}
+
+/// Runs a new `task` each time that this node becomes a leader with current state. See [`LeaderGate`].
+fn spawn_on_leader<F>(node: &Handle, name: &'static str, task: impl Fn() -> F + Send + 'static)
+where
+    F: Future<Output = ()> + Send + 'static,
+{
+    let (mut watch, gate, followers) = (watch(node), gate(node), node.followers.clone());
+    node.leader.environment().spawn(name, async move {
+        while watch.changed().await {
+            match gate.current_term() {
+                Some(term) => {
+                    let task = task();
+                    gate.run_in(term, task).await;
+                }
+                None => followers.forget(),
+            }
+        }
+    });
+}
+
+fn watch(node: &Handle) -> StateWatch {
+    StateWatch::new(node.leader.environment().clone(), node.published.clone())
+}
+
+fn proposer(node: &Arc<Handle>) -> Proposer {
+    Proposer::new(node.leader.clone(), node.clone())
+}
+
+fn gate(node: &Handle) -> LeaderGate {
+    LeaderGate::new(node.group.clone(), node.log.clone(), node.published.clone())
 }

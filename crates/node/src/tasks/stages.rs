@@ -1,15 +1,14 @@
 //! Logs each stage transition of a change. It runs on every node, regardless of which node proposed the step.
 
-use machine::{Index, Stage};
+use machine::{NodeId, Stage};
 use tracing::{info, warn};
 
-use super::TaskContext;
+use crate::background::StateWatch;
 
-pub async fn run(context: TaskContext) {
-    let mut seen = Index::default();
-    let mut previous = context.published.catalog();
-    while context.wait_for_change(&mut seen).await {
-        let facts = context.published.facts();
+pub async fn run(mut watch: StateWatch, node: NodeId) {
+    let mut previous = watch.catalog();
+    while watch.changed().await {
+        let facts = watch.state.facts();
         for (id, change, upgrade) in facts.catalog.upgrades() {
             if previous
                 .changes
@@ -19,7 +18,7 @@ pub async fn run(context: TaskContext) {
                 continue;
             }
             info!(
-                node = %context.node,
+                node = %node,
                 index = %facts.applied,
                 change = %id,
                 application = upgrade.application,
@@ -29,7 +28,7 @@ pub async fn run(context: TaskContext) {
             );
             if change.stage == Stage::Reverted {
                 for warning in previous.untracked_split_warnings(id) {
-                    warn!(node = %context.node, change = %id, "{warning}");
+                    warn!(node = %node, change = %id, "{warning}");
                 }
             }
         }

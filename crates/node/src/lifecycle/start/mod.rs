@@ -46,7 +46,7 @@ use crate::storage::maintenance::Maintenance;
 use crate::storage::repair::OpenBackend;
 use crate::storage::replay_retention::ReplayRetention;
 use crate::storage::snapshots::StorageProblem;
-use crate::tasks::TaskContext;
+use crate::tasks::{self, TaskConfig};
 
 /// The components that exist once the applier is running.
 struct Applying {
@@ -126,70 +126,25 @@ pub async fn start(
         queue: applying.queue.clone(),
         shared: Arc::downgrade(&applying.shared),
     });
-    let upkeep = applying.upkeep.clone();
-    let register = register_of(&config, identity.nonce);
-    let (join, attributes) = (config.join.clone(), configured_attributes(&config));
-    task_context(
-        config,
-        &environment,
-        &handle,
-        applying,
-        leader,
-        published,
-        disk_space,
-        &log,
-    )
-    .start(register, join, attributes);
+    let task_config = TaskConfig {
+        register: register_of(&config, identity.nonce),
+        attributes: configured_attributes(&config),
+        join: config.join,
+        options: config.upkeep,
+        retention: config.retention,
+    };
+    tasks::start(&handle, &applying.shared, applying.applied_bytes, task_config);
     Ok(Node {
         observed,
         handle,
         environment,
-        upkeep,
+        upkeep: applying.upkeep,
         applier_sender: sender,
         log,
         condition: lifecycle,
         endings: Mutex::new(Some(opened.endings)),
         _lock: lock,
     })
-}
-
-/// Assembles the context for the background tasks.
-#[expect(
-    clippy::too_many_arguments,
-    reason = "this function combines everything that startup has created"
-)]
-fn task_context(
-    config: Config,
-    environment: &Environment,
-    handle: &Arc<Handle>,
-    applying: Applying,
-    leader: LeaderCalls,
-    published: Arc<AppliedState>,
-    room: DiskSpace,
-    log: &Log,
-) -> TaskContext {
-    TaskContext {
-        environment: environment.clone(),
-        node: handle.node,
-        group: applying.group,
-        cluster: handle.clone(),
-        leader,
-        published,
-        shared: applying.shared,
-        registry: config.registry,
-        upkeep: applying.upkeep,
-        options: config.upkeep,
-        applied_bytes: applying.applied_bytes,
-        log: log.clone(),
-        disk_space: room,
-        clocks: applying.clocks,
-        streams: applying.streams,
-        retention: config.retention,
-        measures: applying.measures,
-        followers: applying.followers,
-        fitness: applying.fitness,
-        lags: Arc::default(),
-    }
 }
 
 /// Returns this node's configured attributes. `named` is set only if the default name was given explicitly, because any

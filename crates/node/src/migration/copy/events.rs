@@ -6,67 +6,110 @@ use client::Admin;
 use client::wire::StreamRecord;
 use machine::{Body, ImportEvents, ImportedEvent, Index, Offset, StreamStatus, TimeMs};
 
-use super::{Job, Reader, connect_source, describe_error, propose_batch};
+use super::{Copier, Job, Reader, describe_error};
 use crate::limits::{ARRIVAL_BYTES, ARRIVAL_ROWS};
-use crate::tasks::TaskContext;
+use crate::migration::Error;
 
-/// Copies the next events of the first stream that has any, in round-robin order. Returns the number of events.
-pub(super) async fn copy_events(context: &TaskContext, job: Job<'_>, reader: &mut Reader) -> Result<usize, String> {
-    let there = connect_source(context, job.migration, reader).await?;
-    let requested_at = context.environment.clock.now();
-    let listed = there.streams().await.map_err(describe_error)?;
-    let (as_of, own) = (Index(listed.index), context.cluster.streams());
-    let streams = job.migration.plan.streams.iter().zip(&job.migration.streams);
-    let streams: Vec<_> = streams.enumerate().collect();
-    let turn = (reader.turn + 1) % streams.len().max(1);
-    let in_turn = streams[turn..].iter().chain(&streams[..turn]);
-    for (position, (name, one)) in in_turn.copied() {
-        let ends = own.get(name).copied().unwrap_or_default();
-        let known = listed.streams.iter().find(|known| known.name == *name);
-        let (start, end) = known.map_or((0, 0), |known| (known.start, known.end));
-        let is_through = ends.end.0 == end;
-        let note = || {
-            context
-                .lags
-                .record(job.id, job.migration.tables.len() + position, requested_at)
-        };
-        if is_through {
-            note();
+impl Copier {
+    /// Copies the next events of the first stream that has any, in round-robin order. Returns the number of events.
+    pub(super) async fn copy_events(&self, job: Job<'_>, reader: &mut Reader) -> Result<usize, Error> {
+        let there = self.connect_source(job.migration, reader).await?;
+        let requested_at = self.watch.now();
+        let listed = there.streams().await.map_err(describe_error)?;
+        let (as_of, own) = (Index(listed.index), self.streams.streams());
+        let streams = job.migration.plan.streams.iter().zip(&job.migration.streams);
+        let streams: Vec<_> = streams.enumerate().collect();
+        let turn = (reader.turn + 1) % streams.len().max(1);
+        let in_turn = streams[turn..].iter().chain(&streams[..turn]);
+        for (position, (name, one)) in in_turn.copied() {
+            let ends = own.get(name).copied().unwrap_or_default();
+            let known = listed.streams.iter().find(|known| known.name == *name);
+            let (start, end) = known.map_or((0, 0), |known| (known.start, known.end));
+            let is_through = ends.end.0 == end;
+            let note = || {
+                self.lags
+                    .record(job.id, job.migration.tables.len() + position, requested_at)
+            };
+            if is_through {
+                note();
+            }
+            // With no new events, an entry is needed only to record the first catch-up or that the fence was reached.
+            if is_through && one.reached.is_some() && one.reached >= job.fence {
+                continue;
+            }
+            // A migration that replicates back from a successor continues the same stream, so it needs no check.
+            if one.taken == 0 && job.migration.plan.since.is_none() {
+                self.check_prefix(&there, name, ends, known).await?;
+            }
+            let (from, events) = match ends.end.0 {
+                // The source trimmed the events in between before they were copied.
+                own if own < start => (start, Vec::new()),
+                from if is_through => (from, Vec::new()),
+                from => (from, read(&there, name, from).await?),
+            };
+            let reached = (from + events.len() as u64 >= end).then_some(as_of);
+            let count = events.len();
+            reader.turn = position;
+            let body = Body::TakeEvents(ImportEvents {
+                change: job.id,
+                stream: position as u64,
+                from: Offset(from),
+                events,
+                reached,
+            });
+            if self.propose_batch(body).await && reached.is_some() {
+                note();
+            }
+            return Ok(count.max(1));
         }
-        // With no new events, an entry is needed only to record the first catch-up or that the fence was reached.
-        if is_through && one.reached.is_some() && one.reached >= job.fence {
-            continue;
-        }
-        // A migration that replicates back from a successor continues the same stream, so it needs no check.
-        if one.taken == 0 && job.migration.plan.since.is_none() {
-            check(context, &there, (name, ends), known).await?;
-        }
-        let (from, events) = match ends.end.0 {
-            // The source trimmed the events in between before they were copied.
-            own if own < start => (start, Vec::new()),
-            from if is_through => (from, Vec::new()),
-            from => (from, read(&there, name, from).await?),
-        };
-        let reached = (from + events.len() as u64 >= end).then_some(as_of);
-        let count = events.len();
-        reader.turn = position;
-        let body = Body::TakeEvents(ImportEvents {
-            change: job.id,
-            stream: position as u64,
-            from: Offset(from),
-            events,
-            reached,
-        });
-        if propose_batch(context, body).await && reached.is_some() {
-            note();
-        }
-        return Ok(count.max(1));
+        Ok(0)
     }
-    Ok(0)
+
+    /// Verifies that the local stream is a prefix of the source stream, by comparing its last event.
+    async fn check_prefix(
+        &self,
+        there: &Admin,
+        name: &str,
+        own: StreamStatus,
+        known: Option<&StreamRecord>,
+    ) -> Result<(), Error> {
+        let Offset(end) = own.end;
+        if end == 0 {
+            return Ok(());
+        }
+        let other = || {
+            Error::Blocked(format!(
+                "stream {name} has different events in the two clusters: it can be copied only into an empty stream \
+                 or an earlier copy of itself"
+            ))
+        };
+        let known = known.filter(|known| end <= known.end).ok_or_else(other)?;
+        if own.start == own.end {
+            return Ok(());
+        }
+        if end < known.start {
+            return Err(Error::Blocked(format!(
+                "stream {name} ends at {end} in this cluster but starts at {} at the source: the events in between \
+                 were trimmed before they were copied; to discard the local events too, run `seachange stream trim \
+                 {name} --before {end}`",
+                known.start
+            )));
+        }
+        let last = Offset(end - 1);
+        if end == known.start || last < own.start {
+            return Ok(());
+        }
+        let page = self.streams.events(name.to_owned(), last, 1, None).await?;
+        let same = there.events(name, last.0, false).next().await.map_err(describe_error)?;
+        let is_same = page.events.first().zip(same).is_some_and(|(own, theirs)| {
+            (own.time.0, &own.key, &own.value) == (theirs.time_ms, &theirs.key, &theirs.value)
+        });
+        is_same.then_some(()).ok_or_else(other)
+    }
 }
 
 /// Reads one batch of events, starting at offset `from`.
-async fn read(there: &Admin, name: &str, from: u64) -> Result<Vec<ImportedEvent>, String> {
+async fn read(there: &Admin, name: &str, from: u64) -> Result<Vec<ImportedEvent>, Error> {
     let mut reading = there.events(name, from, false);
     let (mut events, mut bytes) = (Vec::new(), 0);
     while events.len() < ARRIVAL_ROWS && bytes < ARRIVAL_BYTES {
@@ -82,46 +125,4 @@ async fn read(there: &Admin, name: &str, from: u64) -> Result<Vec<ImportedEvent>
         });
     }
     Ok(events)
-}
-
-/// Verifies that the local stream is a prefix of the source stream, by comparing its last event.
-async fn check(
-    context: &TaskContext,
-    there: &Admin,
-    (name, own): (&String, StreamStatus),
-    known: Option<&StreamRecord>,
-) -> Result<(), String> {
-    let Offset(end) = own.end;
-    if end == 0 {
-        return Ok(());
-    }
-    let other = || {
-        format!(
-            "stream {name} has different events in the two clusters: it can be copied only into an empty stream \
-                 or an earlier copy of itself"
-        )
-    };
-    let known = known.filter(|known| end <= known.end).ok_or_else(other)?;
-    if own.start == own.end {
-        return Ok(());
-    }
-    if end < known.start {
-        return Err(format!(
-            "stream {name} ends at {end} in this cluster but starts at {} at the source: the events in between \
-                 were trimmed before they were copied; to discard the local events too, run `seachange stream trim \
-                 {name} --before {end}`",
-            known.start
-        ));
-    }
-    let last = Offset(end - 1);
-    if end == known.start || last < own.start {
-        return Ok(());
-    }
-    let page = context.cluster.events(name.clone(), last, 1, None).await;
-    let page = page.map_err(|error| error.to_string())?;
-    let same = there.events(name, last.0, false).next().await.map_err(describe_error)?;
-    let is_same = page.events.first().zip(same).is_some_and(|(own, theirs)| {
-        (own.time.0, &own.key, &own.value) == (theirs.time_ms, &theirs.key, &theirs.value)
-    });
-    is_same.then_some(()).ok_or_else(other)
 }

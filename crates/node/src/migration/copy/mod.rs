@@ -5,24 +5,27 @@ mod events;
 mod lag;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use client::wire::{Code, RowChangesParameters};
-use client::{Admin, Error, RowChanges};
+use client::{Admin, RowChanges};
 use environment::Moment;
 use machine::{
-    Body, Catalog, ChangeId, ControlMigration, Decision, ImportRows, ImportedRow, Index, Migration, MigrationTable,
-    Shape, TableProgress, TimeMs,
+    Body, Catalog, ChangeId, Commands, ControlMigration, Decision, ImportRows, ImportedRow, Index, Migration,
+    MigrationTable, Shape, Streams, TableProgress, TimeMs,
 };
 use tracing::{info, warn};
 
-pub use lag::Lags;
-
+use super::Error;
+use super::remote::RemoteClusters;
+use crate::background::StateWatch;
 use crate::limits::{
     ARRIVAL_BYTES, ARRIVAL_ROWS, ARRIVAL_ROWS_UNSERVED, EXECUTOR_INTERVAL, MIGRATION_FOLLOW_PAUSE,
     MIGRATION_RETRY_PAUSE,
 };
-use crate::tasks::TaskContext;
+
+pub use lag::Lags;
 
 /// The readers, by migration and table position. The position after the last table is the reader for all streams.
 type Readers = BTreeMap<(ChangeId, usize), Reader>;
@@ -37,7 +40,7 @@ struct Reader {
     /// The cursor after the last record that was read.
     cursor: String,
     /// A batch that was prefetched while the previous batch was being proposed, with the cursor at which it starts.
-    prefetched: Option<(String, Result<Batch, String>)>,
+    prefetched: Option<(String, Result<Batch, Error>)>,
     /// The fence that was known when the feed was requested. No writes follow the fence, so the end of that response is
     /// final.
     fence: Option<Index>,
@@ -69,11 +72,235 @@ struct Job<'m> {
     fence: Option<Index>,
 }
 
-pub async fn run(context: TaskContext) {
-    let mut seen = Index::default();
-    let mut readers = Readers::new();
-    while context.wait_for_change_within(MIGRATION_FOLLOW_PAUSE, &mut seen).await {
-        while !context.published.changed.is_closed() && copy_next(&context, &mut readers).await {}
+/// The leader's task that copies tables and streams.
+#[derive(Clone)]
+pub struct Copier {
+    pub watch: StateWatch,
+    pub remote: RemoteClusters,
+    pub commands: Arc<dyn Commands>,
+    pub streams: Arc<dyn Streams>,
+    pub lags: Arc<Lags>,
+}
+
+impl Copier {
+    pub async fn run(mut self) {
+        let mut readers = Readers::new();
+        while self.watch.changed_within(MIGRATION_FOLLOW_PAUSE).await {
+            while !self.watch.is_stopping() && self.copy_next(&mut readers).await {}
+        }
+    }
+
+    /// Copies one batch for each reader that is due. Returns false if there was nothing to copy.
+    async fn copy_next(&self, readers: &mut Readers) -> bool {
+        let catalog = self.watch.catalog();
+        readers.retain(|(id, _), _| catalog.migrations().any(|(running, ..)| running == *id));
+        let mut some = false;
+        for (id, _, migration) in catalog
+            .migrations()
+            .filter(|(.., migration)| !migration.paused && !migration.plan.from.is_empty())
+        {
+            let fence = fence_of(&catalog, migration);
+            let job = Job { id, migration, fence };
+            let now = self.watch.now();
+            let due = |position| {
+                readers
+                    .get(&(id, position))
+                    .map_or(Moment::default(), |reader| reader.due)
+            };
+            // A problem that an earlier leader recorded is cleared by the first successful read.
+            let new_reader = || Reader {
+                has_error: !migration.source_error.is_empty(),
+                ..Reader::default()
+            };
+            // Each reader has its own cursor in the log, so the readers can run concurrently.
+            let taking: Vec<(usize, Reader)> = job
+                .next(due, now)
+                .into_iter()
+                .map(|position| (position, readers.remove(&(id, position)).unwrap_or_else(new_reader)))
+                .collect();
+            let taking = taking.into_iter().map(|(position, mut reader)| async move {
+                let taken = if position < migration.plan.tables.len() {
+                    self.copy_rows(job, position, &mut reader).await
+                } else {
+                    self.copy_events(job, &mut reader).await
+                };
+                let some = self.record_result(job, &mut reader, taken).await;
+                (position, reader, some)
+            });
+            for (position, reader, taken) in futures::future::join_all(taking).await {
+                readers.insert((id, position), reader);
+                some |= taken;
+            }
+        }
+        some
+    }
+
+    /// Schedules the reader's next read, and records or clears its error. Returns whether any data was copied.
+    async fn record_result(&self, job: Job<'_>, reader: &mut Reader, taken: Result<usize, Error>) -> bool {
+        let now = self.watch.now();
+        match taken {
+            Ok(count) => {
+                if std::mem::take(&mut reader.has_error) {
+                    // The source is responding again, so clear the recorded problem.
+                    self.report_problem(job, String::new()).await;
+                }
+                let rate = job.rate();
+                let pace = Duration::from_micros((count as u64).saturating_mul(1_000_000) / rate);
+                reader.due = now + if count == 0 { MIGRATION_FOLLOW_PAUSE } else { pace };
+                count > 0
+            }
+            Err(error) => {
+                *reader = Reader {
+                    due: now + MIGRATION_RETRY_PAUSE,
+                    turn: reader.turn,
+                    has_error: true,
+                    ..Reader::default()
+                };
+                self.report_problem(job, error.to_string()).await;
+                false
+            }
+        }
+    }
+
+    /// Reads the next rows of a table and proposes them. Returns the number of records.
+    async fn copy_rows(&self, job: Job<'_>, position: usize, reader: &mut Reader) -> Result<usize, Error> {
+        let migration = job.migration;
+        let (spec, one) = (&migration.plan.tables[position], &migration.tables[position]);
+        let application = &migration.plan.application;
+        if self.watch.catalog().active_version(application).is_none() {
+            return Err(Error::Blocked(format!(
+                "application {application} has no active version in this cluster"
+            )));
+        }
+        let rows_max = if migration.plan.whole {
+            ARRIVAL_ROWS_UNSERVED
+        } else {
+            ARRIVAL_ROWS
+        };
+        // Read at most one second's worth of rows.
+        let rows_max = usize::try_from(job.rate()).unwrap_or(rows_max).clamp(1, rows_max);
+        let batch = match reader.prefetched.take() {
+            Some((after, batch)) if after == one.cursor => batch?,
+            _ => {
+                if reader.changes.is_none() || reader.cursor != one.cursor {
+                    let source = self.connect_source(migration, reader).await?;
+                    (reader.fence, reader.requested_at) = (job.fence, self.watch.now());
+                    reader.changes = Some(self.open(&source, migration, spec, one).await?);
+                    reader.cursor.clone_from(&one.cursor);
+                }
+                read(reader, rows_max).await?
+            }
+        };
+        if batch.is_last {
+            self.lags.record(job.id, position, reader.requested_at);
+        }
+        if batch.next == one.cursor && batch.reached <= one.reached {
+            return Ok(0);
+        }
+        let (rows, next) = (batch.rows.len(), batch.next.clone());
+        let body = Body::TakeRows(ImportRows {
+            change: job.id,
+            table: position as u64,
+            after: one.cursor.clone(),
+            rows: batch.rows,
+            next: batch.next,
+            reached: batch.reached,
+        });
+        let read_on = async {
+            match reader.changes {
+                Some(_) => Some((next, read(reader, rows_max).await)),
+                None => None,
+            }
+        };
+        let (is_taken, ahead) = futures::join!(self.propose_batch(body), read_on);
+        reader.prefetched = ahead;
+        if !is_taken {
+            (reader.changes, reader.prefetched) = (None, None);
+        }
+        Ok(rows.max(1))
+    }
+
+    /// Proposes a batch that was read from the source. Returns false if the batch must be read again.
+    async fn propose_batch(&self, body: Body) -> bool {
+        match self.commands.propose(body).await {
+            Ok(Decision::Refused { reason, .. }) => {
+                info!(reason, "a batch from the source cluster was rejected");
+                self.watch.environment.sleep(EXECUTOR_INTERVAL).await;
+                false
+            }
+            Ok(_) => true,
+            Err(error) => {
+                // The batch may still have been committed. The position in the log determines where to resume.
+                warn!(%error, "cannot propose a batch from the source cluster; the leader will retry");
+                self.watch.environment.sleep(EXECUTOR_INTERVAL).await;
+                false
+            }
+        }
+    }
+
+    /// Returns a client for the source cluster, after verifying that it has the planned cluster id.
+    async fn connect_source(&self, migration: &Migration, reader: &mut Reader) -> Result<Admin, Error> {
+        if let Some(source) = &reader.source {
+            return Ok(source.clone());
+        }
+        let plan = &migration.plan;
+        let source = self.remote.connect(&plan.from).await?;
+        let status = source.status().await?;
+        let planned = plan.cluster.name();
+        if status.cluster != planned {
+            let source = status.cluster;
+            return Err(Error::Blocked(format!(
+                "cluster {source} responded at the source addresses, but the migration is from cluster {planned}"
+            )));
+        }
+        reader.source = Some(source.clone());
+        Ok(source)
+    }
+
+    /// Opens the table's feed after the last copied row. Enables the feed first if no row has been copied yet.
+    async fn open(
+        &self,
+        source: &Admin,
+        migration: &Migration,
+        spec: &MigrationTable,
+        one: &TableProgress,
+    ) -> Result<RowChanges, Error> {
+        let application = &migration.plan.application;
+        // The source must retain changes from before the first row is read.
+        if one.cursor.is_empty() {
+            // This writes to the source cluster, and the client may have been created long ago.
+            self.remote.gate.confirm().await?;
+            source.switch_feed(application, &spec.from, true).await?;
+        }
+        let parameters = RowChangesParameters {
+            cursor: Some(one.cursor.clone()).filter(|cursor| !cursor.is_empty()),
+            ..RowChangesParameters::default()
+        };
+        Ok(source.row_changes(application, &spec.from, parameters))
+    }
+
+    /// Records in the log the problem that blocks the migration, unless it is already recorded. An empty string clears
+    /// the problem.
+    async fn report_problem(&self, job: Job<'_>, reason: String) {
+        if job.migration.source_error == reason {
+            return;
+        }
+        let change = job.id;
+        if reason.is_empty() {
+            info!(%change, "reading from the source cluster has resumed")
+        } else {
+            warn!(%change, reason, "cannot read from the source cluster; retrying")
+        }
+        let body = Body::SteerMigration(ControlMigration {
+            change,
+            paused: None,
+            rate: None,
+            skip: false,
+            source_error: Some(reason),
+        });
+        if let Err(error) = self.commands.propose(body).await {
+            warn!(%error, "cannot record the migration's status in the log");
+        }
     }
 }
 
@@ -83,78 +310,6 @@ fn fence_of(catalog: &Catalog, migration: &Migration) -> Option<Index> {
     takeover
         .fence
         .filter(|_| takeover.plan.cluster == migration.plan.cluster)
-}
-
-/// Copies one batch for each reader that is due. Returns false if there was nothing to copy.
-async fn copy_next(context: &TaskContext, readers: &mut Readers) -> bool {
-    let catalog = context.published.catalog();
-    readers.retain(|(id, _), _| catalog.migrations().any(|(running, ..)| running == *id));
-    let mut some = false;
-    for (id, _, migration) in catalog
-        .migrations()
-        .filter(|(.., migration)| !migration.paused && !migration.plan.from.is_empty())
-    {
-        let fence = fence_of(&catalog, migration);
-        let job = Job { id, migration, fence };
-        let now = context.environment.clock.now();
-        let due = |position| {
-            readers
-                .get(&(id, position))
-                .map_or(Moment::default(), |reader| reader.due)
-        };
-        // A problem that an earlier leader recorded is cleared by the first successful read.
-        let new_reader = || Reader {
-            has_error: !migration.source_error.is_empty(),
-            ..Reader::default()
-        };
-        // Each reader has its own cursor in the log, so the readers can run concurrently.
-        let taking: Vec<(usize, Reader)> = job
-            .next(due, now)
-            .into_iter()
-            .map(|position| (position, readers.remove(&(id, position)).unwrap_or_else(new_reader)))
-            .collect();
-        let taking = taking.into_iter().map(|(position, mut reader)| async move {
-            let taken = if position < migration.plan.tables.len() {
-                copy_rows(context, job, position, &mut reader).await
-            } else {
-                events::copy_events(context, job, &mut reader).await
-            };
-            let some = record_result(context, job, &mut reader, taken).await;
-            (position, reader, some)
-        });
-        for (position, reader, taken) in futures::future::join_all(taking).await {
-            readers.insert((id, position), reader);
-            some |= taken;
-        }
-    }
-    some
-}
-
-/// Schedules the reader's next read, and records or clears its error. Returns whether any data was copied.
-async fn record_result(context: &TaskContext, job: Job<'_>, reader: &mut Reader, taken: Result<usize, String>) -> bool {
-    let now = context.environment.clock.now();
-    match taken {
-        Ok(count) => {
-            if std::mem::take(&mut reader.has_error) {
-                // The source is responding again, so clear the recorded problem.
-                report_problem(context, job, String::new()).await;
-            }
-            let rate = job.rate();
-            let pace = Duration::from_micros((count as u64).saturating_mul(1_000_000) / rate);
-            reader.due = now + if count == 0 { MIGRATION_FOLLOW_PAUSE } else { pace };
-            count > 0
-        }
-        Err(reason) => {
-            *reader = Reader {
-                due: now + MIGRATION_RETRY_PAUSE,
-                turn: reader.turn,
-                has_error: true,
-                ..Reader::default()
-            };
-            report_problem(context, job, reason).await;
-            false
-        }
-    }
 }
 
 impl Job<'_> {
@@ -194,125 +349,7 @@ impl Job<'_> {
     }
 }
 
-/// Reads the next rows of a table and proposes them. Returns the number of records.
-async fn copy_rows(context: &TaskContext, job: Job<'_>, position: usize, reader: &mut Reader) -> Result<usize, String> {
-    let migration = job.migration;
-    let (spec, one) = (&migration.plan.tables[position], &migration.tables[position]);
-    let application = &migration.plan.application;
-    if context.published.catalog().active_version(application).is_none() {
-        return Err(format!(
-            "application {application} has no active version in this cluster"
-        ));
-    }
-    let rows_max = if migration.plan.whole {
-        ARRIVAL_ROWS_UNSERVED
-    } else {
-        ARRIVAL_ROWS
-    };
-    // Read at most one second's worth of rows.
-    let rows_max = usize::try_from(job.rate()).unwrap_or(rows_max).clamp(1, rows_max);
-    let batch = match reader.prefetched.take() {
-        Some((after, batch)) if after == one.cursor => batch?,
-        _ => {
-            if reader.changes.is_none() || reader.cursor != one.cursor {
-                let source = connect_source(context, migration, reader).await?;
-                (reader.fence, reader.requested_at) = (job.fence, context.environment.clock.now());
-                reader.changes = Some(open(context, &source, migration, spec, one).await?);
-                reader.cursor.clone_from(&one.cursor);
-            }
-            read(reader, rows_max).await?
-        }
-    };
-    if batch.is_last {
-        context.lags.record(job.id, position, reader.requested_at);
-    }
-    if batch.next == one.cursor && batch.reached <= one.reached {
-        return Ok(0);
-    }
-    let (rows, next) = (batch.rows.len(), batch.next.clone());
-    let body = Body::TakeRows(ImportRows {
-        change: job.id,
-        table: position as u64,
-        after: one.cursor.clone(),
-        rows: batch.rows,
-        next: batch.next,
-        reached: batch.reached,
-    });
-    let read_on = async {
-        match reader.changes {
-            Some(_) => Some((next, read(reader, rows_max).await)),
-            None => None,
-        }
-    };
-    let (is_taken, ahead) = futures::join!(propose_batch(context, body), read_on);
-    reader.prefetched = ahead;
-    if !is_taken {
-        (reader.changes, reader.prefetched) = (None, None);
-    }
-    Ok(rows.max(1))
-}
-
-/// Proposes a batch that was read from the source. Returns false if the batch must be read again.
-async fn propose_batch(context: &TaskContext, body: Body) -> bool {
-    match context.cluster.propose(body).await {
-        Ok(Decision::Refused { reason, .. }) => {
-            info!(reason, "a batch from the source cluster was rejected");
-            context.environment.sleep(EXECUTOR_INTERVAL).await;
-            false
-        }
-        Ok(_) => true,
-        Err(error) => {
-            // The batch may still have been committed. The position in the log determines where to resume.
-            warn!(%error, "cannot propose a batch from the source cluster; the leader will retry");
-            context.environment.sleep(EXECUTOR_INTERVAL).await;
-            false
-        }
-    }
-}
-
-/// Returns a client for the source cluster, after verifying that it has the planned cluster id.
-async fn connect_source(context: &TaskContext, migration: &Migration, reader: &mut Reader) -> Result<Admin, String> {
-    if let Some(source) = &reader.source {
-        return Ok(source.clone());
-    }
-    let plan = &migration.plan;
-    let source = context.other_cluster(&plan.from).await?;
-    let status = source.status().await.map_err(|error| error.to_string())?;
-    let planned = plan.cluster.name();
-    if status.cluster != planned {
-        let source = status.cluster;
-        return Err(format!(
-            "cluster {source} responded at the source addresses, but the migration is from cluster {planned}"
-        ));
-    }
-    reader.source = Some(source.clone());
-    Ok(source)
-}
-
-/// Opens the table's feed after the last copied row. Enables the feed first if no row has been copied yet.
-async fn open(
-    context: &TaskContext,
-    source: &Admin,
-    migration: &Migration,
-    spec: &MigrationTable,
-    one: &TableProgress,
-) -> Result<RowChanges, String> {
-    let application = &migration.plan.application;
-    // The source must retain changes from before the first row is read.
-    if one.cursor.is_empty() {
-        // This writes to the source cluster, and the client may have been created long ago.
-        context.confirm_leadership().await?;
-        let switched = source.switch_feed(application, &spec.from, true);
-        switched.await.map_err(|error| error.to_string())?;
-    }
-    let parameters = RowChangesParameters {
-        cursor: Some(one.cursor.clone()).filter(|cursor| !cursor.is_empty()),
-        ..RowChangesParameters::default()
-    };
-    Ok(source.row_changes(application, &spec.from, parameters))
-}
-
-async fn read(reader: &mut Reader, rows_max: usize) -> Result<Batch, String> {
+async fn read(reader: &mut Reader, rows_max: usize) -> Result<Batch, Error> {
     let mut batch = Batch {
         next: reader.cursor.clone(),
         ..Batch::default()
@@ -351,37 +388,13 @@ async fn read(reader: &mut Reader, rows_max: usize) -> Result<Batch, String> {
     Ok(batch)
 }
 
-fn describe_error(error: Error) -> String {
+fn describe_error(error: client::Error) -> Error {
     match error.code() {
-        Code::ChangesGone | Code::FeedOff => format!(
+        Code::ChangesGone | Code::FeedOff => Error::Blocked(format!(
             "the source trimmed changes before they were copied ({error}): stop this migration and start a new \
                  one; rows that were deleted at the source in the meantime remain in this cluster, and `migrate \
                  compare` lists them"
-        ),
-        _ => error.to_string(),
-    }
-}
-
-/// Records in the log the problem that blocks the migration, unless it is already recorded. An empty string clears the
-/// problem.
-async fn report_problem(context: &TaskContext, job: Job<'_>, reason: String) {
-    if job.migration.source_error == reason {
-        return;
-    }
-    let change = job.id;
-    if reason.is_empty() {
-        info!(%change, "reading from the source cluster has resumed")
-    } else {
-        warn!(%change, reason, "cannot read from the source cluster; retrying")
-    }
-    let body = Body::SteerMigration(ControlMigration {
-        change,
-        paused: None,
-        rate: None,
-        skip: false,
-        source_error: Some(reason),
-    });
-    if let Err(error) = context.cluster.propose(body).await {
-        warn!(%error, "cannot record the migration's status in the log");
+        )),
+        _ => Error::Remote(error),
     }
 }

@@ -6,7 +6,7 @@ use machine::kafka::is_partition;
 use machine::{AUDIT_STREAM, Catalog, ClusterId, TRANSFORM, Takeover, Version};
 
 use super::manifests;
-use crate::tasks::leader::require_current;
+use crate::migration::remote;
 
 /// Returns a message that explains why this cluster cannot take over, if it cannot. Fails if the source does not
 /// respond.
@@ -17,7 +17,7 @@ pub(super) async fn missing(catalog: &Catalog, takeover: &Takeover, source: &Adm
     let streams = source.streams().await?;
     let current = streams.index;
     let apps = source.apps().await?;
-    require_current(apps.index, current).map_err(Error::Unavailable)?;
+    require_current(apps.index, current)?;
     if let Some(reason) = manifests::difference(catalog, takeover, &apps.apps) {
         return Ok(Some(reason));
     }
@@ -38,7 +38,7 @@ pub(super) async fn missing(catalog: &Catalog, takeover: &Takeover, source: &Adm
             )));
         }
         let tables = source.tables(name).await?;
-        require_current(tables.index, current).map_err(Error::Unavailable)?;
+        require_current(tables.index, current)?;
         for table in tables.tables {
             let full = format!("{name}.{}", table.name);
             if !left_behind.contains(&full) && !is_followed(catalog, cluster, name, &table.name) {
@@ -81,10 +81,15 @@ pub(super) async fn missing(catalog: &Catalog, takeover: &Takeover, source: &Adm
     }))
 }
 
+/// Reports a stale response like an unavailable source, so that the check is retried.
+fn require_current(shown: u64, current: u64) -> Result<(), Error> {
+    remote::require_current(shown, current).map_err(|error| Error::Unavailable(error.to_string()))
+}
+
 /// Returns the name of a plain topic that was not explicitly left behind.
 async fn remaining_topic(source: &Admin, left_behind: &[String], current: u64) -> Result<Option<String>, Error> {
     let list = source.topics().await?;
-    require_current(list.index, current).map_err(Error::Unavailable)?;
+    require_current(list.index, current)?;
     let mut names = list.topics.into_iter().map(|topic| topic.name);
     Ok(names.find(|name| !left_behind.contains(name)))
 }

@@ -5,6 +5,7 @@
 mod coverage;
 mod manifests;
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use client::wire::{Code, HandoverRequest, HandoverStepName, ServedBy};
@@ -12,13 +13,15 @@ use client::{Admin, Error};
 use environment::Moment;
 use machine::log::codec::Codec;
 use machine::{
-    Body, Catalog, ChangeId, ClientStatePage, Decision, Index, Stage, StepTakeover, Subject, SwitchFeed, Takeover,
-    TakeoverStep,
+    Body, Catalog, ChangeId, ClientStatePage, Commands, Decision, Index, Stage, StepTakeover, Subject, SwitchFeed,
+    Takeover, TakeoverStep,
 };
 use tracing::{info, warn};
 
+use super::copy::Lags;
+use super::remote::RemoteClusters;
+use crate::background::StateWatch;
 use crate::limits::{TAKEOVER_CHECK_INTERVAL, TAKEOVER_LAG, TAKEOVER_PAUSE, TAKEOVER_SILENCE_MAX, TAKEOVER_WAIT_MAX};
-use crate::tasks::TaskContext;
 
 /// The outcome of one attempt to advance a takeover.
 enum StepOutcome {
@@ -37,86 +40,290 @@ struct Attempt {
     last_checked: Moment,
 }
 
-pub async fn run(context: TaskContext) {
-    let mut seen = Index::default();
-    let mut attempt: Option<Attempt> = None;
-    let mut announced = Vec::new();
-    while context.wait_for_change(&mut seen).await {
-        loop {
-            let catalog = context.published.catalog();
-            let takeover = catalog.takeover();
-            let Some((id, takeover)) = takeover.filter(|_| !context.published.changed.is_closed()) else {
-                attempt = None;
-                break;
-            };
-            let now = context.environment.clock.now();
-            let attempt = match &mut attempt {
-                Some(known) if known.id == id => known,
-                other => other.insert(Attempt {
-                    id,
-                    begun: now,
-                    stalled_since: None,
-                    last_checked: now,
-                }),
-            };
-            match advance(&context, &catalog, takeover, attempt).await {
-                StepOutcome::Progress => attempt.stalled_since = None,
-                StepOutcome::Stalled(reason) => wait_or_abort(&context, takeover, attempt, reason).await,
+/// The leader's task that drives takeovers.
+#[derive(Clone)]
+pub struct TakeoverDriver {
+    pub watch: StateWatch,
+    pub remote: RemoteClusters,
+    pub commands: Arc<dyn Commands>,
+    pub lags: Arc<Lags>,
+}
+
+impl TakeoverDriver {
+    pub async fn run(mut self) {
+        let mut attempt: Option<Attempt> = None;
+        let mut announced = Vec::new();
+        while self.watch.changed().await {
+            loop {
+                let catalog = self.watch.catalog();
+                let takeover = catalog.takeover();
+                let Some((id, takeover)) = takeover.filter(|_| !self.watch.is_stopping()) else {
+                    attempt = None;
+                    break;
+                };
+                let now = self.watch.now();
+                let attempt = match &mut attempt {
+                    Some(known) if known.id == id => known,
+                    other => other.insert(Attempt {
+                        id,
+                        begun: now,
+                        stalled_since: None,
+                        last_checked: now,
+                    }),
+                };
+                match self.advance(&catalog, takeover, attempt).await {
+                    StepOutcome::Progress => attempt.stalled_since = None,
+                    StepOutcome::Stalled(reason) => self.wait_or_abort(takeover, attempt, reason).await,
+                }
             }
+            self.announce_addresses(&mut announced).await;
         }
-        announce_addresses(&context, &mut announced).await;
     }
-}
 
-/// Pauses before a retry. If no fence is recorded yet, aborts the takeover after `TAKEOVER_SILENCE_MAX`. A source that
-/// was fenced without this cluster's knowledge lifts the fence itself.
-async fn wait_or_abort(context: &TaskContext, takeover: &Takeover, attempt: &mut Attempt, reason: String) {
-    let now = context.environment.clock.now();
-    if attempt.stalled_since.is_none() {
-        warn!(change = %attempt.id, reason, "the takeover is stalled; retrying");
+    /// Pauses before a retry. If no fence is recorded yet, aborts the takeover after `TAKEOVER_SILENCE_MAX`. A source
+    /// that was fenced without this cluster's knowledge lifts the fence itself.
+    async fn wait_or_abort(&self, takeover: &Takeover, attempt: &mut Attempt, reason: String) {
+        let now = self.watch.now();
+        if attempt.stalled_since.is_none() {
+            warn!(change = %attempt.id, reason, "the takeover is stalled; retrying");
+        }
+        let since = *attempt.stalled_since.get_or_insert(now);
+        if takeover.fence.is_none() && now - since >= TAKEOVER_SILENCE_MAX {
+            self.fail(attempt.id, reason, false).await;
+        }
+        self.watch.environment.sleep(TAKEOVER_PAUSE).await;
     }
-    let since = *attempt.stalled_since.get_or_insert(now);
-    if takeover.fence.is_none() && now - since >= TAKEOVER_SILENCE_MAX {
-        fail(context, attempt.id, reason, false).await;
-    }
-    context.environment.sleep(TAKEOVER_PAUSE).await;
-}
 
-async fn advance(context: &TaskContext, catalog: &Catalog, takeover: &Takeover, attempt: &mut Attempt) -> StepOutcome {
-    let id = attempt.id;
-    if let Some(fence) = takeover.fence.filter(|_| takeover.decided) {
-        return open(context, id, fence).await;
-    }
-    let source = match context.other_cluster(&takeover.plan.from).await {
-        Ok(source) => source,
-        Err(why) => return StepOutcome::Stalled(why),
-    };
-    let Some(fence) = takeover.fence else {
-        return fence_source(context, catalog, (takeover, &source), attempt).await;
-    };
-    let asked = |step| request(catalog, takeover, id, step);
-    if let Some(reason) = &takeover.giving_up {
-        return match source.hand_over(&asked(HandoverStepName::Lift)).await {
-            Ok(_) => fail(context, id, reason.clone(), true).await,
-            // The source refuses to lift the fence only if it has already handed over.
-            Err(Error::Problem(problem)) if problem.code == Code::ChangeRefused => open(context, id, fence).await,
-            Err(error) => StepOutcome::Stalled(error.to_string()),
+    async fn advance(&self, catalog: &Catalog, takeover: &Takeover, attempt: &mut Attempt) -> StepOutcome {
+        let id = attempt.id;
+        if let Some(fence) = takeover.fence.filter(|_| takeover.decided) {
+            return self.open(id, fence).await;
+        }
+        let source = match self.remote.connect(&takeover.plan.from).await {
+            Ok(source) => source,
+            Err(error) => return StepOutcome::Stalled(error.to_string()),
         };
-    }
-    if !takeover.carried {
-        return copy_client_state(context, catalog, (id, takeover), &source).await;
-    }
-    let mut behind = catalog.migrations_from(takeover.plan.cluster);
-    if behind.any(|(.., migration)| !migration.has_reached(fence)) {
-        return wait_for_rows(context, attempt, &source).await;
-    }
-    match source.hand_over(&asked(HandoverStepName::Commit)).await {
-        Ok(_) => open(context, id, fence).await,
-        // The source lifted the fence before it received the commit.
-        Err(Error::Problem(problem)) if problem.code == Code::ChangeRefused => {
-            fail(context, id, problem.detail.clone(), true).await
+        let Some(fence) = takeover.fence else {
+            return self.fence_source(catalog, takeover, &source, attempt).await;
+        };
+        let asked = |step| request(catalog, takeover, id, step);
+        if let Some(reason) = &takeover.giving_up {
+            return match source.hand_over(&asked(HandoverStepName::Lift)).await {
+                Ok(_) => self.fail(id, reason.clone(), true).await,
+                // The source refuses to lift the fence only if it has already handed over.
+                Err(Error::Problem(problem)) if problem.code == Code::ChangeRefused => self.open(id, fence).await,
+                Err(error) => StepOutcome::Stalled(error.to_string()),
+            };
         }
-        Err(error) => StepOutcome::Stalled(error.to_string()),
+        if !takeover.carried {
+            return self.copy_client_state(catalog, id, takeover, &source).await;
+        }
+        let mut behind = catalog.migrations_from(takeover.plan.cluster);
+        if behind.any(|(.., migration)| !migration.has_reached(fence)) {
+            return self.wait_for_rows(attempt, &source).await;
+        }
+        match source.hand_over(&asked(HandoverStepName::Commit)).await {
+            Ok(_) => self.open(id, fence).await,
+            // The source lifted the fence before it received the commit.
+            Err(Error::Problem(problem)) if problem.code == Code::ChangeRefused => {
+                self.fail(id, problem.detail.clone(), true).await
+            }
+            Err(error) => StepOutcome::Stalled(error.to_string()),
+        }
+    }
+
+    /// Fences the source cluster once the replication lag is small, so that it holds requests only briefly.
+    async fn fence_source(
+        &self,
+        catalog: &Catalog,
+        takeover: &Takeover,
+        source: &Admin,
+        attempt: &mut Attempt,
+    ) -> StepOutcome {
+        let id = attempt.id;
+        if let Some(body) = next_feed_to_enable(catalog, takeover) {
+            return self.propose(body).await;
+        }
+        match coverage::missing(catalog, takeover, source).await {
+            Ok(None) => {}
+            Ok(Some(reason)) => return self.fail(id, reason, false).await,
+            Err(error) => return self.handle_source_error(id, error).await,
+        }
+        let now = self.watch.now();
+        let waited = now - attempt.begun;
+        let lags = catalog.migrations_from(takeover.plan.cluster);
+        let mut lags = lags.map(|(id, _, migration)| self.lags.of(id, migration, now).unwrap_or(Duration::MAX));
+        // A source with continuous writes may never be fully caught up, so the permitted lag grows over time.
+        let allowed = (TAKEOVER_LAG + waited / 10).min(Duration::from_millis(takeover.plan.hold_ms) / 2);
+        if lags.any(|lag| lag > allowed) {
+            if waited > TAKEOVER_WAIT_MAX {
+                let reason = "replication cannot keep up with the writes at the source: give this cluster more capacity, or \
+                 switch when the load is lower";
+                return self.fail(id, reason.to_owned(), false).await;
+            }
+            self.watch.environment.sleep(TAKEOVER_PAUSE / 4).await;
+            return StepOutcome::Progress;
+        }
+        let asked = request(catalog, takeover, id, HandoverStepName::Fence);
+        match source.hand_over(&asked).await {
+            Ok(decided) => {
+                let fence = Index(decided.index);
+                self.record_step(id, TakeoverStep::Fenced { fence }).await
+            }
+            Err(error) => self.handle_source_error(id, error).await,
+        }
+    }
+
+    /// Handles a failed request. If the source refused, it is still serving, so the takeover fails. If it did not
+    /// respond, its state is unknown, so the request is retried.
+    async fn handle_source_error(&self, id: ChangeId, error: Error) -> StepOutcome {
+        match &error {
+            Error::Problem(problem) if matches!(problem.code, Code::ChangeRefused | Code::WrongCluster) => {
+                self.fail(id, problem.detail.clone(), false).await
+            }
+            _ => StepOutcome::Stalled(error.to_string()),
+        }
+    }
+
+    /// Waits for the last rows and events while the source cluster remains fenced.
+    async fn wait_for_rows(&self, attempt: &mut Attempt, source: &Admin) -> StepOutcome {
+        let (published, seen) = (&self.watch.state, self.watch.state.changed.get());
+        let changed = published.changed.until(|| published.changed.get() != seen);
+        let _ = environment::timeout(&self.watch.environment, TAKEOVER_PAUSE, changed).await;
+        let now = self.watch.now();
+        if now - attempt.last_checked < TAKEOVER_CHECK_INTERVAL {
+            return StepOutcome::Progress;
+        }
+        attempt.last_checked = now;
+        match source.handover().await {
+            Ok(record) if record.served_by == ServedBy::Itself => {
+                let reason = "the remaining data was not copied before the hold time expired: see `seachange migrate show`, \
+                     and increase --hold";
+                self.fail(attempt.id, reason.to_owned(), true).await
+            }
+            // The source is no longer fenced for any cluster, and is waiting for confirmation that this cluster has not
+            // taken over.
+            Ok(record) if record.served_by == ServedBy::Undecided && record.other.is_none() => {
+                let reason = "the source lost entries after it was fenced, and is resuming from its remaining data: start the \
+                 takeover again";
+                self.fail(attempt.id, reason.to_owned(), true).await
+            }
+            Ok(_) => StepOutcome::Progress,
+            Err(error) => StepOutcome::Stalled(error.to_string()),
+        }
+    }
+
+    /// Copies the sessions, consumers and timers. Coverage is checked first, and that check is final because nothing
+    /// new is created at the source after the fence.
+    async fn copy_client_state(
+        &self,
+        catalog: &Catalog,
+        id: ChangeId,
+        takeover: &Takeover,
+        source: &Admin,
+    ) -> StepOutcome {
+        match coverage::missing(catalog, takeover, source).await {
+            Ok(None) => {}
+            Ok(Some(reason)) => return self.fail(id, reason, false).await,
+            Err(error) => return StepOutcome::Stalled(error.to_string()),
+        }
+        let mut after = takeover.last.clone();
+        loop {
+            let page = match source.carried(&after).await {
+                Ok(page) => ClientStatePage::from_bytes(&page).map_err(|error| error.to_string()),
+                Err(error) => return StepOutcome::Stalled(error.to_string()),
+            };
+            let ClientStatePage {
+                rows,
+                more,
+                time,
+                predecessors,
+            } = match page {
+                Ok(page) => page,
+                Err(reason) => {
+                    return self
+                        .fail(
+                            id,
+                            format!("cannot decode the client state that the source sent: {reason}"),
+                            false,
+                        )
+                        .await;
+                }
+            };
+            let next = rows.last().map_or_else(|| after.clone(), |row| row.key.clone());
+            let all = !more || next == after;
+            let step = TakeoverStep::Carry {
+                time,
+                predecessors,
+                after,
+                rows,
+                all,
+            };
+            let taken = self.record_step(id, step).await;
+            if all || !matches!(taken, StepOutcome::Progress) {
+                return taken;
+            }
+            after = next;
+        }
+    }
+
+    async fn open(&self, id: ChangeId, fence: Index) -> StepOutcome {
+        let next = self.record_step(id, TakeoverStep::Open { fence, forced: false }).await;
+        if self.watch.catalog().takeover().is_none() {
+            info!(change = %id, "the source cluster has handed over; this cluster is now serving");
+        }
+        next
+    }
+
+    /// Aborts the takeover, if that is still possible.
+    async fn fail(&self, id: ChangeId, reason: String, lifted: bool) -> StepOutcome {
+        warn!(change = %id, reason, "aborting the takeover");
+        self.record_step(id, TakeoverStep::Fail { reason, lifted }).await
+    }
+
+    async fn record_step(&self, change: ChangeId, step: TakeoverStep) -> StepOutcome {
+        match self
+            .commands
+            .propose(Body::StepTakeover(StepTakeover { change, step }))
+            .await
+        {
+            // The copied data is invalid. Any other rejection means that an earlier leader already took the step, and
+            // the log determines what follows.
+            Ok(Decision::Refused {
+                code: "takeover_invalid",
+                reason,
+            }) => Box::pin(self.fail(change, reason, false)).await,
+            Ok(_) => StepOutcome::Progress,
+            Err(error) => StepOutcome::Stalled(format!("this cluster: {error}")),
+        }
+    }
+
+    async fn propose(&self, body: Body) -> StepOutcome {
+        match self.commands.propose(body).await {
+            Ok(Decision::Refused { reason, .. }) => StepOutcome::Stalled(format!("this cluster: {reason}")),
+            Ok(_) => StepOutcome::Progress,
+            Err(error) => StepOutcome::Stalled(format!("this cluster: {error}")),
+        }
+    }
+
+    /// Sends this cluster's addresses to the predecessor that forwards requests to it, whenever the addresses change.
+    async fn announce_addresses(&self, announced: &mut Vec<String>) {
+        let catalog = self.watch.catalog();
+        let mut last = catalog.changes.iter().rev();
+        let last = last.find_map(|(id, change)| match &change.subject {
+            Subject::Takeover(takeover) if change.stage == Stage::Switched => Some((*id, takeover)),
+            _ => None,
+        });
+        let now = catalog.http_addresses();
+        let Some((id, takeover)) = last.filter(|_| *announced != now && catalog.serves()) else {
+            return;
+        };
+        if let Ok(source) = self.remote.connect(&takeover.plan.from).await {
+            // Ignore errors, because the predecessor may no longer exist.
+            let asked = request(&catalog, takeover, id, HandoverStepName::Fence);
+            let _ = source.hand_over(&asked).await;
+            *announced = now;
+        }
     }
 }
 
@@ -129,198 +336,6 @@ fn request(catalog: &Catalog, takeover: &Takeover, id: ChangeId, step: HandoverS
         fence: takeover.fence.map(|fence| fence.0),
         addresses: catalog.http_addresses(),
         hold_ms: Some(takeover.plan.hold_ms),
-    }
-}
-
-/// Fences the source cluster once the replication lag is small, so that it holds requests only briefly.
-async fn fence_source(
-    context: &TaskContext,
-    catalog: &Catalog,
-    (takeover, source): (&Takeover, &Admin),
-    attempt: &mut Attempt,
-) -> StepOutcome {
-    let id = attempt.id;
-    if let Some(body) = next_feed_to_enable(catalog, takeover) {
-        return propose(context, body).await;
-    }
-    match coverage::missing(catalog, takeover, source).await {
-        Ok(None) => {}
-        Ok(Some(reason)) => return fail(context, id, reason, false).await,
-        Err(error) => return handle_source_error(context, id, error).await,
-    }
-    let now = context.environment.clock.now();
-    let waited = now - attempt.begun;
-    let lags = catalog.migrations_from(takeover.plan.cluster);
-    let mut lags = lags.map(|(id, _, migration)| context.lags.of(id, migration, now).unwrap_or(Duration::MAX));
-    // A source with continuous writes may never be fully caught up, so the permitted lag grows over time.
-    let allowed = (TAKEOVER_LAG + waited / 10).min(Duration::from_millis(takeover.plan.hold_ms) / 2);
-    if lags.any(|lag| lag > allowed) {
-        if waited > TAKEOVER_WAIT_MAX {
-            let reason = "replication cannot keep up with the writes at the source: give this cluster more capacity, or \
-                 switch when the load is lower";
-            return fail(context, id, reason.to_owned(), false).await;
-        }
-        context.environment.sleep(TAKEOVER_PAUSE / 4).await;
-        return StepOutcome::Progress;
-    }
-    let asked = request(catalog, takeover, id, HandoverStepName::Fence);
-    match source.hand_over(&asked).await {
-        Ok(decided) => {
-            let fence = Index(decided.index);
-            record_step(context, id, TakeoverStep::Fenced { fence }).await
-        }
-        Err(error) => handle_source_error(context, id, error).await,
-    }
-}
-
-/// Handles a failed request. If the source refused, it is still serving, so the takeover fails. If it did not respond,
-/// its state is unknown, so the request is retried.
-async fn handle_source_error(context: &TaskContext, id: ChangeId, error: Error) -> StepOutcome {
-    match &error {
-        Error::Problem(problem) if matches!(problem.code, Code::ChangeRefused | Code::WrongCluster) => {
-            fail(context, id, problem.detail.clone(), false).await
-        }
-        _ => StepOutcome::Stalled(error.to_string()),
-    }
-}
-
-/// Waits for the last rows and events while the source cluster remains fenced.
-async fn wait_for_rows(context: &TaskContext, attempt: &mut Attempt, source: &Admin) -> StepOutcome {
-    let (published, seen) = (&context.published, context.published.changed.get());
-    let changed = published.changed.until(|| published.changed.get() != seen);
-    let _ = environment::timeout(&context.environment, TAKEOVER_PAUSE, changed).await;
-    let now = context.environment.clock.now();
-    if now - attempt.last_checked < TAKEOVER_CHECK_INTERVAL {
-        return StepOutcome::Progress;
-    }
-    attempt.last_checked = now;
-    match source.handover().await {
-        Ok(record) if record.served_by == ServedBy::Itself => {
-            let reason = "the remaining data was not copied before the hold time expired: see `seachange migrate show`, \
-                     and increase --hold";
-            fail(context, attempt.id, reason.to_owned(), true).await
-        }
-        // The source is no longer fenced for any cluster, and is waiting for confirmation that this cluster has not
-        // taken over.
-        Ok(record) if record.served_by == ServedBy::Undecided && record.other.is_none() => {
-            let reason = "the source lost entries after it was fenced, and is resuming from its remaining data: start the \
-                 takeover again";
-            fail(context, attempt.id, reason.to_owned(), true).await
-        }
-        Ok(_) => StepOutcome::Progress,
-        Err(error) => StepOutcome::Stalled(error.to_string()),
-    }
-}
-
-/// Copies the sessions, consumers and timers. Coverage is checked first, and that check is final because nothing new is
-/// created at the source after the fence.
-async fn copy_client_state(
-    context: &TaskContext,
-    catalog: &Catalog,
-    (id, takeover): (ChangeId, &Takeover),
-    source: &Admin,
-) -> StepOutcome {
-    match coverage::missing(catalog, takeover, source).await {
-        Ok(None) => {}
-        Ok(Some(reason)) => return fail(context, id, reason, false).await,
-        Err(error) => return StepOutcome::Stalled(error.to_string()),
-    }
-    let mut after = takeover.last.clone();
-    loop {
-        let page = match source.carried(&after).await {
-            Ok(page) => ClientStatePage::from_bytes(&page).map_err(|error| error.to_string()),
-            Err(error) => return StepOutcome::Stalled(error.to_string()),
-        };
-        let ClientStatePage {
-            rows,
-            more,
-            time,
-            predecessors,
-        } = match page {
-            Ok(page) => page,
-            Err(reason) => {
-                return fail(
-                    context,
-                    id,
-                    format!("cannot decode the client state that the source sent: {reason}"),
-                    false,
-                )
-                .await;
-            }
-        };
-        let next = rows.last().map_or_else(|| after.clone(), |row| row.key.clone());
-        let all = !more || next == after;
-        let step = TakeoverStep::Carry {
-            time,
-            predecessors,
-            after,
-            rows,
-            all,
-        };
-        let taken = record_step(context, id, step).await;
-        if all || !matches!(taken, StepOutcome::Progress) {
-            return taken;
-        }
-        after = next;
-    }
-}
-
-async fn open(context: &TaskContext, id: ChangeId, fence: Index) -> StepOutcome {
-    let next = record_step(context, id, TakeoverStep::Open { fence, forced: false }).await;
-    if context.published.catalog().takeover().is_none() {
-        info!(change = %id, "the source cluster has handed over; this cluster is now serving");
-    }
-    next
-}
-
-/// Aborts the takeover, if that is still possible.
-async fn fail(context: &TaskContext, id: ChangeId, reason: String, lifted: bool) -> StepOutcome {
-    warn!(change = %id, reason, "aborting the takeover");
-    record_step(context, id, TakeoverStep::Fail { reason, lifted }).await
-}
-
-async fn record_step(context: &TaskContext, change: ChangeId, step: TakeoverStep) -> StepOutcome {
-    match context
-        .cluster
-        .propose(Body::StepTakeover(StepTakeover { change, step }))
-        .await
-    {
-        // The copied data is invalid. Any other rejection means that an earlier leader already took the step, and the
-        // log determines what follows.
-        Ok(Decision::Refused {
-            code: "takeover_invalid",
-            reason,
-        }) => Box::pin(fail(context, change, reason, false)).await,
-        Ok(_) => StepOutcome::Progress,
-        Err(error) => StepOutcome::Stalled(format!("this cluster: {error}")),
-    }
-}
-
-async fn propose(context: &TaskContext, body: Body) -> StepOutcome {
-    match context.cluster.propose(body).await {
-        Ok(Decision::Refused { reason, .. }) => StepOutcome::Stalled(format!("this cluster: {reason}")),
-        Ok(_) => StepOutcome::Progress,
-        Err(error) => StepOutcome::Stalled(format!("this cluster: {error}")),
-    }
-}
-
-/// Sends this cluster's addresses to the predecessor that forwards requests to it, whenever the addresses change.
-async fn announce_addresses(context: &TaskContext, announced: &mut Vec<String>) {
-    let catalog = context.published.catalog();
-    let mut last = catalog.changes.iter().rev();
-    let last = last.find_map(|(id, change)| match &change.subject {
-        Subject::Takeover(takeover) if change.stage == Stage::Switched => Some((*id, takeover)),
-        _ => None,
-    });
-    let now = catalog.http_addresses();
-    let Some((id, takeover)) = last.filter(|_| *announced != now && catalog.serves()) else {
-        return;
-    };
-    if let Ok(source) = context.other_cluster(&takeover.plan.from).await {
-        // Ignore errors, because the predecessor may no longer exist.
-        let asked = request(&catalog, takeover, id, HandoverStepName::Fence);
-        let _ = source.hand_over(&asked).await;
-        *announced = now;
     }
 }
 

@@ -1,12 +1,18 @@
 //! Every node counts its due timers and row expiries, for metrics and `status`.
 
+use std::sync::Arc;
 use std::time::Duration;
 
+use environment::measure::Gauge;
 use machine::{Machine, StateError, TimeMs};
+use parking_lot::RwLock;
 use tracing::debug;
 
+use crate::background::StateWatch;
 use crate::limits::EXECUTOR_INTERVAL;
-use crate::tasks::TaskContext;
+use crate::metrics::Metrics;
+use crate::state::clocks::Clocks;
+use crate::state::shared::SharedState;
 
 /// Timers counted under one lock of the state, during which nothing is applied.
 const PAGE_TIMERS: u64 = 2048;
@@ -14,17 +20,17 @@ const PAGE_TIMERS: u64 = 2048;
 const PAUSE_FACTOR: u32 = 9;
 
 /// Updates the count periodically. It reads from disk, so it needs a worker thread.
-pub(crate) async fn count(context: TaskContext) {
-    let mut next_count = context.environment.clock.now();
-    while context.pause(EXECUTOR_INTERVAL).await {
-        let now = context.clocks.lower_bound();
-        if context.published.facts().timer_to_run().is_none_or(|next| next > now) {
+pub(crate) async fn count(watch: StateWatch, clocks: Clocks, shared: Arc<RwLock<SharedState>>, measures: Arc<Metrics>) {
+    let mut next_count = watch.now();
+    while watch.pause(EXECUTOR_INTERVAL).await {
+        let now = clocks.lower_bound();
+        if watch.state.facts().timer_to_run().is_none_or(|next| next > now) {
             // The next backlog must inherit neither this count nor its pause.
-            context.measures.timers_due.set(0);
-            next_count = context.environment.clock.now();
-        } else if context.environment.clock.now() >= next_count {
-            match count_at(&context, now) {
-                Ok(busy) => next_count = context.environment.clock.now() + busy * PAUSE_FACTOR,
+            measures.timers_due.set(0);
+            next_count = watch.now();
+        } else if watch.now() >= next_count {
+            match count_at(&watch, &shared, &measures.timers_due, now) {
+                Ok(busy) => next_count = watch.now() + busy * PAUSE_FACTOR,
                 // The applier reads the same rows, and reports damage.
                 Err(error) => debug!(%error, "could not count due timers"),
             }
@@ -33,11 +39,16 @@ pub(crate) async fn count(context: TaskContext) {
 }
 
 /// Counts the timers that are due at `now` and publishes the result. Returns how long the state was locked.
-fn count_at(context: &TaskContext, now: TimeMs) -> Result<Duration, StateError> {
-    let (clock, gauge) = (&context.environment.clock, &context.measures.timers_due);
+fn count_at(
+    watch: &StateWatch,
+    shared: &RwLock<SharedState>,
+    gauge: &Gauge,
+    now: TimeMs,
+) -> Result<Duration, StateError> {
+    let clock = &watch.environment.clock;
     let (mut total, mut busy, mut next) = (0, Duration::ZERO, Some(Vec::new()));
-    while let Some(cursor) = next.filter(|_| !context.published.stop.is_closed()) {
-        let shared = context.shared.read();
+    while let Some(cursor) = next.filter(|_| !watch.is_stopping()) {
+        let shared = shared.read();
         // Waiting for the lock costs nothing, and during a backlog it takes longer than counting.
         let start = clock.now();
         let count;

@@ -6,14 +6,17 @@
 
 pub(crate) mod backlog;
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use machine::{Body, Decision, Index, RunTimers, TimeMs, limits};
+use machine::{Body, Commands, Decision, RunTimers, TimeMs, limits};
 use tracing::{debug, warn};
 
+use crate::background::StateWatch;
 use crate::limits::EXECUTOR_INTERVAL;
-use crate::tasks::TaskContext;
+use crate::metrics::Metrics;
+use crate::state::clocks::Clocks;
 
 /// Entries of the largest burst, which runs as many timers as an entry can hold commands.
 const BURST_ENTRIES_MAX: u32 = (limits::ENTRY_COMMANDS_MAX / limits::TIMERS_OF_ENTRY_MAX) as u32;
@@ -22,25 +25,22 @@ const BURST_TIME: Duration = Duration::from_millis(10);
 /// Pause once there is no backlog. It batches timers that become due one by one, and throttles a timer that keeps scheduling itself.
 const BATCH_INTERVAL: Duration = Duration::from_millis(20);
 
-pub(crate) async fn run(context: TaskContext) {
-    let (mut seen, mut entries, mut last_error) = (Index::default(), 1, String::new());
+pub(crate) async fn run(mut watch: StateWatch, clocks: Clocks, commands: Arc<dyn Commands>, measures: Arc<Metrics>) {
+    let (mut entries, mut last_error) = (1, String::new());
     loop {
-        let now = context.clocks.log_time();
-        let next = context.published.facts().timer_to_run();
+        let now = clocks.log_time();
+        let next = watch.state.facts().timer_to_run();
         let Some(due) = next.filter(|next| *next <= now) else {
             // A command may schedule an earlier timer in the meantime.
             let until_next = next.map_or(EXECUTOR_INTERVAL, |next| Duration::from_millis(next.0 - now.0));
-            if !context
-                .wait_for_change_within(until_next.min(EXECUTOR_INTERVAL), &mut seen)
-                .await
-            {
+            if !watch.changed_within(until_next.min(EXECUTOR_INTERVAL)).await {
                 return;
             }
             continue;
         };
-        let pause = match propose(&context, due, entries).await {
+        let pause = match propose(&*commands, &measures, due, entries).await {
             Ok(burst) => {
-                let has_backlog = context.published.facts().timer_to_run().is_some_and(|next| next < now);
+                let has_backlog = watch.state.facts().timer_to_run().is_some_and(|next| next < now);
                 debug!(entries, has_backlog, "ran due timers");
                 entries = burst.next_size(has_backlog);
                 last_error.clear();
@@ -57,21 +57,21 @@ pub(crate) async fn run(context: TaskContext) {
                 EXECUTOR_INTERVAL
             }
         };
-        if !context.pause(pause).await {
+        if !watch.pause(pause).await {
             return;
         }
     }
 }
 
 /// Proposes a burst, and waits until it is applied.
-async fn propose(context: &TaskContext, due: TimeMs, entries: u32) -> Result<Burst, String> {
-    let start = context.environment.clock.now();
-    let proposals = (0..entries).map(|_| context.cluster.propose(Body::RunTimers(RunTimers { due })));
+async fn propose(commands: &dyn Commands, measures: &Metrics, due: TimeMs, entries: u32) -> Result<Burst, String> {
+    let start = measures.clock.now();
+    let proposals = (0..entries).map(|_| commands.propose(Body::RunTimers(RunTimers { due })));
     let mut applying = Duration::ZERO;
     for decision in join_all(proposals).await {
         match decision.map_err(|error| error.to_string())? {
             Decision::Done { index } => {
-                let times = context.measures.entries.times(index);
+                let times = measures.entries.times(index);
                 let span = times.apply_begun.zip(times.applied);
                 applying += span.map_or(Duration::ZERO, |(begun, ended)| ended - begun);
             }
@@ -82,7 +82,7 @@ async fn propose(context: &TaskContext, due: TimeMs, entries: u32) -> Result<Bur
     Ok(Burst {
         entries,
         applying,
-        elapsed: context.environment.clock.now() - start,
+        elapsed: measures.clock.now() - start,
     })
 }
 

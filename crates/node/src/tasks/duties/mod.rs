@@ -8,22 +8,29 @@
 mod changes;
 mod levels;
 
+use std::sync::Arc;
+use std::time::Duration;
+
 use environment::Moment;
-use machine::{Body, Decision, Index};
+use machine::{Body, Commands, Decision};
+use store::log::Log;
 use tracing::{debug, info, warn};
 
-use super::TaskContext;
 use crate::apps::{garbage_collection, rehearsal_duty, verification_duty};
-use crate::background::{Due, Duty, LeaderView};
+use crate::background::{Due, Duty, LeaderView, StateWatch};
 use crate::kafka::compaction;
 use crate::maintenance::comparison_duty;
+use crate::members::followers::Followers;
 use crate::members::membership_duty;
 use crate::migration::{deadline_duty, fence_duty};
-use crate::streams::retention;
+use crate::peer::Peers;
+use crate::raft::Group;
+use crate::state::clocks::Clocks;
+use crate::streams::retention::Trims;
 
-/// Runs the duties for one term of leadership. `started` is when this node started.
-pub async fn run(context: TaskContext, started: Moment) {
-    let mut duties: [Box<dyn Duty>; 11] = [
+/// Returns the duties in the order in which they run, for one term of leadership. `started` is when this node started.
+pub fn all(trims: Trims, scrub_interval: Duration, started: Moment) -> Vec<Box<dyn Duty>> {
+    vec![
         Box::new(fence_duty::Fences),
         Box::new(deadline_duty::Deadlines),
         Box::new(changes::Changes::default()),
@@ -33,53 +40,65 @@ pub async fn run(context: TaskContext, started: Moment) {
         Box::new(membership_duty::Members::default()),
         Box::new(garbage_collection::GarbageCollection::default()),
         Box::new(compaction::Cleaner::default()),
-        Box::new(retention::Trims::new(
-            context.retention,
-            context.streams.clone(),
-            context.published.clone(),
-        )),
-        Box::new(comparison_duty::Marks::new(context.options.scan_interval, started)),
-    ];
-    let mut seen = Index::default();
-    let mut failed = String::new();
-    while context.wait_for_change(&mut seen).await {
-        let (view, now) = (context.group.view(), context.environment.clock.now());
-        let near = context.followers.observe(&view.members, &context.log, view.last, now);
-        for duty in &mut duties {
-            for _ in 0..duty.entries_max() {
-                let (facts, members) = (context.published.facts(), context.group.view().members);
-                let levels = context.leader.peers().levels();
-                let leader_view = LeaderView {
-                    facts: &facts,
-                    members: &members,
-                    caught_up: &near,
-                    levels: &levels,
-                    node: context.node,
-                    now: context.environment.clock.now(),
-                    log_time: context.clocks.log_time(),
-                };
-                let Some(due) = duty.next(&leader_view) else { break };
-                propose(&context, due, &mut failed).await;
+        Box::new(trims),
+        Box::new(comparison_duty::Marks::new(scrub_interval, started)),
+    ]
+}
+
+/// The leader's task that builds the [`LeaderView`] and proposes the entries that are due.
+#[derive(Clone)]
+pub struct DutyLoop {
+    pub watch: StateWatch,
+    pub group: Group,
+    pub log: Log,
+    pub followers: Followers,
+    pub peers: Peers,
+    pub clocks: Clocks,
+    pub commands: Arc<dyn Commands>,
+}
+
+impl DutyLoop {
+    pub async fn run(mut self, mut duties: Vec<Box<dyn Duty>>) {
+        let mut failed = String::new();
+        while self.watch.changed().await {
+            let (view, now) = (self.group.view(), self.watch.now());
+            let near = self.followers.observe(&view.members, &self.log, view.last, now);
+            for duty in &mut duties {
+                for _ in 0..duty.entries_max() {
+                    let (facts, members) = (self.watch.state.facts(), self.group.view().members);
+                    let levels = self.peers.levels();
+                    let leader_view = LeaderView {
+                        facts: &facts,
+                        members: &members,
+                        caught_up: &near,
+                        levels: &levels,
+                        node: self.group.node(),
+                        now: self.watch.now(),
+                        log_time: self.clocks.log_time(),
+                    };
+                    let Some(due) = duty.next(&leader_view) else { break };
+                    self.propose(due, &mut failed).await;
+                }
             }
         }
     }
-}
 
-async fn propose(context: &TaskContext, Due { body, what }: Due, failed: &mut String) {
-    let is_routine = matches!(
-        body,
-        Body::Tick | Body::MarkDigest | Body::OpenWindow(_) | Body::CleanTopics(_)
-    );
-    match context.cluster.propose(body).await {
-        Ok(Decision::Refused { reason, .. }) => info!(what, reason, "leader action was rejected"),
-        Ok(_) if is_routine => debug!(what, "leader action completed"),
-        Ok(_) => info!(what, "leader action completed"),
-        Err(error) => {
-            let text = format!("{what}: {error}");
-            // Log each failure once, regardless of the number of retries.
-            if text != *failed {
-                warn!(what, %error, "leader action failed and will be retried");
-                *failed = text;
+    async fn propose(&self, Due { body, what }: Due, failed: &mut String) {
+        let is_routine = matches!(
+            body,
+            Body::Tick | Body::MarkDigest | Body::OpenWindow(_) | Body::CleanTopics(_)
+        );
+        match self.commands.propose(body).await {
+            Ok(Decision::Refused { reason, .. }) => info!(what, reason, "leader action was rejected"),
+            Ok(_) if is_routine => debug!(what, "leader action completed"),
+            Ok(_) => info!(what, "leader action completed"),
+            Err(error) => {
+                let text = format!("{what}: {error}");
+                // Log each failure once, regardless of the number of retries.
+                if text != *failed {
+                    warn!(what, %error, "leader action failed and will be retried");
+                    *failed = text;
+                }
             }
         }
     }

@@ -1,0 +1,64 @@
+//! Paces a background task: it wakes when the applied state changes, and ends when the node stops.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use environment::{Environment, Moment, timeout};
+use machine::{Catalog, Index};
+
+use crate::limits::EXECUTOR_INTERVAL;
+use crate::state::applied_state::AppliedState;
+
+/// One task's subscription to the applied state. Each clone tracks separately which changes it has seen.
+#[derive(Clone)]
+pub struct StateWatch {
+    pub environment: Environment,
+    pub state: Arc<AppliedState>,
+    /// The value of `state.changed` when the last wait ended.
+    seen: Index,
+}
+
+impl StateWatch {
+    pub fn new(environment: Environment, state: Arc<AppliedState>) -> StateWatch {
+        StateWatch {
+            environment,
+            state,
+            seen: Index::default(),
+        }
+    }
+
+    /// Waits until the applied state changes or `EXECUTOR_INTERVAL` expires. Returns false if the node is stopping.
+    pub async fn changed(&mut self) -> bool {
+        self.changed_within(EXECUTOR_INTERVAL).await
+    }
+
+    /// Like [`StateWatch::changed`], but waits for at most `limit`.
+    pub async fn changed_within(&mut self, limit: Duration) -> bool {
+        let (counter, seen) = (&self.state.changed, self.seen);
+        let changed = counter.until(|| counter.get() != seen);
+        let sleep = self.environment.sleep(limit);
+        futures::pin_mut!(changed, sleep);
+        futures::future::select(changed, sleep).await;
+        self.seen = counter.get();
+        !counter.is_closed()
+    }
+
+    /// Sleeps for `duration`, regardless of changes. Returns false if the node is stopping.
+    pub async fn pause(&self, duration: Duration) -> bool {
+        timeout(&self.environment, duration, self.state.stop.closed())
+            .await
+            .is_err()
+    }
+
+    pub fn is_stopping(&self) -> bool {
+        self.state.changed.is_closed()
+    }
+
+    pub fn catalog(&self) -> Arc<Catalog> {
+        self.state.catalog()
+    }
+
+    pub fn now(&self) -> Moment {
+        self.environment.clock.now()
+    }
+}

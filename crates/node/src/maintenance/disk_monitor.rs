@@ -1,0 +1,22 @@
+//! Measures free disk space.
+
+use machine::Index;
+
+use crate::background::StateWatch;
+use crate::limits::MAINTENANCE_INTERVAL;
+use crate::raft::Group;
+use crate::storage::disk_space::DiskSpace;
+use crate::storage::maintenance::Maintenance;
+
+/// Monitors free disk space, and purges the log when space is low.
+pub async fn run(watch: StateWatch, upkeep: Maintenance, disk_space: DiskSpace, group: Group, log_keep_entries: u64) {
+    while watch.pause(MAINTENANCE_INTERVAL).await {
+        disk_space.record(upkeep.condition().free_bytes());
+        if disk_space.is_low() && upkeep.release_replay_data().await {
+            // Purge explicitly, because Raft may not have purged anything since startup.
+            let newest = upkeep.keeper().newest().map_or(0, |header| header.index.0);
+            let through = newest.saturating_sub(log_keep_entries);
+            group.purge(Index(through)).await;
+        }
+    }
+}
