@@ -65,7 +65,7 @@ pub async fn load_or_create(
         Some(address) => {
             // Store the nonce before joining, so that a retry after a crash gets the same node id.
             identity::write(&*environment.disk, &config.data, &unfinished(ClusterId(0))).map_err(store)?;
-            join(config, environment, listener, (address, nonce)).await?
+            join(config, environment, listener, address, nonce).await?
         }
     };
     // Create the log before the identity, so that an identity without a log always means that the log was lost.
@@ -152,7 +152,8 @@ pub async fn require_not_running(
     config: &Config,
     environment: &Environment,
     listener: &dyn Listener,
-    (stored, before): (&StoredIdentity, &str),
+    stored: &StoredIdentity,
+    before: &str,
 ) -> Result<(), StartError> {
     // The previous address may be an alias of this node's own port. In that case only the temporary listener responds.
     let door = StartupListener::new(environment, stored.nonce);
@@ -174,13 +175,14 @@ async fn join(
     config: &Config,
     environment: &Environment,
     listener: &dyn Listener,
-    (address, nonce): (&str, u64),
+    address: &str,
+    nonce: u64,
 ) -> Result<(ClusterId, NodeId), StartError> {
     let door = StartupListener::new(environment, nonce);
     let asking = async {
         let mut why = String::new();
         for _ in 0..JOIN_ATTEMPTS {
-            match request_join(config, environment, &door, (address, nonce)).await {
+            match request_join(config, environment, &door, address, nonce).await {
                 Ok((cluster, node)) => {
                     info!(%node, cluster = format!("{:x}", cluster.0), "joined a cluster");
                     return Ok((cluster, node));
@@ -206,7 +208,8 @@ async fn request_join(
     config: &Config,
     environment: &Environment,
     door: &StartupListener,
-    (address, nonce): (&str, u64),
+    address: &str,
+    nonce: u64,
 ) -> Result<(ClusterId, NodeId), String> {
     let register = RegisterNode {
         nonce,
@@ -221,7 +224,7 @@ async fn request_join(
         let (mut stream, welcome) = connected.map_err(|error| error.to_string())?;
         let mut body = register.to_bytes();
         flags.iter().for_each(|flag| flag.encode(&mut body));
-        let reply = call_once(environment, &mut stream, (Kind::Join, body)).await?;
+        let reply = call_once(environment, &mut stream, Kind::Join, body).await?;
         Ok::<_, String>((welcome.cluster, reply))
     };
     // Only the default name is ambiguous: a node replaces a lost member of that name only if it was given the name explicitly.
@@ -249,7 +252,8 @@ async fn request_join(
 async fn call_once(
     environment: &Environment,
     stream: &mut Box<dyn Stream>,
-    (kind, body): (Kind, Vec<u8>),
+    kind: Kind,
+    body: Vec<u8>,
 ) -> Result<Frame, String> {
     let text = |error: std::io::Error| error.to_string();
     let call = async {

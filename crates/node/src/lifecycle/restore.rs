@@ -117,7 +117,7 @@ pub async fn restore(
         binary: env!("CARGO_PKG_VERSION").to_owned(),
     };
     let backend = backend(&data.join("state")).map_err(|error| error.to_string())?;
-    let (node, level, sums) = load(&*backend, reader, &header, (cluster, options), &founder)?;
+    let (node, level, sums) = load(&*backend, reader, &header, cluster, options, &founder)?;
     drop(backend);
     copy_streams(environment, &bundle, &header, data)?;
     begin_log(environment, &header, data, cluster, node).await?;
@@ -146,7 +146,8 @@ fn load(
     backend: &dyn Backend,
     reader: Reader,
     header: &Header,
-    (cluster, options): (ClusterId, RestoreOptions<'_>),
+    cluster: ClusterId,
+    options: RestoreOptions<'_>,
     founder: &RegisterNode,
 ) -> Result<(NodeId, Level, RowSums), String> {
     let mut batch: Vec<Write> = Vec::new();
@@ -173,7 +174,7 @@ fn load(
     let (node, level) = founded_as.ok_or(NO_CATALOG)?;
     let alone = BTreeMap::from([(node, String::new())]);
     let members =
-        lone_voter_record((header.index, header.term), node, alone).ok_or("the backup contains no applied entries")?;
+        lone_voter_record(header.index, header.term, node, alone).ok_or("the backup contains no applied entries")?;
     batch.extend(node_rows(&MembersRow(members).to_bytes(), &sums));
     backend.write(batch).map_err(|error| error.to_string())?;
     Ok((node, level, sums))

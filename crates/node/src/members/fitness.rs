@@ -66,7 +66,7 @@ impl SyncStats {
 
 impl Fitness {
     /// Records this node's scheduling delay and its sync times between two samples.
-    pub fn observe(&self, late: Duration, (then, now): (SyncStats, SyncStats)) {
+    pub fn observe(&self, late: Duration, then: SyncStats, now: SyncStats) {
         let percent = |took: Duration, most: Duration| (took.as_millis() * 100 / most.as_millis()) as u64;
         let slowness = percent(late, LATE_MAX).max(percent(now.took_since(then), SYNC_MAX));
         self.0.slowness.set(slowness);
@@ -123,7 +123,7 @@ mod tests {
                 total: Duration::from_millis(4 * sync_ms),
                 in_progress: Duration::ZERO,
             };
-            fitness.observe(Duration::from_millis(late_ms), (SyncStats::default(), syncs));
+            fitness.observe(Duration::from_millis(late_ms), SyncStats::default(), syncs);
             (fitness.is_slow(), fitness.slowness())
         };
         assert_eq!(look(1, 2), (false, 4));
@@ -136,9 +136,9 @@ mod tests {
             in_progress: Duration::from_secs(2),
             ..SyncStats::default()
         };
-        fitness.observe(Duration::ZERO, (SyncStats::default(), stalled));
+        fitness.observe(Duration::ZERO, SyncStats::default(), stalled);
         assert_eq!(fitness.slowness(), 4000, "an unfinished sync counts too");
-        fitness.observe(Duration::ZERO, (SyncStats::default(), SyncStats::default()));
+        fitness.observe(Duration::ZERO, SyncStats::default(), SyncStats::default());
         assert!(
             !fitness.is_slow() && fitness.slowness() == 0,
             "an idle disk is not slow"

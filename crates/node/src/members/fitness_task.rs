@@ -18,7 +18,7 @@ pub async fn run(watch: StateWatch, log: Log, fitness: Fitness) {
         let passed = watch.now() - begun;
         let now = previous.sample(&log, passed);
         let late = passed.saturating_sub(FITNESS_INTERVAL);
-        fitness.observe(late, (previous, now));
+        fitness.observe(late, previous, now);
         previous = now;
     }
 }

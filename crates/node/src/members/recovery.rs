@@ -261,14 +261,14 @@ async fn force(directory: &DataDirectory, planned: (Index, Term), how: Recover) 
     let mut followers = directory.members()?.0.nodes;
     followers.retain(|node, _| !how.dead.contains(node));
     let at = last.0.next();
-    let members = raft::lone_voter_record((at, term), how.survivor, followers);
+    let members = raft::lone_voter_record(at, term, how.survivor, followers);
     let members = members.ok_or("the survivor is not among the members that it knows")?;
     let recover_entry = Entry {
         time: TimeMs(directory.machine.time().0),
         body: Body::Recover(how),
     };
     let recover_entry =
-        raft::machine_record((at.next(), term), recover_entry.to_bytes().into()).ok_or("its log is empty")?;
+        raft::machine_record(at.next(), term, recover_entry.to_bytes().into()).ok_or("its log is empty")?;
     // The record of an interrupted recovery is recognized by the saved vote, so it must be removed before that changes.
     if directory.log.last() != Some(last) {
         wait_for(|done| directory.log.truncate_after(Some(last.0), done)).await?;

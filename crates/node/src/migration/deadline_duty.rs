@@ -1,6 +1,6 @@
 //! Aborts a migration that has not copied all rows by its deadline.
 
-use machine::{Body, Change, ChangeId, ChangeStep, Migration, Stage, Step, TimeMs};
+use machine::{Body, Change, ChangeStep, Migration, Stage, Step, TimeMs};
 
 use crate::background::{Due, Duty, LeaderView};
 
@@ -8,7 +8,8 @@ pub(crate) struct Deadlines;
 
 impl Duty for Deadlines {
     fn next(&mut self, view: &LeaderView<'_>) -> Option<Due> {
-        let (id, ..) = view.catalog().migrations().find(|one| is_late(*one, view.log_time))?;
+        let mut migrations = view.catalog().migrations();
+        let (id, ..) = migrations.find(|(_, change, migration)| is_late(change, migration, view.log_time))?;
         let step = ChangeStep {
             change: id,
             step: Step::Abort,
@@ -21,6 +22,6 @@ impl Duty for Deadlines {
     }
 }
 
-fn is_late((_, change, migration): (ChangeId, &Change, &Migration), now: TimeMs) -> bool {
+fn is_late(change: &Change, migration: &Migration, now: TimeMs) -> bool {
     change.stage == Stage::Preparing && migration.plan.deadline.is_some_and(|deadline| deadline <= now)
 }

@@ -104,12 +104,12 @@ impl Peers {
         } else {
             &hello.peer_address
         };
-        self.certificate_mismatch((&known.name, address), names)
+        self.certificate_mismatch(&known.name, address, names)
     }
 
     /// Returns an error message if a certificate with `names` does not match the given node name and peer address. A
     /// node's certificate must contain the node's name, or else its host and no member's name.
-    pub fn certificate_mismatch(&self, (name, address): (&str, &str), names: &[String]) -> Option<String> {
+    pub fn certificate_mismatch(&self, name: &str, address: &str, names: &[String]) -> Option<String> {
         let has = |name: &str| names.iter().any(|known| known.eq_ignore_ascii_case(name));
         let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
         let catalog = self.published.catalog();

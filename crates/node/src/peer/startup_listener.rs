@@ -117,7 +117,7 @@ mod tests {
             let hello = caller.hello();
             let called = here.reject_during(&*listener, connect(&environment, &address, &hello));
             let error = called.await.err().expect("it is refused");
-            assert!(error.to_string().contains("serves nobody yet"), "{error}");
+            assert!(error.to_string().contains(REFUSAL), "{error}");
             assert_eq!(here.called_itself(), itself);
         }
     }

@@ -30,6 +30,15 @@ pub struct Part {
 }
 record!(Part { batch, answers });
 
+/// The reason why the leader cannot serve a forwarded batch.
+#[derive(Debug, thiserror::Error)]
+pub enum BatchError {
+    #[error("{BATCHES_MAX} batches from other nodes are already in progress")]
+    TooMany,
+    #[error("batch {0} is unknown or has expired")]
+    Unknown(u64),
+}
+
 /// Batches that other nodes have forwarded to this node.
 #[derive(Clone)]
 pub struct Batches {
@@ -65,15 +74,13 @@ impl Batches {
     ///
     /// # Errors
     /// Fails without submitting anything if too many batches are in progress.
-    pub async fn begin(&self, requests: Vec<Request>) -> Result<Part, String> {
+    pub async fn begin(&self, requests: Vec<Request>) -> Result<Part, BatchError> {
         let left = requests.len();
         let (sender, answers) = mpsc::channel(left.max(1));
         let batch = {
             let mut running = self.running.lock();
             if running.waiting.len() >= BATCHES_MAX {
-                return Err(format!(
-                    "{BATCHES_MAX} batches from other nodes are already in progress"
-                ));
+                return Err(BatchError::TooMany);
             }
             running.begun += 1;
             let batch = running.begun;
@@ -97,9 +104,9 @@ impl Batches {
         // The commands may now be in the log. Report an unknown outcome, because an error would make the caller resend
         // them.
         let first = self.next(batch).await;
-        Ok(first.unwrap_or_else(|why| Part {
+        Ok(first.unwrap_or_else(|error| Part {
             batch,
-            answers: vec![Forwarded(Err(SubmitError::OutcomeUnknown(why)))],
+            answers: vec![Forwarded(Err(SubmitError::OutcomeUnknown(error.to_string())))],
         }))
     }
 
@@ -107,8 +114,8 @@ impl Batches {
     ///
     /// # Errors
     /// Fails if the batch is unknown or has expired.
-    pub async fn next(&self, batch: u64) -> Result<Part, String> {
-        let unknown = || format!("batch {batch} is unknown or has expired");
+    pub async fn next(&self, batch: u64) -> Result<Part, BatchError> {
+        let unknown = || BatchError::Unknown(batch);
         let waiting = self.running.lock().waiting.remove(&batch);
         let mut waiting = waiting.ok_or_else(unknown)?;
         let mut answers = vec![waiting.answers.recv().await.ok_or_else(unknown)?];

@@ -563,11 +563,7 @@ pub fn members_record(index: Index, term: Term, membership: super::types::Member
 }
 
 /// Builds a membership record in which `voter` is the only voter and the other nodes are learners.
-pub fn lone_voter_record(
-    (index, term): (Index, Term),
-    voter: NodeId,
-    nodes: BTreeMap<NodeId, String>,
-) -> Option<Record> {
+pub fn lone_voter_record(index: Index, term: Term, voter: NodeId, nodes: BTreeMap<NodeId, String>) -> Option<Record> {
     let nodes: BTreeMap<u64, BasicNode> = nodes
         .into_iter()
         .map(|(node, at)| (node.0, BasicNode::new(at)))
@@ -577,7 +573,7 @@ pub fn lone_voter_record(
 }
 
 /// Builds the log record for a state machine entry.
-pub fn machine_record((index, term): (Index, Term), entry: Bytes) -> Option<Record> {
+pub fn machine_record(index: Index, term: Term, entry: Bytes) -> Option<Record> {
     let log_id = to_log_id(index, term)?;
     let payload = openraft::EntryPayload::Normal(Payload(entry));
     Some(codec::to_record(super::types::Entry { log_id, payload }))

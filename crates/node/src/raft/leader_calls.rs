@@ -12,6 +12,23 @@ use crate::peer::caller::{Caller, Callers, Error as CallError};
 use crate::peer::frames::Kind;
 use crate::peer::messages::{Forwarded, Proposed, map_leader_error};
 
+/// The reason why a request that only the leader can serve has failed.
+#[derive(Debug, thiserror::Error)]
+pub enum LeaderError {
+    #[error("no leader is known")]
+    NoLeader,
+    #[error("no other node is known to be the leader")]
+    NoOtherLeader,
+    #[error("node {0} is the leader, but its address is unknown")]
+    AddressUnknown(NodeId),
+    #[error(transparent)]
+    Group(GroupError),
+    #[error("{address}: {error}")]
+    Call { address: String, error: CallError },
+    #[error("{0}")]
+    Decode(machine::log::codec::Error),
+}
+
 /// An RPC client for the current leader.
 #[derive(Clone)]
 pub struct LeaderCalls {
@@ -47,37 +64,31 @@ impl LeaderCalls {
     }
 
     /// Returns the leader's peer address.
-    ///
-    /// # Errors
-    /// Fails if no other node is known to be the leader, or if the leader's address is unknown.
-    pub fn address(&self) -> Result<String, String> {
-        let leader = self
-            .group
-            .other_leader()
-            .ok_or("no other node is known to be the leader")?;
+    pub fn address(&self) -> Result<String, LeaderError> {
+        let leader = self.group.other_leader().ok_or(LeaderError::NoOtherLeader)?;
         match self.peers.address(leader, "") {
-            address if address.is_empty() => Err(format!("node {leader} is the leader, but its address is unknown")),
+            address if address.is_empty() => Err(LeaderError::AddressUnknown(leader)),
             address => Ok(address),
         }
     }
 
     /// Returns the leader's read index.
-    ///
-    /// # Errors
-    /// Returns the reason why the read index could not be obtained.
-    pub async fn read_index(&self) -> Result<Index, String> {
+    pub async fn read_index(&self) -> Result<Index, LeaderError> {
         loop {
             match self.group.read_index().await {
                 Ok(index) => return Ok(index),
                 Err(GroupError::NotLeader) => {}
-                Err(error) => return Err(error.to_string()),
+                Err(error) => return Err(LeaderError::Group(error)),
             }
-            let leader = self.group.other_leader().ok_or("no leader is known")?;
+            let leader = self.group.other_leader().ok_or(LeaderError::NoLeader)?;
             let Some(answer) = self.call_leader(leader, Kind::ReadIndex, Vec::new()).await else {
                 continue;
             };
-            let answer = answer.map_err(|error| format!("{}: {error}", self.peers.address(leader, "the leader")))?;
-            return Index::from_bytes(&answer).map_err(|error| error.to_string());
+            let answer = answer.map_err(|error| LeaderError::Call {
+                address: self.peers.address(leader, "the leader"),
+                error,
+            })?;
+            return Index::from_bytes(&answer).map_err(LeaderError::Decode);
         }
     }
 

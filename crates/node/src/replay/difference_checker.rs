@@ -43,11 +43,7 @@ impl DifferenceChecker {
             outcome: outcome.clone(),
             ..applied()
         };
-        self.approves(
-            differs.index,
-            &differs.command,
-            (end(&differs.real), end(&differs.other)),
-        )
+        self.approves(differs.index, &differs.command, end(&differs.real), end(&differs.other))
     }
 
     /// Returns whether an entry's differing events are acceptable, either in their current version or downcast to an
@@ -55,12 +51,11 @@ impl DifferenceChecker {
     pub(super) fn approves_events(&mut self, differs: &EventsDiffer, commands: &BTreeSet<&str>) -> Result<bool, Error> {
         let version = self.contract.events.version_of(&differs.stream);
         for to in (EVENT_VERSION_FIRST..=version).rev() {
-            let Some(downcast) = self.downcast_events(differs, (version, to))? else {
+            let Some(downcast) = self.downcast_events(differs, version, to)? else {
                 continue;
             };
             for command in commands {
-                let both = (emitted(&differs.real), emitted(&downcast));
-                if self.approves(differs.index, command, both)? {
+                if self.approves(differs.index, command, emitted(&differs.real), emitted(&downcast))? {
                     return Ok(true);
                 }
             }
@@ -80,17 +75,12 @@ impl DifferenceChecker {
             Some(TrialResult { rows, ..applied() })
         };
         match (end(&row.real), end(&row.other)) {
-            (Some(real), Some(other)) => self.approves(index, "", (real, other)),
+            (Some(real), Some(other)) => self.approves(index, "", real, other),
             _ => Ok(false),
         }
     }
 
-    fn approves(
-        &mut self,
-        index: Index,
-        command: &str,
-        (real, new): (TrialResult, TrialResult),
-    ) -> Result<bool, Error> {
+    fn approves(&mut self, index: Index, command: &str, real: TrialResult, new: TrialResult) -> Result<bool, Error> {
         let trial = Trial {
             change: ChangeId(0),
             index,
@@ -110,7 +100,8 @@ impl DifferenceChecker {
     fn downcast_events(
         &mut self,
         differs: &EventsDiffer,
-        (from, to): (u16, u16),
+        from: u16,
+        to: u16,
     ) -> Result<Option<Vec<EmittedEvent>>, Error> {
         let casts = self.contract.events.downcasts_of(&differs.stream, from, to);
         let Some(casts) = casts else { return Ok(None) };

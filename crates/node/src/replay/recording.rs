@@ -488,12 +488,13 @@ impl<'a> Trial<'a> {
     /// See [`Error`].
     pub fn tables(&mut self, samples_max: usize) -> Result<Vec<TableCompared>, Error> {
         let after = state_of(&self.recording.rows_after)?;
-        let real = (&after, &self.recording.tables);
+
         let (index, judging) = (self.player.machine.applied(), &mut self.judging);
         compare_tables(
             &mut self.player,
             &self.recording.application,
-            real,
+            &after,
+            &self.recording.tables,
             samples_max,
             &mut |table, row| judging.approves_row(index, table, row),
         )
@@ -608,6 +609,6 @@ mod tests {
     fn oversized_recording_is_not_written() {
         assert!(check_size(RECORDING_BYTES_MAX).is_ok());
         let error = check_size(RECORDING_BYTES_MAX + 1).unwrap_err().to_string();
-        assert!(error.contains("record fewer entries"), "{error}");
+        assert!(error.contains("fewer entries"), "{error}");
     }
 }

@@ -58,7 +58,8 @@ pub(super) type IsExpected<'m> = dyn FnMut(&str, &RowDiffers) -> Result<bool, Er
 pub(super) fn compare_tables(
     candidate: &mut Player,
     application: &str,
-    (real, real_tables): (&State, &BTreeMap<String, TableId>),
+    real: &State,
+    real_tables: &BTreeMap<String, TableId>,
     samples_max: usize,
     is_expected: &mut IsExpected<'_>,
 ) -> Result<Vec<TableCompared>, Error> {
@@ -73,7 +74,7 @@ pub(super) fn compare_tables(
         let pairs = pairs(real, real_tables.get(table).copied(), &candidate.state, *id)?;
         compared.push(compare(
             candidate,
-            (application, table),
+            TableName { application, table },
             real,
             pairs,
             samples_max,
@@ -102,9 +103,14 @@ fn pairs(real: &State, real_id: Option<TableId>, other: &State, id: TableId) -> 
     Ok(pairs)
 }
 
+struct TableName<'a> {
+    application: &'a str,
+    table: &'a str,
+}
+
 fn compare(
     candidate: &mut Player,
-    (application, table): (&str, &str),
+    TableName { application, table }: TableName<'_>,
     state: &State,
     pairs: Pairs,
     samples_max: usize,

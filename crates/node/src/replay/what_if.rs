@@ -150,11 +150,12 @@ impl WhatIf {
         let tables = application
             .map(|application| application.tables.clone())
             .unwrap_or_default();
-        let real = (&self.real.player.state, &tables);
+
         compare_tables(
             &mut self.other.player,
             &self.application,
-            real,
+            &self.real.player.state,
+            &tables,
             samples_max,
             &mut |_, _| Ok(false),
         )

@@ -97,7 +97,7 @@ impl Handle {
     /// Checks that this node can accept client requests. Returns the term and fence count for which that holds.
     fn require_serving(&self) -> Result<LeaderTerm, SubmitError> {
         let term = self.require_leading()?;
-        self.require_disk_space(Purpose::Normal)?;
+        self.disk_space.check(Purpose::Normal)?;
         let catalog = self.require_cluster()?;
         let fences = catalog.cluster.service.fences;
         if catalog.serves() {
@@ -106,10 +106,6 @@ impl Handle {
             // Report this like a missing leader, so that the request is held until the takeover is decided.
             Err(SubmitError::NotLeader { leader: None })
         }
-    }
-
-    fn require_disk_space(&self, purpose: Purpose) -> Result<(), SubmitError> {
-        self.disk_space.check(purpose).map_err(SubmitError::DiskFull)
     }
 
     fn require_leading(&self) -> Result<Term, SubmitError> {
@@ -182,7 +178,7 @@ impl Handle {
     async fn propose_here(&self, body: Body) -> Result<Decision, SubmitError> {
         self.require_leading()?;
         let bytes = body_bytes(&body);
-        self.require_disk_space(Purpose::of(&body, bytes))?;
+        self.disk_space.check(Purpose::of(&body, bytes))?;
         if !matches!(body, Body::Genesis(_)) {
             self.require_cluster()?;
         }

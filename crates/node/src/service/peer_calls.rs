@@ -46,15 +46,10 @@ impl Calls for PeerCallHandler {
     fn handle_call(&self, caller: NodeId, kind: Kind, body: Bytes) -> Pending<'_, Result<Vec<u8>, String>> {
         Box::pin(async move {
             match kind {
-                Kind::ReadIndex => {
-                    let index = self.group.read_index().await.map_err(|error| error.to_string())?;
-                    Ok(index.to_bytes())
-                }
+                Kind::ReadIndex => encode(self.group.read_index().await),
                 Kind::Propose => {
                     let entry = Entry::from_bytes(&body).map_err(|error| error.to_string())?;
-                    self.propose(require_node_entry(entry.body)?)
-                        .await
-                        .map(|proposed| proposed.to_bytes())
+                    encode(self.propose(require_node_entry(entry.body)?).await)
                 }
                 Kind::Join => self.handle_join(&body).await,
                 Kind::Submit => {
@@ -65,11 +60,11 @@ impl Calls for PeerCallHandler {
                 Kind::Batch => {
                     let RequestsBy(requests) = Codec::from_bytes(&body).map_err(|error| error.to_string())?;
                     self.fitness.count_forwarded(requests.len());
-                    Ok(self.batches.begin(requests).await?.to_bytes())
+                    encode(self.batches.begin(requests).await)
                 }
                 Kind::BatchNext => {
                     let batch = Codec::from_bytes(&body).map_err(|error| error.to_string())?;
-                    Ok(self.batches.next(batch).await?.to_bytes())
+                    encode(self.batches.next(batch).await)
                 }
                 Kind::MayLead => self.may_lead(&body).await,
                 Kind::Outlook => self.outlook(&body).await,
@@ -95,8 +90,8 @@ impl Calls for PeerCallHandler {
                     self.snapshot_for(caller, at_least).await
                 }
                 Kind::SnapshotRead => self.read_snapshot_chunk(caller, &body).await,
-                Kind::Front => self.front().await.map(|front| front.to_bytes()),
-                Kind::WhoLeads => self.leader.address().map(|address| address.to_bytes()),
+                Kind::Front => encode(self.front().await),
+                Kind::WhoLeads => encode(self.leader.address()),
                 Kind::Clock => Ok(self.environment.clock.wall_ms().to_bytes()),
                 Kind::Whereabouts => Ok(self.leader.peers().address_book().to_bytes()),
                 Kind::Hello
@@ -261,6 +256,11 @@ impl PeerCallHandler {
         let decision = self.cluster.propose(body).await.map_err(|error| error.to_string())?;
         Ok(decision.into())
     }
+}
+
+/// Converts a result to its wire form, in which an error is a message.
+fn encode(result: Result<impl Codec, impl ToString>) -> Result<Vec<u8>, String> {
+    result.map(|value| value.to_bytes()).map_err(|error| error.to_string())
 }
 
 /// Rejects any entry other than a node's own reports and registration.

@@ -205,7 +205,7 @@ impl Server {
         let names = caller.names.as_ref().filter(|_| frame.kind == Kind::Join)?;
         let request = RegisterNode::decode(&mut Reader::new(&frame.body)).ok()?;
         self.peers
-            .certificate_mismatch((&request.name, &request.peer_address), names)
+            .certificate_mismatch(&request.name, &request.peer_address, names)
     }
 
     async fn serve_calls(

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use machine::{Catalog, Change, ChangeId, Migration, NodeId, Serving};
+use machine::{Catalog, ChangeId, Migration, NodeId, Serving};
 
 use crate::state::applied_state::{AppliedSummary, DuplicateNodes};
 
@@ -17,7 +17,8 @@ pub fn of(facts: &AppliedSummary, twins: &DuplicateNodes) -> Vec<String> {
             addresses.join(" and ")
         )
     });
-    let stuck = facts.catalog.migrations().filter_map(blocked_migration);
+    let migrations = facts.catalog.migrations();
+    let stuck = migrations.filter_map(|(id, _, migration)| blocked_migration(id, migration));
     twice
         .chain(differing(facts))
         .chain(in_doubt(&facts.catalog))
@@ -26,7 +27,7 @@ pub fn of(facts: &AppliedSummary, twins: &DuplicateNodes) -> Vec<String> {
 }
 
 /// Describes a migration that is blocked by a row that cannot be imported.
-fn blocked_migration((id, _, migration): (ChangeId, &Change, &Migration)) -> Option<String> {
+fn blocked_migration(id: ChangeId, migration: &Migration) -> Option<String> {
     let row = migration.tables.iter().find_map(|table| table.stuck.as_ref())?;
     Some(format!(
         "migration {id} from another cluster is blocked by a row that cannot be imported ({row}): fix the cause, \

@@ -50,6 +50,7 @@ use crate::tasks::{self, TaskConfig};
 
 /// The components that exist once the applier is running.
 struct Applying {
+    applier_sender: mpsc::UnboundedSender<ApplierMessage>,
     group: Group,
     shared: Arc<RwLock<SharedState>>,
     upkeep: Maintenance,
@@ -84,9 +85,7 @@ pub async fn start(
         metrics.clone(),
     )
     .with_level_max(config.level_max);
-    let (sender, receiver) = mpsc::unbounded_channel();
-    let channel = (sender.clone(), receiver);
-    let applying = start_applying(&config, &environment, parts, &peers, &published, &lifecycle, channel).await?;
+    let applying = start_applying(&config, &environment, parts, &peers, &published, &lifecycle).await?;
     let leader = LeaderCalls::new(peers.clone(), applying.group.clone());
     let disk_space = DiskSpace::new(config.upkeep.disk_reserve_bytes);
     disk_space.record(lifecycle.free_bytes());
@@ -139,7 +138,7 @@ pub async fn start(
         handle,
         environment,
         upkeep: applying.upkeep,
-        applier_sender: sender,
+        applier_sender: applying.applier_sender,
         log,
         condition: lifecycle,
         endings: Mutex::new(Some(opened.endings)),
@@ -170,11 +169,6 @@ fn register_of(config: &Config, nonce: u64) -> RegisterNode {
     }
 }
 
-type ApplierChannel = (
-    mpsc::UnboundedSender<ApplierMessage>,
-    mpsc::UnboundedReceiver<ApplierMessage>,
-);
-
 /// Starts the Raft group, and the applier on a dedicated thread.
 async fn start_applying(
     config: &Config,
@@ -183,7 +177,6 @@ async fn start_applying(
     peers: &Peers,
     published: &Arc<AppliedState>,
     lifecycle: &Lifecycle,
-    (sender, receiver): ApplierChannel,
 ) -> Result<Applying, StartError> {
     let open::Stores {
         log,
@@ -230,9 +223,11 @@ async fn start_applying(
         keeper: retained.keeper().clone(),
         applied_bytes: applied_bytes.clone(),
     };
+    let (sender, receiver) = mpsc::unbounded_channel();
     let upkeep = upkeep_of(environment, peers, retained, lifecycle, published, &sender);
-    run_applier(environment, applier, (sender, receiver), lifecycle);
+    run_applier(environment, applier, sender.clone(), receiver, lifecycle);
     Ok(Applying {
+        applier_sender: sender,
         group,
         shared: held,
         upkeep,
@@ -266,14 +261,14 @@ fn upkeep_of(
     sender: &mpsc::UnboundedSender<ApplierMessage>,
 ) -> Maintenance {
     let owner = (peers.cluster(), peers.node());
-    let (applied_state, channel) = (published.clone(), sender.clone());
+
     Maintenance::new(
         environment.clone(),
         owner,
         retention,
         lifecycle.clone(),
-        applied_state,
-        channel,
+        published.clone(),
+        sender.clone(),
     )
 }
 
@@ -294,7 +289,13 @@ fn term_of(log: &Log, applied: Index) -> Option<(Index, Term)> {
 
 /// Runs the applier on a dedicated thread. If it fails, checks the state for corruption, so that the node does not
 /// restart with corrupt data.
-fn run_applier(environment: &Environment, applier: Applier, (sender, receiver): ApplierChannel, lifecycle: &Lifecycle) {
+fn run_applier(
+    environment: &Environment,
+    applier: Applier,
+    sender: mpsc::UnboundedSender<ApplierMessage>,
+    receiver: mpsc::UnboundedReceiver<ApplierMessage>,
+    lifecycle: &Lifecycle,
+) {
     let (queue, shared, lifecycle) = (applier.queue.clone(), applier.shared.clone(), lifecycle.clone());
     environment.spawn_worker("applier", async move {
         if let Err(reason) = applier.run(receiver, sender).await {
@@ -337,7 +338,10 @@ fn start_handle(
     let fresh = leader.clone();
     let freshness = ReadIndexBatcher::start(environment, move || {
         let fresh = fresh.clone();
-        async move { fresh.read_index().await.map_err(ReadError::Unconfirmed) }
+        async move {
+            let index = fresh.read_index().await;
+            index.map_err(|error| ReadError::Unconfirmed(error.to_string()))
+        }
     });
     let (events, events_in) = mpsc::unbounded_channel();
     let metrics = applying.measures.clone();

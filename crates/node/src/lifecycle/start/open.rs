@@ -138,7 +138,7 @@ pub async fn open(
     let level = parts.held.machine.catalog().cluster.level;
     store::format::identity::raise(&*environment.disk, &config.data, level)
         .map_err(|error| StartError::Store(unusable(&error)))?;
-    if let Err(error) = check_before_serving(config, environment, listener, &identity, (&condition, &parts)).await {
+    if let Err(error) = check_before_serving(config, environment, listener, &identity, &condition, &parts).await {
         parts.log.shutdown().await;
         return Err(error);
     }
@@ -188,17 +188,18 @@ async fn check_before_serving(
     environment: &Environment,
     listener: &dyn Listener,
     identity: &StoredIdentity,
-    (condition, parts): (&Lifecycle, &Stores),
+    condition: &Lifecycle,
+    parts: &Stores,
 ) -> Result<(), StartError> {
     require_complete_recovery(config, &parts.log, identity)?;
     let catalog = parts.held.machine.catalog();
     let registered = catalog.cluster.nodes.get(&identity.node);
     let registered = registered.map(|node| node.peer_address.clone());
-    check_and_record_address(config, environment, listener, identity, (condition, registered)).await?;
+    check_and_record_address(config, environment, listener, identity, condition, registered).await?;
     if recovery::ends_with_recovery(&parts.log) {
         return Ok(());
     }
-    let checked = stale_copy_check::check(environment, listener, identity, (catalog, &parts.log), condition).await;
+    let checked = stale_copy_check::check(environment, listener, identity, catalog, &parts.log, condition).await;
     checked.map_err(StartError::Store)
 }
 
@@ -220,13 +221,14 @@ async fn check_and_record_address(
     environment: &Environment,
     listener: &dyn Listener,
     identity: &StoredIdentity,
-    (condition, registered): (&Lifecycle, Option<String>),
+    condition: &Lifecycle,
+    registered: Option<String>,
 ) -> Result<(), StartError> {
     let recorded = condition.notes().peers.remove(&identity.node);
     // Earlier releases recorded only the addresses of the other members.
     let before = recorded.or(registered).filter(|before| !before.is_empty());
     if let Some(before) = before.filter(|before| *before != config.peer_address) {
-        identity::require_not_running(config, environment, listener, (identity, &before)).await?;
+        identity::require_not_running(config, environment, listener, identity, &before).await?;
     }
     let here = config.peer_address.clone();
     condition

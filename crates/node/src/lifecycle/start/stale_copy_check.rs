@@ -51,7 +51,8 @@ pub async fn check(
     environment: &Environment,
     listener: &dyn Listener,
     identity: &StoredIdentity,
-    (catalog, log): (&Catalog, &Log),
+    catalog: &Catalog,
+    log: &Log,
     condition: &Lifecycle,
 ) -> Result<(), String> {
     // The checkpoint can be older than the node's local metadata, and can list no members at all.
@@ -308,7 +309,7 @@ mod tests {
             committed: true,
         };
         log.save_vote(vote).expect("saved");
-        let checked = check(&environment, &*here, &identity, (&catalog, &log), &condition).await;
+        let checked = check(&environment, &*here, &identity, &catalog, &log, &condition).await;
         log.shutdown().await;
         let vote = log.read_vote().expect("a vote");
         (checked.is_ok(), condition.votes_from(), (vote.term, vote.node))

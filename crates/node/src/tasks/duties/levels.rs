@@ -56,7 +56,7 @@ mod tests {
 
     /// Returns what is due at `now` in a cluster of two nodes at `level`. The leader knows level 3. The other node has
     /// registered the level `registered`, and its running binary reports `reported`.
-    fn due_at(levels: &mut Levels, level: u16, (registered, reported): (u16, u16), now: Duration) -> Option<Body> {
+    fn due_at(levels: &mut Levels, level: u16, registered: u16, reported: u16, now: Duration) -> Option<Body> {
         let knows = |level: u16| Node {
             nonce: 1,
             name: "a".into(),
@@ -100,17 +100,17 @@ mod tests {
     fn each_level_has_its_own_waiting_period() {
         let mut levels = Levels::default();
         let (period, raise) = (RAISE_LEVEL_AFTER, |level| Some(Body::RaiseLevel(Level(level))));
-        assert_eq!(due_at(&mut levels, 1, (2, 2), Duration::ZERO), None);
+        assert_eq!(due_at(&mut levels, 1, 2, 2, Duration::ZERO), None);
         // The other node is upgraded just before level 2 is due.
-        assert_eq!(due_at(&mut levels, 1, (3, 3), period), raise(2));
-        assert_eq!(due_at(&mut levels, 2, (3, 3), period), None);
-        assert_eq!(due_at(&mut levels, 2, (3, 3), period * 2), raise(3));
+        assert_eq!(due_at(&mut levels, 1, 3, 3, period), raise(2));
+        assert_eq!(due_at(&mut levels, 2, 3, 3, period), None);
+        assert_eq!(due_at(&mut levels, 2, 3, 3, period * 2), raise(3));
     }
 
     #[test]
     fn level_rises_after_sustained_support() {
         let mut levels = Levels::default();
-        let mut due = |registered, reported, now| due_at(&mut levels, 1, (registered, reported), now);
+        let mut due = |registered, reported, now| due_at(&mut levels, 1, registered, reported, now);
         let nearly = RAISE_LEVEL_AFTER - Duration::from_millis(1);
         assert_eq!(due(1, 1, Duration::ZERO), None, "node 2 does not support level 2");
         assert_eq!(due(2, 2, nearly), None);
