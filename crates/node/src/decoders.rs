@@ -8,7 +8,7 @@ use machine::{
 };
 
 use crate::peer::frames::{self, Hello, Welcome};
-use crate::peer::messages::{Forwarded, Front, Offer, Proposed};
+use crate::peer::messages::{Forwarded, LogEnd, Offer, Proposed};
 
 /// Decodes the bytes as a frame, and as the body of each kind of frame.
 ///
@@ -34,7 +34,7 @@ pub fn peer_frames(bytes: &[u8]) {
     round_trip::<Forwarded<TimedReply>>(bytes);
     round_trip::<Forwarded<Decision>>(bytes);
     round_trip::<Offer>(bytes);
-    round_trip::<Front>(bytes);
+    round_trip::<LogEnd>(bytes);
     round_trip::<store::snapshot::Header>(bytes);
 }
 

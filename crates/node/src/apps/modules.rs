@@ -40,28 +40,28 @@ pub struct ModuleLoader {
     pub gate: LeaderGate,
     pub shared: Arc<RwLock<SharedState>>,
     pub registry: Registry,
-    pub upkeep: Maintenance,
-    pub measures: Arc<Metrics>,
+    pub maintenance: Maintenance,
+    pub metrics: Arc<Metrics>,
 }
 
 impl ModuleLoader {
     pub async fn run(mut self) {
-        let mut found = PreparedVersions::new();
+        let mut results = PreparedVersions::new();
         loop {
-            let AppliedSummary { applied, catalog, .. } = self.watch.state.facts();
+            let AppliedSummary { applied, catalog, .. } = self.watch.state.summary();
             for version in catalog.needed() {
                 let key = key_of(&catalog, version);
-                if self.is_due(version, found.get(&key)) {
+                if self.is_due(version, results.get(&key)) {
                     let readiness = self.prepare(&catalog, version.clone()).await;
-                    self.record_result(version, key, readiness, &mut found);
+                    self.record_result(version, key, readiness, &mut results);
                 }
             }
             self.watch.state.prepared.set(applied);
-            self.free_unused(&mut found);
+            self.free_unused(&mut results);
             // A leader waits until it has applied its own report. During replay, an earlier entry may need this task to
             // compile a module.
             if !self.gate.is_stale_leader() {
-                self.report(&catalog, &found).await;
+                self.report(&catalog, &results).await;
             }
             if !self.watch.changed().await {
                 return;
@@ -69,8 +69,8 @@ impl ModuleLoader {
         }
     }
 
-    fn is_due(&self, version: &ApplicationVersion, found: Option<&Prepared>) -> bool {
-        match found {
+    fn is_due(&self, version: &ApplicationVersion, results: Option<&Prepared>) -> bool {
+        match results {
             None => true,
             Some(prepared)
                 if matches!(prepared.readiness, Readiness::Ready { .. })
@@ -87,20 +87,14 @@ impl ModuleLoader {
         version: &ApplicationVersion,
         key: Key,
         readiness: Readiness,
-        found: &mut PreparedVersions,
+        results: &mut PreparedVersions,
     ) {
-        let again = self.watch.now() + RETRY_AFTER;
-        let changed = found.get(&key).is_none_or(|before| before.readiness != readiness);
+        let retry_at = self.watch.now() + RETRY_AFTER;
+        let changed = results.get(&key).is_none_or(|before| before.readiness != readiness);
         if changed {
             log_readiness(version, &readiness);
         }
-        found.insert(
-            key,
-            Prepared {
-                readiness,
-                retry_at: again,
-            },
-        );
+        results.insert(key, Prepared { readiness, retry_at });
         if changed {
             // Wake the applier, which may be parked waiting for this version.
             self.watch.state.changed.set(self.watch.state.changed.get().next());
@@ -109,19 +103,19 @@ impl ModuleLoader {
 
     /// Frees the compiled code of versions that are no longer needed: those that were retired, aborted before they
     /// became active, or removed with their application.
-    fn free_unused(&self, found: &mut PreparedVersions) {
-        let is_idle = |catalog: &Catalog, found: &PreparedVersions| {
+    fn free_unused(&self, results: &mut PreparedVersions) {
+        let unused = |catalog: &Catalog, results: &PreparedVersions| {
             let needed: BTreeSet<&Code> = catalog.needed().map(|version| &version.code).collect();
-            let idle = found.keys().filter(|(code, ..)| !needed.contains(code));
+            let idle = results.keys().filter(|(code, ..)| !needed.contains(code));
             idle.cloned().collect::<Vec<Key>>()
         };
-        if is_idle(&self.watch.catalog(), found).is_empty() {
+        if unused(&self.watch.catalog(), results).is_empty() {
             return;
         }
         // The published catalog can lag, so check the state machine's catalog. Holding the lock blocks apply, so code
         // cannot be freed between an entry's check for it and its call.
         let shared = self.shared.read();
-        for key in is_idle(shared.machine.catalog(), found) {
+        for key in unused(shared.machine.catalog(), results) {
             let (code, application, number, ..) = &key;
             self.registry.forget(code);
             info!(
@@ -129,14 +123,14 @@ impl ModuleLoader {
                 version = number,
                 "unloaded a version that is no longer used"
             );
-            found.remove(&key);
+            results.remove(&key);
         }
     }
 
     /// Compiles a version on a worker thread.
     async fn prepare(&self, catalog: &Arc<Catalog>, version: ApplicationVersion) -> Readiness {
         let catalog = catalog.clone();
-        let (shared, registry, measures) = (self.shared.clone(), self.registry.clone(), self.measures.clone());
+        let (shared, registry, metrics) = (self.shared.clone(), self.registry.clone(), self.metrics.clone());
         let compile = move || {
             let module = match &version.code {
                 Code::Wasm { module, .. } => {
@@ -145,30 +139,30 @@ impl ModuleLoader {
                 }
                 Code::Native => None,
             };
-            let begun = measures.clock.now();
+            let begun = metrics.clock.now();
             let prepared = registry.prepare(&version.manifest, &version.code, module.as_deref());
-            measures.compile.time(measures.clock.now() - begun);
+            metrics.compile.time(metrics.clock.now() - begun);
             let instrumented = prepared.map_err(|error| error.to_string())?;
             compile_programs(&catalog, &version, &registry)?;
             Ok(Digest(instrumented.0))
         };
-        match self.upkeep.work("compile", compile).await {
+        match self.maintenance.work("compile", compile).await {
             Ok(instrumented) => Readiness::Ready { instrumented },
             Err(reason) => {
-                self.measures.compile_failures.increment();
+                self.metrics.compile_failures.increment();
                 Readiness::Failed { reason }
             }
         }
     }
 
     /// Reports this node's readiness for each running upgrade, unless the log already contains the same report.
-    async fn report(&self, catalog: &Catalog, found: &PreparedVersions) {
+    async fn report(&self, catalog: &Catalog, results: &PreparedVersions) {
         for (id, change, upgrade) in catalog.upgrades().filter(|(_, change, _)| !change.stage.is_final()) {
             let version = catalog
                 .applications
                 .get(&upgrade.application)
                 .and_then(|application| application.versions.get(&upgrade.to));
-            let Some(Prepared { readiness, .. }) = version.and_then(|version| found.get(&key_of(catalog, version)))
+            let Some(Prepared { readiness, .. }) = version.and_then(|version| results.get(&key_of(catalog, version)))
             else {
                 continue;
             };
@@ -228,17 +222,17 @@ fn log_readiness(version: &ApplicationVersion, readiness: &Readiness) {
 fn compile_programs(catalog: &Catalog, version: &ApplicationVersion, registry: &Registry) -> Result<(), String> {
     // Only the target version of a running upgrade needs this check.
     let (name, number) = (&version.manifest.application, version.manifest.version);
-    let to_come = catalog.running_change(name).map(|(_, _, upgrade)| upgrade.to);
-    if to_come != Some(number) {
+    let target = catalog.running_change(name).map(|(_, _, upgrade)| upgrade.to);
+    if target != Some(number) {
         return Ok(());
     }
     let Some(contract) = contract_of(catalog, version) else {
         return Ok(());
     };
-    let Some(runs_them) = catalog.transform_of(contract) else {
+    let Some(runner) = catalog.transform_of(contract) else {
         return Ok(());
     };
-    for (what, compiled) in transform::compile(runs_them, registry, contract) {
+    for (what, compiled) in transform::compile(runner, registry, contract) {
         compiled.map_err(|error| match error {
             TransformError::Failed(why) => format!("{what} cannot be compiled: {why}"),
             TransformError::Stop(stop) => format!("{what} could not be checked: {}", stop.reason()),

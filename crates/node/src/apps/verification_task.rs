@@ -14,7 +14,7 @@ pub struct RowVerifier {
     pub watch: StateWatch,
     pub proposer: Proposer,
     pub registry: Registry,
-    pub upkeep: Maintenance,
+    pub maintenance: Maintenance,
 }
 
 impl RowVerifier {
@@ -71,11 +71,11 @@ impl RowVerifier {
     }
 
     async fn verify(&self, catalog: &Catalog, id: ChangeId) -> Result<VerifiedRows, Stop> {
-        let (as_of, view) = self.upkeep.view().await.map_err(Stop::Halt)?;
-        let (catalog, registry, published) = (catalog.clone(), self.registry.clone(), self.watch.state.clone());
-        let look = move || {
+        let (as_of, view) = self.maintenance.view().await.map_err(Stop::Halt)?;
+        let (catalog, registry, applied_state) = (catalog.clone(), self.registry.clone(), self.watch.state.clone());
+        let verify = move || {
             let mut converter = registry.host();
-            let should_continue = || !published.changed.is_closed();
+            let should_continue = || !applied_state.changed.is_closed();
             let mut rows = verify_rows(
                 &catalog,
                 id,
@@ -87,7 +87,10 @@ impl RowVerifier {
             rows.as_of = as_of;
             Ok(rows)
         };
-        let looked = self.upkeep.work("verify", move || Ok(Stop::catch_panic(look))).await;
-        looked.map_err(Stop::Halt)?
+        let verified = self
+            .maintenance
+            .work("verify", move || Ok(Stop::catch_panic(verify)))
+            .await;
+        verified.map_err(Stop::Halt)?
     }
 }

@@ -12,7 +12,7 @@ use crate::state::applied_state::AppliedSummary;
 /// The view of the cluster from which a duty decides.
 pub(crate) struct LeaderView<'l> {
     /// The state machine's state after the last applied entry.
-    pub(crate) facts: &'l AppliedSummary,
+    pub(crate) summary: &'l AppliedSummary,
     /// The members, with their status as seen by this leader.
     pub(crate) members: &'l [MemberView],
     /// Members whose logs have been nearly caught up with the leader's for some time.
@@ -29,7 +29,7 @@ pub(crate) struct LeaderView<'l> {
 
 impl LeaderView<'_> {
     pub(crate) fn catalog(&self) -> &Arc<Catalog> {
-        &self.facts.catalog
+        &self.summary.catalog
     }
 }
 
@@ -37,14 +37,14 @@ impl LeaderView<'_> {
 pub(crate) struct Due {
     pub(crate) body: Body,
     /// A description for log messages.
-    pub(crate) what: String,
+    pub(crate) description: String,
 }
 
 impl Due {
-    pub(crate) fn new(body: Body, what: impl Into<String>) -> Due {
+    pub(crate) fn new(body: Body, description: impl Into<String>) -> Due {
         Due {
             body,
-            what: what.into(),
+            description: description.into(),
         }
     }
 }

@@ -24,7 +24,7 @@ use crate::state::applied_state::AppliedState;
 pub struct LeaderGate {
     group: Group,
     log: Log,
-    published: Arc<AppliedState>,
+    applied_state: Arc<AppliedState>,
 }
 
 /// The reason why this node must not act as the leader.
@@ -37,15 +37,19 @@ pub enum NotLeading {
 }
 
 impl LeaderGate {
-    pub fn new(group: Group, log: Log, published: Arc<AppliedState>) -> LeaderGate {
-        LeaderGate { group, log, published }
+    pub fn new(group: Group, log: Log, applied_state: Arc<AppliedState>) -> LeaderGate {
+        LeaderGate {
+            group,
+            log,
+            applied_state,
+        }
     }
 
     /// Returns the term in which this node leads, if it has applied every entry of earlier terms and is not parked.
     pub fn current_term(&self) -> Option<Term> {
         let term = self.group.leader_term()?;
-        let facts = self.published.facts();
-        (facts.parked.is_none() && self.log.term_at(facts.applied) == Some(term)).then_some(term)
+        let summary = self.applied_state.summary();
+        (summary.parked.is_none() && self.log.term_at(summary.applied) == Some(term)).then_some(term)
     }
 
     /// Runs `task` until it ends, or until `term` is no longer the [current term](LeaderGate::current_term).

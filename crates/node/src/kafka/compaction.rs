@@ -13,7 +13,7 @@ pub(crate) struct Cleaner {
 
 impl Duty for Cleaner {
     fn next(&mut self, view: &LeaderView<'_>) -> Option<Due> {
-        let step = view.facts.kafka.cleaning(view.catalog(), view.log_time, &self.last)?;
+        let step = view.summary.kafka.cleaning(view.catalog(), view.log_time, &self.last)?;
         if let Cleaning::Compact { stream, .. } = &step {
             self.last.clone_from(stream);
         }

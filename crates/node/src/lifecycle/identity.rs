@@ -127,9 +127,9 @@ async fn check_cluster(
     let Some(address) = &config.join else {
         return Ok(());
     };
-    let door = StartupListener::new(environment, stored.nonce);
-    let hello = door.hello();
-    let response = door.reject_during(listener, peer::connect(environment, address, &hello));
+    let startup_listener = StartupListener::new(environment, stored.nonce);
+    let hello = startup_listener.hello();
+    let response = startup_listener.reject_during(listener, peer::connect(environment, address, &hello));
     let Ok((_, welcome)) = response.await else {
         return Ok(());
     };
@@ -156,9 +156,9 @@ pub async fn require_not_running(
     before: &str,
 ) -> Result<(), StartError> {
     // The previous address may be an alias of this node's own port. In that case only the temporary listener responds.
-    let door = StartupListener::new(environment, stored.nonce);
-    let hello = door.hello();
-    let response = door.reject_during(listener, peer::connect(environment, before, &hello));
+    let startup_listener = StartupListener::new(environment, stored.nonce);
+    let hello = startup_listener.hello();
+    let response = startup_listener.reject_during(listener, peer::connect(environment, before, &hello));
     match response.await {
         Ok((_, welcome)) if (welcome.cluster, welcome.node) == (stored.cluster, stored.node) => {
             Err(StartError::RunsElsewhere {
@@ -178,16 +178,16 @@ async fn join(
     address: &str,
     nonce: u64,
 ) -> Result<(ClusterId, NodeId), StartError> {
-    let door = StartupListener::new(environment, nonce);
+    let startup_listener = StartupListener::new(environment, nonce);
     let asking = async {
         let mut why = String::new();
         for _ in 0..JOIN_ATTEMPTS {
-            match request_join(config, environment, &door, address, nonce).await {
+            match request_join(config, environment, &startup_listener, address, nonce).await {
                 Ok((cluster, node)) => {
                     info!(%node, cluster = format!("{:x}", cluster.0), "joined a cluster");
                     return Ok((cluster, node));
                 }
-                Err(_) if door.called_itself() => return Err(StartError::JoinsItself(address.to_owned())),
+                Err(_) if startup_listener.called_itself() => return Err(StartError::JoinsItself(address.to_owned())),
                 Err(error) if error == why => {}
                 Err(error) => {
                     warn!(address, reason = error, "cannot join the cluster yet; retrying");
@@ -201,13 +201,13 @@ async fn join(
             why,
         })
     };
-    door.reject_during(listener, asking).await
+    startup_listener.reject_during(listener, asking).await
 }
 
 async fn request_join(
     config: &Config,
     environment: &Environment,
-    door: &StartupListener,
+    startup_listener: &StartupListener,
     address: &str,
     nonce: u64,
 ) -> Result<(ClusterId, NodeId), String> {
@@ -220,7 +220,7 @@ async fn request_join(
         binary: env!("CARGO_PKG_VERSION").to_owned(),
     };
     let send = async |flags: &[bool]| {
-        let connected = peer::connect(environment, address, &door.hello()).await;
+        let connected = peer::connect(environment, address, &startup_listener.hello()).await;
         let (mut stream, welcome) = connected.map_err(|error| error.to_string())?;
         let mut body = register.to_bytes();
         flags.iter().for_each(|flag| flag.encode(&mut body));
@@ -231,14 +231,14 @@ async fn request_join(
     let mut response = None;
     if config.named && config.name == UNNAMED {
         // Releases before 0.3.0 fail a request that has the second flag.
-        response = Some(send(&[config.learner, true]).await?).filter(|(_, reply)| reply.kind == Kind::Answer);
+        response = Some(send(&[config.learner, true]).await?).filter(|(_, reply)| reply.kind == Kind::Response);
     }
     let (cluster, reply) = match response {
         Some(response) => response,
         None if config.learner => send(&[true]).await?,
         None => send(&[]).await?,
     };
-    if reply.kind != Kind::Answer {
+    if reply.kind != Kind::Response {
         return Err(String::from_utf8_lossy(&reply.body).into_owned());
     }
     match Proposed::from_bytes(&reply.body).map_err(|error| error.to_string())? {

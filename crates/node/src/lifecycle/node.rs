@@ -130,24 +130,24 @@ pub struct Node {
     pub(crate) environment: Environment,
     pub(crate) applier_sender: mpsc::UnboundedSender<ApplierMessage>,
     pub(crate) log: Log,
-    pub(crate) upkeep: Maintenance,
-    pub(crate) condition: Lifecycle,
-    pub(crate) endings: Mutex<Endings>,
+    pub(crate) maintenance: Maintenance,
+    pub(crate) lifecycle: Lifecycle,
+    pub(crate) exit_reasons: Mutex<ExitReasons>,
     pub(crate) observed: Arc<Observed>,
     pub(crate) _lock: Box<dyn FileLock>,
 }
 
-type Endings = Option<mpsc::UnboundedReceiver<ExitReason>>;
+type ExitReasons = Option<mpsc::UnboundedReceiver<ExitReason>>;
 
 /// A guard that puts the receiver back if the wait is cancelled.
 struct ReceiverGuard<'a> {
-    home: &'a Mutex<Endings>,
-    endings: Endings,
+    home: &'a Mutex<ExitReasons>,
+    exit_reasons: ExitReasons,
 }
 
 impl Drop for ReceiverGuard<'_> {
     fn drop(&mut self) {
-        *self.home.lock() = self.endings.take();
+        *self.home.lock() = self.exit_reasons.take();
     }
 }
 
@@ -193,14 +193,14 @@ impl Node {
     /// Returns the handle for snapshots and scrubs.
     #[must_use]
     pub fn upkeep(&self) -> Maintenance {
-        self.upkeep.clone()
+        self.maintenance.clone()
     }
 
     /// Waits until the node must stop or restart, and returns the reason. Only one task may wait at a time.
     pub async fn ended(&self) -> ExitReason {
-        let mut endings = ReceiverGuard {
-            home: &self.endings,
-            endings: self.endings.lock().take(),
+        let mut exit_reasons = ReceiverGuard {
+            home: &self.exit_reasons,
+            exit_reasons: self.exit_reasons.lock().take(),
         };
         let raft = async {
             let failure = loop {
@@ -209,26 +209,26 @@ impl Node {
                     None => self.environment.sleep(Duration::from_millis(200)).await,
                 }
             };
-            self.condition.broken(failure);
+            self.lifecycle.broken(failure);
             std::future::pending::<()>().await;
         };
-        let ending = async {
-            match endings.endings.as_mut() {
+        let exit_reason = async {
+            match exit_reasons.exit_reasons.as_mut() {
                 // The sender lives as long as the node, so the channel does not close earlier.
                 Some(receiver) => receiver.recv().await,
                 None => None,
             }
         };
-        let ending = async {
-            match ending.await {
-                Some(ending) => ending,
+        let exit_reason = async {
+            match exit_reason.await {
+                Some(exit_reason) => exit_reason,
                 None => std::future::pending().await,
             }
         };
-        futures::pin_mut!(raft, ending);
-        match futures::future::select(ending, raft).await {
-            futures::future::Either::Left((ending, _)) => ending,
-            futures::future::Either::Right(((), ending)) => ending.await,
+        futures::pin_mut!(raft, exit_reason);
+        match futures::future::select(exit_reason, raft).await {
+            futures::future::Either::Left((exit_reason, _)) => exit_reason,
+            futures::future::Either::Right(((), exit_reason)) => exit_reason.await,
         }
     }
 
@@ -247,7 +247,7 @@ impl Node {
         self.handle.group.shutdown().await;
         // The driver may have exited already.
         self.handle.events.send(Event::Stop).ok();
-        self.handle.published.close();
+        self.handle.applied_state.close();
         self.handle.group_changed.close();
         self.log.shutdown().await;
     }

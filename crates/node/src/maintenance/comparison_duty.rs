@@ -23,7 +23,7 @@ impl Marks {
 impl Duty for Marks {
     fn next(&mut self, view: &LeaderView<'_>) -> Option<Due> {
         let interval = scan_interval(view.catalog(), self.interval);
-        let due = if view.facts.differing().is_empty() {
+        let due = if view.summary.differing().is_empty() {
             interval
         } else {
             interval.min(COMPARE_RETRY)

@@ -11,10 +11,10 @@ use crate::state::lifecycle::Lifecycle;
 pub async fn run(mut watch: StateWatch, proposer: Proposer, lifecycle: Lifecycle) {
     while watch.changed().await {
         report(&proposer, &watch.state).await;
-        let facts = watch.state.facts();
-        let difference = facts.comparison.difference(proposer.node(), &facts.catalog.voters);
+        let summary = watch.state.summary();
+        let difference = summary.comparison.difference(proposer.node(), &summary.catalog.voters);
         // Ignore a digest that was reported before a restart or rebuild, because it may not describe the current data.
-        let now = |difference: &Difference| facts.marked == Some((difference.mark, difference.own));
+        let now = |difference: &Difference| summary.marked == Some((difference.mark, difference.own));
         if let Some(difference) = difference.filter(now) {
             lifecycle.diverged(&format!(
                 "this node's digest before entry {} is {}, but a majority of the voters have {}",
@@ -27,11 +27,11 @@ pub async fn run(mut watch: StateWatch, proposer: Proposer, lifecycle: Lifecycle
 
 /// Reports this node's digest at the current mark, unless that digest is already recorded.
 async fn report(proposer: &Proposer, state: &AppliedState) {
-    let facts = state.facts();
-    let Some((mark, digest)) = facts.marked.filter(|(mark, _)| *mark == facts.comparison.mark) else {
+    let summary = state.summary();
+    let Some((mark, digest)) = summary.marked.filter(|(mark, _)| *mark == summary.comparison.mark) else {
         return;
     };
-    if facts.comparison.found.get(&proposer.node()) == Some(&digest) {
+    if summary.comparison.found.get(&proposer.node()) == Some(&digest) {
         return;
     }
 

@@ -9,12 +9,18 @@ use crate::storage::disk_space::DiskSpace;
 use crate::storage::maintenance::Maintenance;
 
 /// Monitors free disk space, and purges the log when space is low.
-pub async fn run(watch: StateWatch, upkeep: Maintenance, disk_space: DiskSpace, group: Group, log_keep_entries: u64) {
+pub async fn run(
+    watch: StateWatch,
+    maintenance: Maintenance,
+    disk_space: DiskSpace,
+    group: Group,
+    log_keep_entries: u64,
+) {
     while watch.pause(MAINTENANCE_INTERVAL).await {
-        disk_space.record(upkeep.condition().free_bytes());
-        if disk_space.is_low() && upkeep.release_replay_data().await {
+        disk_space.record(maintenance.condition().free_bytes());
+        if disk_space.is_low() && maintenance.release_replay_data().await {
             // Purge explicitly, because Raft may not have purged anything since startup.
-            let newest = upkeep.keeper().newest().map_or(0, |header| header.index.0);
+            let newest = maintenance.keeper().newest().map_or(0, |header| header.index.0);
             let through = newest.saturating_sub(log_keep_entries);
             group.purge(Index(through)).await;
         }

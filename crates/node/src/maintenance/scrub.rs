@@ -11,11 +11,11 @@ use crate::storage::maintenance::{Maintenance, STOPPING};
 use crate::storage::snapshots::StorageProblem;
 
 /// Scrubs all data on disk at startup, and then periodically.
-pub async fn run(watch: StateWatch, upkeep: Maintenance, configured_interval: Duration) {
+pub async fn run(watch: StateWatch, maintenance: Maintenance, configured_interval: Duration) {
     // A new node has nothing to verify before its first entry.
     watch.state.applied.reach(Index(1)).await;
     loop {
-        match upkeep.scan().await {
+        match maintenance.scan().await {
             Ok(scanned) => {
                 info!(index = %scanned.index, rows = scanned.rows, "integrity check of the data on disk passed")
             }

@@ -17,18 +17,18 @@ use crate::storage::maintenance::{Maintenance, STOPPING};
 /// replaces.
 pub async fn run(
     watch: StateWatch,
-    upkeep: Maintenance,
+    maintenance: Maintenance,
     group: Group,
     log: Log,
     applied_bytes: Arc<AtomicU64>,
     configured_interval_bytes: u64,
 ) {
-    let keeper = upkeep.keeper();
+    let snapshot_store = maintenance.keeper();
     // The newest snapshot that Raft knows about.
-    let mut snapshot = keeper.newest().map(|header| header.index).unwrap_or_default();
-    let mut snapshot_bytes = keeper.made_bytes();
+    let mut snapshot = snapshot_store.newest().map(|header| header.index).unwrap_or_default();
+    let mut snapshot_bytes = snapshot_store.made_bytes();
     // Entries from before the restart count too. Otherwise a node that restarts often would never purge its log.
-    let mut pending_bytes = log.bytes_between(snapshot, watch.state.facts().applied);
+    let mut pending_bytes = log.bytes_between(snapshot, watch.state.summary().applied);
     let mut counted = applied_bytes.load(Ordering::Relaxed);
     while watch.pause(MAINTENANCE_INTERVAL).await {
         let applied = applied_bytes.load(Ordering::Relaxed);
@@ -44,9 +44,9 @@ pub async fn run(
         if pending_bytes < interval_bytes {
             continue;
         }
-        match upkeep.make().await {
+        match maintenance.make().await {
             Ok(header) => {
-                (snapshot, snapshot_bytes, pending_bytes) = (header.index, keeper.made_bytes(), 0);
+                (snapshot, snapshot_bytes, pending_bytes) = (header.index, snapshot_store.made_bytes(), 0);
                 group.snapshot_made().await;
             }
             Err(error) if error == STOPPING && watch.is_stopping() => return,

@@ -44,21 +44,25 @@ mod tests {
             matched: None,
             alive,
         };
-        let (silent, heard) = (
+        let (silent, alive) = (
             [member(1, false), member(2, false)],
             [member(1, false), member(2, true)],
         );
         let begun = Moment::default();
         let mut absent = Absent::default();
-        let mut look = |members: &[MemberView], after| absent.observe(members, NodeId(1), begun + after, ABSENT_AFTER);
+        let mut observe =
+            |members: &[MemberView], after| absent.observe(members, NodeId(1), begun + after, ABSENT_AFTER);
         let nearly = ABSENT_AFTER - Duration::from_millis(1);
-        assert!(look(&silent, Duration::ZERO).is_empty());
-        assert!(look(&silent, nearly).is_empty());
-        assert!(look(&heard, ABSENT_AFTER).is_empty());
+        assert!(observe(&silent, Duration::ZERO).is_empty());
+        assert!(observe(&silent, nearly).is_empty());
+        assert!(observe(&alive, ABSENT_AFTER).is_empty());
         assert!(
-            look(&silent, ABSENT_AFTER + nearly).is_empty(),
+            observe(&silent, ABSENT_AFTER + nearly).is_empty(),
             "a response in between resets the timer"
         );
-        assert_eq!(look(&silent, ABSENT_AFTER + nearly + ABSENT_AFTER), [NodeId(2)].into());
+        assert_eq!(
+            observe(&silent, ABSENT_AFTER + nearly + ABSENT_AFTER),
+            [NodeId(2)].into()
+        );
     }
 }

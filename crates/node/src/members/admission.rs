@@ -36,13 +36,13 @@ impl MembershipReconciler {
             let now = self.watch.now();
             let caught_up = self.followers.observe(&view.members, &self.log, view.last, now);
             // A membership change continues in Raft after the timeout, so this task need not wait for it indefinitely.
-            let taken = timeout(
+            let reconciled = timeout(
                 &self.watch.environment,
                 MEMBERS_TIMEOUT,
                 self.reconcile(&view, &caught_up),
             )
             .await;
-            if taken.is_err() {
+            if reconciled.is_err() {
                 warn!("a membership change is taking a long time; checking again");
             }
         }
@@ -50,7 +50,7 @@ impl MembershipReconciler {
 
     async fn reconcile(&self, view: &View, caught_up: &BTreeSet<NodeId>) {
         let catalog = self.watch.catalog();
-        if self.watch.state.facts().applied < view.members_at {
+        if self.watch.state.summary().applied < view.members_at {
             // The catalog does not reflect the current Raft membership yet. A new leader must first apply the missing
             // entries.
             return;

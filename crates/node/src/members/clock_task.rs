@@ -21,25 +21,25 @@ pub struct ClockPoller {
     pub watch: StateWatch,
     pub group: Group,
     pub clocks: Clocks,
-    pub measures: Arc<Metrics>,
+    pub metrics: Arc<Metrics>,
 }
 
 impl ClockPoller {
     pub async fn run(self) {
-        let mut distances = Latencies::default();
-        let (mut was_off, mut was_ahead) = (false, false);
+        let mut latencies = Latencies::default();
+        let (mut was_skewed, mut was_ahead) = (false, false);
         loop {
             let members = self.group.view().members;
             let others = members.iter().filter(|member| member.node != self.group.node());
             let polls = others.map(|member| self.poll_clock(member.node));
             for (node, took) in futures::future::join_all(polls).await.into_iter().flatten() {
-                distances.record(node, took);
+                latencies.record(node, took);
             }
-            distances.adjust_pace(
+            latencies.adjust_pace(
                 &self.watch.environment,
                 members.iter().filter(|member| member.voter).map(|member| member.node),
             );
-            was_off = self.report_skew(was_off);
+            was_skewed = self.report_skew(was_skewed);
             was_ahead = self.report_log_time_ahead(was_ahead);
             if !self.watch.pause(CLOCK_INTERVAL).await {
                 return;
@@ -51,21 +51,21 @@ impl ClockPoller {
     async fn poll_clock(&self, node: NodeId) -> Option<(NodeId, Duration)> {
         let begun = self.watch.now();
         let caller = self.group.caller(node);
-        let answer = caller.call(Kind::Clock, Vec::new(), CLOCK_CALL_TIMEOUT).await.ok()?;
+        let response = caller.call(Kind::Clock, Vec::new(), CLOCK_CALL_TIMEOUT).await.ok()?;
         let took = self.watch.now() - begun;
-        let shown = u64::from_bytes(&answer).ok()?;
+        let wall_ms = u64::from_bytes(&response).ok()?;
         // Assume that the response took half of the round trip.
         let one_way_ms = u64::try_from(took.as_millis() / 2).unwrap_or(u64::MAX);
-        self.clocks.record(node, shown.saturating_add(one_way_ms));
+        self.clocks.record(node, wall_ms.saturating_add(one_way_ms));
         Some((node, took))
     }
 
     /// Logs once when this node's clock becomes skewed, and once when it recovers. Returns whether it is skewed.
-    fn report_skew(&self, was_off: bool) -> bool {
+    fn report_skew(&self, was_skewed: bool) -> bool {
         let off_ms = self.clocks.skew_ms();
-        self.measures.clock_skew_ms.set(off_ms.unsigned_abs());
-        let is_off = u128::from(off_ms.unsigned_abs()) > CLOCK_SKEW_MAX.as_millis();
-        match (was_off, is_off) {
+        self.metrics.clock_skew_ms.set(off_ms.unsigned_abs());
+        let is_skewed = u128::from(off_ms.unsigned_abs()) > CLOCK_SKEW_MAX.as_millis();
+        match (was_skewed, is_skewed) {
             (false, true) => warn!(
                 node = %self.group.node(),
                 off_ms,
@@ -75,13 +75,13 @@ impl ClockPoller {
             (true, false) => info!(node = %self.group.node(), "this node's clock is synchronized again"),
             (false, false) | (true, true) => {}
         }
-        is_off
+        is_skewed
     }
 
     /// Logs once when log time gets ahead of the clocks, and once when they catch up. Returns whether it is ahead.
     fn report_log_time_ahead(&self, was_ahead: bool) -> bool {
         let ahead_ms = self.clocks.ahead_ms();
-        self.measures.log_ahead_ms.set(ahead_ms);
+        self.metrics.log_ahead_ms.set(ahead_ms);
         let is_ahead = u128::from(ahead_ms) > CLOCK_SKEW_MAX.as_millis();
         match (was_ahead, is_ahead) {
             (false, true) => warn!(

@@ -38,24 +38,24 @@ async fn discover(peers: &Peers, lifecycle: &Lifecycle, join: Option<&String>) {
         level_max: peers.level_max(),
         ..Hello::new(peers.cluster(), peers.node())
     };
-    let heard = peers.address_book().into_values();
-    let mut addresses: Vec<String> = join.cloned().into_iter().chain(heard).collect();
+    let announced = peers.address_book().into_values();
+    let mut addresses: Vec<String> = join.cloned().into_iter().chain(announced).collect();
     let mut visited = BTreeSet::from([peers.own_address().to_owned()]);
     while let Some(address) = addresses.pop() {
         if !visited.insert(address.clone()) {
             continue;
         }
-        let answer = match address_book::query(peers.environment(), &address, &hello).await {
-            Ok(answer) => answer,
+        let response = match address_book::query(peers.environment(), &address, &hello).await {
+            Ok(response) => response,
             Err(error) => match Dismissed::of(&error) {
                 Some(why) => return lifecycle.removed(&why),
                 // A member that is down is asked again in the next round.
                 None => continue,
             },
         };
-        if answer.node != peers.node() && peers.record_address(answer.node, &address) {
-            info!(peer = %answer.node, address, "found a member at a new address");
+        if response.node != peers.node() && peers.record_address(response.node, &address) {
+            info!(peer = %response.node, address, "found a member at a new address");
         }
-        addresses.extend(answer.known.into_values());
+        addresses.extend(response.known.into_values());
     }
 }

@@ -20,13 +20,13 @@ const PROBE_FAILURES_MAX: u32 = 3;
 type ProbeFailures = BTreeMap<(NodeId, String), u32>;
 
 pub async fn run(watch: StateWatch, peers: Peers) {
-    let mut silent = ProbeFailures::new();
+    let mut probe_failures = ProbeFailures::new();
     while watch.pause(PROBE_INTERVAL).await {
-        let places = peers.ambiguous_addresses();
-        silent.retain(|(node, address), _| places.get(node).is_some_and(|places| places.contains(address)));
+        let known = peers.ambiguous_addresses();
+        probe_failures.retain(|(node, address), _| known.get(node).is_some_and(|known| known.contains(address)));
         let mut duplicates = BTreeMap::new();
-        for (node, addresses) in places {
-            let found = probe(&peers, node, addresses, &mut silent).await;
+        for (node, addresses) in known {
+            let found = probe(&peers, node, addresses, &mut probe_failures).await;
             if found.len() > 1 {
                 duplicates.insert(node, found);
             }
@@ -40,21 +40,21 @@ async fn probe(
     peers: &Peers,
     node: NodeId,
     addresses: BTreeSet<String>,
-    silent: &mut ProbeFailures,
+    probe_failures: &mut ProbeFailures,
 ) -> BTreeSet<String> {
     // Connect anonymously, because members treat a closed connection from the leader as a sign that it has failed.
     let hello = Hello::new(ClusterId(0), NodeId(0));
     let mut found = BTreeSet::new();
     for address in addresses {
-        let answer = address_book::query(peers.environment(), &address, &hello).await.ok();
-        let answer = answer.filter(|answer| answer.node == node);
+        let response = address_book::query(peers.environment(), &address, &hello).await.ok();
+        let response = response.filter(|response| response.node == node);
         // One process may be reachable at two addresses, so identify it by the address that it advertises.
-        if let Some(here) = answer.and_then(|mut answer| answer.known.remove(&node)) {
-            silent.remove(&(node, address));
+        if let Some(here) = response.and_then(|mut response| response.known.remove(&node)) {
+            probe_failures.remove(&(node, address));
             found.insert(here);
             continue;
         }
-        let failures = silent.entry((node, address.clone())).or_default();
+        let failures = probe_failures.entry((node, address.clone())).or_default();
         *failures += 1;
         if *failures >= PROBE_FAILURES_MAX {
             peers.forget(node, &address);
@@ -65,10 +65,10 @@ async fn probe(
 
 fn report(state: &AppliedState, duplicates: BTreeMap<NodeId, BTreeSet<String>>) {
     let before = state.set_duplicates(duplicates.clone());
-    for (node, places) in &duplicates {
+    for (node, known) in &duplicates {
         if !before.contains_key(node) {
-            let places = places.iter().map(String::as_str).collect::<Vec<_>>().join(" and ");
-            error!(%node, places, "two processes are running as the same member because its data directory was copied; stop the copy \
+            let known = known.iter().map(String::as_str).collect::<Vec<_>>().join(" and ");
+            error!(%node, places = known, "two processes are running as the same member because its data directory was copied; stop the copy \
                  immediately");
         }
     }

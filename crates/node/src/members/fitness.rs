@@ -117,7 +117,7 @@ mod tests {
     #[test]
     fn sustained_slowness_is_detected() {
         let fitness = Fitness::default();
-        let look = |late_ms: u64, sync_ms: u64| {
+        let observe = |late_ms: u64, sync_ms: u64| {
             let syncs = SyncStats {
                 count: 4,
                 total: Duration::from_millis(4 * sync_ms),
@@ -126,11 +126,11 @@ mod tests {
             fitness.observe(Duration::from_millis(late_ms), SyncStats::default(), syncs);
             (fitness.is_slow(), fitness.slowness())
         };
-        assert_eq!(look(1, 2), (false, 4));
+        assert_eq!(observe(1, 2), (false, 4));
         for _ in 1..SLOW_SAMPLES {
-            assert_eq!(look(1, 300), (false, 600), "the slowness may be temporary");
+            assert_eq!(observe(1, 300), (false, 600), "the slowness may be temporary");
         }
-        assert_eq!(look(150, 1), (true, 300));
+        assert_eq!(observe(150, 1), (true, 300));
         assert!(fitness.is_faster_than(600) && !fitness.is_faster_than(599));
         let stalled = SyncStats {
             in_progress: Duration::from_secs(2),

@@ -158,7 +158,7 @@ mod tests {
         assert!(!has_caught_up(Index(0), None), "its progress is unknown");
 
         let mut seen = Observations::default();
-        let mut look = |matched, after| {
+        let mut observe = |matched, after| {
             let member = MemberView {
                 node: NodeId(4),
                 voter: false,
@@ -167,11 +167,11 @@ mod tests {
             };
             !seen.near(&[member], last, Moment::default() + after).is_empty()
         };
-        assert!(!look(1000, Duration::ZERO));
-        assert!(look(1000, PROMOTE_AFTER));
-        assert!(!look(3, PROMOTE_AFTER * 2), "it has fallen behind");
-        assert!(!look(1000, PROMOTE_AFTER * 3));
-        assert!(look(1000, PROMOTE_AFTER * 4));
+        assert!(!observe(1000, Duration::ZERO));
+        assert!(observe(1000, PROMOTE_AFTER));
+        assert!(!observe(3, PROMOTE_AFTER * 2), "it has fallen behind");
+        assert!(!observe(1000, PROMOTE_AFTER * 3));
+        assert!(observe(1000, PROMOTE_AFTER * 4));
     }
 
     #[test]

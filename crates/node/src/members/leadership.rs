@@ -44,7 +44,7 @@ impl LeadershipMonitor {
                 tenure = None;
                 continue;
             }
-            let (facts, now) = (self.watch.state.facts(), self.watch.now());
+            let (summary, now) = (self.watch.state.summary(), self.watch.now());
             let tenure = tenure.get_or_insert(Tenure {
                 began: now,
                 handled: Index::default(),
@@ -52,8 +52,8 @@ impl LeadershipMonitor {
                 next: now,
                 direct_commands: (now, self.fitness.direct_commands()),
             });
-            tenure.parked_since = facts.parked.as_ref().map(|_| tenure.parked_since.unwrap_or(now));
-            let request = facts.catalog.cluster.members.asked_to_lead;
+            tenure.parked_since = summary.parked.as_ref().map(|_| tenure.parked_since.unwrap_or(now));
+            let request = summary.catalog.cluster.members.asked_to_lead;
             // Ignore requests from earlier terms, which have already succeeded or failed.
             let is_new = |index| index > tenure.handled && self.log.term_at(index) == self.group.leader_term();
             if let Some((index, node)) = request.filter(|(index, _)| is_new(*index)) {
@@ -115,9 +115,9 @@ impl LeadershipMonitor {
             let caller = self.leader.caller(member.node);
             if !catalog.has(Feature::Members) {
                 able.push(member.node);
-            } else if let Ok(answer) = caller.call(Kind::MayLead, request.clone(), PEER_CALL_TIMEOUT).await {
+            } else if let Ok(response) = caller.call(Kind::MayLead, request.clone(), PEER_CALL_TIMEOUT).await {
                 able.push(member.node);
-                reached.extend(bool::from_bytes(&answer).ok());
+                reached.extend(bool::from_bytes(&response).ok());
             }
         }
         (able, reached)

@@ -155,7 +155,7 @@ mod tests {
 
     #[test]
     fn same_name_replaces_voter_after_delay() {
-        let facts = AppliedSummary {
+        let summary = AppliedSummary {
             applied: Index(1000),
             catalog: catalog().into(),
             ..AppliedSummary::default()
@@ -170,7 +170,7 @@ mod tests {
                 alive: node != 3 || third_lives,
             });
             let view = LeaderView {
-                facts: &facts,
+                summary: &summary,
                 members: &members,
                 caught_up: &near,
                 levels: &BTreeMap::new(),
@@ -197,7 +197,7 @@ mod tests {
     fn same_address_replaces_without_waiting() {
         let mut catalog = catalog();
         catalog.cluster.nodes.get_mut(&NodeId(4)).unwrap().peer_address = "host-3:7071".into();
-        let facts = AppliedSummary {
+        let summary = AppliedSummary {
             catalog: catalog.into(),
             ..AppliedSummary::default()
         };
@@ -209,7 +209,7 @@ mod tests {
                 alive: node != 3 || old_is_alive,
             });
             let view = LeaderView {
-                facts: &facts,
+                summary: &summary,
                 members: &members,
                 caught_up: &[NodeId(4)].into(),
                 levels: &BTreeMap::new(),

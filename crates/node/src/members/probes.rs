@@ -20,9 +20,9 @@ pub async fn reaches(environment: &Environment, catalog: &Catalog, member: NodeI
 
 /// Computes the current fault tolerance by probing the members. Heartbeats are not sufficient, because a member that
 /// has just died still appears alive.
-pub async fn outlook(group: &Group, catalog: &Catalog, plan: Option<&PlanMembers>) -> FaultTolerance {
-    let answers = responsive_members(group).await;
-    FaultTolerance::of(catalog, plan, |node| answers.contains(&node))
+pub async fn fault_tolerance(group: &Group, catalog: &Catalog, plan: Option<&PlanMembers>) -> FaultTolerance {
+    let responses = responsive_members(group).await;
+    FaultTolerance::of(catalog, plan, |node| responses.contains(&node))
 }
 
 /// Returns the members that currently respond to a probe, including this node.
@@ -31,9 +31,9 @@ pub async fn responsive_members(group: &Group) -> BTreeSet<NodeId> {
     let alive = members.iter().filter(|member| member.node != me && member.alive);
     let request = alive.map(|member| async {
         let caller = group.caller(member.node);
-        let answer = caller.call(Kind::Clock, Vec::new(), CLOCK_CALL_TIMEOUT).await;
-        answer.is_ok().then_some(member.node)
+        let response = caller.call(Kind::Clock, Vec::new(), CLOCK_CALL_TIMEOUT).await;
+        response.is_ok().then_some(member.node)
     });
-    let answered = futures::future::join_all(request).await;
-    answered.into_iter().flatten().chain([me]).collect()
+    let responded = futures::future::join_all(request).await;
+    responded.into_iter().flatten().chain([me]).collect()
 }

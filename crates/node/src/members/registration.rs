@@ -192,13 +192,13 @@ mod tests {
 
     #[test]
     fn own_hold_persists_and_inherited_hold_ends() {
-        let holds = |looks: &[(bool, bool)]| {
+        let holds = |states: &[(bool, bool)]| {
             let mut registration = Registration {
                 register: register(),
                 follows: false,
             };
-            let looks = looks.iter().map(|(own, other)| catalog(*own, *other));
-            let registers = looks.map(|catalog| registration.as_of(&catalog, ME));
+            let states = states.iter().map(|(own, other)| catalog(*own, *other));
+            let registers = states.map(|catalog| registration.as_of(&catalog, ME));
             registers.last().is_some_and(|last| last.level_max == Level(1))
         };
         assert!(!holds(&[(false, false)]));

@@ -29,7 +29,7 @@ impl PeerMetricsMap {
     /// Returns the metrics for every peer that this node has contacted.
     pub fn all(&self) -> Vec<(NodeId, Arc<PeerMetrics>)> {
         let all = self.0.read();
-        all.iter().map(|(peer, measures)| (*peer, measures.clone())).collect()
+        all.iter().map(|(peer, metrics)| (*peer, metrics.clone())).collect()
     }
 }
 

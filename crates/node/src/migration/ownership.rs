@@ -20,22 +20,17 @@ pub async fn run(mut watch: StateWatch, clusters: RemoteClusters, commands: Arc<
     while watch.changed().await {
         while !watch.is_stopping() {
             let catalog = watch.catalog();
-            let Serving::Unresolved {
-                pending: unheard,
-                own,
-                index,
-            } = &catalog.cluster.service.serving
-            else {
+            let Serving::Unresolved { pending, own, index } = &catalog.cluster.service.serving else {
                 break;
             };
-            for (other, addresses) in unheard {
-                let doubt = OwnershipCheck {
+            for (other, addresses) in pending {
+                let check = OwnershipCheck {
                     other: *other,
                     own: *own,
                     now: catalog.cluster.id,
                     index: *index,
                 };
-                if let Err(why) = doubt
+                if let Err(why) = check
                     .resolve(&clusters, &*commands, addresses)
                     .await
                     .map_err(|error| error.to_string())
@@ -153,20 +148,20 @@ mod tests {
     async fn stale_takeover_list_is_rejected() {
         let takeover = r#"{"id":4,"stage":"switched","cluster":"0000000000000007","from":[],"last":""}"#;
         let remote = mock_cluster::serve(move |_| format!(r#"{{"index":8,"takeovers":[{takeover}]}}"#)).await;
-        let doubt = OwnershipCheck {
+        let check = OwnershipCheck {
             other: ClusterId(9),
             own: ClusterId(7),
             now: ClusterId(7),
             index: Index(1),
         };
-        assert_eq!(doubt.change(&remote, 8).await.unwrap(), ChangeId(4));
-        assert!(matches!(doubt.change(&remote, 9).await, Err(Error::StaleResponse)));
+        assert_eq!(check.change(&remote, 8).await.unwrap(), ChangeId(4));
+        assert!(matches!(check.change(&remote, 9).await, Err(Error::StaleResponse)));
     }
 
     #[test]
     fn successor_serves_unless_it_handed_back() {
         let own = "7".to_owned();
-        for (served_by, other, predecessors, answer) in [
+        for (served_by, other, predecessors, response) in [
             (ServedBy::Itself, None, vec![], Ownership::DoesNotServe),
             (ServedBy::Itself, None, vec!["7"], Ownership::Serves),
             (ServedBy::Another, Some("7"), vec!["7"], Ownership::DoesNotServe),
@@ -182,7 +177,7 @@ mod tests {
                 addresses: Vec::new(),
                 predecessors: predecessors.into_iter().map(str::to_owned).collect(),
             };
-            assert_eq!(Ownership::of(&record, &own), answer, "{record:?}");
+            assert_eq!(Ownership::of(&record, &own), response, "{record:?}");
         }
     }
 }

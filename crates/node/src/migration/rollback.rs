@@ -32,7 +32,7 @@ pub async fn run(mut watch: StateWatch, clusters: RemoteClusters, commands: Arc<
             .members
             .recoveries
             .iter()
-            .any(|one| one.index == fence.index)
+            .any(|record| record.index == fence.index)
         {
             warn!(
                 "the takeover cannot be reverted: this cluster lost entries before it learned that the successor is \
@@ -88,8 +88,8 @@ impl Switch {
         let current = successor.handover().await?.index;
         let list = successor.takeovers().await?;
         require_current(list.index, current)?;
-        let takeover = list.takeovers.into_iter().find(|one| one.id == change.0);
-        let Some((opened, takeover)) = takeover.and_then(|one| Some((one.switch_index?, one))) else {
+        let takeover = list.takeovers.into_iter().find(|record| record.id == change.0);
+        let Some((opened, takeover)) = takeover.and_then(|record| Some((record.switch_index?, record))) else {
             return Err(Error::Blocked("the successor has not started serving yet".to_owned()));
         };
         if takeover.stage != Stage::Switched {
@@ -124,27 +124,27 @@ async fn plan(
     };
     let own = catalog.cluster.id.name();
     // The migrations that ran up to the fence ended when the successor began to serve.
-    let completed = |one: &&MigrationRecord| one.cluster == own && one.follow && one.ended == Some(opened);
+    let completed = |record: &&MigrationRecord| record.cluster == own && record.follow && record.ended == Some(opened);
     let completed = migrations.iter().filter(completed);
-    for one in completed {
-        let mut tables: Vec<MigrationTable> = one.tables.iter().filter_map(reverse_table).collect();
+    for record in completed {
+        let mut tables: Vec<MigrationTable> = record.tables.iter().filter_map(reverse_table).collect();
         // The reverse migration is not complete if data was left behind or a transform cannot be undone. Such data must
         // not be treated as new in the successor.
-        let whole = one.whole && tables.len() == one.tables.len() && takeover.left_behind.is_empty();
+        let whole = record.whole && tables.len() == record.tables.len() && takeover.left_behind.is_empty();
         // A table that was dropped here during the migration would invalidate the whole plan.
-        if let Some(active) = catalog.active_version(&one.application) {
+        if let Some(active) = catalog.active_version(&record.application) {
             tables.retain(|table| active.manifest.table(&table.to).is_some());
         }
         let plan = PlanMigration {
-            application: one.application.clone(),
+            application: record.application.clone(),
             from: fence.addresses.clone(),
             cluster: fence.to,
             tables,
-            streams: one.streams.iter().map(|stream| stream.name.clone()).collect(),
+            streams: record.streams.iter().map(|stream| stream.name.clone()).collect(),
             since: Some(Index(opened)),
             follow: true,
             whole,
-            rate: one.rows_per_second,
+            rate: record.rows_per_second,
             deadline: None,
         };
         if is_planned(catalog, fence, handed_over, &plan) {
@@ -152,9 +152,9 @@ async fn plan(
         }
         match commands.propose(Body::PlanMigration(plan)).await? {
             Decision::Refused { reason, .. } => {
-                warn!(reason, "cannot set up reverse replication for {}", one.application)
+                warn!(reason, "cannot set up reverse replication for {}", record.application)
             }
-            _ => info!("replicating {} back from the successor cluster", one.application),
+            _ => info!("replicating {} back from the successor cluster", record.application),
         }
     }
     Ok(())

@@ -27,7 +27,7 @@ pub struct AddressBook {
 pub async fn query(environment: &Environment, address: &str, hello: &Hello) -> io::Result<AddressBook> {
     let (mut stream, welcome) = super::connect(environment, address, hello).await?;
     let request = Frame {
-        kind: Kind::Whereabouts,
+        kind: Kind::AddressBook,
         id: 1,
         body: bytes::Bytes::new(),
     };
@@ -37,7 +37,7 @@ pub async fn query(environment: &Environment, address: &str, hello: &Hello) -> i
     };
     let response = timeout(environment, PEER_CALL_TIMEOUT, call).await;
     let known = match response {
-        Ok(Ok(Some(frame))) if frame.kind == Kind::Answer => BTreeMap::from_bytes(&frame.body).ok(),
+        Ok(Ok(Some(frame))) if frame.kind == Kind::Response => BTreeMap::from_bytes(&frame.body).ok(),
         _ => None,
     };
     Ok(AddressBook {

@@ -132,7 +132,7 @@ impl Caller {
             .map_err(|_| refused())?;
         let response = wait.await.map_err(|_| Error::Lost)?;
         match response.kind {
-            Kind::Answer => Ok(response.body),
+            Kind::Response => Ok(response.body),
             _ => Err(Error::Failed(String::from_utf8_lossy(&response.body).into_owned())),
         }
     }

@@ -59,9 +59,9 @@ pub enum Kind {
     /// 27: asks whether the receiver could take over as leader.
     MayLead,
     /// 28: requests the fault tolerance from the leader, both currently and under a membership plan.
-    Outlook,
+    FaultTolerance,
     /// 29: requests the last entry that a starting node is known to have stored.
-    Held,
+    LastStored,
     /// 30: offers a snapshot, by its index, to a node that needs entries that the leader has purged.
     SnapshotOffer,
     /// 31: requests the header of the newest snapshot. A snapshot is created if none is recent enough.
@@ -69,17 +69,17 @@ pub enum Kind {
     /// 32: requests a chunk of a snapshot.
     SnapshotRead,
     /// 33: requests the end of the leader's log.
-    Front,
+    LogEnd,
     /// 34: requests the leader's peer address.
-    WhoLeads,
+    LeaderAddress,
     /// 35: requests the receiver's wall-clock time.
     Clock,
     /// 36: requests the receiver's address, and the addresses that other members have announced to it.
-    Whereabouts,
+    AddressBook,
     /// 37: like 23, but also requests the leader's stage timings.
     SubmitTimed,
     /// 100: a successful response.
-    Answer,
+    Response,
     /// 101: an error response, whose body is the message.
     Failed,
 }
@@ -103,17 +103,17 @@ impl Kind {
         (Kind::Batch, 25),
         (Kind::BatchNext, 26),
         (Kind::MayLead, 27),
-        (Kind::Outlook, 28),
-        (Kind::Held, 29),
+        (Kind::FaultTolerance, 28),
+        (Kind::LastStored, 29),
         (Kind::SnapshotOffer, 30),
         (Kind::SnapshotHeader, 31),
         (Kind::SnapshotRead, 32),
-        (Kind::Front, 33),
-        (Kind::WhoLeads, 34),
+        (Kind::LogEnd, 33),
+        (Kind::LeaderAddress, 34),
         (Kind::Clock, 35),
-        (Kind::Whereabouts, 36),
+        (Kind::AddressBook, 36),
         (Kind::SubmitTimed, 37),
-        (Kind::Answer, 100),
+        (Kind::Response, 100),
         (Kind::Failed, 101),
     ];
 

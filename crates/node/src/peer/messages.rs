@@ -62,9 +62,9 @@ pub struct Forwarded<T>(pub Result<T, SubmitError>);
 impl<T: Codec> Codec for Forwarded<T> {
     fn encode(&self, out: &mut Vec<u8>) {
         let (number, reason) = match &self.0 {
-            Ok(answer) => {
+            Ok(response) => {
                 out.push(1);
-                return answer.encode(out);
+                return response.encode(out);
             }
             Err(SubmitError::NotLeader { .. }) => (2, ""),
             Err(SubmitError::OutcomeUnknown(reason)) => (3, reason.as_str()),
@@ -123,7 +123,7 @@ record!(Offer { index, from });
 
 /// The end of the leader's log.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Front {
+pub struct LogEnd {
     /// The leader's id.
     pub leader: NodeId,
     /// The leader's term.
@@ -131,7 +131,7 @@ pub struct Front {
     /// The last index in the leader's log.
     pub last: Index,
 }
-record!(Front { leader, term, last });
+record!(LogEnd { leader, term, last });
 
 /// Maps the errors of a stopping or deposed leader to `NotLeader`. The request was not accepted, so it can be retried
 /// on the next leader.

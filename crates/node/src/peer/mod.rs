@@ -34,8 +34,8 @@ pub struct Peers {
     address: String,
     /// The highest level that this node's binary supports.
     level_max: Level,
-    published: Arc<AppliedState>,
-    measures: Arc<Metrics>,
+    applied_state: Arc<AppliedState>,
+    metrics: Arc<Metrics>,
     /// The addresses that each member has announced, most recent last.
     announced: Arc<Mutex<BTreeMap<NodeId, Vec<String>>>>,
     /// For each connected member, the highest level that it supports and its number of connections.
@@ -44,22 +44,22 @@ pub struct Peers {
 }
 
 impl Peers {
-    /// Creates the peer state for a node of `cluster` whose peer address is `here`.
+    /// Creates the peer state for a node of `cluster` whose peer address is `own_address`.
     pub fn new(
         environment: Environment,
         cluster: ClusterId,
-        here: String,
-        published: Arc<AppliedState>,
+        own_address: String,
+        applied_state: Arc<AppliedState>,
         metrics: Arc<Metrics>,
     ) -> Peers {
         Peers {
             environment,
             cluster,
             node: metrics.node,
-            address: here,
+            address: own_address,
             level_max: LEVEL_MAX,
-            published,
-            measures: metrics,
+            applied_state,
+            metrics,
             announced: Arc::default(),
             levels: Arc::default(),
             dismissed: Arc::default(),
@@ -73,13 +73,13 @@ impl Peers {
 
     /// Returns the reason for the removal of `node`, if it is a former member.
     pub fn removal_reason(&self, node: NodeId) -> Option<String> {
-        let catalog = self.published.catalog();
+        let catalog = self.applied_state.catalog();
         catalog.was_removed(node).then(|| catalog.why_removed(node))
     }
 
     /// Returns the index of the last digest comparison if `node` reported for it, or 0 otherwise.
     pub fn compared(&self, node: NodeId) -> Index {
-        let comparison = &self.published.facts().comparison;
+        let comparison = &self.applied_state.summary().comparison;
         if comparison.found.contains_key(&node) {
             comparison.mark
         } else {
@@ -95,7 +95,7 @@ impl Peers {
     /// Returns an error message if a certificate with `names` does not match the calling member. A joining node is
     /// checked later, when it sends its name.
     pub fn caller_certificate_mismatch(&self, hello: &Hello, names: &[String]) -> Option<String> {
-        let catalog = self.published.catalog();
+        let catalog = self.applied_state.catalog();
         let known = catalog.cluster.nodes.get(&hello.node);
         let known = known.filter(|_| hello.cluster == self.cluster)?;
         // A node that is starting or fetching a snapshot sends no address.
@@ -112,10 +112,10 @@ impl Peers {
     pub fn certificate_mismatch(&self, name: &str, address: &str, names: &[String]) -> Option<String> {
         let has = |name: &str| names.iter().any(|known| known.eq_ignore_ascii_case(name));
         let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
-        let catalog = self.published.catalog();
-        let is_a_members = catalog.cluster.nodes.values().any(|member| has(&member.name));
-        let is_its = has(name) || (has(host.trim_matches(['[', ']'])) && !is_a_members);
-        (!is_its).then(|| {
+        let catalog = self.applied_state.catalog();
+        let names_a_member = catalog.cluster.nodes.values().any(|member| has(&member.name));
+        let is_match = has(name) || (has(host.trim_matches(['[', ']'])) && !names_a_member);
+        (!is_match).then(|| {
             let names = names.join(", ");
             format!(
                 "{name:?} connected from {address:?} with a certificate for {names}: give each node a separate \
@@ -145,8 +145,8 @@ impl Peers {
     }
 
     /// Returns the node's metrics.
-    pub fn measures(&self) -> &Arc<Metrics> {
-        &self.measures
+    pub fn metrics(&self) -> &Arc<Metrics> {
+        &self.metrics
     }
 
     /// Returns the node's environment.
@@ -156,7 +156,7 @@ impl Peers {
 
     /// Returns the registered peer address of `node`, or `fallback` if it has none.
     pub fn address(&self, node: NodeId, fallback: &str) -> String {
-        let catalog = self.published.catalog();
+        let catalog = self.applied_state.catalog();
         catalog
             .cluster
             .nodes
@@ -167,7 +167,7 @@ impl Peers {
     /// Records the address that a member announces in its hello. A member that restarted at a new address cannot
     /// register that address until it is reachable, and its own vote may be needed to commit the registration.
     pub fn record_hello(&self, hello: &Hello) {
-        let known = self.published.catalog().cluster.nodes.contains_key(&hello.node);
+        let known = self.applied_state.catalog().cluster.nodes.contains_key(&hello.node);
         let fits = (1..=ADDRESS_BYTES_MAX).contains(&hello.peer_address.len());
         if known && fits && hello.cluster == self.cluster {
             self.record_address(hello.node, &hello.peer_address);
@@ -201,34 +201,34 @@ impl Peers {
     /// Records an address of a member. Returns whether it differs from the last known address.
     pub fn record_address(&self, node: NodeId, address: &str) -> bool {
         let registered = self.address(node, "");
-        let mut heard = self.announced.lock();
-        let addresses = heard.entry(node).or_default();
+        let mut announced = self.announced.lock();
+        let addresses = announced.entry(node).or_default();
         let before = addresses.last().unwrap_or(&registered);
-        let news = before != address;
-        addresses.retain(|place| place != address);
+        let is_new = before != address;
+        addresses.retain(|known| known != address);
         addresses.push(address.to_owned());
         if addresses.len() > ADDRESSES_MAX {
             addresses.remove(0);
         }
-        news
+        is_new
     }
 
     /// Removes an address at which the member did not respond.
     pub fn forget(&self, node: NodeId, address: &str) {
         if let Some(addresses) = self.announced.lock().get_mut(&node) {
-            addresses.retain(|place| place != address);
+            addresses.retain(|known| known != address);
         }
     }
 
     /// Returns the members that have more than one known address. Such a member has either moved or is running as two
     /// processes.
     pub fn ambiguous_addresses(&self) -> BTreeMap<NodeId, BTreeSet<String>> {
-        let catalog = self.published.catalog();
+        let catalog = self.applied_state.catalog();
         let mut addresses: BTreeMap<NodeId, BTreeSet<String>> = BTreeMap::new();
-        for (node, heard) in &*self.announced.lock() {
+        for (node, announced) in &*self.announced.lock() {
             let registered = catalog.cluster.nodes.get(node).map(|known| known.peer_address.clone());
-            let all = heard.iter().cloned().chain(registered);
-            addresses.insert(*node, all.filter(|place| !place.is_empty()).collect());
+            let all = announced.iter().cloned().chain(registered);
+            addresses.insert(*node, all.filter(|known| !known.is_empty()).collect());
         }
         addresses.retain(|_, addresses| addresses.len() > 1);
         addresses
@@ -236,8 +236,8 @@ impl Peers {
 
     /// Returns this node's address and the last announced address of each other member.
     pub fn address_book(&self) -> BTreeMap<NodeId, String> {
-        let heard = self.announced.lock();
-        let last = heard
+        let announced = self.announced.lock();
+        let last = announced
             .iter()
             .filter_map(|(node, addresses)| Some((*node, addresses.last()?.clone())));
         let mut known: BTreeMap<NodeId, String> = last.collect();
@@ -252,15 +252,15 @@ impl Peers {
     /// Returns the last error if all attempts fail.
     pub async fn connect(&self, node: NodeId, fallback: &str) -> io::Result<Box<dyn Stream>> {
         let registered = self.address(node, fallback);
-        let heard = self
+        let announced = self
             .announced
             .lock()
             .get(&node)
             .and_then(|addresses| addresses.last().cloned());
-        match heard.filter(|heard| *heard != registered) {
+        match announced.filter(|announced| *announced != registered) {
             None => self.connect_at(node, registered).await,
-            Some(heard) => {
-                let attempts = [registered, heard].map(|address| Box::pin(self.connect_at(node, address)));
+            Some(announced) => {
+                let attempts = [registered, announced].map(|address| Box::pin(self.connect_at(node, address)));
                 futures::future::select_ok(attempts).await.map(|(stream, _)| stream)
             }
         }
@@ -324,13 +324,19 @@ mod tests {
         };
         let mut catalog = Catalog::default();
         catalog.cluster.nodes.insert(NodeId(2), member);
-        let published = Arc::new(AppliedState::default());
-        published.publish(AppliedSummary {
+        let applied_state = Arc::new(AppliedState::default());
+        applied_state.publish(AppliedSummary {
             catalog: catalog.into(),
             ..AppliedSummary::default()
         });
         let metrics = Arc::new(Metrics::new(NodeId(1), environment.clock.clone()));
-        let peers = Peers::new(environment, ClusterId(7), "a.example:7071".into(), published, metrics);
+        let peers = Peers::new(
+            environment,
+            ClusterId(7),
+            "a.example:7071".into(),
+            applied_state,
+            metrics,
+        );
         let hello = Hello::new(ClusterId(7), NodeId(2));
         assert_eq!(peers.caller_certificate_mismatch(&hello, &["b.example".into()]), None);
         assert!(

@@ -41,7 +41,7 @@ pub struct Applier {
     /// Highest index that is durable in the local log.
     pub flushed: Arc<Progress>,
     /// The applied state that is published to other tasks.
-    pub published: Arc<AppliedState>,
+    pub applied_state: Arc<AppliedState>,
     /// Committed entries that are waiting to be applied.
     pub queue: Queue,
     /// The host that runs commands.
@@ -65,11 +65,11 @@ pub struct Applier {
     /// Checksums of the state machine's internal rows on disk.
     pub sums: RowSums,
     /// The snapshot store.
-    pub keeper: SnapshotStore,
+    pub snapshot_store: SnapshotStore,
     /// Total size in bytes of the entries applied since startup.
     pub applied_bytes: Arc<AtomicU64>,
     /// The node's metrics.
-    pub measures: Arc<Metrics>,
+    pub metrics: Arc<Metrics>,
 }
 
 /// The reason why the apply loop ended.
@@ -141,7 +141,7 @@ impl Applier {
             match applied {
                 Ok(()) => {
                     if self.park_reason.take().is_some() {
-                        self.measures.applying_again(last);
+                        self.metrics.applying_again(last);
                     }
                     return None;
                 }
@@ -239,12 +239,12 @@ impl Applier {
         let shared = self.shared.clone();
         let mut guard = shared.write();
         let mut stopped = Ok(());
-        let mut begun = self.measures.clock.now();
+        let mut begun = self.metrics.clock.now();
         for committed in rest.iter_mut() {
             match self.apply_one(&mut guard, committed) {
                 Ok(reply) => {
                     begun =
-                        self.measures
+                        self.metrics
                             .entry_applied(committed.index, committed.machine_entry(), reply.output(), begun);
                     replies.push((std::mem::replace(&mut committed.responder, Responder::none()), reply));
                     applied += 1;
@@ -256,9 +256,9 @@ impl Applier {
             }
         }
         rest.drain(..applied);
-        self.measures.apply.batch.size(applied);
-        self.measures.apply.fuel.set(self.applications.total_fuel_spent());
-        self.published.publish_append_times(guard.machine.kafka());
+        self.metrics.apply.batch.size(applied);
+        self.metrics.apply.fuel.set(self.applications.total_fuel_spent());
+        self.applied_state.publish_append_times(guard.machine.kafka());
         // Flush before replying, so that a command's events are readable once it is acknowledged.
         if let Err(error) = self.streams.flush() {
             stopped = Err(Stop::Halt(error.to_string()));
@@ -269,14 +269,14 @@ impl Applier {
         };
         let rehearsed = self.rehearsal.take_reports();
         if !rehearsed.is_empty() {
-            self.published.queue_rehearsed(rehearsed);
+            self.applied_state.queue_rehearsed(rehearsed);
         }
         for (change, why) in self.rehearsal.take_faults() {
             let why = format!("it could not be rehearsed on this node: {why}");
-            self.published.mark_unfit(change, &why);
+            self.applied_state.mark_unfit(change, &why);
         }
         let machine = &guard.machine;
-        let facts = AppliedSummary {
+        let summary = AppliedSummary {
             applied: machine.applied(),
             time: machine.time(),
             digest: machine.digest(),
@@ -292,7 +292,7 @@ impl Applier {
         };
         drop(guard);
         if !matches!(stopped, Err(Stop::Halt(_) | Stop::Fault(_) | Stop::Diverged { .. })) {
-            self.published.publish(facts);
+            self.applied_state.publish(summary);
             for (responder, reply) in replies {
                 responder.send(|| reply);
             }
@@ -307,10 +307,10 @@ impl Applier {
             // After a restart from an older saved position, Raft delivers some entries again.
             return Ok(Applied::Unknown(format!("entry {index} was already applied")));
         }
-        if let CommittedPayload::Machine(payload) = &committed.what {
+        if let CommittedPayload::Machine(payload) = &committed.payload {
             self.applied_bytes.fetch_add(payload.len() as u64, Ordering::Relaxed);
         }
-        match &committed.what {
+        match &committed.payload {
             CommittedPayload::Blank => {
                 machine.apply_blank(index);
                 Ok(Applied::Nothing)
@@ -368,12 +368,12 @@ impl Applier {
     ) -> Option<End> {
         // Report each reason once, regardless of the number of retries.
         if self.park_reason.as_ref() != Some(&reason) {
-            self.measures.parked(self.published.facts().applied, &reason);
+            self.metrics.parked(self.applied_state.summary().applied, &reason);
             self.park_reason = Some(reason);
         }
-        let published = self.published.clone();
-        let seen = published.changed.get();
-        let woken = published.changed.until(|| published.changed.get() != seen);
+        let applied_state = self.applied_state.clone();
+        let seen = applied_state.changed.get();
+        let woken = applied_state.changed.until(|| applied_state.changed.get() != seen);
         let retry = self.environment.clone();
         let waited = async move {
             let sleep = retry.sleep(PARK_RETRY);
@@ -433,7 +433,7 @@ impl Applier {
     /// Serves the view, snapshot and scrub requests for a completed checkpoint on a worker thread.
     fn serve_checkpoint_requests(&self, checkpoints: &mut Checkpoints, plan: Plan, view: Arc<dyn View>) {
         let requested = std::mem::take(&mut checkpoints.requests.in_progress);
-        let (keeper, log) = (self.keeper.clone(), self.log.clone());
+        let (snapshot_store, log) = (self.snapshot_store.clone(), self.log.clone());
         let backend = self.shared.read().state.backend();
         let disk = self.environment.disk.clone();
         let messages = checkpoints.sender.clone();
@@ -443,7 +443,7 @@ impl Applier {
                 done.send(Ok((plan.index, view.clone()))).ok();
             }
             if !requested.snapshots.is_empty() {
-                let made = keeper.make(&plan, &*view);
+                let made = snapshot_store.make(&plan, &*view);
                 for done in requested.snapshots {
                     done.send(made.clone()).ok();
                 }
@@ -465,7 +465,7 @@ impl Applier {
             return Ok(());
         }
         let bytes = self.shared.read().state.dirty_bytes();
-        self.measures.apply.dirty_bytes.set(bytes as u64);
+        self.metrics.apply.dirty_bytes.set(bytes as u64);
         let waited = self.environment.clock.now() - checkpoints.last;
         let requested = !checkpoints.requests.waiting.is_empty();
         let (bytes_max, applying_max) = self.checkpoint_after;
@@ -487,10 +487,10 @@ impl Applier {
         checkpoints.running = true;
         checkpoints.applying = Duration::ZERO;
         checkpoints.trimmed = self.streams.trimmed();
-        let (messages, measures) = (checkpoints.sender.clone(), self.measures.clone());
+        let (messages, metrics) = (checkpoints.sender.clone(), self.metrics.clone());
         self.environment.spawn_worker("checkpoint", async move {
             // If the applier has stopped in the meantime, the result is not needed.
-            let written = measures.checkpoint(|| job.write());
+            let written = metrics.checkpoint(|| job.write());
             messages.send(ApplierMessage::Checkpointed(written)).ok();
         });
         Ok(())
@@ -498,7 +498,7 @@ impl Applier {
 
     fn begin_checkpoint(&mut self, planned: bool) -> Result<Option<checkpoint::Job>, String> {
         self.record_level()?;
-        let applied = self.published.facts().applied;
+        let applied = self.applied_state.summary().applied;
         let term = self.log.term_at(applied).filter(|_| planned);
         checkpoint::begin(
             &self.shared,
@@ -512,11 +512,11 @@ impl Applier {
     /// Records the cluster's level in the data directory. This must precede any data written at a new level, so that an
     /// older binary detects that it cannot read the data.
     fn record_level(&mut self) -> Result<(), String> {
-        let level = self.published.facts().catalog.cluster.level;
+        let level = self.applied_state.summary().catalog.cluster.level;
         if level > self.level_recorded {
-            let condition = self.quarantine.lifecycle();
-            let noted = identity::raise(&*self.environment.disk, condition.data(), level);
-            noted.map_err(|error| error.to_string())?;
+            let lifecycle = self.quarantine.lifecycle();
+            let raised = identity::raise(&*self.environment.disk, lifecycle.data(), level);
+            raised.map_err(|error| error.to_string())?;
             self.level_recorded = level;
         }
         Ok(())
@@ -530,7 +530,7 @@ impl Applier {
         }
         match self.begin_checkpoint(false)? {
             Some(job) => {
-                let done = self.measures.checkpoint(|| job.write())?;
+                let done = self.metrics.checkpoint(|| job.write())?;
                 drop(self.shared.write().state.finish(done.written));
                 let trimmed = self.streams.trimmed();
                 checkpoint::remove(self.streams.remove_trimmed(&trimmed));

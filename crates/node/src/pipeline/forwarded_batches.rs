@@ -8,7 +8,7 @@ use std::mem;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use environment::channel::{Mutex as Turns, mpsc};
+use environment::channel::{Mutex as AsyncMutex, mpsc};
 use environment::{Environment, timeout};
 use machine::log::codec::Codec;
 use machine::{Cluster, NodeId, Outcome, Pending, Reply, Request, RequestsBy, SubmitError, record};
@@ -26,9 +26,9 @@ pub struct Part {
     /// The batch id, which is used to request further replies.
     batch: u64,
     /// Never empty.
-    answers: Vec<Forwarded<Reply>>,
+    responses: Vec<Forwarded<Reply>>,
 }
-record!(Part { batch, answers });
+record!(Part { batch, responses });
 
 /// The reason why the leader cannot serve a forwarded batch.
 #[derive(Debug, thiserror::Error)]
@@ -55,7 +55,7 @@ struct Running {
 
 /// Replies that the forwarding node has not requested yet.
 struct Waiting {
-    answers: mpsc::Receiver<Forwarded<Reply>>,
+    responses: mpsc::Receiver<Forwarded<Reply>>,
     /// Number of replies that have not been sent to the forwarding node.
     left: usize,
 }
@@ -76,7 +76,7 @@ impl Batches {
     /// Fails without submitting anything if too many batches are in progress.
     pub async fn begin(&self, requests: Vec<Request>) -> Result<Part, BatchError> {
         let left = requests.len();
-        let (sender, answers) = mpsc::channel(left.max(1));
+        let (sender, responses) = mpsc::channel(left.max(1));
         let batch = {
             let mut running = self.running.lock();
             if running.waiting.len() >= BATCHES_MAX {
@@ -84,14 +84,14 @@ impl Batches {
             }
             running.begun += 1;
             let batch = running.begun;
-            running.waiting.insert(batch, Waiting { answers, left });
+            running.waiting.insert(batch, Waiting { responses, left });
             batch
         };
         let (cluster, running, environment) = (self.cluster.clone(), self.running.clone(), self.environment.clone());
-        self.environment.spawn("passed batch", async move {
-            for answer in cluster.submit_in_order(requests) {
+        self.environment.spawn("forwarded batch", async move {
+            for response in cluster.submit_in_order(requests) {
                 // The receiver is gone. Commands that are already in the log are still applied.
-                if sender.send(Forwarded(answer.await)).await.is_err() {
+                if sender.send(Forwarded(response.await)).await.is_err() {
                     return;
                 }
             }
@@ -106,7 +106,7 @@ impl Batches {
         let first = self.next(batch).await;
         Ok(first.unwrap_or_else(|error| Part {
             batch,
-            answers: vec![Forwarded(Err(SubmitError::OutcomeUnknown(error.to_string())))],
+            responses: vec![Forwarded(Err(SubmitError::OutcomeUnknown(error.to_string())))],
         }))
     }
 
@@ -118,26 +118,26 @@ impl Batches {
         let unknown = || BatchError::Unknown(batch);
         let waiting = self.running.lock().waiting.remove(&batch);
         let mut waiting = waiting.ok_or_else(unknown)?;
-        let mut answers = vec![waiting.answers.recv().await.ok_or_else(unknown)?];
-        let mut bytes = bytes_of(&answers[0]);
+        let mut responses = vec![waiting.responses.recv().await.ok_or_else(unknown)?];
+        let mut bytes = bytes_of(&responses[0]);
         while bytes < BATCH_PART_BYTES
-            && let Ok(answer) = waiting.answers.try_recv()
+            && let Ok(response) = waiting.responses.try_recv()
         {
-            bytes += bytes_of(&answer);
-            answers.push(answer);
+            bytes += bytes_of(&response);
+            responses.push(response);
         }
-        waiting.left -= answers.len();
+        waiting.left -= responses.len();
         let mut running = self.running.lock();
-        if waiting.left > 0 && !waiting.answers.is_closed() {
+        if waiting.left > 0 && !waiting.responses.is_closed() {
             running.waiting.insert(batch, waiting);
         }
-        Ok(Part { batch, answers })
+        Ok(Part { batch, responses })
     }
 }
 
 /// Returns the approximate encoded size of a reply.
-fn bytes_of(answer: &Forwarded<Reply>) -> usize {
-    match &answer.0 {
+fn bytes_of(response: &Forwarded<Reply>) -> usize {
+    match &response.0 {
         Ok(Reply {
             outcome: Outcome::Applied(bytes) | Outcome::Refused(bytes),
             ..
@@ -158,14 +158,14 @@ pub fn forward(
         leader,
         phase: Phase::Unsent(RequestsBy(requests).to_bytes()),
         received: 0,
-        answers: BTreeMap::new(),
+        responses: BTreeMap::new(),
     };
-    let forwarded = Arc::new(Turns::new(forwarded));
-    let answer = |position| -> Pending<'static, _> {
+    let forwarded = Arc::new(AsyncMutex::new(forwarded));
+    let response = |position| -> Pending<'static, _> {
         let forwarded = forwarded.clone();
-        Box::pin(async move { forwarded.lock().await.answer(position).await })
+        Box::pin(async move { forwarded.lock().await.response(position).await })
     };
-    (0..count).map(answer).collect()
+    (0..count).map(response).collect()
 }
 
 /// The forwarding node's state for a batch that it sends to the leader.
@@ -176,7 +176,7 @@ struct ForwardedBatch {
     /// Number of replies received.
     received: usize,
     /// Replies that were received but not consumed yet, by position in the batch.
-    answers: BTreeMap<usize, Result<Reply, SubmitError>>,
+    responses: BTreeMap<usize, Result<Reply, SubmitError>>,
 }
 
 /// The phase of a forwarded batch, which determines how the next replies are requested.
@@ -190,16 +190,16 @@ enum Phase {
 }
 
 impl ForwardedBatch {
-    async fn answer(&mut self, position: usize) -> Result<Reply, SubmitError> {
+    async fn response(&mut self, position: usize) -> Result<Reply, SubmitError> {
         loop {
-            if let Some(answer) = self.answers.remove(&position) {
-                return answer;
+            if let Some(response) = self.responses.remove(&position) {
+                return response;
             }
             let part = self.next().await?;
             self.phase = Phase::Begun(part.batch);
-            for Forwarded(answer) in part.answers {
-                let answer = answer.map_err(|error| map_leader_error(self.leader, error));
-                self.answers.insert(self.received, answer);
+            for Forwarded(response) in part.responses {
+                let response = response.map_err(|error| map_leader_error(self.leader, error));
+                self.responses.insert(self.received, response);
                 self.received += 1;
             }
         }
@@ -207,28 +207,28 @@ impl ForwardedBatch {
 
     async fn next(&mut self) -> Result<Part, SubmitError> {
         // If this future is cancelled, the replies in flight are lost, so the batch stays in the ended phase.
-        let given_up = SubmitError::OutcomeUnknown("the wait for the reply was cancelled".to_owned());
-        let phase = mem::replace(&mut self.phase, Phase::Ended(given_up));
-        let answer = match phase {
-            Phase::Unsent(requests) => self.ask(Kind::Batch, requests).await.map_err(|error| match error {
+        let cancelled = SubmitError::OutcomeUnknown("the wait for the reply was cancelled".to_owned());
+        let phase = mem::replace(&mut self.phase, Phase::Ended(cancelled));
+        let response = match phase {
+            Phase::Unsent(requests) => self.call(Kind::Batch, requests).await.map_err(|error| match error {
                 CallError::Lost | CallError::Slow(_) => SubmitError::OutcomeUnknown(error.to_string()),
                 CallError::Unreachable(_) | CallError::Failed(_) => SubmitError::NotLeader {
                     leader: Some(self.leader),
                 },
             }),
             Phase::Begun(batch) => {
-                let answer = self.ask(Kind::BatchNext, batch.to_bytes()).await;
-                answer.map_err(|error| SubmitError::OutcomeUnknown(error.to_string()))
+                let response = self.call(Kind::BatchNext, batch.to_bytes()).await;
+                response.map_err(|error| SubmitError::OutcomeUnknown(error.to_string()))
             }
             Phase::Ended(error) => Err(error),
         };
-        let part = answer.and_then(|answer| {
-            Part::from_bytes(&answer).map_err(|error| SubmitError::OutcomeUnknown(error.to_string()))
+        let part = response.and_then(|response| {
+            Part::from_bytes(&response).map_err(|error| SubmitError::OutcomeUnknown(error.to_string()))
         });
         part.inspect_err(|error| self.phase = Phase::Ended(error.clone()))
     }
 
-    async fn ask(&self, kind: Kind, body: Vec<u8>) -> Result<Bytes, CallError> {
+    async fn call(&self, kind: Kind, body: Vec<u8>) -> Result<Bytes, CallError> {
         self.calls
             .caller(self.leader)
             .call(kind, body, PEER_SUBMIT_TIMEOUT)

@@ -51,15 +51,15 @@ fn append() -> Vec<u8> {
     })
 }
 
-fn answers() -> Vec<Vec<u8>> {
+fn responses() -> Vec<Vec<u8>> {
     let id = to_log_id(Index(299), Term(2));
-    let answers: [AppendEntriesResponse<Types>; 4] = [
+    let responses: [AppendEntriesResponse<Types>; 4] = [
         AppendEntriesResponse::Success,
         AppendEntriesResponse::PartialSuccess(id),
         AppendEntriesResponse::Conflict,
         AppendEntriesResponse::HigherVote(vote()),
     ];
-    answers.iter().map(encode_append_response).collect()
+    responses.iter().map(encode_append_response).collect()
 }
 
 fn votes() -> Vec<Vec<u8>> {
@@ -94,9 +94,9 @@ proptest! {
     }
 
     #[test]
-    fn fuzz_append_response_decoder(bytes in hostile(answers())) {
-        if let Ok(answer) = decode_append_response(&bytes) {
-            let again = encode_append_response(&answer);
+    fn fuzz_append_response_decoder(bytes in hostile(responses())) {
+        if let Ok(response) = decode_append_response(&bytes) {
+            let again = encode_append_response(&response);
             let twice = decode_append_response(&again).expect("the encoded value decodes");
             prop_assert_eq!(encode_append_response(&twice), again);
         }
@@ -108,8 +108,8 @@ proptest! {
             let again = encode_vote(&request);
             prop_assert_eq!(encode_vote(&decode_vote(&again).expect("read")), again);
         }
-        if let Ok(answer) = decode_vote_response(&bytes) {
-            let again = encode_vote_response(&answer);
+        if let Ok(response) = decode_vote_response(&bytes) {
+            let again = encode_vote_response(&response);
             prop_assert_eq!(encode_vote_response(&decode_vote_response(&again).expect("read")), again);
         }
         if let Ok(request) = decode_transfer(&bytes) {

@@ -50,7 +50,7 @@ pub struct GroupParts {
     /// Whether this node may start elections.
     pub campaigns: bool,
     /// The node's metrics.
-    pub measures: Arc<Metrics>,
+    pub metrics: Arc<Metrics>,
 }
 
 /// This node's handle to the Raft group.
@@ -58,7 +58,7 @@ pub struct GroupParts {
 pub struct Group {
     raft: Handle,
     callers: Callers,
-    measures: Arc<Metrics>,
+    metrics: Arc<Metrics>,
 }
 
 /// An error from a Raft operation.
@@ -162,9 +162,9 @@ impl Group {
             Some(record) => stored_membership(record)?,
             None => StoredMembership::default(),
         };
-        let keeper = parts.retained.keeper().clone();
-        let machine = StateMachine::new(parts.queue, applied, membership, keeper);
-        let store = LogStore::new(parts.log, parts.flushed, parts.retained, parts.measures.clone());
+        let snapshot_store = parts.retained.snapshot_store().clone();
+        let machine = StateMachine::new(parts.queue, applied, membership, snapshot_store);
+        let store = LogStore::new(parts.log, parts.flushed, parts.retained, parts.metrics.clone());
         let (node, callers) = (parts.peers.node().0, Callers::new(parts.peers));
         let raft = Raft::new(node, config, NetworkFactory(callers.clone()), store, machine)
             .await
@@ -172,7 +172,7 @@ impl Group {
         Ok(Group {
             raft,
             callers,
-            measures: parts.measures,
+            metrics: parts.metrics,
         })
     }
 
@@ -180,8 +180,8 @@ impl Group {
         &self.raft
     }
 
-    pub(super) fn measures(&self) -> &Metrics {
-        &self.measures
+    pub(super) fn metrics(&self) -> &Metrics {
+        &self.metrics
     }
 
     /// Returns an RPC client for `node` that shares the connection used for heartbeats and votes.

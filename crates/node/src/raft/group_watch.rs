@@ -11,7 +11,7 @@ use crate::metrics::Metrics;
 
 /// Observes the Raft group after each change, and logs and counts the transitions.
 pub struct GroupWatch {
-    measures: Arc<Metrics>,
+    metrics: Arc<Metrics>,
     seen: GroupState,
 }
 
@@ -39,7 +39,7 @@ impl GroupWatch {
     /// Creates a watcher with no previous observation.
     pub fn new(metrics: Arc<Metrics>) -> GroupWatch {
         GroupWatch {
-            measures: metrics,
+            metrics,
             seen: GroupState::default(),
         }
     }
@@ -47,20 +47,20 @@ impl GroupWatch {
     /// Logs and counts the transitions since the previous observation.
     pub fn observe(&mut self, view: &View) {
         let now = GroupState::of(view);
-        let node = self.measures.node;
+        let node = self.metrics.node;
         // The term that a node loads at startup does not count as an election.
         if self.seen.term != now.term && self.seen.term != Term(0) {
-            self.measures.raft.elections.record(self.measures.clock.now());
+            self.metrics.raft.elections.record(self.metrics.clock.now());
         }
         for transition in self.seen.transitions(&now, node) {
             match transition {
                 Transition::Campaign(term) => info!(%node, %term, "starting an election"),
                 Transition::Leads(term) => {
-                    self.measures.raft.leader_changes.increment();
+                    self.metrics.raft.leader_changes.increment();
                     info!(%node, %term, index = %view.last, "this node is the leader");
                 }
                 Transition::Leader(leader, term) => {
-                    self.measures.raft.leader_changes.increment();
+                    self.metrics.raft.leader_changes.increment();
                     info!(%node, %term, %leader, "another node is the leader");
                 }
                 Transition::NoLeader(term) => warn!(%node, %term, "no leader is known"),
@@ -129,7 +129,7 @@ mod tests {
     #[test]
     fn each_leader_change_is_reported_once() {
         let me = NodeId(1);
-        let course = [
+        let states = [
             seen(None, 0, false),
             seen(Some(2), 1, false),
             seen(Some(2), 1, false),
@@ -139,7 +139,7 @@ mod tests {
             seen(Some(1), 3, false),
             seen(Some(1), 5, false),
         ];
-        let told: Vec<Vec<Transition>> = course
+        let reported: Vec<Vec<Transition>> = states
             .windows(2)
             .map(|pair| pair[0].transitions(&pair[1], me))
             .collect();
@@ -152,7 +152,7 @@ mod tests {
             vec![Transition::Leads(Term(3))],
             vec![Transition::Leads(Term(5))],
         ];
-        assert_eq!(told, expected);
+        assert_eq!(reported, expected);
     }
 
     #[test]

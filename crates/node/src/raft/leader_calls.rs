@@ -81,14 +81,14 @@ impl LeaderCalls {
                 Err(error) => return Err(LeaderError::Group(error)),
             }
             let leader = self.group.other_leader().ok_or(LeaderError::NoLeader)?;
-            let Some(answer) = self.call_leader(leader, Kind::ReadIndex, Vec::new()).await else {
+            let Some(response) = self.call_leader(leader, Kind::ReadIndex, Vec::new()).await else {
                 continue;
             };
-            let answer = answer.map_err(|error| LeaderError::Call {
+            let response = response.map_err(|error| LeaderError::Call {
                 address: self.peers.address(leader, "the leader"),
                 error,
             })?;
-            return Index::from_bytes(&answer).map_err(LeaderError::Decode);
+            return Index::from_bytes(&response).map_err(LeaderError::Decode);
         }
     }
 
@@ -96,10 +96,10 @@ impl LeaderCalls {
     /// keeps its connections open, so a leader change is the only early sign that no response will arrive.
     async fn call_leader(&self, leader: NodeId, kind: Kind, body: Vec<u8>) -> Option<Result<Bytes, CallError>> {
         let caller = self.caller(leader);
-        let (answer, replaced) = (caller.call(kind, body, PEER_CALL_TIMEOUT), self.group.replaced(leader));
-        futures::pin_mut!(answer, replaced);
-        match futures::future::select(answer, replaced).await {
-            futures::future::Either::Left((answer, _)) => Some(answer),
+        let (response, replaced) = (caller.call(kind, body, PEER_CALL_TIMEOUT), self.group.replaced(leader));
+        futures::pin_mut!(response, replaced);
+        match futures::future::select(response, replaced).await {
+            futures::future::Either::Left((response, _)) => Some(response),
             futures::future::Either::Right(((), _)) => None,
         }
     }
@@ -112,12 +112,12 @@ impl LeaderCalls {
         let not_taken = || SubmitError::NotLeader { leader: Some(leader) };
         let caller = self.caller(leader);
         let call = caller.call(kind, body, PEER_SUBMIT_TIMEOUT);
-        let answer = call.await.map_err(|error| match error {
+        let response = call.await.map_err(|error| match error {
             CallError::Lost | CallError::Slow(_) => SubmitError::OutcomeUnknown(error.to_string()),
             CallError::Unreachable(_) | CallError::Failed(_) => not_taken(),
         })?;
-        match Forwarded::from_bytes(&answer) {
-            Ok(Forwarded(answer)) => answer.map_err(|error| map_leader_error(leader, error)),
+        match Forwarded::from_bytes(&response) {
+            Ok(Forwarded(response)) => response.map_err(|error| map_leader_error(leader, error)),
             Err(error) => Err(SubmitError::OutcomeUnknown(error.to_string())),
         }
     }
@@ -135,9 +135,11 @@ impl LeaderCalls {
             return Err(SubmitError::NotLeader { leader: None });
         };
         let entry = Entry { time: TimeMs(0), body };
-        let answer = self.call_leader(leader, Kind::Propose, entry.to_bytes()).await;
-        match answer.unwrap_or(Err(CallError::Lost)) {
-            Ok(answer) => Proposed::from_bytes(&answer).map_err(|error| SubmitError::OutcomeUnknown(error.to_string())),
+        let response = self.call_leader(leader, Kind::Propose, entry.to_bytes()).await;
+        match response.unwrap_or(Err(CallError::Lost)) {
+            Ok(response) => {
+                Proposed::from_bytes(&response).map_err(|error| SubmitError::OutcomeUnknown(error.to_string()))
+            }
             Err(error @ (CallError::Lost | CallError::Slow(_))) => Err(SubmitError::OutcomeUnknown(error.to_string())),
             Err(error @ (CallError::Unreachable(_) | CallError::Failed(_))) => {
                 Err(SubmitError::Unavailable(error.to_string()))

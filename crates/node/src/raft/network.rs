@@ -60,7 +60,7 @@ pub struct Network {
     caller: Caller,
     /// Whether entries are pipelined on a dedicated connection.
     pipelined: bool,
-    measures: Arc<PeerMetrics>,
+    metrics: Arc<PeerMetrics>,
 }
 
 impl Network {
@@ -69,7 +69,7 @@ impl Network {
         let caller = callers.to(target, &address);
         Network {
             peers: peers.clone(),
-            measures: peers.measures().peers.of(target, peers.environment().clock.now()),
+            metrics: peers.metrics().peers.of(target, peers.environment().clock.now()),
             target,
             address,
             caller,
@@ -82,8 +82,8 @@ impl Network {
         let limit = self.peers.environment().pace.stretch(limit * CALL_TIMEOUT_FACTOR);
         let response = self.caller.call(kind, body, limit).await;
         match &response {
-            Ok(_) | Err(caller::Error::Failed(_)) => self.measures.reached(self.now()),
-            Err(error) => self.measures.failed(self.now(), error),
+            Ok(_) | Err(caller::Error::Failed(_)) => self.metrics.reached(self.now()),
+            Err(error) => self.metrics.failed(self.now(), error),
         }
         response.map_err(|error| match error {
             caller::Error::Unreachable(error) => Unreachable::new(&error).into(),
@@ -122,7 +122,7 @@ impl Network {
             .peers
             .connect(self.target, &self.address)
             .await
-            .inspect_err(|error| self.measures.failed(self.now(), error))
+            .inspect_err(|error| self.metrics.failed(self.now(), error))
             .map_err(|error| Unreachable::new(&error))?;
         let (read, write) = tokio::io::split(stream);
         let read = BufReader::with_capacity(PEER_INPUT_BYTES, read);
@@ -130,16 +130,16 @@ impl Network {
         let clock = self.peers.environment().clock.clone();
         let requests = futures::stream::iter([first]).chain(input);
         let mut sending = Box::pin(send_appends(requests, write, sent, clock, is_outdated).fuse());
-        let responses = Responses::new(read, in_flight, self.peers.environment().clone(), self.measures.clone());
-        let answers = futures::stream::unfold(responses, |mut responses| async move {
+        let responses = Responses::new(read, in_flight, self.peers.environment().clone(), self.metrics.clone());
+        let responses = futures::stream::unfold(responses, |mut responses| async move {
             Some((responses.next().await?, responses))
         });
-        let mut answers = Box::pin(answers);
+        let mut responses = Box::pin(responses);
         // Drive the sending from the response stream, not from a separate task. Once the responses fail, openraft may
         // purge entries that a further request would read.
         Ok(Box::pin(futures::stream::poll_fn(move |context| {
             let _ = sending.poll_unpin(context);
-            answers.poll_next_unpin(context)
+            responses.poll_next_unpin(context)
         })))
     }
 
@@ -214,7 +214,7 @@ impl RaftNetworkV2<Types> for Network {
             .call(RPCTypes::AppendEntries, Kind::Append, body, option.hard_ttl())
             .await?;
         if let Some(sent_at) = heartbeat {
-            self.measures.heartbeat.time(self.now() - sent_at);
+            self.metrics.heartbeat.time(self.now() - sent_at);
         }
         codec::decode_append_response(&response).map_err(|error| decode_error(&error))
     }
@@ -331,7 +331,7 @@ mod tests {
     const CLUSTER: ClusterId = ClusterId(7);
 
     /// Acts as node 2, which already has every offered snapshot and follows a leader with `vote`.
-    async fn answer_calls(mut stream: Box<dyn Stream>, vote: VoteOf<Types>) {
+    async fn serve_calls(mut stream: Box<dyn Stream>, vote: VoteOf<Types>) {
         let mut magic = [0; 8];
         tokio::io::AsyncReadExt::read_exact(&mut stream, &mut magic)
             .await
@@ -347,12 +347,12 @@ mod tests {
                     (Kind::Welcome, welcome.to_bytes())
                 }
                 Kind::SnapshotOffer => (
-                    Kind::Answer,
+                    Kind::Response,
                     Offer::from_bytes(&body).expect("an offer").index.to_bytes(),
                 ),
                 Kind::Append => {
                     let response = AppendEntriesResponse::HigherVote(vote);
-                    (Kind::Answer, codec::encode_append_response(&response))
+                    (Kind::Response, codec::encode_append_response(&response))
                 }
                 other => panic!("unexpected request: {other:?}"),
             };
@@ -379,11 +379,11 @@ mod tests {
         let spawner = environment.clone();
         environment.spawn("peer", async move {
             while let Ok((stream, _)) = listener.accept().await {
-                spawner.spawn("connection", answer_calls(stream, new));
+                spawner.spawn("connection", serve_calls(stream, new));
             }
         });
-        let measures = Arc::new(Metrics::new(NodeId(1), environment.clock.clone()));
-        let peers = Peers::new(environment, CLUSTER, "127.0.0.1:1".into(), Arc::default(), measures);
+        let metrics = Arc::new(Metrics::new(NodeId(1), environment.clock.clone()));
+        let peers = Peers::new(environment, CLUSTER, "127.0.0.1:1".into(), Arc::default(), metrics);
         let mut network = NetworkFactory(Callers::new(peers))
             .new_client(2, &BasicNode::new(address))
             .await;

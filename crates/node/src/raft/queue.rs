@@ -45,7 +45,7 @@ pub struct Committed {
     /// Term of the entry.
     pub term: Term,
     /// The entry's payload.
-    pub what: CommittedPayload,
+    pub payload: CommittedPayload,
     /// The channel to the entry's proposer.
     pub responder: Responder,
 }
@@ -63,7 +63,7 @@ pub enum CommittedPayload {
 impl Committed {
     fn of(entry: Entry, responder: Option<ApplyResponder<Types>>) -> Committed {
         let (index, term) = from_log_id(&entry.log_id);
-        let what = match entry.payload {
+        let payload = match entry.payload {
             EntryPayload::Blank => CommittedPayload::Blank,
             EntryPayload::Normal(Payload(bytes)) => CommittedPayload::Machine(bytes),
             EntryPayload::Membership(membership) => CommittedPayload::Members(membership),
@@ -71,7 +71,7 @@ impl Committed {
         Committed {
             index,
             term,
-            what,
+            payload,
             responder: Responder(responder),
         }
     }
@@ -91,7 +91,7 @@ impl Committed {
 
     /// Returns the encoded state machine entry, unless this is a blank or membership entry.
     pub fn machine_entry(&self) -> Option<&[u8]> {
-        match &self.what {
+        match &self.payload {
             CommittedPayload::Machine(payload) => Some(payload),
             CommittedPayload::Blank | CommittedPayload::Members(_) => None,
         }
@@ -134,7 +134,7 @@ struct Shared {
     skips_known: AtomicBool,
     arrived: Notify,
     closed: AtomicBool,
-    measures: Arc<Metrics>,
+    metrics: Arc<Metrics>,
 }
 
 impl Queue {
@@ -146,7 +146,7 @@ impl Queue {
             skips_known: AtomicBool::new(false),
             arrived: Notify::new(),
             closed: AtomicBool::new(false),
-            measures: metrics,
+            metrics,
         }))
     }
 
@@ -159,7 +159,7 @@ impl Queue {
     /// Enqueues an entry without blocking. Returns false if the applier has stopped.
     pub fn push(&self, entry: Entry, responder: Option<ApplyResponder<Types>>) -> bool {
         let committed = Committed::of(entry, responder);
-        self.0.measures.committed(committed.index);
+        self.0.metrics.committed(committed.index);
         if let Some(skip) = committed.skip() {
             // The first decision wins. A later one has no effect.
             self.0.skips.lock().entry(skip.entry).or_insert((committed.index, skip));
@@ -241,7 +241,7 @@ mod tests {
         Committed {
             index: Index(index),
             term: Term(1),
-            what: CommittedPayload::Blank,
+            payload: CommittedPayload::Blank,
             responder: Responder::none(),
         }
     }
@@ -274,7 +274,7 @@ mod tests {
     #[test]
     fn byte_limit_overflows_into_log_range() {
         let entry = |index| Committed {
-            what: CommittedPayload::Machine(vec![0; 1 << 20].into()),
+            payload: CommittedPayload::Machine(vec![0; 1 << 20].into()),
             ..blank(index)
         };
         let most = (APPLY_QUEUE_BYTES_MAX >> 20) as u64;

@@ -56,7 +56,7 @@ pub(super) struct Responses<R> {
     oldest: Option<InFlight>,
     ended: bool,
     environment: Environment,
-    measures: Arc<PeerMetrics>,
+    metrics: Arc<PeerMetrics>,
 }
 
 impl<R: AsyncRead + Unpin> Responses<R> {
@@ -72,7 +72,7 @@ impl<R: AsyncRead + Unpin> Responses<R> {
             oldest: None,
             ended: false,
             environment,
-            measures: metrics,
+            metrics,
         }
     }
 
@@ -100,8 +100,8 @@ impl<R: AsyncRead + Unpin> Responses<R> {
         let response = self.read_response().await;
         let now = self.environment.clock.now();
         match &response {
-            Ok(_) => self.measures.appended(request.sent_at, now),
-            Err(error) => self.measures.failed(now, error),
+            Ok(_) => self.metrics.appended(request.sent_at, now),
+            Err(error) => self.metrics.failed(now, error),
         }
         to_outcome(response?, request.previous, request.last)
     }
@@ -109,7 +109,7 @@ impl<R: AsyncRead + Unpin> Responses<R> {
     async fn read_response(&mut self) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
         let frame = timeout(&self.environment, PEER_APPEND_TIMEOUT, frames::read(&mut self.read)).await;
         let error = match frame.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into())) {
-            Ok(Some(frame)) if frame.kind == Kind::Answer => match codec::decode_append_response(&frame.body) {
+            Ok(Some(frame)) if frame.kind == Kind::Response => match codec::decode_append_response(&frame.body) {
                 Ok(response) => return Ok(response),
                 Err(error) => NetworkError::new(&error),
             },
@@ -173,7 +173,7 @@ mod tests {
 
     async fn acknowledge(follower: &mut DuplexStream, index: u64) {
         let frame = Frame {
-            kind: Kind::Answer,
+            kind: Kind::Response,
             id: 0,
             body: codec::encode_append_response(&AppendEntriesResponse::PartialSuccess(id(index))).into(),
         };

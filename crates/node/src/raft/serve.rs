@@ -35,12 +35,12 @@ pub struct PeerService {
 
 impl PeerService {
     /// Creates the handler for `group`.
-    pub fn new(group: Group, condition: Lifecycle, room: DiskSpace) -> PeerService {
-        let succession = Succession::new(group.clone(), condition.clone());
+    pub fn new(group: Group, lifecycle: Lifecycle, disk_space: DiskSpace) -> PeerService {
+        let succession = Succession::new(group.clone(), lifecycle.clone());
         PeerService {
             group,
-            lifecycle: condition,
-            disk_space: room,
+            lifecycle,
+            disk_space,
             succession,
         }
     }
@@ -73,8 +73,8 @@ impl PeerService {
                 if !has_disk_space(&self.disk_space, &request) {
                     return Err(DISK_FULL.to_owned());
                 }
-                let answer = raft.append_entries(request).await.map_err(|error| text(&error))?;
-                Ok(codec::encode_append_response(&answer))
+                let response = raft.append_entries(request).await.map_err(|error| text(&error))?;
+                Ok(codec::encode_append_response(&response))
             }
             Kind::Vote | Kind::PreVote => {
                 let request = codec::decode_vote(&body).map_err(|error| text(&error))?;
@@ -84,23 +84,23 @@ impl PeerService {
                     return Ok(codec::encode_vote_response(&response));
                 }
                 self.may_vote()?;
-                let measures = &self.group.measures().raft;
-                let (answer, counted) = match kind {
-                    Kind::PreVote => (raft.pre_vote(request).await, &measures.pre_votes),
-                    _ => (raft.vote(request).await, &measures.votes),
+                let metrics = &self.group.metrics().raft;
+                let (response, counted) = match kind {
+                    Kind::PreVote => (raft.pre_vote(request).await, &metrics.pre_votes),
+                    _ => (raft.vote(request).await, &metrics.votes),
                 };
-                let answer = answer.map_err(|error| text(&error))?;
-                counted[usize::from(answer.vote_granted)].increment();
-                Ok(codec::encode_vote_response(&answer))
+                let response = response.map_err(|error| text(&error))?;
+                counted[usize::from(response.vote_granted)].increment();
+                Ok(codec::encode_vote_response(&response))
             }
             Kind::TransferLeader => {
                 self.may_vote()?;
                 let request = codec::decode_transfer(&body).map_err(|error| text(&error))?;
-                let answer = raft
+                let response = raft
                     .handle_transfer_leader(request)
                     .await
                     .map_err(|error| text(&error))?;
-                Ok(vec![u8::from(answer.is_ok())])
+                Ok(vec![u8::from(response.is_ok())])
             }
             Kind::Hello
             | Kind::Welcome
@@ -115,17 +115,17 @@ impl PeerService {
             | Kind::Batch
             | Kind::BatchNext
             | Kind::MayLead
-            | Kind::Outlook
-            | Kind::Held
+            | Kind::FaultTolerance
+            | Kind::LastStored
             | Kind::SubmitTimed
             | Kind::SnapshotOffer
             | Kind::SnapshotHeader
             | Kind::SnapshotRead
-            | Kind::Front
-            | Kind::WhoLeads
+            | Kind::LogEnd
+            | Kind::LeaderAddress
             | Kind::Clock
-            | Kind::Whereabouts
-            | Kind::Answer
+            | Kind::AddressBook
+            | Kind::Response
             | Kind::Failed => Err("not a Raft call".to_owned()),
         }
     }
@@ -158,7 +158,7 @@ impl PeerService {
                 };
                 frames::put(
                     &Frame {
-                        kind: Kind::Answer,
+                        kind: Kind::Response,
                         id: 0,
                         body: body.into(),
                     },
@@ -182,14 +182,14 @@ impl PeerService {
 
 /// Returns whether this node has enough disk space for an append request. Heartbeats are always accepted.
 fn has_disk_space(disk_space: &DiskSpace, request: &AppendEntriesRequest<Types>) -> bool {
-    let is_relief = |entry: &Entry| match &entry.payload {
+    let may_use_reserve = |entry: &Entry| match &entry.payload {
         EntryPayload::Normal(Payload(payload)) => Purpose::in_log(payload) == Purpose::MayUseReserve,
         // Without these entries, there would be no leader to free disk space.
         EntryPayload::Blank | EntryPayload::Membership(_) => true,
     };
     request.entries.is_empty()
         || disk_space.can_replicate(|| {
-            if request.entries.iter().all(is_relief) {
+            if request.entries.iter().all(may_use_reserve) {
                 Purpose::MayUseReserve
             } else {
                 Purpose::Normal

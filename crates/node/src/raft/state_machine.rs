@@ -28,7 +28,7 @@ pub struct StateMachine {
     /// The last entry in the checkpoint. openraft starts to apply after it.
     applied: Option<LogId>,
     membership: StoredMembership,
-    keeper: SnapshotStore,
+    snapshot_store: SnapshotStore,
 }
 
 impl StateMachine {
@@ -37,18 +37,18 @@ impl StateMachine {
         queue: Queue,
         applied: Option<LogId>,
         membership: StoredMembership,
-        keeper: SnapshotStore,
+        snapshot_store: SnapshotStore,
     ) -> StateMachine {
         StateMachine {
             queue,
             applied,
             membership,
-            keeper,
+            snapshot_store,
         }
     }
 
     fn newest(&self) -> Result<Option<SnapshotOf<Types, Arc<Header>>>, io::Error> {
-        self.keeper.newest().map(as_snapshot).transpose()
+        self.snapshot_store.newest().map(as_snapshot).transpose()
     }
 }
 

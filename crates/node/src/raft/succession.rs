@@ -27,11 +27,11 @@ pub(super) struct Succession {
 }
 
 impl Succession {
-    pub(super) fn new(group: Group, condition: Lifecycle) -> Succession {
+    pub(super) fn new(group: Group, lifecycle: Lifecycle) -> Succession {
         let begun = Arc::default();
         Succession {
             group,
-            lifecycle: condition,
+            lifecycle,
             begun,
         }
     }

@@ -76,7 +76,7 @@ impl Archive {
     /// means that the log has lost entries.
     fn check_end(&self) -> Result<(), Error> {
         let last = self.log.last().map(|(last, _)| last).unwrap_or_default();
-        let applied = self.witnesses.checkpoint.as_ref().map(|standing| standing.applied);
+        let applied = self.witnesses.checkpoint.as_ref().map(|meta| meta.applied);
         match applied.filter(|applied| *applied > last) {
             None => Ok(()),
             Some(applied) => Err(Error::damaged(format!(
@@ -117,7 +117,11 @@ impl Archive {
             witnesses: Witnesses {
                 snapshots,
                 checkpoint: None,
-                reported: copied.digests.iter().map(|said| (said.index, said.digest)).collect(),
+                reported: copied
+                    .digests
+                    .iter()
+                    .map(|reported| (reported.index, reported.digest))
+                    .collect(),
             },
             copied: copied.last,
             source,
@@ -140,8 +144,8 @@ impl Archive {
     /// Returns the last index at which the copied node reported its digest, if it is after `applied`.
     #[must_use]
     pub fn said_behind(&self, applied: Index) -> Option<Index> {
-        let mut said = self.witnesses.reported.keys().rev();
-        said.next().filter(|said| **said > applied).copied()
+        let mut reported = self.witnesses.reported.keys().rev();
+        reported.next().filter(|reported| **reported > applied).copied()
     }
 
     /// Returns the id of the node that the data belongs to.
@@ -168,7 +172,7 @@ impl Archive {
     pub fn committed(&self) -> Index {
         let last = self.log.last().map(|(last, _)| last).unwrap_or_default();
         let noted = self.log.read_committed().map(|(index, _)| index);
-        let applied = self.witnesses.checkpoint.as_ref().map(|standing| standing.applied);
+        let applied = self.witnesses.checkpoint.as_ref().map(|meta| meta.applied);
         let snapshot = self.witnesses.snapshots.keys().next_back().copied();
         let known = [noted, applied, snapshot, Some(self.copied)]
             .into_iter()
@@ -261,10 +265,10 @@ impl Archive {
     pub fn witnesses(&self) -> usize {
         let Witnesses {
             snapshots,
-            checkpoint: standing,
-            reported: said,
+            checkpoint: meta,
+            reported,
         } = &self.witnesses;
-        snapshots.len() + usize::from(standing.is_some()) + said.len()
+        snapshots.len() + usize::from(meta.is_some()) + reported.len()
     }
 }
 

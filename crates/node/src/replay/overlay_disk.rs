@@ -298,9 +298,9 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let (path, real): (_, Arc<dyn Disk>) = (directory.path().join("lock"), Arc::new(RealDisk));
         let disk = OverlayDisk::new(real.clone());
-        let held = real.lock(&path).unwrap();
+        let lock = real.lock(&path).unwrap();
         assert!(disk.lock(&path).is_err());
-        drop(held);
+        drop(lock);
         assert!(disk.lock(&path).is_ok());
     }
 }

@@ -362,7 +362,7 @@ fn rows_of(replay: &Replay, tables: &BTreeMap<String, TableId>) -> Result<Vec<Re
 pub struct Trial<'a> {
     recording: &'a Recording,
     player: Player,
-    judging: DifferenceChecker,
+    checker: DifferenceChecker,
     next: usize,
 }
 
@@ -419,11 +419,11 @@ impl<'a> Trial<'a> {
         unrestricted.contract.internal.clear();
         player.force(&unrestricted)?;
         let transform = player.machine.catalog().active_version(TRANSFORM);
-        let judging = DifferenceChecker::of(registry, &candidate.contract, transform);
+        let checker = DifferenceChecker::of(registry, &candidate.contract, transform);
         Ok(Trial {
             recording,
             player,
-            judging,
+            checker,
             next: 0,
         })
     }
@@ -468,14 +468,14 @@ impl<'a> Trial<'a> {
                     real: real.clone(),
                     other: reply.outcome.clone(),
                 };
-                if !self.judging.approves_outcome(&differs)? {
+                if !self.checker.approves_outcome(&differs)? {
                     tried.outcomes.push(differs);
                 }
             }
         }
         let commands: BTreeSet<&str> = recorded.requests.iter().map(|request| &*request.command).collect();
         for differs in differing_events(index, recorded.events.iter().cloned(), emitted(&events)) {
-            if !self.judging.approves_events(&differs, &commands)? {
+            if !self.checker.approves_events(&differs, &commands)? {
                 tried.events.push(differs);
             }
         }
@@ -489,14 +489,14 @@ impl<'a> Trial<'a> {
     pub fn tables(&mut self, samples_max: usize) -> Result<Vec<TableCompared>, Error> {
         let after = state_of(&self.recording.rows_after)?;
 
-        let (index, judging) = (self.player.machine.applied(), &mut self.judging);
+        let (index, checker) = (self.player.machine.applied(), &mut self.checker);
         compare_tables(
             &mut self.player,
             &self.recording.application,
             &after,
             &self.recording.tables,
             samples_max,
-            &mut |table, row| judging.approves_row(index, table, row),
+            &mut |table, row| checker.approves_row(index, table, row),
         )
     }
 }

@@ -158,7 +158,7 @@ impl Replay {
             firsts: Vec::new(),
             proofs: Vec::new(),
         };
-        match committed.what {
+        match committed.payload {
             CommittedPayload::Blank => self.player.machine.apply_blank(index),
             CommittedPayload::Members(membership) => {
                 let (voters, learners) = raft::members(&membership);
@@ -203,14 +203,14 @@ impl Replay {
         let payload = instead.unwrap_or_else(|| step.payload.clone());
         let (output, events) = self.player.apply(index, &payload)?;
         step.events = events;
-        let is_answered = matches!(output, Output::Decision(Decision::Answered(_)));
+        let has_response = matches!(output, Output::Decision(Decision::Answered(_)));
         let is_done = matches!(output, Output::Decision(Decision::Done { .. }));
         match output {
             Output::Replies(replies) => step.replies = replies,
             Output::Decision(_) | Output::Void => {}
         }
         match control.map(|entry| entry.body.split_requester().1) {
-            Some(Body::Kafka(_)) if is_answered => self.show_as_requests(step),
+            Some(Body::Kafka(_)) if has_response => self.show_as_requests(step),
             Some(Body::RunTimers(_)) => step.timers = self.player.machine.commands_run().to_vec(),
             Some(Body::MarkDigest) => self.marks.extend(self.player.machine.marked()),
             Some(Body::ReportDigest(report)) => {

@@ -19,11 +19,11 @@ pub async fn run(mut watch: StateWatch, proposer: Proposer) {
         let Some((id, change, securing)) = catalog.security_change() else {
             continue;
         };
-        let is_asked = matches!(change.stage, Stage::Preparing | Stage::Ready);
+        let is_required = matches!(change.stage, Stage::Preparing | Stage::Ready);
         let now = watch.now();
         // Rate-limit the reports, because readiness can change each time a client connects or disconnects.
         let is_early = last_report.is_some_and(|(last, at)| last == id && now - at < SECURITY_REPORT_INTERVAL);
-        if !is_asked || is_early {
+        if !is_required || is_early {
             continue;
         }
         let obstacle = watch.environment.network.stands_against(&as_network(&securing.after));

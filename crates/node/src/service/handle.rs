@@ -26,7 +26,7 @@ use crate::limits::{EXECUTOR_INTERVAL, LEVEL_CONFIRM_TIMEOUT, PEER_CALL_TIMEOUT}
 use crate::members::drain;
 use crate::members::fitness::Fitness;
 use crate::members::followers::Followers;
-use crate::members::probes::outlook;
+use crate::members::probes::fault_tolerance;
 use crate::metrics::Metrics;
 use crate::peer::frames::Kind;
 use crate::peer::messages::Proposed;
@@ -58,7 +58,7 @@ pub struct Handle {
     /// Bounds the request queue.
     pub admission: Admission,
     /// The applied state.
-    pub published: Arc<AppliedState>,
+    pub applied_state: Arc<AppliedState>,
     /// Wakes its waiters whenever the Raft group changes.
     pub group_changed: Arc<Progress>,
     /// The thread pool for reads.
@@ -72,7 +72,7 @@ pub struct Handle {
     /// Set when the node is stopping, after which new requests are rejected.
     pub stopping: AtomicBool,
     /// Snapshots and scrubs.
-    pub upkeep: Maintenance,
+    pub maintenance: Maintenance,
     /// Serves copies for offline replay.
     pub copies: Copies,
     /// The RPC client for the leader.
@@ -80,7 +80,7 @@ pub struct Handle {
     /// Free disk space.
     pub disk_space: DiskSpace,
     /// The node's metrics.
-    pub measures: Arc<Metrics>,
+    pub metrics: Arc<Metrics>,
     /// The local log.
     pub log: Log,
     /// Replication progress of the members, while this node is the leader.
@@ -119,7 +119,7 @@ impl Handle {
 
     /// Fails until the genesis entry is applied. A new cluster briefly has a leader but no first entry.
     fn require_cluster(&self) -> Result<Arc<Catalog>, SubmitError> {
-        let catalog = self.published.catalog();
+        let catalog = self.applied_state.catalog();
         match catalog.cluster.level {
             Level(0) => Err(SubmitError::NotLeader { leader: None }),
             Level(_) => Ok(catalog),
@@ -131,15 +131,15 @@ impl Handle {
         let leader_term = self.require_serving();
         let mut refused = leader_term.as_ref().err().cloned();
         let leader_term = leader_term.unwrap_or_default();
-        let mut take = |request: Request| {
+        let mut enqueue = |request: Request| {
             if let Some(error) = &refused {
                 return Err(error.clone());
             }
-            let taken = self.enqueue_one(&request, leader_term);
-            refused = taken.as_ref().err().cloned();
-            taken
+            let enqueued = self.enqueue_one(&request, leader_term);
+            refused = enqueued.as_ref().err().cloned();
+            enqueued
         };
-        requests.into_iter().map(&mut take).collect()
+        requests.into_iter().map(&mut enqueue).collect()
     }
 
     fn enqueue_one(&self, request: &Request, leader_term: LeaderTerm) -> Result<Replies, SubmitError> {
@@ -166,7 +166,7 @@ impl Handle {
         self.fresh()
             .await
             .map_err(|_| SubmitError::NotLeader { leader: None })?;
-        let catalog = self.published.catalog();
+        let catalog = self.applied_state.catalog();
         if catalog.has(Feature::Members)
             && let Some(reason) = drain::refusal(&self.leader, &catalog, node).await
         {
@@ -182,22 +182,22 @@ impl Handle {
         if !matches!(body, Body::Genesis(_)) {
             self.require_cluster()?;
         }
-        let is_clients = body.is_client_request();
-        if is_clients {
+        let is_client_request = body.is_client_request();
+        if is_client_request {
             self.require_serving()?;
         }
-        if let Some(needed) = body.needs().filter(|needed| !self.published.catalog().has(*needed)) {
+        if let Some(needed) = body.needs().filter(|needed| !self.applied_state.catalog().has(*needed)) {
             let reason = format!(
                 "the request requires level {}, but the cluster is at level {}: a node of an earlier release \
                      could not apply it",
                 needed.level(),
-                self.published.catalog().cluster.level
+                self.applied_state.catalog().cluster.level
             );
             return Ok(refused("level_too_low", reason));
         }
         // Apply rejects a level that the cluster already has, and no member parks at such an entry.
         if let Body::RaiseLevel(level) | Body::RaiseWithout(RaiseWithout { level, .. }) = body.bare()
-            && *level > self.published.catalog().cluster.level
+            && *level > self.applied_state.catalog().cluster.level
             && let Some(reason) = self.level_blocker(*level, body.bare()).await
         {
             return Ok(refused("level_unknown_to_member", reason));
@@ -232,7 +232,7 @@ impl Handle {
             // The entry was ordered after a fence.
             Ok(Decision::Refused {
                 code: "not_serving", ..
-            }) if is_clients => Err(SubmitError::NotLeader { leader: None }),
+            }) if is_client_request => Err(SubmitError::NotLeader { leader: None }),
             decided => decided,
         }
     }
@@ -250,7 +250,7 @@ impl Handle {
             .iter()
             .find(|member| member.alive && without.contains(&member.node))
         {
-            let node = self.published.catalog().node_name(member.node);
+            let node = self.applied_state.catalog().node_name(member.node);
             return Some(format!(
                 "{node} is running and would permanently stop applying entries: upgrade its binary, or stop it \
                      before raising the level without it"
@@ -259,8 +259,8 @@ impl Handle {
         let missing = || {
             let (members, levels) = (self.group.view().members, self.leader.peers().levels());
             let is_missing = |member: &MemberView| {
-                let is_asked = member.node != self.node && !without.contains(&member.node);
-                is_asked && !(member.alive && levels.get(&member.node) >= Some(&level))
+                let is_required = member.node != self.node && !without.contains(&member.node);
+                is_required && !(member.alive && levels.get(&member.node) >= Some(&level))
             };
             members.into_iter().find(is_missing).map(|member| member.node)
         };
@@ -270,7 +270,7 @@ impl Handle {
         while missing().is_some() && clock.now() < deadline {
             self.leader.environment().sleep(EXECUTOR_INTERVAL).await;
         }
-        let node = self.published.catalog().node_name(missing()?);
+        let node = self.applied_state.catalog().node_name(missing()?);
         Some(format!(
             "{node} has not confirmed that it supports level {level}: start it with this release; or, if it will \
                  not return with an older release, raise the level without it (seachange level raise --without \
@@ -281,7 +281,7 @@ impl Handle {
     /// Returns an error message if a running member already has the joining node's name. A member that has just stopped
     /// still counts as running for a moment.
     fn name_conflict(&self, newcomer: &RegisterNode) -> Option<String> {
-        let (catalog, members) = (self.published.catalog(), self.group.view().members);
+        let (catalog, members) = (self.applied_state.catalog(), self.group.view().members);
         let nodes = &catalog.cluster.nodes;
         let is_known = nodes.values().any(|node| node.nonce == newcomer.nonce);
         if is_known || newcomer.name == UNNAMED || !catalog.has(Feature::Members) {
@@ -298,17 +298,17 @@ impl Handle {
 
     /// Returns the reason to reject a plan that would reduce fault tolerance at any of its steps.
     async fn degrades(&self, plan: &PlanMembers) -> Option<String> {
-        let outlook = outlook(&self.group, &self.published.catalog(), Some(plan)).await;
-        outlook.degrades(plan)
+        let fault_tolerance = fault_tolerance(&self.group, &self.applied_state.catalog(), Some(plan)).await;
+        fault_tolerance.degrades(plan)
     }
 
-    async fn outlook_of_leader(&self, plan: Option<PlanMembers>) -> Result<FaultTolerance, SubmitError> {
+    async fn fault_tolerance_at_leader(&self, plan: Option<PlanMembers>) -> Result<FaultTolerance, SubmitError> {
         if self.group.is_leader() {
-            return Ok(outlook(&self.group, &self.published.catalog(), plan.as_ref()).await);
+            return Ok(fault_tolerance(&self.group, &self.applied_state.catalog(), plan.as_ref()).await);
         }
         let empty = SubmitError::NotLeader { leader: None };
         let leader = self.group.other_leader().ok_or(empty)?;
-        if !self.published.catalog().has(Feature::Members) {
+        if !self.applied_state.catalog().has(Feature::Members) {
             return Err(SubmitError::Unavailable(
                 "the leader's release may not support this request: send it directly to the leader, or raise the \
                      level first"
@@ -316,14 +316,16 @@ impl Handle {
             ));
         }
         let caller = self.leader.caller(leader);
-        let answer = caller.call(Kind::Outlook, plan.to_bytes(), PEER_CALL_TIMEOUT).await;
-        let answer = answer.map_err(|error| SubmitError::Unavailable(error.to_string()))?;
-        FaultTolerance::from_bytes(&answer).map_err(|error| SubmitError::Unavailable(error.to_string()))
+        let response = caller
+            .call(Kind::FaultTolerance, plan.to_bytes(), PEER_CALL_TIMEOUT)
+            .await;
+        let response = response.map_err(|error| SubmitError::Unavailable(error.to_string()))?;
+        FaultTolerance::from_bytes(&response).map_err(|error| SubmitError::Unavailable(error.to_string()))
     }
 
     /// Decides a skip request without an entry, if the entry was already skipped or must not be skipped.
     fn precheck_skip(&self, skip: &SkipEntry) -> Option<Decision> {
-        if let Some(skipped) = self.published.catalog().skipped.get(&skip.entry) {
+        if let Some(skipped) = self.applied_state.catalog().skipped.get(&skip.entry) {
             return Some(Decision::Done { index: skipped.by });
         }
         self.may_skip(skip).err().map(|reason| refused("skip_refused", reason))
@@ -333,12 +335,12 @@ impl Handle {
     /// revoked.
     fn may_skip(&self, skip: &SkipEntry) -> Result<(), String> {
         skip.check_size()?;
-        let facts = self.published.facts();
+        let summary = self.applied_state.summary();
         let entry = skip.entry;
-        match facts.failed_at {
+        match summary.failed_at {
             Some(at) if at == entry => Ok(()),
             Some(at) => Err(format!("the leader fails at entry {at}, not at entry {entry}")),
-            None if facts.applied >= entry => Err(format!(
+            None if summary.applied >= entry => Err(format!(
                 "the leader has applied entry {entry}: install the leader's binary on the nodes that fail at \
                      this entry"
             )),
@@ -361,8 +363,8 @@ impl Handle {
     async fn fresh(&self) -> Result<Index, ReadError> {
         let index = self.freshness.index().await?;
         // Wait for this node's applier, because the Raft library's applied index does not reflect the state machine.
-        self.published.applied.reach(index).await;
-        if self.published.applied.get() < index {
+        self.applied_state.applied.reach(index).await;
+        if self.applied_state.applied.get() < index {
             Err(ReadError::Unavailable("the node is stopping".to_owned()))
         } else {
             Ok(index)
@@ -375,10 +377,10 @@ impl Handle {
         let Ok(Proposed::Done(mark)) = self.leader.propose(self, Body::MarkDigest).await else {
             return;
         };
-        let reported = self.published.changed.until(|| {
-            let facts = self.published.facts();
-            let found = &facts.comparison.found;
-            facts.comparison.mark >= mark && facts.catalog.voters.iter().all(|voter| found.contains_key(voter))
+        let reported = self.applied_state.changed.until(|| {
+            let summary = self.applied_state.summary();
+            let found = &summary.comparison.found;
+            summary.comparison.mark >= mark && summary.catalog.voters.iter().all(|voter| found.contains_key(voter))
         });
         // A voter that is down never reports, so the wait needs a timeout.
         timeout(self.leader.environment(), COMPARISON_TIME_MAX, reported)
@@ -388,9 +390,11 @@ impl Handle {
 
     async fn snapshot_here(&self) -> Result<SnapshotListing, ReadError> {
         let index = self.fresh().await?;
-        let header = self.upkeep.snapshot(index).await.map_err(ReadError::Unavailable)?;
-        let keeper = self.upkeep.keeper().clone();
-        let listing = self.upkeep.work("snapshot list", move || keeper.listing(&header));
+        let header = self.maintenance.snapshot(index).await.map_err(ReadError::Unavailable)?;
+        let snapshot_store = self.maintenance.keeper().clone();
+        let listing = self
+            .maintenance
+            .work("snapshot list", move || snapshot_store.listing(&header));
         listing.await.map_err(ReadError::Unavailable)
     }
 
@@ -400,8 +404,8 @@ impl Handle {
                 "the snapshot has no file {file:?}: use a name from the snapshot's listing"
             ))
         })?;
-        let piece = ChunkRequest { index, segment, from };
-        let bytes = self.upkeep.read(piece).await.map_err(ReadError::UnknownSnapshot)?;
+        let chunk = ChunkRequest { index, segment, from };
+        let bytes = self.maintenance.read(chunk).await.map_err(ReadError::UnknownSnapshot)?;
         Ok(bytes.into())
     }
 }
@@ -438,13 +442,13 @@ fn stopped() -> SubmitError {
     SubmitError::Unavailable("the node is stopping".to_owned())
 }
 
-async fn await_replies(taken: Result<Replies, SubmitError>) -> Result<Vec<Reply>, SubmitError> {
-    taken?.await.unwrap_or_else(|_| Err(unknown()))
+async fn await_replies(enqueued: Result<Replies, SubmitError>) -> Result<Vec<Reply>, SubmitError> {
+    enqueued?.await.unwrap_or_else(|_| Err(unknown()))
 }
 
 /// Waits for the reply to a single request.
-async fn await_reply(taken: Result<Replies, SubmitError>) -> Result<Reply, SubmitError> {
-    await_replies(taken).await.and_then(only)
+async fn await_reply(enqueued: Result<Replies, SubmitError>) -> Result<Reply, SubmitError> {
+    await_replies(enqueued).await.and_then(only)
 }
 
 fn only(mut replies: Vec<Reply>) -> Result<Reply, SubmitError> {
@@ -461,26 +465,26 @@ impl Commands for Handle {
     fn submit(&self, request: Request) -> Pending<'_, Result<Reply, SubmitError>> {
         Box::pin(async move {
             let submitted = self.submit_here(&[request]).await.and_then(only);
-            submitted.inspect_err(|error| self.measures.refused(error))
+            submitted.inspect_err(|error| self.metrics.refused(error))
         })
     }
 
     fn submit_batch<'a>(&'a self, requests: &'a [Request]) -> Pending<'a, Result<Vec<Reply>, SubmitError>> {
         Box::pin(async {
             let submitted = self.submit_here(requests).await;
-            submitted.inspect_err(|error| requests.iter().for_each(|_| self.measures.refused(error)))
+            submitted.inspect_err(|error| requests.iter().for_each(|_| self.metrics.refused(error)))
         })
     }
 
     fn submit_in_order(&self, requests: Vec<Request>) -> Vec<Pending<'_, Result<Reply, SubmitError>>> {
-        let measures = &*self.measures;
-        let answer = |taken| -> Pending<'_, _> {
+        let metrics = &*self.metrics;
+        let response = |enqueued| -> Pending<'_, _> {
             Box::pin(async move {
-                let answered = await_reply(taken).await;
-                answered.inspect_err(|error| measures.refused(error))
+                let responded = await_reply(enqueued).await;
+                responded.inspect_err(|error| metrics.refused(error))
             })
         };
-        self.enqueue_in_order(requests).into_iter().map(answer).collect()
+        self.enqueue_in_order(requests).into_iter().map(response).collect()
     }
 
     fn propose(&self, body: Body) -> Pending<'_, Result<Decision, SubmitError>> {
@@ -577,11 +581,11 @@ impl Streams for Handle {
     }
 
     fn streams(&self) -> BTreeMap<String, StreamStatus> {
-        let catalog = self.published.catalog();
+        let catalog = self.applied_state.catalog();
         // Include declared streams that have no events yet.
         let named = catalog.streams().map(|name| (name.to_owned(), StreamStatus::default()));
         let mut streams: BTreeMap<String, StreamStatus> = named.collect();
-        let compacted = self.published.kafka().1.extents;
+        let compacted = self.applied_state.kafka().1.extents;
         for name in catalog.topics.values().flat_map(kafka::Topic::streams) {
             let status = compacted.get(&name).map(|extent| StreamStatus {
                 start: extent.start,
@@ -607,18 +611,18 @@ impl Streams for Handle {
     }
 
     fn consumers(&self) -> Arc<Consumers> {
-        self.published.consumers()
+        self.applied_state.consumers()
     }
 }
 
 impl Overview for Handle {
     fn fault_tolerance(&self, plan: Option<PlanMembers>) -> Pending<'_, Result<FaultTolerance, SubmitError>> {
-        Box::pin(self.outlook_of_leader(plan))
+        Box::pin(self.fault_tolerance_at_leader(plan))
     }
 
     fn status(&self) -> Status {
         let view = self.group.view();
-        let facts = self.published.facts();
+        let summary = self.applied_state.summary();
         let members = view.members.iter().map(|member| {
             let lacks = (view.role == Role::Leader).then(|| self.followers.lag(member, &self.log));
             MemberStatus {
@@ -629,8 +633,8 @@ impl Overview for Handle {
                 caught_up_in_ms: lacks.and_then(|(_, time)| u64::try_from(time?.as_millis()).ok()),
             }
         });
-        let mut troubles = problems::of(&facts, &self.published.duplicates());
-        troubles.extend(self.published.service_fault(&facts.catalog));
+        let mut problems = problems::of(&summary, &self.applied_state.duplicates());
+        problems.extend(self.applied_state.service_fault(&summary.catalog));
         Status {
             node: self.node,
             cluster: self.cluster,
@@ -639,25 +643,25 @@ impl Overview for Handle {
             leader: view.leader,
             last: view.last,
             committed: view.committed,
-            applied: facts.applied,
-            digest: facts.digest,
+            applied: summary.applied,
+            digest: summary.digest,
             refuses: self.disk_space.shortage(),
-            clock_off_ms: self.measures.clock_skew_ms.get(),
-            level: facts.catalog.cluster.level,
+            clock_off_ms: self.metrics.clock_skew_ms.get(),
+            level: summary.catalog.cluster.level,
             members: members.collect(),
-            problems: troubles,
-            parked: facts.parked,
-            log_ahead_ms: self.measures.log_ahead_ms.get(),
-            elections: self.measures.raft.elections.recent_count(self.measures.clock.now()),
+            problems,
+            parked: summary.parked,
+            log_ahead_ms: self.metrics.log_ahead_ms.get(),
+            elections: self.metrics.raft.elections.recent_count(self.metrics.clock.now()),
         }
     }
 
     fn timer_backlog(&self) -> TimerBacklog {
-        let next = self.published.facts().timer_to_run();
+        let next = self.applied_state.summary().timer_to_run();
         let lag_ms = next.and_then(|next| self.clocks.lower_bound().0.checked_sub(next.0));
         lag_ms.map_or_else(TimerBacklog::default, |lag_ms| TimerBacklog {
             // The count may predate the oldest timer.
-            due: self.measures.timers_due.get().max(1),
+            due: self.metrics.timers_due.get().max(1),
             lag_ms,
         })
     }
@@ -667,21 +671,21 @@ impl Overview for Handle {
     }
 
     fn catalog(&self) -> Arc<Catalog> {
-        self.published.catalog()
+        self.applied_state.catalog()
     }
 
     fn applied(&self, index: Index) -> Pending<'_, ()> {
-        Box::pin(self.published.applied.reach(index))
+        Box::pin(self.applied_state.applied.reach(index))
     }
 
     fn decided(&self) -> Pending<'_, ()> {
-        let is_decided = || !self.published.catalog().cluster.service.is_undecided();
-        Box::pin(self.published.changed.until(is_decided))
+        let is_decided = || !self.applied_state.catalog().cluster.service.is_undecided();
+        Box::pin(self.applied_state.changed.until(is_decided))
     }
 
     fn handed_over(&self) -> Pending<'_, ()> {
-        let is_gone = || self.published.catalog().cluster.service.successor().is_some();
-        Box::pin(self.published.changed.until(is_gone))
+        let is_gone = || self.applied_state.catalog().cluster.service.successor().is_some();
+        Box::pin(self.applied_state.changed.until(is_gone))
     }
 
     fn leader_known(&self, other_than: Option<NodeId>) -> Pending<'_, ()> {
@@ -703,7 +707,7 @@ impl Disks for Handle {
 
     fn scan_disk(&self) -> Pending<'_, Result<Scanned, ReadError>> {
         Box::pin(async move {
-            let scanned = self.upkeep.scan().await.map_err(|trouble| match trouble {
+            let scanned = self.maintenance.scan().await.map_err(|problem| match problem {
                 StorageProblem::Damaged(reason) | StorageProblem::LogDamaged(reason) => ReadError::Damaged(reason),
                 StorageProblem::Failed(reason) => ReadError::Unavailable(reason),
             });
@@ -719,7 +723,7 @@ impl machine::Copies for Handle {
     }
 
     fn copy_snapshot(&self, copy: CopyId, index: Index, from: u64) -> Pending<'_, Result<bytes::Bytes, ReadError>> {
-        Box::pin(self.copies.piece(copy, index, from))
+        Box::pin(self.copies.chunk(copy, index, from))
     }
 
     fn copy_entries(&self, copy: CopyId, from: Index) -> Pending<'_, Result<bytes::Bytes, ReadError>> {

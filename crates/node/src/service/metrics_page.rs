@@ -18,7 +18,7 @@ const STATE_LOCK_TIMEOUT: Duration = Duration::from_millis(20);
 
 /// A monitoring handle for a node, which exports its metrics and the status of its components.
 pub struct Observed {
-    pub(crate) measures: Arc<Metrics>,
+    pub(crate) metrics: Arc<Metrics>,
     pub(crate) handle: Arc<Handle>,
     pub(crate) log: Log,
     pub(crate) queue: Queue,
@@ -31,13 +31,13 @@ impl Observed {
     /// Returns the node's id.
     #[must_use]
     pub fn node(&self) -> NodeId {
-        self.measures.node
+        self.metrics.node
     }
 
     /// Returns the stage timestamps of a recent entry on this node.
     #[must_use]
     pub fn entry(&self, index: Index) -> EntryTimes {
-        self.measures.entries.times(index)
+        self.metrics.entries.times(index)
     }
 
     /// Writes all of this node's metrics to `page`.
@@ -71,9 +71,9 @@ impl Observed {
             "seachange_members_running_twice",
             "Members whose id is used by more than one process.",
         )
-        .is(self.handle.published.duplicates().len());
-        let (keeper, counts) = (self.handle.upkeep.keeper(), self.handle.upkeep.counts());
-        let newest = keeper.newest().map_or(0, |header| header.index.0);
+        .is(self.handle.applied_state.duplicates().len());
+        let (snapshot_store, counts) = (self.handle.maintenance.keeper(), self.handle.maintenance.counts());
+        let newest = snapshot_store.newest().map_or(0, |header| header.index.0);
         page.gauge(
             "seachange_snapshot_index",
             "Index of the newest snapshot, or 0 if there is none.",
@@ -85,7 +85,7 @@ impl Observed {
             "seachange_replicas_differ",
             "Members whose digest differed from the others at the last comparison.",
         )
-        .is(self.handle.published.facts().differing().len());
+        .is(self.handle.applied_state.summary().differing().len());
         page.gauge(
             "seachange_disk_short",
             "1 if free disk space is below the reserve, in which case a leader rejects commands.",
@@ -133,7 +133,7 @@ impl Observed {
 
     fn raft_part(&self, page: &mut Page) {
         let view = self.handle.group.view();
-        let raft = &self.measures.raft;
+        let raft = &self.metrics.raft;
         page.gauge("seachange_raft_term", "The current term.").is(view.term.0);
         page.gauge("seachange_raft_is_leader", "1 if this node is the leader.")
             .is(view.role == Role::Leader);
@@ -179,13 +179,13 @@ impl Observed {
             "seachange_clock_off_seconds",
             "Absolute difference between this node's clock and the majority of the voters' clocks.",
         )
-        .is(self.measures.clock_skew_ms.get() as f64 / 1000.0);
+        .is(self.metrics.clock_skew_ms.get() as f64 / 1000.0);
         page.gauge(
             "seachange_log_time_ahead_seconds",
             "Time by which log time is ahead of the majority of the voters' clocks.",
         )
-        .is(self.measures.log_ahead_ms.get() as f64 / 1000.0);
-        let peers = self.measures.peers.all();
+        .is(self.metrics.log_ahead_ms.get() as f64 / 1000.0);
+        let peers = self.metrics.peers.all();
         let peers: Vec<_> = peers
             .iter()
             .map(|(peer, metrics)| (peer.to_string(), metrics))
@@ -229,7 +229,7 @@ impl Observed {
             "Size in bytes of the requests that are queued or awaiting a reply.",
         )
         .is(bytes);
-        let driver = &self.measures.driver;
+        let driver = &self.metrics.driver;
         page.histogram("seachange_entry_commands", "Commands batched into one entry.")
             .shows(&[], &driver.entry_commands);
         page.gauge(
@@ -237,7 +237,7 @@ impl Observed {
             "Entries proposed by this node and not yet applied.",
         )
         .is(driver.in_flight.get());
-        let refused = &self.measures.refused;
+        let refused = &self.metrics.refused;
         let reasons: [(&str, &Counter); 6] = [
             ("not_leader", &refused.not_leader),
             ("outcome_unknown", &refused.outcome_unknown),
@@ -257,22 +257,22 @@ impl Observed {
             "seachange_module_compile_seconds",
             "Time to prepare an application version, which is mostly compilation.",
         )
-        .shows(&[], &self.measures.compile);
+        .shows(&[], &self.metrics.compile);
         page.counter(
             "seachange_module_failures_total",
             "Failed attempts to prepare an application version.",
         )
-        .is(self.measures.compile_failures.get());
+        .is(self.metrics.compile_failures.get());
     }
 
     fn apply_part(&self, page: &mut Page) {
-        let apply = &self.measures.apply;
-        let facts = self.handle.published.facts();
+        let apply = &self.metrics.apply;
+        let summary = self.handle.applied_state.summary();
         let committed = self.handle.group.view().committed;
         page.gauge("seachange_applied_index", "Last index applied.")
-            .is(facts.applied.0);
+            .is(summary.applied.0);
         page.gauge("seachange_apply_lag_entries", "Entries committed and not yet applied.")
-            .is(committed.0.saturating_sub(facts.applied.0));
+            .is(committed.0.saturating_sub(summary.applied.0));
         page.histogram("seachange_apply_entry_seconds", "Time to apply one entry.")
             .shows(&[], &apply.entry);
         page.histogram(
@@ -297,7 +297,7 @@ impl Observed {
         )
         .is(bytes);
         page.gauge("seachange_parked", "1 if this node is parked.")
-            .is(facts.parked.is_some());
+            .is(summary.parked.is_some());
         page.counter("seachange_parks_total", "Number of times that this node has parked.")
             .is(apply.parks.get());
         let failed = apply.failed.iter().map(Counter::get).sum();

@@ -14,9 +14,9 @@ use super::peer_server::Calls;
 use crate::limits::PEER_CALL_TIMEOUT;
 use crate::members::fitness::Fitness;
 use crate::members::followers::Followers;
-use crate::members::probes::{outlook, reaches};
+use crate::members::probes::{fault_tolerance, reaches};
 use crate::peer::frames::Kind;
-use crate::peer::messages::{Forwarded, Front, Offer, Proposed, TransferReason};
+use crate::peer::messages::{Forwarded, LogEnd, Offer, Proposed, TransferReason};
 use crate::pipeline::forwarded_batches::Batches;
 use crate::raft::{Group, LeaderCalls};
 use crate::storage::maintenance::Maintenance;
@@ -31,7 +31,7 @@ pub struct PeerCallHandler {
     /// Forwards requests that only the leader can handle.
     pub leader: LeaderCalls,
     /// Creates and reads snapshots, and accepts snapshot offers.
-    pub upkeep: Maintenance,
+    pub maintenance: Maintenance,
     /// Command batches that other nodes have forwarded.
     pub batches: Batches,
     /// Clock, tasks and I/O.
@@ -67,8 +67,8 @@ impl Calls for PeerCallHandler {
                     encode(self.batches.next(batch).await)
                 }
                 Kind::MayLead => self.may_lead(&body).await,
-                Kind::Outlook => self.outlook(&body).await,
-                Kind::Held => self.last_stored_by(&body).await,
+                Kind::FaultTolerance => self.fault_tolerance(&body).await,
+                Kind::LastStored => self.last_stored_by(&body).await,
                 Kind::SubmitTimed => {
                     let RequestWithCaller(request) = Codec::from_bytes(&body).map_err(|error| error.to_string())?;
                     self.fitness.count_forwarded(1);
@@ -83,17 +83,17 @@ impl Calls for PeerCallHandler {
                 }
                 Kind::SnapshotOffer => {
                     let offer = Offer::from_bytes(&body).map_err(|error| error.to_string())?;
-                    Ok(self.upkeep.offered(offer).to_bytes())
+                    Ok(self.maintenance.offered(offer).to_bytes())
                 }
                 Kind::SnapshotHeader => {
                     let at_least = Index::from_bytes(&body).map_err(|error| error.to_string())?;
                     self.snapshot_for(caller, at_least).await
                 }
                 Kind::SnapshotRead => self.read_snapshot_chunk(caller, &body).await,
-                Kind::Front => encode(self.front().await),
-                Kind::WhoLeads => encode(self.leader.address()),
+                Kind::LogEnd => encode(self.log_end().await),
+                Kind::LeaderAddress => encode(self.leader.address()),
                 Kind::Clock => Ok(self.environment.clock.wall_ms().to_bytes()),
-                Kind::Whereabouts => Ok(self.leader.peers().address_book().to_bytes()),
+                Kind::AddressBook => Ok(self.leader.peers().address_book().to_bytes()),
                 Kind::Hello
                 | Kind::Welcome
                 | Kind::Refusal
@@ -103,7 +103,7 @@ impl Calls for PeerCallHandler {
                 | Kind::Vote
                 | Kind::PreVote
                 | Kind::TransferLeader
-                | Kind::Answer
+                | Kind::Response
                 | Kind::Failed => Err("no such call".to_owned()),
             }
         })
@@ -112,11 +112,11 @@ impl Calls for PeerCallHandler {
 
 impl PeerCallHandler {
     /// Returns the end of this node's log, after a quorum has confirmed that this node is the leader.
-    async fn front(&self) -> Result<Front, String> {
+    async fn log_end(&self) -> Result<LogEnd, String> {
         self.group.read_index().await.map_err(|error| error.to_string())?;
         let view = self.group.view();
         match view.role {
-            Role::Leader => Ok(Front {
+            Role::Leader => Ok(LogEnd {
                 leader: self.cluster.status().node,
                 term: view.term,
                 last: view.last,
@@ -126,14 +126,14 @@ impl PeerCallHandler {
     }
 
     async fn snapshot_for(&self, caller: NodeId, at_least: Index) -> Result<Vec<u8>, String> {
-        let header = self.upkeep.snapshot(at_least).await?;
-        let bytes = self.upkeep.bytes_of(&header).await;
+        let header = self.maintenance.snapshot(at_least).await?;
+        let bytes = self.maintenance.bytes_of(&header).await;
         self.followers.snapshot_started(caller, header.index, bytes);
         Ok(header.to_bytes())
     }
 
     async fn read_snapshot_chunk(&self, caller: NodeId, request: &[u8]) -> Result<Vec<u8>, String> {
-        let chunk = self.upkeep.read(snapshots::decode_chunk_request(request)?).await?;
+        let chunk = self.maintenance.read(snapshots::decode_chunk_request(request)?).await?;
         self.followers.snapshot_progressed(caller, chunk.len() as u64);
         Ok(chunk)
     }
@@ -142,7 +142,7 @@ impl PeerCallHandler {
         let clock = &self.environment.clock;
         let received = clock.now();
         let reply = self.cluster.submit(request).await?;
-        let times = self.leader.peers().measures().entries.times(reply.index);
+        let times = self.leader.peers().metrics().entries.times(reply.index);
         let times = times.relative_to(received, clock.now());
         Ok(TimedReply { reply, times })
     }
@@ -196,7 +196,7 @@ impl PeerCallHandler {
         if let Some(reason) = status.refuses.or(status.parked) {
             return Err(reason);
         }
-        if let Some(from) = self.upkeep.condition().votes_from() {
+        if let Some(from) = self.maintenance.condition().votes_from() {
             return Err(format!("it cannot vote until it has received entry {from} again"));
         }
         // An empty body requests no further checks. A parked leader sends one, for example.
@@ -234,17 +234,17 @@ impl PeerCallHandler {
         if let Some(leader) = self.group.other_leader().filter(|_| reader.left() == 0) {
             let question = [node.to_bytes(), vec![1]].concat();
             let caller = self.leader.caller(leader);
-            if let Ok(answer) = caller.call(Kind::Held, question, PEER_CALL_TIMEOUT).await {
-                stored = stored.max(Index::from_bytes(&answer).unwrap_or_default());
+            if let Ok(response) = caller.call(Kind::LastStored, question, PEER_CALL_TIMEOUT).await {
+                stored = stored.max(Index::from_bytes(&response).unwrap_or_default());
             }
         }
         Ok(stored.to_bytes())
     }
 
-    async fn outlook(&self, plan: &[u8]) -> Result<Vec<u8>, String> {
+    async fn fault_tolerance(&self, plan: &[u8]) -> Result<Vec<u8>, String> {
         let plan: Option<PlanMembers> = Codec::from_bytes(plan).map_err(|error| error.to_string())?;
         if self.group.is_leader() {
-            Ok(outlook(&self.group, &self.cluster.catalog(), plan.as_ref())
+            Ok(fault_tolerance(&self.group, &self.cluster.catalog(), plan.as_ref())
                 .await
                 .to_bytes())
         } else {

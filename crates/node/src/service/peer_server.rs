@@ -64,7 +64,7 @@ impl Server {
         );
         loop {
             // The semaphore is never closed, so a permit becomes available as soon as a connection ends.
-            let Ok(place) = permits.clone().acquire_owned().await else {
+            let Ok(slot) = permits.clone().acquire_owned().await else {
                 return;
             };
             let accepted = {
@@ -86,7 +86,7 @@ impl Server {
                         {
                             server.log_connection_error(from, &error, &throttle);
                         }
-                        drop(place);
+                        drop(slot);
                     });
                 }
                 Err(error) => {
@@ -109,19 +109,19 @@ impl Server {
     async fn connection(&self, stream: Box<dyn Stream>, handshakes: Option<HostPermit>) -> io::Result<()> {
         let handshakes =
             handshakes.ok_or_else(|| invalid("the host has too many connections with incomplete handshakes"))?;
-        let greeted = timeout(
+        let peer = timeout(
             self.peers.environment(),
             PEER_HELLO_TIMEOUT,
             self.accept_handshake(stream),
         )
         .await;
-        let (stream, greeted) = greeted.map_err(|_| invalid("the handshake timed out"))??;
+        let (stream, peer) = peer.map_err(|_| invalid("the handshake timed out"))??;
         drop(handshakes);
-        let hello = &greeted.hello;
+        let hello = &peer.hello;
         debug!(node = %hello.node, "a peer is connected");
         self.peers.record_hello(hello);
         self.peers.connected(hello);
-        let served = self.serve(stream, &greeted).await;
+        let served = self.serve(stream, &peer).await;
         self.peers.disconnected(hello.node);
         self.raft.connection_closed(hello.node, self.peers.environment());
         served
@@ -210,13 +210,13 @@ impl Server {
 
     async fn serve_calls(
         &self,
-        greeted: &ConnectedPeer,
+        peer: &ConnectedPeer,
         first: Frame,
         mut read: impl AsyncRead + Unpin,
         mut write: tokio::io::WriteHalf<Box<dyn Stream>>,
     ) -> io::Result<()> {
         let (responses, mut outgoing) = mpsc::channel::<Frame>(PEER_CALLS_MAX);
-        self.peers.environment().spawn("peer answers", async move {
+        self.peers.environment().spawn("peer responses", async move {
             let mut out = BytesMut::new();
             while let Some(frame) = outgoing.recv().await {
                 frames::put(&frame, &mut out);
@@ -231,18 +231,18 @@ impl Server {
             write.shutdown().await.ok();
         });
         let permits = Arc::new(Semaphore::new(PEER_CALLS_MAX));
-        let (caller, mut next) = (greeted.hello.node, Some(first));
+        let (caller, mut next) = (peer.hello.node, Some(first));
         while let Some(frame) = next {
             if self.peers.removal_reason(caller).is_some() {
                 // Close the connection. The node learns of its removal in its next handshake.
                 return Ok(());
             }
-            if let Some(reason) = self.join_certificate_mismatch(greeted, &frame) {
+            if let Some(reason) = self.join_certificate_mismatch(peer, &frame) {
                 let (kind, body) = (Kind::Failed, Bytes::from(CERTIFICATE_REJECTED));
                 responses.send(Frame { kind, body, ..frame }).await.ok();
                 return Err(invalid(&reason));
             }
-            let Ok(place) = permits.clone().acquire_owned().await else {
+            let Ok(slot) = permits.clone().acquire_owned().await else {
                 return Ok(());
             };
             let (server, responses) = (self.clone(), responses.clone());
@@ -250,7 +250,7 @@ impl Server {
                 let response = server.dispatch(caller, frame).await;
                 // The caller may have disconnected.
                 responses.send(response).await.ok();
-                drop(place);
+                drop(slot);
             });
             next = frames::read(&mut read).await?;
         }
@@ -258,7 +258,7 @@ impl Server {
     }
 
     async fn dispatch(&self, caller: NodeId, frame: Frame) -> Frame {
-        let answered = match frame.kind {
+        let responded = match frame.kind {
             Kind::Append | Kind::Vote | Kind::PreVote | Kind::TransferLeader => {
                 self.raft.handle_call(frame.kind, frame.body).await
             }
@@ -270,27 +270,27 @@ impl Server {
             | Kind::Batch
             | Kind::BatchNext
             | Kind::MayLead
-            | Kind::Outlook
-            | Kind::Held
+            | Kind::FaultTolerance
+            | Kind::LastStored
             | Kind::SubmitTimed
             | Kind::SnapshotOffer
             | Kind::SnapshotHeader
             | Kind::SnapshotRead
-            | Kind::Front
-            | Kind::WhoLeads
+            | Kind::LogEnd
+            | Kind::LeaderAddress
             | Kind::Clock
-            | Kind::Whereabouts => self.calls.handle_call(caller, frame.kind, frame.body).await,
+            | Kind::AddressBook => self.calls.handle_call(caller, frame.kind, frame.body).await,
             Kind::Hello
             | Kind::Welcome
             | Kind::Refusal
             | Kind::Dismissal
             | Kind::AppendStream
-            | Kind::Answer
+            | Kind::Response
             | Kind::Failed => Err("a frame of this kind is not a valid request".to_owned()),
         };
-        match answered {
+        match responded {
             Ok(body) => Frame {
-                kind: Kind::Answer,
+                kind: Kind::Response,
                 id: frame.id,
                 body: body.into(),
             },

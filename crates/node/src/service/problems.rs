@@ -7,21 +7,21 @@ use machine::{Catalog, ChangeId, Migration, NodeId, Serving};
 use crate::state::applied_state::{AppliedSummary, DuplicateNodes};
 
 /// Returns one sentence for each problem.
-pub fn of(facts: &AppliedSummary, twins: &DuplicateNodes) -> Vec<String> {
-    let twice = twins.iter().map(|(node, addresses)| {
+pub fn of(summary: &AppliedSummary, duplicates: &DuplicateNodes) -> Vec<String> {
+    let twice = duplicates.iter().map(|(node, addresses)| {
         let addresses: Vec<&str> = addresses.iter().map(String::as_str).collect();
         format!(
             "node {} is running more than once, at {}: its data directory was copied, and acknowledged commands \
                  can be lost; stop the copy immediately, and add it as a new member with an empty directory",
-            facts.catalog.node_name(*node),
+            summary.catalog.node_name(*node),
             addresses.join(" and ")
         )
     });
-    let migrations = facts.catalog.migrations();
+    let migrations = summary.catalog.migrations();
     let stuck = migrations.filter_map(|(id, _, migration)| blocked_migration(id, migration));
     twice
-        .chain(differing(facts))
-        .chain(in_doubt(&facts.catalog))
+        .chain(differing(summary))
+        .chain(unresolved_ownership(&summary.catalog))
         .chain(stuck)
         .collect()
 }
@@ -36,14 +36,11 @@ fn blocked_migration(id: ChangeId, migration: &Migration) -> Option<String> {
 }
 
 /// Describes why the cluster is closed while it does not know whether another cluster has taken over.
-pub fn in_doubt(catalog: &Catalog) -> Option<String> {
-    let Serving::Unresolved {
-        pending: unheard, own, ..
-    } = &catalog.cluster.service.serving
-    else {
+pub fn unresolved_ownership(catalog: &Catalog) -> Option<String> {
+    let Serving::Unresolved { pending, own, .. } = &catalog.cluster.service.serving else {
         return None;
     };
-    let others: Vec<String> = unheard
+    let others: Vec<String> = pending
         .iter()
         .map(|(cluster, addresses)| format!("cluster {} at {}", cluster.name(), addresses.join(", ")))
         .collect();
@@ -60,13 +57,13 @@ pub fn in_doubt(catalog: &Catalog) -> Option<String> {
     ))
 }
 
-fn differing(facts: &AppliedSummary) -> Option<String> {
-    let differing = facts.differing();
+fn differing(summary: &AppliedSummary) -> Option<String> {
+    let differing = summary.differing();
     if differing.is_empty() {
         return None;
     }
-    let (mark, nodes) = (facts.comparison.mark, names(&facts.catalog, &differing));
-    Some(match facts.comparison.majority(&facts.catalog.voters) {
+    let (mark, nodes) = (summary.comparison.mark, names(&summary.catalog, &differing));
+    Some(match summary.comparison.majority(&summary.catalog.voters) {
         Some(_) => format!(
             "before entry {mark}, the data of {nodes} differed from that of a majority of the voters: a node \
                  that detects this stops serving and is rebuilt"

@@ -15,7 +15,7 @@ const STARTUP_WAIT: Duration = Duration::from_millis(400);
 
 /// Returns the reason why the node is not ready, if there is one.
 pub async fn check(handle: &Handle) -> Result<(), String> {
-    let (published, lifecycle) = (&handle.published, handle.upkeep.condition());
+    let (applied_state, lifecycle) = (&handle.applied_state, handle.maintenance.condition());
     let notes = lifecycle.notes();
     // Checked before startup has finished, because startup needs a leader, and the election may need this node's vote.
     if let (Some(from), None) = (notes.votes_from, &notes.repair) {
@@ -27,34 +27,34 @@ pub async fn check(handle: &Handle) -> Result<(), String> {
     let startup = timeout(
         handle.leader.environment(),
         STARTUP_WAIT,
-        published.started.reach(machine::Index(1)),
+        applied_state.started.reach(machine::Index(1)),
     );
     if startup.await.is_err() {
         return Err(
             "the node is starting: it has not yet replayed its log and checked which cluster is serving".to_owned(),
         );
     }
-    let (facts, notes) = (published.facts(), lifecycle.notes());
-    let (catalog, node) = (&facts.catalog, handle.node);
+    let (summary, notes) = (applied_state.summary(), lifecycle.notes());
+    let (catalog, node) = (&summary.catalog, handle.node);
     let reason = notes
         .repair
         .map(|_| "the node is about to restart and rebuild its state".to_owned())
-        .or_else(|| diverged(&facts, node))
+        .or_else(|| diverged(&summary, node))
         .or_else(|| awaits_vote(catalog, node, handle.group.is_established_voter()))
         .or_else(|| missing_code(catalog, &handle.registry))
-        .or_else(|| problems::in_doubt(catalog))
-        .or_else(|| published.service_fault(catalog));
+        .or_else(|| problems::unresolved_ownership(catalog))
+        .or_else(|| applied_state.service_fault(catalog));
     reason.map_or(Ok(()), Err)
 }
 
-fn diverged(facts: &AppliedSummary, node: NodeId) -> Option<String> {
-    if !facts.differing().contains(&node) {
+fn diverged(summary: &AppliedSummary, node: NodeId) -> Option<String> {
+    if !summary.differing().contains(&node) {
         return None;
     }
-    let mark = facts.comparison.mark;
-    match facts.comparison.difference(node, &facts.catalog.voters) {
+    let mark = summary.comparison.mark;
+    match summary.comparison.difference(node, &summary.catalog.voters) {
         // The node reported this digest before it was rebuilt.
-        Some(difference) if facts.marked != Some((mark, difference.own)) => None,
+        Some(difference) if summary.marked != Some((mark, difference.own)) => None,
         Some(_) => Some(format!(
             "the node's data diverged from the majority's before entry {mark}"
         )),
@@ -132,13 +132,13 @@ mod tests {
                 voters: [1, 2, 3].map(NodeId).into(),
                 ..Catalog::default()
             };
-            let facts = AppliedSummary {
+            let summary = AppliedSummary {
                 catalog: catalog.into(),
                 comparison: comparison.into(),
                 marked: Some((Index(9), digest(own))),
                 ..AppliedSummary::default()
             };
-            diverged(&facts, ME).is_some()
+            diverged(&summary, ME).is_some()
         };
         assert!(!is_diverged(&[5, 5, 5], 5));
         assert!(!is_diverged(&[5, 5, 6], 5), "another node diverged");

@@ -10,7 +10,7 @@ use super::handle::Handle;
 
 impl Topics for Handle {
     fn state(&self) -> (Index, State) {
-        self.published.kafka()
+        self.applied_state.kafka()
     }
 
     fn unresponsive_members(&self) -> BTreeSet<NodeId> {

@@ -55,7 +55,7 @@ pub type DuplicateNodes = BTreeMap<NodeId, BTreeSet<String>>;
 /// The applied state and related node-local status, shared by all tasks of a node.
 #[derive(Debug, Default)]
 pub struct AppliedState {
-    facts: RwLock<AppliedSummary>,
+    summary: RwLock<AppliedSummary>,
     /// Rehearsal results that this node has not reported through the log yet.
     rehearsed: Mutex<Vec<WindowReport>>,
     /// Changes for which this node is not ready because the server itself failed while testing the new version, with
@@ -81,25 +81,26 @@ pub struct AppliedState {
 
 impl AppliedState {
     /// Publishes the state after an apply batch, and wakes waiting tasks.
-    pub fn publish(&self, facts: AppliedSummary) {
+    pub fn publish(&self, summary: AppliedSummary) {
         let changed = {
-            let mut current = self.facts.write();
-            let changed = !Arc::ptr_eq(&current.catalog, &facts.catalog)
-                || !Arc::ptr_eq(&current.comparison, &facts.comparison)
-                || current.parked != facts.parked;
-            *current = facts;
+            let mut current = self.summary.write();
+            let changed = !Arc::ptr_eq(&current.catalog, &summary.catalog)
+                || !Arc::ptr_eq(&current.comparison, &summary.comparison)
+                || current.parked != summary.parked;
+            *current = summary;
             changed
         };
-        self.applied.set(self.facts.read().applied);
+        self.applied.set(self.summary.read().applied);
         if changed {
             let count = self.changed.get().next();
             self.changed.set(count);
         }
     }
 
-    /// Publishes append times ahead of the other facts. Retention must see them no later than the records that they protect.
+    /// Publishes append times ahead of the rest of the summary. Retention must see them no later than the records that
+    /// they protect.
     pub fn publish_append_times(&self, kafka: &machine::kafka::State) {
-        self.facts.write().kafka.append_times.clone_from(&kafka.append_times);
+        self.summary.write().kafka.append_times.clone_from(&kafka.append_times);
     }
 
     /// Queues rehearsal results for the task that reports them through the log.
@@ -128,8 +129,8 @@ impl AppliedState {
     }
 
     /// Returns a consistent copy of the state as of one index.
-    pub fn facts(&self) -> AppliedSummary {
-        self.facts.read().clone()
+    pub fn summary(&self) -> AppliedSummary {
+        self.summary.read().clone()
     }
 
     /// Replaces the set of duplicate nodes, and returns the previous set.
@@ -156,23 +157,23 @@ impl AppliedState {
 
     /// Returns the log time of the last applied entry.
     pub fn time(&self) -> TimeMs {
-        self.facts.read().time
+        self.summary.read().time
     }
 
     /// Returns the current catalog.
     pub fn catalog(&self) -> Arc<Catalog> {
-        self.facts.read().catalog.clone()
+        self.summary.read().catalog.clone()
     }
 
     /// Returns the named consumers.
     pub fn consumers(&self) -> Arc<Consumers> {
-        self.facts.read().consumers.clone()
+        self.summary.read().consumers.clone()
     }
 
     /// Returns the applied index, and the Kafka groups and compacted partitions as of that index.
     pub fn kafka(&self) -> (Index, machine::kafka::State) {
-        let facts = self.facts.read();
-        (facts.applied, facts.kafka.clone())
+        let summary = self.summary.read();
+        (summary.applied, summary.kafka.clone())
     }
 
     /// Wakes all waiting tasks because the node is stopping.

@@ -27,7 +27,7 @@ pub struct Clocks(Arc<Shared>);
 struct Shared {
     node: NodeId,
     clock: Arc<dyn Clock>,
-    published: Arc<AppliedState>,
+    applied_state: Arc<AppliedState>,
     known: Mutex<Known>,
 }
 
@@ -65,7 +65,7 @@ impl Bounds {
 
 impl Clocks {
     /// Creates a view with no readings from other nodes.
-    pub fn new(node: NodeId, clock: Arc<dyn Clock>, published: Arc<AppliedState>) -> Clocks {
+    pub fn new(node: NodeId, clock: Arc<dyn Clock>, applied_state: Arc<AppliedState>) -> Clocks {
         let known = Known {
             others: BTreeMap::new(),
             last: (0, clock.now()),
@@ -73,14 +73,14 @@ impl Clocks {
         Clocks(Arc::new(Shared {
             node,
             clock,
-            published,
+            applied_state,
             known: Mutex::new(known),
         }))
     }
 
     /// Returns the log time for the leader's next entry. The result never decreases.
     pub fn log_time(&self) -> TimeMs {
-        let in_log = self.0.published.time().0;
+        let in_log = self.0.applied_state.time().0;
         let mut known = self.0.known.lock();
         let now = self.0.clock.now();
         let (last, at) = known.last;
@@ -103,7 +103,7 @@ impl Clocks {
     pub fn lower_bound(&self) -> TimeMs {
         let bounds = self.bounds(&self.0.known.lock(), self.0.clock.now());
         let reached = TimeMs(bounds.map_or(0, |bounds| bounds.reached));
-        reached.max(self.0.published.time())
+        reached.max(self.0.applied_state.time())
     }
 
     /// Returns the number of milliseconds by which log time is ahead of a majority of the voters' clocks.
@@ -134,7 +134,7 @@ impl Clocks {
     }
 
     fn bounds(&self, known: &Known, now: Moment) -> Option<Bounds> {
-        let catalog = self.0.published.catalog();
+        let catalog = self.0.applied_state.catalog();
         let voters = &catalog.voters;
         let others = known.others.iter().filter(|(node, _)| voters.contains(node));
         let others = others.map(|(_, (ms, at))| (*ms, now - *at));
@@ -201,8 +201,8 @@ mod tests {
     fn node(voters: &[u64], date_ms: u64) -> (Clocks, Arc<FakeClock>) {
         let dial = Arc::new(FakeClock::default());
         dial.date_ms.store(date_ms, Ordering::Relaxed);
-        let published = Arc::new(AppliedState::default());
-        published.publish(AppliedSummary {
+        let applied_state = Arc::new(AppliedState::default());
+        applied_state.publish(AppliedSummary {
             time: TimeMs(1_000),
             catalog: Arc::new(Catalog {
                 voters: voters.iter().copied().map(NodeId).collect(),
@@ -210,7 +210,7 @@ mod tests {
             }),
             ..AppliedSummary::default()
         });
-        (Clocks::new(NodeId(1), dial.clone(), published), dial)
+        (Clocks::new(NodeId(1), dial.clone(), applied_state), dial)
     }
 
     #[test]

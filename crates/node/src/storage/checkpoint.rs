@@ -117,15 +117,15 @@ pub fn node_rows(members: &[u8], sums: &RowSums) -> Vec<(TableId, Bytes, Option<
 /// # Errors
 /// See [`StorageProblem`].
 pub fn check_rows(view: &dyn View) -> Result<(Option<CheckpointMeta>, RowSums), StorageProblem> {
-    let standing = CheckpointMeta::of(view)?;
+    let meta = CheckpointMeta::of(view)?;
     let mut sums = RowSums::default();
     let add = &mut |table, key: &[u8], row: &Row| {
         sums.add(table, key, row);
         true
     };
     view.rows(add)?;
-    let digest = standing.as_ref().map(|standing| standing.digest).unwrap_or_default();
-    let applied = standing.as_ref().map(|standing| standing.applied).unwrap_or_default();
+    let digest = meta.as_ref().map(|meta| meta.digest).unwrap_or_default();
+    let applied = meta.as_ref().map(|meta| meta.applied).unwrap_or_default();
     if sums.digested != digest.rows {
         return Err(StorageProblem::Damaged(format!(
             "the state's rows at entry {applied} have checksum {:032x}, expected {:032x}",
@@ -133,7 +133,7 @@ pub fn check_rows(view: &dyn View) -> Result<(Option<CheckpointMeta>, RowSums), 
         )));
     }
     check_system(view, &sums)?;
-    Ok((standing, sums))
+    Ok((meta, sums))
 }
 
 /// Compares the checksum of the state machine's internal rows with the stored checksum.

@@ -21,9 +21,9 @@ use crate::state::applied_state::AppliedState;
 pub struct Copies {
     environment: Environment,
     owner: (ClusterId, NodeId),
-    upkeep: Maintenance,
+    maintenance: Maintenance,
     log: Log,
-    published: Arc<AppliedState>,
+    applied_state: Arc<AppliedState>,
     slot: Mutex<CopySlot>,
     /// Serializes concurrent page requests.
     turn: Semaphore,
@@ -77,16 +77,16 @@ impl Copies {
     pub fn new(
         environment: Environment,
         owner: (ClusterId, NodeId),
-        upkeep: Maintenance,
+        maintenance: Maintenance,
         log: Log,
-        published: Arc<AppliedState>,
+        applied_state: Arc<AppliedState>,
     ) -> Copies {
         Copies {
             environment,
             owner,
-            upkeep,
+            maintenance,
             log,
-            published,
+            applied_state,
             slot: Mutex::default(),
             turn: Semaphore::new(1),
         }
@@ -97,11 +97,11 @@ impl Copies {
     /// # Errors
     /// Returns [`ReadError::CopyUnderWay`], or an error if the disk cannot be read.
     pub async fn begin(&self, committed: Index) -> Result<CopyListing, ReadError> {
-        let facts = self.published.facts();
+        let summary = self.applied_state.summary();
         // Include committed entries that are not applied. A replay needs the entry at which a node is parked, and any
         // later decision to skip that entry.
         let known = committed.min(self.log.flushed().unwrap_or_default());
-        let last = known.max(facts.applied);
+        let last = known.max(summary.applied);
         let copy = CopyId(self.environment.chance.next_u64());
         let taken = self.slot.lock().take(copy, last, self.environment.clock.now());
         taken.map_err(|since| {
@@ -111,8 +111,11 @@ impl Copies {
                 since.as_secs()
             ))
         })?;
-        let keeper = self.upkeep.keeper().clone();
-        let found = self.upkeep.work("copy look", move || keeper.all()).await;
+        let snapshot_store = self.maintenance.keeper().clone();
+        let found = self
+            .maintenance
+            .work("copy listing", move || snapshot_store.all())
+            .await;
         let found = found.map_err(|error| {
             self.end(copy);
             ReadError::Unavailable(error)
@@ -128,8 +131,8 @@ impl Copies {
             node: self.owner.1,
             first: self.log.first(),
             last,
-            applied: facts.applied,
-            digest: facts.digest,
+            applied: summary.applied,
+            digest: summary.digest,
             snapshot_format: SNAPSHOT.number,
             snapshots: snapshots.collect(),
         })
@@ -139,15 +142,15 @@ impl Copies {
     ///
     /// # Errors
     /// [`ReadError::UnknownCopy`], [`ReadError::UnknownSnapshot`].
-    pub async fn piece(&self, copy: CopyId, index: Index, from: u64) -> Result<Bytes, ReadError> {
+    pub async fn chunk(&self, copy: CopyId, index: Index, from: u64) -> Result<Bytes, ReadError> {
         self.enter(copy)?;
         let _turn = self.turn.acquire().await;
-        let piece = ChunkRequest {
+        let chunk = ChunkRequest {
             index,
             segment: None,
             from,
         };
-        let bytes = self.upkeep.read(piece).await.map_err(ReadError::UnknownSnapshot)?;
+        let bytes = self.maintenance.read(chunk).await.map_err(ReadError::UnknownSnapshot)?;
         Ok(bytes.into())
     }
 
@@ -160,7 +163,7 @@ impl Copies {
         let _turn = self.turn.acquire().await;
         let log = self.log.clone();
         let read = move || Ok(read(&log, from.max(Index(1)), last));
-        let read = self.upkeep.work("copy read", read).await;
+        let read = self.maintenance.work("copy read", read).await;
         match read.map_err(ReadError::Unavailable)? {
             Ok(records) => Ok(write_page(&records).into()),
             Err(log::Error::Purged { index, first }) => Err(ReadError::EntriesPurged { wanted: index, first }),
@@ -201,24 +204,24 @@ mod tests {
         let at = |seconds: u64| Moment(Duration::from_secs(seconds));
         let idle = COPY_IDLE.as_secs();
         let (first, second) = (CopyId(1), CopyId(2));
-        let mut place = CopySlot::default();
-        assert_eq!(place.renew(first, at(0)), None);
-        assert_eq!(place.take(first, Index(9), at(0)), Ok(()));
+        let mut slot = CopySlot::default();
+        assert_eq!(slot.renew(first, at(0)), None);
+        assert_eq!(slot.take(first, Index(9), at(0)), Ok(()));
         assert_eq!(
-            place.take(second, Index(9), at(idle - 1)),
+            slot.take(second, Index(9), at(idle - 1)),
             Err(Duration::from_secs(idle - 1))
         );
-        assert_eq!(place.renew(first, at(idle - 1)), Some(Index(9)), "it is being used");
-        assert_eq!(place.renew(second, at(idle)), None);
-        assert!(place.take(second, Index(9), at(2 * idle - 2)).is_err());
+        assert_eq!(slot.renew(first, at(idle - 1)), Some(Index(9)), "it is being used");
+        assert_eq!(slot.renew(second, at(idle)), None);
+        assert!(slot.take(second, Index(9), at(2 * idle - 2)).is_err());
         // No other copy took the slot, so the idle copy can continue.
-        assert_eq!(place.renew(first, at(3 * idle)), Some(Index(9)));
-        assert_eq!(place.take(second, Index(12), at(4 * idle)), Ok(()));
-        assert_eq!(place.renew(first, at(4 * idle)), None);
-        place.release(first);
-        assert_eq!(place.renew(second, at(4 * idle)), Some(Index(12)));
-        place.release(second);
-        assert_eq!(place.take(first, Index(9), at(4 * idle)), Ok(()));
+        assert_eq!(slot.renew(first, at(3 * idle)), Some(Index(9)));
+        assert_eq!(slot.take(second, Index(12), at(4 * idle)), Ok(()));
+        assert_eq!(slot.renew(first, at(4 * idle)), None);
+        slot.release(first);
+        assert_eq!(slot.renew(second, at(4 * idle)), Some(Index(12)));
+        slot.release(second);
+        assert_eq!(slot.take(first, Index(9), at(4 * idle)), Ok(()));
     }
 
     #[tokio::test]

@@ -173,19 +173,20 @@ mod tests {
 
     #[test]
     fn reserve_is_usable_down_to_hard_minimum() {
-        let room = DiskSpace::new(1000);
+        let disk_space = DiskSpace::new(1000);
         for (free, leader, follower) in [
             (250, true, true),
             (249, false, true),
             (125, false, true),
             (124, false, false),
         ] {
-            room.record(free);
-            assert_eq!(room.check(Purpose::MayUseReserve).is_ok(), leader, "{free}");
-            assert_eq!(room.can_replicate(|| Purpose::MayUseReserve), follower, "{free}");
+            disk_space.record(free);
+            assert_eq!(disk_space.check(Purpose::MayUseReserve).is_ok(), leader, "{free}");
+            assert_eq!(disk_space.can_replicate(|| Purpose::MayUseReserve), follower, "{free}");
         }
         assert!(
-            room.check(Purpose::MayUseReserve)
+            disk_space
+                .check(Purpose::MayUseReserve)
                 .is_err_and(|error| error.to_string().contains("needs 250"))
         );
         let large = DiskSpace::new(u64::MAX);

@@ -59,11 +59,11 @@ struct Shared {
     environment: Environment,
     cluster: ClusterId,
     node: NodeId,
-    keeper: SnapshotStore,
+    snapshot_store: SnapshotStore,
     retained: ReplayRetention,
-    condition: Lifecycle,
-    published: Arc<AppliedState>,
-    orders: mpsc::UnboundedSender<ApplierMessage>,
+    lifecycle: Lifecycle,
+    applied_state: Arc<AppliedState>,
+    applier: mpsc::UnboundedSender<ApplierMessage>,
     fetching: AtomicBool,
     counts: MaintenanceCounts,
 }
@@ -84,19 +84,19 @@ impl Maintenance {
         environment: Environment,
         identity: (ClusterId, NodeId),
         retained: ReplayRetention,
-        condition: Lifecycle,
-        published: Arc<AppliedState>,
-        orders: mpsc::UnboundedSender<ApplierMessage>,
+        lifecycle: Lifecycle,
+        applied_state: Arc<AppliedState>,
+        applier: mpsc::UnboundedSender<ApplierMessage>,
     ) -> Maintenance {
         Maintenance(Arc::new(Shared {
             environment,
             cluster: identity.0,
             node: identity.1,
-            keeper: retained.keeper().clone(),
+            snapshot_store: retained.snapshot_store().clone(),
             retained,
-            condition,
-            published,
-            orders,
+            lifecycle,
+            applied_state,
+            applier,
             fetching: AtomicBool::new(false),
             counts: MaintenanceCounts::default(),
         }))
@@ -104,7 +104,7 @@ impl Maintenance {
 
     /// Returns this node's snapshot store.
     pub fn keeper(&self) -> &SnapshotStore {
-        &self.0.keeper
+        &self.0.snapshot_store
     }
 
     pub(crate) fn counts(&self) -> &MaintenanceCounts {
@@ -113,7 +113,7 @@ impl Maintenance {
 
     /// Returns this node's lifecycle state.
     pub fn condition(&self) -> &Lifecycle {
-        &self.0.condition
+        &self.0.lifecycle
     }
 
     /// Returns the newest snapshot if it is intact and its index is `at_least` or later. Otherwise, creates a new
@@ -122,10 +122,10 @@ impl Maintenance {
     /// # Errors
     /// Returns a message if the snapshot cannot be created.
     pub async fn snapshot(&self, at_least: Index) -> Result<Arc<Header>, String> {
-        if let Some(newest) = self.0.keeper.newest().filter(|header| header.index >= at_least) {
-            let (keeper, header) = (self.0.keeper.clone(), newest.clone());
+        if let Some(newest) = self.0.snapshot_store.newest().filter(|header| header.index >= at_least) {
+            let (snapshot_store, header) = (self.0.snapshot_store.clone(), newest.clone());
             if self
-                .work("snapshot look", move || Ok(keeper.is_complete(&header)))
+                .work("snapshot files", move || Ok(snapshot_store.is_complete(&header)))
                 .await?
             {
                 return Ok(newest);
@@ -136,8 +136,10 @@ impl Maintenance {
 
     /// Returns the maximum number of bytes that a download of the snapshot transfers.
     pub async fn bytes_of(&self, header: &Arc<Header>) -> u64 {
-        let (keeper, header) = (self.0.keeper.clone(), header.clone());
-        let listing = self.work("snapshot look", move || keeper.listing(&header)).await;
+        let (snapshot_store, header) = (self.0.snapshot_store.clone(), header.clone());
+        let listing = self
+            .work("snapshot files", move || snapshot_store.listing(&header))
+            .await;
         // The size is informational. A read error surfaces when the snapshot is read.
         listing.map_or(0, |listing| listing.files.iter().map(|file| file.bytes).sum())
     }
@@ -151,7 +153,7 @@ impl Maintenance {
         self.update_replay_retention().await;
         let (done, wait) = oneshot::channel();
         self.0
-            .orders
+            .applier
             .send(ApplierMessage::Snapshot(done))
             .map_err(|_| stopping())?;
         let made = self.report_corruption(wait.await).map_err(|error| error.to_string());
@@ -168,8 +170,8 @@ impl Maintenance {
         if !retained.is_enabled() {
             return;
         }
-        let catalog = self.0.published.catalog();
-        if let Err(error) = self.work("retain look", move || retained.update(&catalog)).await {
+        let catalog = self.0.applied_state.catalog();
+        if let Err(error) = self.work("retention update", move || retained.update(&catalog)).await {
             warn!(error, "cannot determine which data to retain for replay");
         }
     }
@@ -177,11 +179,11 @@ impl Maintenance {
     /// Releases all data retained for replay, to free disk space. Returns whether any data was retained.
     pub async fn release_replay_data(&self) -> bool {
         let retained = self.0.retained.clone();
-        let holds = retained.is_retaining();
-        if holds && let Err(error) = self.work("retain none", move || retained.release_all()).await {
+        let is_retaining = retained.is_retaining();
+        if is_retaining && let Err(error) = self.work("retention release", move || retained.release_all()).await {
             warn!(error, "cannot release the data retained for replay");
         }
-        holds
+        is_retaining
     }
 
     /// Returns a view of the rows at the next checkpoint, with the checkpoint's index.
@@ -190,7 +192,10 @@ impl Maintenance {
     /// Returns a message if the view cannot be created.
     pub async fn view(&self) -> Result<RowsAsOf, String> {
         let (done, wait) = oneshot::channel();
-        self.0.orders.send(ApplierMessage::View(done)).map_err(|_| stopping())?;
+        self.0
+            .applier
+            .send(ApplierMessage::View(done))
+            .map_err(|_| stopping())?;
         self.report_corruption(wait.await).map_err(|error| error.to_string())
     }
 
@@ -210,7 +215,7 @@ impl Maintenance {
     async fn scan_all(&self) -> Result<Scanned, StorageProblem> {
         let (done, wait) = oneshot::channel();
         let unsent = |_| StorageProblem::Failed(stopping());
-        self.0.orders.send(ApplierMessage::Scan(done)).map_err(unsent)?;
+        self.0.applier.send(ApplierMessage::Scan(done)).map_err(unsent)?;
         let scanned = self.report_corruption(wait.await)?;
         // Snapshots are checked last, because a corrupt snapshot only needs to be recreated.
         if let Err(error) = self.check_snapshots().await {
@@ -231,8 +236,8 @@ impl Maintenance {
         let result = result.unwrap_or_else(|_| Err(StorageProblem::Failed(stopping())));
         if let Err(error) = &result {
             match error {
-                StorageProblem::Damaged(reason) => self.0.condition.damaged(reason),
-                StorageProblem::LogDamaged(reason) => self.0.condition.log_damaged(reason),
+                StorageProblem::Damaged(reason) => self.0.lifecycle.damaged(reason),
+                StorageProblem::LogDamaged(reason) => self.0.lifecycle.log_damaged(reason),
                 StorageProblem::Failed(_) => {}
             }
         }
@@ -240,9 +245,9 @@ impl Maintenance {
     }
 
     async fn check_snapshots(&self) -> Result<(), String> {
-        let keeper = self.0.keeper.clone();
+        let snapshot_store = self.0.snapshot_store.clone();
         self.work("snapshot check", move || {
-            keeper.check().map_err(|error| error.to_string())
+            snapshot_store.check().map_err(|error| error.to_string())
         })
         .await
     }
@@ -251,9 +256,9 @@ impl Maintenance {
     ///
     /// # Errors
     /// Returns a message for the requesting peer.
-    pub async fn read(&self, piece: ChunkRequest) -> Result<Vec<u8>, String> {
-        let keeper = self.0.keeper.clone();
-        self.work("snapshot read", move || keeper.read(&piece)).await
+    pub async fn read(&self, request: ChunkRequest) -> Result<Vec<u8>, String> {
+        let snapshot_store = self.0.snapshot_store.clone();
+        self.work("snapshot read", move || snapshot_store.read(&request)).await
     }
 
     /// Runs blocking work on a separate thread. A panic is converted to an error.
@@ -278,11 +283,11 @@ impl Maintenance {
     /// Handles the leader's offer of a snapshot, which is sent when the leader has purged entries that this node needs.
     /// Starts a download unless one is in progress. Returns this node's applied index.
     pub fn offered(&self, offer: Offer) -> Index {
-        let applied = self.0.published.facts().applied;
+        let applied = self.0.applied_state.summary().applied;
         if applied < offer.index && !self.0.fetching.swap(true, Ordering::AcqRel) {
-            let upkeep = self.clone();
+            let maintenance = self.clone();
             self.0.environment.spawn_worker("snapshot fetch", async move {
-                upkeep.fetch(offer).await;
+                maintenance.fetch(offer).await;
             });
         }
         applied
@@ -290,21 +295,21 @@ impl Maintenance {
 
     async fn fetch(&self, offer: Offer) {
         let shared = &*self.0;
-        info!(applied = %shared.published.facts().applied, offered = %offer.index, "this node needs entries that the leader has purged: fetching a snapshot");
+        info!(applied = %shared.applied_state.summary().applied, offered = %offer.index, "this node needs entries that the leader has purged: fetching a snapshot");
         let hello = Hello::new(shared.cluster, shared.node);
         let fetched = async {
             let mut source = Source::connect(&shared.environment, &offer.from, &hello).await?;
-            let header = source.bundle(shared.condition.data(), offer.index).await?;
-            sync_incoming(&*shared.environment.disk, shared.condition.data())?;
+            let header = source.bundle(shared.lifecycle.data(), offer.index).await?;
+            sync_incoming(&*shared.environment.disk, shared.lifecycle.data())?;
             Ok::<_, String>(header)
         };
         match fetched.await {
             // The leader may have had the entries after all, in which case the node has caught up from the log.
-            Ok(header) if header.index <= shared.published.facts().applied => {
+            Ok(header) if header.index <= shared.applied_state.summary().applied => {
                 info!(index = %header.index, "the fetched snapshot is no longer needed");
                 shared.fetching.store(false, Ordering::Release);
             }
-            Ok(header) => shared.condition.install(header.index),
+            Ok(header) => shared.lifecycle.install(header.index),
             Err(error) => {
                 warn!(error, "a snapshot could not be fetched: the leader will offer it again");
                 // The cause of the failure is likely to persist, and the leader repeats its offer five times per

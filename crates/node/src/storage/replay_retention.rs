@@ -16,7 +16,7 @@ pub struct ReplayRetention(Arc<Shared>);
 
 struct Shared {
     log: Log,
-    keeper: SnapshotStore,
+    snapshot_store: SnapshotStore,
     bytes_max: u64,
     purges: Mutex<Purges>,
 }
@@ -40,18 +40,18 @@ impl Purges {
 
 impl ReplayRetention {
     /// Creates the retention with a limit of `bytes_max` for the snapshot and the log. Zero disables it.
-    pub fn new(log: Log, keeper: SnapshotStore, bytes_max: u64) -> ReplayRetention {
+    pub fn new(log: Log, snapshot_store: SnapshotStore, bytes_max: u64) -> ReplayRetention {
         ReplayRetention(Arc::new(Shared {
             log,
-            keeper,
+            snapshot_store,
             bytes_max,
             purges: Mutex::default(),
         }))
     }
 
     /// Returns this node's snapshot store.
-    pub fn keeper(&self) -> &SnapshotStore {
-        &self.0.keeper
+    pub fn snapshot_store(&self) -> &SnapshotStore {
+        &self.0.snapshot_store
     }
 
     /// Returns whether retention for replay is enabled.
@@ -72,7 +72,7 @@ impl ReplayRetention {
         let shared = &*self.0;
         let purged = shared.log.purged().map(|(purged, _)| purged).unwrap_or_default();
         let whole = (purged == Index(0)).then_some((Index(0), 0));
-        let snapshots = shared.keeper.all()?;
+        let snapshots = shared.snapshot_store.all()?;
         let snapshots = snapshots.iter().map(|(header, bytes)| (header.index, *bytes));
         let starts: Vec<(Index, u64)> = whole
             .into_iter()
@@ -92,7 +92,11 @@ impl ReplayRetention {
         match before {
             // Delete the snapshot even if it is being downloaded, because the space is needed. The download must start
             // over.
-            Some(before) => self.0.keeper.drop_old(before).map_err(|error| error.to_string()),
+            Some(before) => self
+                .0
+                .snapshot_store
+                .drop_old(before)
+                .map_err(|error| error.to_string()),
             None => Ok(()),
         }
     }
@@ -104,9 +108,9 @@ impl ReplayRetention {
             (_, Some(pinned)) => info!(%pinned, "retaining the log after this entry so that a change can be replayed"),
             (_, None) => info!("no longer retaining additional data for replay"),
         }
-        let kept = self.0.keeper.pin(pinned);
+        let result = self.0.snapshot_store.pin(pinned);
         self.purge_allowed();
-        kept.map_err(|error| error.to_string())
+        result.map_err(|error| error.to_string())
     }
 
     /// Purges entries that were retained and no longer are. It does not wait for completion, because Raft already
@@ -274,8 +278,9 @@ mod tests {
     async fn purge_is_deferred_while_log_is_pinned() {
         let directory = tempfile::tempdir().expect("a directory");
         let log = log(&directory.path().join("log"), 100).await;
-        let keeper = SnapshotStore::open(real::environment().disk, directory.path(), ClusterId(7)).expect("it opens");
-        let retained = ReplayRetention::new(log.clone(), keeper, 1 << 20);
+        let snapshot_store =
+            SnapshotStore::open(real::environment().disk, directory.path(), ClusterId(7)).expect("it opens");
+        let retained = ReplayRetention::new(log.clone(), snapshot_store, 1 << 20);
         let shared = &retained;
         let purge = |through: u64| {
             let term = Term(1 + through / 10);

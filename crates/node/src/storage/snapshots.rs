@@ -431,11 +431,11 @@ mod tests {
     async fn snapshots_being_read_are_retained_within_limit() {
         let directory = tempfile::tempdir().expect("a directory");
         let disk = environment::real::environment().disk;
-        let keeper = SnapshotStore::open(disk, directory.path(), ClusterId(1)).expect("it opens");
+        let snapshot_store = SnapshotStore::open(disk, directory.path(), ClusterId(1)).expect("it opens");
         let last = (SNAPSHOTS_IN_USE_MAX + SNAPSHOTS_KEPT + 2) as u64;
         let left_of = |read: &[u64]| {
             for index in 1..=last {
-                std::fs::write(keeper.directory().path(Index(index)), b"rows").expect("it can be written");
+                std::fs::write(snapshot_store.directory().path(Index(index)), b"rows").expect("it can be written");
             }
             for index in read {
                 let request = ChunkRequest {
@@ -443,10 +443,10 @@ mod tests {
                     segment: None,
                     from: 0,
                 };
-                assert_eq!(keeper.read(&request).expect("it can be read"), b"rows");
+                assert_eq!(snapshot_store.read(&request).expect("it can be read"), b"rows");
             }
-            keeper.retire().expect("no I/O error");
-            let left = keeper.directory().list().expect("no I/O error");
+            snapshot_store.retire().expect("no I/O error");
+            let left = snapshot_store.directory().list().expect("no I/O error");
             let old = left.into_iter().map(|index| index.0);
             old.filter(|index| *index <= last - SNAPSHOTS_KEPT as u64)
                 .collect::<Vec<_>>()
@@ -462,20 +462,20 @@ mod tests {
     async fn pinned_snapshot_is_retained_until_replaced() {
         let directory = tempfile::tempdir().expect("a directory");
         let disk = environment::real::environment().disk;
-        let keeper = SnapshotStore::open(disk, directory.path(), ClusterId(1)).expect("it opens");
+        let snapshot_store = SnapshotStore::open(disk, directory.path(), ClusterId(1)).expect("it opens");
         let left = || {
-            let left = keeper.directory().list().expect("no I/O error");
+            let left = snapshot_store.directory().list().expect("no I/O error");
             left.into_iter().map(|index| index.0).collect::<Vec<_>>()
         };
         for index in 1..=6 {
-            std::fs::write(keeper.directory().path(Index(index)), b"rows").expect("it can be written");
+            std::fs::write(snapshot_store.directory().path(Index(index)), b"rows").expect("it can be written");
         }
-        keeper.pin(Some(Index(2))).expect("no I/O error");
-        keeper.retire().expect("no I/O error");
+        snapshot_store.pin(Some(Index(2))).expect("no I/O error");
+        snapshot_store.retire().expect("no I/O error");
         assert_eq!(left(), [2, 5, 6]);
-        keeper.pin(Some(Index(5))).expect("no I/O error");
+        snapshot_store.pin(Some(Index(5))).expect("no I/O error");
         assert_eq!(left(), [5, 6]);
-        keeper.pin(None).expect("no I/O error");
+        snapshot_store.pin(None).expect("no I/O error");
         assert_eq!(left(), [5, 6], "it is one of the newest");
     }
 

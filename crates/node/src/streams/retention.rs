@@ -32,16 +32,16 @@ pub struct Retention {
 pub(crate) struct Trims {
     retention: Retention,
     streams: StreamReader,
-    published: Arc<AppliedState>,
+    applied_state: Arc<AppliedState>,
     due: Moment,
 }
 
 impl Trims {
-    pub fn new(retention: Retention, streams: StreamReader, published: Arc<AppliedState>) -> Trims {
+    pub fn new(retention: Retention, streams: StreamReader, applied_state: Arc<AppliedState>) -> Trims {
         Trims {
             retention,
             streams,
-            published,
+            applied_state,
             due: Moment::default(),
         }
     }
@@ -55,9 +55,9 @@ impl Duty for Trims {
         }
         self.due = view.now + RETENTION_INTERVAL;
         let (spans, now_ms) = (self.streams.spans(), view.log_time.0);
-        // Read after the spans, so that the append times cover every record in them. The facts in the leader's view may
-        // be older.
-        let append_times = self.published.kafka().1.append_times;
+        // Read after the spans, so that the append times cover every record in them. The summary in the leader's view
+        // may be older.
+        let append_times = self.applied_state.kafka().1.append_times;
         let of_events = spans.iter().filter(|(stream, _)| !is_partition(stream));
         let mut starts: BTreeMap<String, Offset> = of_events
             .filter_map(|(stream, extent)| Some((stream.clone(), retention.start_of(extent, now_ms)?)))
@@ -185,7 +185,7 @@ mod tests {
         }
     }
 
-    fn kept(bytes: Option<u64>, seconds: Option<u64>, extent: &StreamSpan, now_s: u64) -> Option<u64> {
+    fn new_start(bytes: Option<u64>, seconds: Option<u64>, extent: &StreamSpan, now_s: u64) -> Option<u64> {
         let retention = Retention {
             bytes,
             age: seconds.map(Duration::from_secs),
@@ -202,14 +202,14 @@ mod tests {
             (300, Some(20)),
             (401, None),
         ] {
-            assert_eq!(kept(Some(bytes), None, &extent(0, 5), 0), start, "{bytes}");
+            assert_eq!(new_start(Some(bytes), None, &extent(0, 5), 0), start, "{bytes}");
         }
         assert_eq!(
-            kept(Some(1), None, &extent(0, 1), 0),
+            new_start(Some(1), None, &extent(0, 1), 0),
             None,
             "the last segment is retained"
         );
-        assert_eq!(kept(Some(1), None, &extent(0, 0), 0), None);
+        assert_eq!(new_start(Some(1), None, &extent(0, 0), 0), None);
     }
 
     #[test]
@@ -221,20 +221,20 @@ mod tests {
             (51, Some(20)),
             (1000, Some(40)),
         ] {
-            assert_eq!(kept(None, Some(25), &extent(0, 5), now), start, "{now}");
+            assert_eq!(new_start(None, Some(25), &extent(0, 5), now), start, "{now}");
         }
-        assert_eq!(kept(None, Some(u64::MAX), &extent(0, 5), 1000), None);
+        assert_eq!(new_start(None, Some(u64::MAX), &extent(0, 5), 1000), None);
     }
 
     #[test]
     fn trimmed_segments_are_not_counted() {
         // Two segments are trimmed but their files still exist, so three segments count.
-        assert_eq!(kept(Some(300), None, &extent(20, 5), 0), None);
-        assert_eq!(kept(Some(200), None, &extent(20, 5), 0), Some(30));
+        assert_eq!(new_start(Some(300), None, &extent(20, 5), 0), None);
+        assert_eq!(new_start(Some(200), None, &extent(20, 5), 0), Some(30));
         // After a manual trim in the middle of a segment, that segment still counts.
-        assert_eq!(kept(Some(300), None, &extent(25, 5), 0), None);
-        assert_eq!(kept(Some(200), None, &extent(25, 5), 0), Some(30));
-        assert_eq!(kept(Some(1), None, &extent(50, 5), 0), None);
+        assert_eq!(new_start(Some(300), None, &extent(25, 5), 0), None);
+        assert_eq!(new_start(Some(200), None, &extent(25, 5), 0), Some(30));
+        assert_eq!(new_start(Some(1), None, &extent(50, 5), 0), None);
     }
 
     #[test]
@@ -331,8 +331,8 @@ mod tests {
 
     #[test]
     fn size_and_age_limits_both_apply() {
-        assert_eq!(kept(Some(300), Some(25), &extent(0, 5), 15), Some(20));
-        assert_eq!(kept(Some(300), Some(5), &extent(0, 5), 40), Some(30));
-        assert_eq!(kept(None, None, &extent(0, 5), 1000), None);
+        assert_eq!(new_start(Some(300), Some(25), &extent(0, 5), 15), Some(20));
+        assert_eq!(new_start(Some(300), Some(5), &extent(0, 5), 40), Some(30));
+        assert_eq!(new_start(None, None, &extent(0, 5), 1000), None);
     }
 }

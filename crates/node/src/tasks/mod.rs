@@ -50,7 +50,7 @@ pub struct TaskConfig {
 pub fn start(node: &Arc<Handle>, shared: &Arc<RwLock<SharedState>>, applied_bytes: Arc<AtomicU64>, config: TaskConfig) {
     let environment = node.leader.environment();
     let peers = || node.leader.peers().clone();
-    let lifecycle = || node.upkeep.condition().clone();
+    let lifecycle = || node.maintenance.condition().clone();
     start_reporting_tasks(environment, node, shared, config.register);
 
     let monitor = LeadershipMonitor {
@@ -68,13 +68,13 @@ pub fn start(node: &Arc<Handle>, shared: &Arc<RwLock<SharedState>>, applied_byte
     start_maintenance_tasks(environment, node, applied_bytes, config.options);
 
     let task = discovery::run(watch(node), node.clocks.clone(), peers(), lifecycle(), config.join);
-    environment.spawn("introduction", task);
-    environment.spawn("twins", duplicate_detection::run(watch(node), peers()));
+    environment.spawn("discovery", task);
+    environment.spawn("duplicate detection", duplicate_detection::run(watch(node), peers()));
     environment.spawn("availability", availability::run(watch(node), node.clone()));
     environment.spawn("departure", departure::run(watch(node), peers(), lifecycle()));
     let task = attributes::run(watch(node), proposer(node), config.attributes);
-    environment.spawn("standing", task);
-    let task = timers::backlog::count(watch(node), node.clocks.clone(), shared.clone(), node.measures.clone());
+    environment.spawn("attributes", task);
+    let task = timers::backlog::count(watch(node), node.clocks.clone(), shared.clone(), node.metrics.clone());
     environment.spawn_worker("timer backlog", task);
 
     start_leader_tasks(node, config.options, config.retention);
@@ -103,8 +103,8 @@ fn start_reporting_tasks(
         gate: gate(node),
         shared: shared.clone(),
         registry: node.registry.clone(),
-        upkeep: node.upkeep.clone(),
-        measures: node.measures.clone(),
+        maintenance: node.maintenance.clone(),
+        metrics: node.metrics.clone(),
     };
     environment.spawn("modules", loader.run());
     environment.spawn("stages", stages::run(watch(node), node.node));
@@ -112,14 +112,14 @@ fn start_reporting_tasks(
         watch: watch(node),
         group: node.group.clone(),
         clocks: node.clocks.clone(),
-        measures: node.measures.clone(),
+        metrics: node.metrics.clone(),
     };
     environment.spawn("clocks", poller.run());
     let verifier = RowVerifier {
         watch: watch(node),
         proposer: proposer(node),
         registry: node.registry.clone(),
-        upkeep: node.upkeep.clone(),
+        maintenance: node.maintenance.clone(),
     };
     environment.spawn("verification", verifier.run());
     environment.spawn("rehearsals", rehearsal_task::run(watch(node), proposer(node)));
@@ -133,17 +133,27 @@ fn start_maintenance_tasks(
     options: MaintenanceOptions,
 ) {
     let (group, log) = (|| node.group.clone(), || node.log.clone());
-    let (upkeep, lifecycle) = (|| node.upkeep.clone(), || node.upkeep.condition().clone());
+    let (maintenance, lifecycle) = (|| node.maintenance.clone(), || node.maintenance.condition().clone());
     let interval_bytes = options.snapshot_log_bytes;
-    let task = snapshots::run(watch(node), upkeep(), group(), log(), applied_bytes, interval_bytes);
+    let task = snapshots::run(
+        watch(node),
+        maintenance(),
+        group(),
+        log(),
+        applied_bytes,
+        interval_bytes,
+    );
     environment.spawn("snapshots", task);
-    environment.spawn("scans", scrub::run(watch(node), upkeep(), options.scan_interval));
+    environment.spawn("scrub", scrub::run(watch(node), maintenance(), options.scan_interval));
     let (disk_space, keep_entries) = (node.disk_space.clone(), options.log_keep_entries);
-    let task = disk_monitor::run(watch(node), upkeep(), disk_space, group(), keep_entries);
-    environment.spawn_worker("room", task);
+    let task = disk_monitor::run(watch(node), maintenance(), disk_space, group(), keep_entries);
+    environment.spawn_worker("disk monitor", task);
     let task = digest_comparison::run(watch(node), proposer(node), lifecycle());
     environment.spawn("comparison", task);
-    environment.spawn("notes", local_metadata::run(watch(node), lifecycle(), group(), log()));
+    environment.spawn(
+        "local metadata",
+        local_metadata::run(watch(node), lifecycle(), group(), log()),
+    );
 }
 
 /// Starts the tasks that decide for the cluster.
@@ -158,16 +168,16 @@ fn start_leader_tasks(node: &Arc<Handle>, options: MaintenanceOptions, retention
         clocks: node.clocks.clone(),
         commands: node.clone(),
     };
-    let (streams, state) = (node.streams.clone(), node.published.clone());
+    let (streams, state) = (node.streams.clone(), node.applied_state.clone());
     spawn_on_leader(node, "duties", move || {
         let trims = Trims::new(retention, streams.clone(), state.clone());
         duty_loop
             .clone()
             .run(duties::all(trims, options.scan_interval, started))
     });
-    let (state, clocks, commands, measures) = (watch(node), node.clocks.clone(), node.clone(), node.measures.clone());
+    let (state, clocks, commands, metrics) = (watch(node), node.clocks.clone(), node.clone(), node.metrics.clone());
     spawn_on_leader(node, "timers", move || {
-        timers::run(state.clone(), clocks.clone(), commands.clone(), measures.clone())
+        timers::run(state.clone(), clocks.clone(), commands.clone(), metrics.clone())
     });
     let reconciler = MembershipReconciler {
         watch: watch(node),
@@ -178,9 +188,7 @@ fn start_leader_tasks(node: &Arc<Handle>, options: MaintenanceOptions, retention
     };
     spawn_on_leader(node, "members", move || reconciler.clone().run());
     let (state, commands) = (watch(node), node.clone());
-    spawn_on_leader(node, "conversions", move || {
-        backfill::run(state.clone(), commands.clone())
-    });
+    spawn_on_leader(node, "backfill", move || backfill::run(state.clone(), commands.clone()));
 }
 
 /// Starts the tasks with which the leader contacts other clusters.
@@ -206,11 +214,11 @@ fn start_migration_tasks(node: &Arc<Handle>) {
     };
     spawn_on_leader(node, "takeover", move || driver.clone().run());
     let (state, clusters, commands) = (watch(node), remote.clone(), node.clone());
-    spawn_on_leader(node, "way back", move || {
+    spawn_on_leader(node, "rollback", move || {
         rollback::run(state.clone(), clusters.clone(), commands.clone())
     });
     let (state, commands) = (watch(node), node.clone());
-    spawn_on_leader(node, "doubts", move || {
+    spawn_on_leader(node, "ownership", move || {
         ownership::run(state.clone(), remote.clone(), commands.clone())
     });
 }
@@ -235,7 +243,7 @@ where
 }
 
 fn watch(node: &Handle) -> StateWatch {
-    StateWatch::new(node.leader.environment().clone(), node.published.clone())
+    StateWatch::new(node.leader.environment().clone(), node.applied_state.clone())
 }
 
 fn proposer(node: &Arc<Handle>) -> Proposer {
@@ -243,5 +251,5 @@ fn proposer(node: &Arc<Handle>) -> Proposer {
 }
 
 fn gate(node: &Handle) -> LeaderGate {
-    LeaderGate::new(node.group.clone(), node.log.clone(), node.published.clone())
+    LeaderGate::new(node.group.clone(), node.log.clone(), node.applied_state.clone())
 }

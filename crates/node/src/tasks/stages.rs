@@ -8,8 +8,8 @@ use crate::background::StateWatch;
 pub async fn run(mut watch: StateWatch, node: NodeId) {
     let mut previous = watch.catalog();
     while watch.changed().await {
-        let facts = watch.state.facts();
-        for (id, change, upgrade) in facts.catalog.upgrades() {
+        let summary = watch.state.summary();
+        for (id, change, upgrade) in summary.catalog.upgrades() {
             if previous
                 .changes
                 .get(&id)
@@ -19,7 +19,7 @@ pub async fn run(mut watch: StateWatch, node: NodeId) {
             }
             info!(
                 node = %node,
-                index = %facts.applied,
+                index = %summary.applied,
                 change = %id,
                 application = upgrade.application,
                 version = %upgrade.to,
@@ -32,6 +32,6 @@ pub async fn run(mut watch: StateWatch, node: NodeId) {
                 }
             }
         }
-        previous = facts.catalog.clone();
+        previous = summary.catalog.clone();
     }
 }

@@ -53,13 +53,13 @@ struct Applying {
     applier_sender: mpsc::UnboundedSender<ApplierMessage>,
     group: Group,
     shared: Arc<RwLock<SharedState>>,
-    upkeep: Maintenance,
+    maintenance: Maintenance,
     log: Log,
     applied_bytes: Arc<AtomicU64>,
     streams: StreamReader,
     queue: Queue,
     clocks: Clocks,
-    measures: Arc<Metrics>,
+    metrics: Arc<Metrics>,
     followers: Followers,
     fitness: Fitness,
 }
@@ -72,20 +72,20 @@ pub async fn start(
     peer_listener: Box<dyn Listener>,
 ) -> Result<Node, StartError> {
     let (lock, opened) = open::open(&config, &environment, &*backend, &*peer_listener).await?;
-    let (identity, lifecycle, parts) = (opened.identity, opened.condition, opened.parts);
-    let log = parts.log.clone();
-    let published = Arc::new(AppliedState::default());
-    published.publish(facts_of(&parts.held.machine));
+    let (identity, lifecycle, stores) = (opened.identity, opened.lifecycle, opened.stores);
+    let log = stores.log.clone();
+    let applied_state = Arc::new(AppliedState::default());
+    applied_state.publish(summary_of(&stores.shared.machine));
     let metrics = Arc::new(Metrics::new(identity.node, environment.clock.clone()));
     let peers = Peers::new(
         environment.clone(),
         identity.cluster,
         config.peer_address.clone(),
-        published.clone(),
+        applied_state.clone(),
         metrics.clone(),
     )
     .with_level_max(config.level_max);
-    let applying = start_applying(&config, &environment, parts, &peers, &published, &lifecycle).await?;
+    let applying = start_applying(&config, &environment, stores, &peers, &applied_state, &lifecycle).await?;
     let leader = LeaderCalls::new(peers.clone(), applying.group.clone());
     let disk_space = DiskSpace::new(config.upkeep.disk_reserve_bytes);
     disk_space.record(lifecycle.free_bytes());
@@ -95,7 +95,7 @@ pub async fn start(
         identity,
         &applying,
         &leader,
-        &published,
+        &applied_state,
         &disk_space,
     );
     let server = Server {
@@ -105,13 +105,13 @@ pub async fn start(
             cluster: handle.clone(),
             group: applying.group.clone(),
             leader: leader.clone(),
-            upkeep: applying.upkeep.clone(),
+            maintenance: applying.maintenance.clone(),
             batches: Batches::new(environment.clone(), handle.clone()),
             environment: environment.clone(),
             followers: applying.followers.clone(),
             fitness: applying.fitness.clone(),
         }),
-        stop: published.clone(),
+        stop: applied_state.clone(),
     };
     environment.spawn("peer server", server.run(peer_listener));
     if opened.founding {
@@ -119,7 +119,7 @@ pub async fn start(
         founded.map_err(StartError::Store)?;
     }
     let observed = Arc::new(Observed {
-        measures: metrics,
+        metrics,
         handle: handle.clone(),
         log: log.clone(),
         queue: applying.queue.clone(),
@@ -137,11 +137,11 @@ pub async fn start(
         observed,
         handle,
         environment,
-        upkeep: applying.upkeep,
+        maintenance: applying.maintenance,
         applier_sender: applying.applier_sender,
         log,
-        condition: lifecycle,
-        endings: Mutex::new(Some(opened.endings)),
+        lifecycle,
+        exit_reasons: Mutex::new(Some(opened.exit_reasons)),
         _lock: lock,
     })
 }
@@ -173,70 +173,70 @@ fn register_of(config: &Config, nonce: u64) -> RegisterNode {
 async fn start_applying(
     config: &Config,
     environment: &Environment,
-    parts: open::Stores,
+    stores: open::Stores,
     peers: &Peers,
-    published: &Arc<AppliedState>,
+    applied_state: &Arc<AppliedState>,
     lifecycle: &Lifecycle,
 ) -> Result<Applying, StartError> {
     let open::Stores {
         log,
-        held,
+        shared,
         streams,
         retained,
-    } = parts;
-    let ((members, sums), reader) = (load_node_rows(&held)?, streams.reader());
-    let (flushed, queue) = (Arc::new(Progress::default()), Queue::new(peers.measures().clone()));
+    } = stores;
+    let ((members, sums), reader) = (load_node_rows(&shared)?, streams.reader());
+    let (flushed, queue) = (Arc::new(Progress::default()), Queue::new(peers.metrics().clone()));
     flushed.set(log.flushed().unwrap_or_default());
     let group = GroupParts {
         peers: peers.clone(),
         log: log.clone(),
         flushed: flushed.clone(),
         queue: queue.clone(),
-        applied: term_of(&log, held.machine.applied()),
+        applied: term_of(&log, shared.machine.applied()),
         members: members.as_ref().map(|row| row.0.clone()),
         retained: retained.clone(),
         log_keep_entries: config.upkeep.log_keep_entries,
         campaigns: lifecycle.votes_from().is_none(),
-        measures: peers.measures().clone(),
+        metrics: peers.metrics().clone(),
     };
     let group = Group::start(group).await.map_err(StartError::Store)?;
-    let (held, applied_bytes) = (Arc::new(RwLock::new(held)), Arc::<AtomicU64>::default());
+    let (shared, applied_bytes) = (Arc::new(RwLock::new(shared)), Arc::<AtomicU64>::default());
     let applier = Applier {
         environment: environment.clone(),
-        shared: held.clone(),
+        shared: shared.clone(),
         streams,
         log: log.clone(),
         flushed,
-        published: published.clone(),
+        applied_state: applied_state.clone(),
         queue: queue.clone(),
         applications: config.registry.host(),
         converter: config.registry.host(),
         rehearsal: RehearsalHost::new(peers.node(), &config.registry),
         level_max: config.level_max,
-        level_recorded: held.read().machine.catalog().cluster.level,
+        level_recorded: shared.read().machine.catalog().cluster.level,
         members,
-        quarantine: quarantine_of(lifecycle, held.read().machine.applied())?,
+        quarantine: quarantine_of(lifecycle, shared.read().machine.applied())?,
         park_reason: None,
-        measures: peers.measures().clone(),
+        metrics: peers.metrics().clone(),
         checkpoint_after: checkpoint_after(peers.node()),
         sums,
-        keeper: retained.keeper().clone(),
+        snapshot_store: retained.snapshot_store().clone(),
         applied_bytes: applied_bytes.clone(),
     };
     let (sender, receiver) = mpsc::unbounded_channel();
-    let upkeep = upkeep_of(environment, peers, retained, lifecycle, published, &sender);
+    let maintenance = maintenance_of(environment, peers, retained, lifecycle, applied_state, &sender);
     run_applier(environment, applier, sender.clone(), receiver, lifecycle);
     Ok(Applying {
         applier_sender: sender,
         group,
-        shared: held,
-        upkeep,
+        shared,
+        maintenance,
         log,
         applied_bytes,
         streams: reader,
         queue,
-        clocks: Clocks::new(peers.node(), environment.clock.clone(), published.clone()),
-        measures: peers.measures().clone(),
+        clocks: Clocks::new(peers.node(), environment.clock.clone(), applied_state.clone()),
+        metrics: peers.metrics().clone(),
         followers: Followers::default(),
         fitness: Fitness::default(),
     })
@@ -252,12 +252,12 @@ fn quarantine_of(lifecycle: &Lifecycle, applied: Index) -> Result<Quarantine, St
     Quarantine::read(lifecycle, applied).map_err(|error| store_error(unusable(&error)))
 }
 
-fn upkeep_of(
+fn maintenance_of(
     environment: &Environment,
     peers: &Peers,
     retention: ReplayRetention,
     lifecycle: &Lifecycle,
-    published: &Arc<AppliedState>,
+    applied_state: &Arc<AppliedState>,
     sender: &mpsc::UnboundedSender<ApplierMessage>,
 ) -> Maintenance {
     let owner = (peers.cluster(), peers.node());
@@ -267,7 +267,7 @@ fn upkeep_of(
         owner,
         retention,
         lifecycle.clone(),
-        published.clone(),
+        applied_state.clone(),
         sender.clone(),
     )
 }
@@ -323,7 +323,7 @@ fn start_handle(
     identity: StoredIdentity,
     applying: &Applying,
     leader: &LeaderCalls,
-    published: &Arc<AppliedState>,
+    applied_state: &Arc<AppliedState>,
     disk_space: &DiskSpace,
 ) -> Arc<Handle> {
     let readers = Readers::start(
@@ -331,8 +331,8 @@ fn start_handle(
         &applying.shared,
         &config.registry,
         &applying.streams,
-        applying.upkeep.condition(),
-        published,
+        applying.maintenance.condition(),
+        applied_state,
         &applying.clocks,
     );
     let fresh = leader.clone();
@@ -344,23 +344,23 @@ fn start_handle(
         }
     });
     let (events, events_in) = mpsc::unbounded_channel();
-    let metrics = applying.measures.clone();
+    let metrics = applying.metrics.clone();
     let driver = Driver::new(
         environment.clone(),
         applying.group.clone(),
         events_in,
         events.clone(),
         applying.clocks.clone(),
-        published.clone(),
+        applied_state.clone(),
         metrics.clone(),
     );
     environment.spawn("driver", driver.run());
     let copies = Copies::new(
         environment.clone(),
         (identity.cluster, identity.node),
-        applying.upkeep.clone(),
+        applying.maintenance.clone(),
         applying.log.clone(),
-        published.clone(),
+        applied_state.clone(),
     );
     Arc::new(Handle {
         node: identity.node,
@@ -368,18 +368,18 @@ fn start_handle(
         group: applying.group.clone(),
         events,
         admission: Admission::default(),
-        published: published.clone(),
-        group_changed: watch_group(environment, &applying.group, published, &metrics),
+        applied_state: applied_state.clone(),
+        group_changed: watch_group(environment, &applying.group, applied_state, &metrics),
         readers,
         clocks: applying.clocks.clone(),
         freshness,
         streams: applying.streams.clone(),
         stopping: AtomicBool::new(false),
-        upkeep: applying.upkeep.clone(),
+        maintenance: applying.maintenance.clone(),
         copies,
         leader: leader.clone(),
         disk_space: disk_space.clone(),
-        measures: metrics,
+        metrics,
         log: applying.log.clone(),
         followers: applying.followers.clone(),
         fitness: applying.fitness.clone(),
@@ -392,7 +392,7 @@ fn store_error(error: impl std::fmt::Display) -> StartError {
     StartError::Store(error.to_string())
 }
 
-fn facts_of(machine: &Machine) -> AppliedSummary {
+fn summary_of(machine: &Machine) -> AppliedSummary {
     AppliedSummary {
         applied: machine.applied(),
         time: machine.time(),

@@ -31,7 +31,7 @@ use crate::storage::snapshots::{SnapshotStore, StorageProblem};
 pub struct Stores {
     pub log: Log,
     /// The state machine and its tables.
-    pub held: SharedState,
+    pub shared: SharedState,
     pub streams: Streams,
     /// The snapshots, and the data retained for replay.
     pub retained: ReplayRetention,
@@ -44,11 +44,11 @@ pub struct Opened {
     /// Whether the node must bootstrap a new cluster.
     pub founding: bool,
     /// The node's lifecycle state and local metadata.
-    pub condition: Lifecycle,
+    pub lifecycle: Lifecycle,
     /// Receives the reason when the node decides to stop or restart itself.
-    pub endings: mpsc::UnboundedReceiver<ExitReason>,
+    pub exit_reasons: mpsc::UnboundedReceiver<ExitReason>,
     /// The stores in the directory.
-    pub parts: Stores,
+    pub stores: Stores,
 }
 
 /// The reason that the stores could not be opened.
@@ -100,10 +100,10 @@ pub async fn open(
     sync_data_directory(&*disk, &config.data)?;
     let (identity, founding) = identity::load_or_create(config, environment, listener).await?;
     let read = Lifecycle::read(disk, &config.data);
-    let (condition, endings) = read.map_err(|error| StartError::Store(unusable(&error)))?;
-    let site = RepairContext {
+    let (lifecycle, exit_reasons) = read.map_err(|error| StartError::Store(unusable(&error)))?;
+    let context = RepairContext {
         environment,
-        lifecycle: &condition,
+        lifecycle: &lifecycle,
         identity: Identity {
             cluster: identity.cluster,
             node: identity.node,
@@ -111,12 +111,12 @@ pub async fn open(
         log: config.log,
         backend,
     };
-    require_log(&site)?;
+    require_log(&context)?;
     let mut rebuilt = 0;
-    let parts = loop {
-        repair(&site, &identity).await?;
-        match open_stores(config, &site).await {
-            Ok(parts) => break parts,
+    let stores = loop {
+        repair(&context, &identity).await?;
+        match open_stores(config, &context).await {
+            Ok(stores) => break stores,
             Err(OpenError::Other(error)) => return Err(error),
             Err(OpenError::Damaged(reason)) if rebuilt == REBUILDS_MAX => {
                 return Err(StartError::Store(format!(
@@ -128,54 +128,54 @@ pub async fn open(
             Err(OpenError::Damaged(reason)) => {
                 rebuilt += 1;
                 let repair = Some(Repair::Rebuild { reason });
-                condition
+                lifecycle
                     .update_notes(|notes| notes.repair = repair)
                     .map_err(StartError::Store)?;
             }
         }
     };
     // An installed snapshot can have a higher level than the data that it replaced.
-    let level = parts.held.machine.catalog().cluster.level;
+    let level = stores.shared.machine.catalog().cluster.level;
     store::format::identity::raise(&*environment.disk, &config.data, level)
         .map_err(|error| StartError::Store(unusable(&error)))?;
-    if let Err(error) = check_before_serving(config, environment, listener, &identity, &condition, &parts).await {
-        parts.log.shutdown().await;
+    if let Err(error) = check_before_serving(config, environment, listener, &identity, &lifecycle, &stores).await {
+        stores.log.shutdown().await;
         return Err(error);
     }
     let opened = Opened {
         identity,
         founding,
-        condition,
-        endings,
-        parts,
+        lifecycle,
+        exit_reasons,
+        stores,
     };
     Ok((lock, opened))
 }
 
 /// Fails if the log is missing. Every node that has an identity also has a log. A node that lost its log has forgotten
 /// its vote and the entries that it acknowledged, so it must not vote again.
-fn require_log(site: &RepairContext<'_>) -> Result<(), StartError> {
-    let directory = site.lifecycle.data().join("log");
+fn require_log(context: &RepairContext<'_>) -> Result<(), StartError> {
+    let directory = context.lifecycle.data().join("log");
     let exists =
-        log::exists(&*site.environment.disk, &directory).map_err(|error| StartError::Store(error.to_string()))?;
+        log::exists(&*context.environment.disk, &directory).map_err(|error| StartError::Store(error.to_string()))?;
     // A pending full rebuild from the other members may already have deleted the log.
-    if exists || matches!(site.lifecycle.notes().repair, Some(Repair::RebuildAll { .. })) {
+    if exists || matches!(context.lifecycle.notes().repair, Some(Repair::RebuildAll { .. })) {
         return Ok(());
     }
-    Err(lost_log(site))
+    Err(lost_log(context))
 }
 
-fn lost_log(site: &RepairContext<'_>) -> StartError {
-    let data = site.lifecycle.data();
+fn lost_log(context: &RepairContext<'_>) -> StartError {
+    let data = context.lifecycle.data();
     let reason = format!(
         "{} is the data directory of node {}, but its log is missing. The node acknowledged the entries in that \
              log, so it must not vote without them: acknowledged commands could be lost. If the files were moved, \
              move them back. Otherwise, add the node as a new member, with an empty directory (--data) and the peer \
              address of a member (--join)",
         data.display(),
-        site.identity.node
+        context.identity.node
     );
-    StartError::Store(if site.lifecycle.knows_others(site.identity.node) {
+    StartError::Store(if context.lifecycle.knows_others(context.identity.node) {
         report_log_damage(data, &reason)
     } else {
         format!("{reason}; or restore a backup (seachange restore)")
@@ -188,18 +188,18 @@ async fn check_before_serving(
     environment: &Environment,
     listener: &dyn Listener,
     identity: &StoredIdentity,
-    condition: &Lifecycle,
-    parts: &Stores,
+    lifecycle: &Lifecycle,
+    stores: &Stores,
 ) -> Result<(), StartError> {
-    require_complete_recovery(config, &parts.log, identity)?;
-    let catalog = parts.held.machine.catalog();
+    require_complete_recovery(config, &stores.log, identity)?;
+    let catalog = stores.shared.machine.catalog();
     let registered = catalog.cluster.nodes.get(&identity.node);
     let registered = registered.map(|node| node.peer_address.clone());
-    check_and_record_address(config, environment, listener, identity, condition, registered).await?;
-    if recovery::ends_with_recovery(&parts.log) {
+    check_and_record_address(config, environment, listener, identity, lifecycle, registered).await?;
+    if recovery::ends_with_recovery(&stores.log) {
         return Ok(());
     }
-    let checked = stale_copy_check::check(environment, listener, identity, catalog, &parts.log, condition).await;
+    let checked = stale_copy_check::check(environment, listener, identity, catalog, &stores.log, lifecycle).await;
     checked.map_err(StartError::Store)
 }
 
@@ -221,17 +221,17 @@ async fn check_and_record_address(
     environment: &Environment,
     listener: &dyn Listener,
     identity: &StoredIdentity,
-    condition: &Lifecycle,
+    lifecycle: &Lifecycle,
     registered: Option<String>,
 ) -> Result<(), StartError> {
-    let recorded = condition.notes().peers.remove(&identity.node);
+    let recorded = lifecycle.notes().peers.remove(&identity.node);
     // Earlier releases recorded only the addresses of the other members.
     let before = recorded.or(registered).filter(|before| !before.is_empty());
     if let Some(before) = before.filter(|before| *before != config.peer_address) {
         identity::require_not_running(config, environment, listener, identity, &before).await?;
     }
     let here = config.peer_address.clone();
-    condition
+    lifecycle
         .update_notes(|notes| drop(notes.peers.insert(identity.node, here)))
         .map_err(StartError::Store)
 }
@@ -280,24 +280,24 @@ async fn wait_for_disk_space(config: &Config, environment: &Environment) {
 }
 
 /// Performs the repair that the local metadata requests. Fails if a member reports that this node was removed.
-async fn repair(site: &RepairContext<'_>, identity: &StoredIdentity) -> Result<(), StartError> {
+async fn repair(context: &RepairContext<'_>, identity: &StoredIdentity) -> Result<(), StartError> {
     let hello = Hello::new(identity.cluster, identity.node);
-    let dismissed = wait_for_removal(site, &hello);
-    let repairing = run_pending_repair(site, &hello);
+    let dismissed = wait_for_removal(context, &hello);
+    let repairing = run_pending_repair(context, &hello);
     futures::pin_mut!(repairing, dismissed);
     match futures::future::select(repairing, dismissed).await {
         futures::future::Either::Left((done, _)) => done.map_err(StartError::Store),
-        futures::future::Either::Right((why, _)) => Err(StartError::Removed(removal(&why, site.lifecycle.data()))),
+        futures::future::Either::Right((why, _)) => Err(StartError::Removed(removal(&why, context.lifecycle.data()))),
     }
 }
 
 /// Completes when a member reports that this node was removed from the cluster. A removed node can never obtain a
 /// snapshot.
-async fn wait_for_removal(site: &RepairContext<'_>, hello: &Hello) -> String {
+async fn wait_for_removal(context: &RepairContext<'_>, hello: &Hello) -> String {
     loop {
-        site.environment.sleep(REBUILD_RETRY).await;
-        for address in site.lifecycle.notes().peers.values() {
-            let called = peer::connect(site.environment, address, hello).await;
+        context.environment.sleep(REBUILD_RETRY).await;
+        for address in context.lifecycle.notes().peers.values() {
+            let called = peer::connect(context.environment, address, hello).await;
             let why = called.err().and_then(|error| Dismissed::of(&error));
             if let Some(why) = why {
                 return why;
@@ -306,48 +306,48 @@ async fn wait_for_removal(site: &RepairContext<'_>, hello: &Hello) -> String {
     }
 }
 
-async fn run_pending_repair(site: &RepairContext<'_>, hello: &Hello) -> Result<(), String> {
-    match site.lifecycle.notes().repair {
+async fn run_pending_repair(context: &RepairContext<'_>, hello: &Hello) -> Result<(), String> {
+    match context.lifecycle.notes().repair {
         None => Ok(()),
         Some(Repair::Install) => {
-            let bundle = Bundle::at(&site.lifecycle.data().join(INCOMING));
-            match install(site, &bundle, LogHandling::Keep).await {
+            let bundle = Bundle::at(&context.lifecycle.data().join(INCOMING));
+            match install(context, &bundle, LogHandling::Keep).await {
                 Ok(_) => Ok(()),
                 // The existing data is unchanged, and the leader will offer its snapshot again.
                 Err(why) => {
                     warn!(why, "cannot install the received snapshot");
-                    site.lifecycle.update_notes(|notes| notes.repair = None)
+                    context.lifecycle.update_notes(|notes| notes.repair = None)
                 }
             }
         }
-        Some(Repair::Rebuild { reason }) => rebuild(site, hello, &reason, false).await,
-        Some(Repair::RebuildAll { reason }) => rebuild(site, hello, &reason, true).await,
+        Some(Repair::Rebuild { reason }) => rebuild(context, hello, &reason, false).await,
+        Some(Repair::RebuildAll { reason }) => rebuild(context, hello, &reason, true).await,
     }
 }
 
-async fn open_stores(config: &Config, site: &RepairContext<'_>) -> Result<Stores, OpenError> {
-    let opened = site.open_log().map_err(other)?;
+async fn open_stores(config: &Config, context: &RepairContext<'_>) -> Result<Stores, OpenError> {
+    let opened = context.open_log().map_err(other)?;
     for warning in opened.warnings {
         warn!("{warning}");
     }
     let log = opened.log;
-    match open_rest(config, site, &log) {
-        Ok(parts) => Ok(parts),
+    match open_rest(config, context, &log) {
+        Ok(stores) => Ok(stores),
         Err(fault) => {
             // The log is reopened after the other stores have been repaired.
             log.shutdown().await;
             if let OpenError::Damaged(reason) = &fault {
-                site.lifecycle.log_data_damage(reason);
+                context.lifecycle.log_data_damage(reason);
             }
             Err(fault)
         }
     }
 }
 
-fn open_rest(config: &Config, site: &RepairContext<'_>, log: &Log) -> Result<Stores, OpenError> {
-    let (environment, condition) = (site.environment, site.lifecycle);
-    let directory = condition.state_directory(condition.notes().generation);
-    let backend = (site.backend)(&directory).map_err(|error| match error {
+fn open_rest(config: &Config, context: &RepairContext<'_>, log: &Log) -> Result<Stores, OpenError> {
+    let (environment, lifecycle) = (context.environment, context.lifecycle);
+    let directory = lifecycle.state_directory(lifecycle.notes().generation);
+    let backend = (context.backend)(&directory).map_err(|error| match error {
         state::Error::Damaged { .. } => OpenError::Damaged(error.to_string()),
         state::Error::Format(error) => other(unusable(&error)),
         state::Error::Store { .. } => other(error),
@@ -364,8 +364,8 @@ fn open_rest(config: &Config, site: &RepairContext<'_>, log: &Log) -> Result<Sto
             "the state is at entry {applied}, but the log begins after entry {purged}: a checkpoint was lost"
         )));
     }
-    if log.last().is_none() && once_had_entries(site, log) {
-        return Err(OpenError::Other(lost_log(site)));
+    if log.last().is_none() && once_had_entries(context, log) {
+        return Err(OpenError::Other(lost_log(context)));
     }
     // An entry is applied only after it is durable in the log, so the missing entries were acknowledged and then lost.
     let last = log.last().map(|(last, _)| last).unwrap_or_default();
@@ -391,52 +391,58 @@ fn open_rest(config: &Config, site: &RepairContext<'_>, log: &Log) -> Result<Sto
         | streams::Error::Order { .. }
         | streams::Error::Disk { .. } => other(error),
     })?;
-    let keeper = SnapshotStore::open(environment.disk.clone(), &config.data, site.identity.cluster).map_err(other)?;
-    keeper.forget_after(applied).map_err(other)?;
-    let held = SharedState { machine, state };
-    let helps = |purged| keeper.newest().is_some_and(|newest| newest.index >= purged);
+    let snapshot_store =
+        SnapshotStore::open(environment.disk.clone(), &config.data, context.identity.cluster).map_err(other)?;
+    snapshot_store.forget_after(applied).map_err(other)?;
+    let shared = SharedState { machine, state };
+    let helps = |purged| snapshot_store.newest().is_some_and(|newest| newest.index >= purged);
     if log.purged().is_some_and(|(purged, _)| !helps(purged)) {
-        first_snapshot(&held, &streams, log, &keeper)?;
+        first_snapshot(&shared, &streams, log, &snapshot_store)?;
     }
     // Retention must be set up before the Raft library purges any entries.
-    let retained = ReplayRetention::new(log.clone(), keeper, config.upkeep.replay_keep_bytes);
+    let retained = ReplayRetention::new(log.clone(), snapshot_store, config.upkeep.replay_keep_bytes);
     if retained.is_enabled() {
-        retained.update(held.machine.catalog()).map_err(other)?;
+        retained.update(shared.machine.catalog()).map_err(other)?;
     }
     Ok(Stores {
         log: log.clone(),
-        held,
+        shared,
         streams,
         retained,
     })
 }
 
 /// Returns whether there is evidence that a log that is now empty once contained entries.
-fn once_had_entries(site: &RepairContext<'_>, log: &Log) -> bool {
+fn once_had_entries(context: &RepairContext<'_>, log: &Log) -> bool {
     // The node learns of other members only from the log. A node that has just joined can learn that an entry is
     // committed before it has written that entry, but the founding node cannot.
-    let founder = site.identity.node == NodeId(1);
-    site.lifecycle.knows_others(site.identity.node) || founder && log.knew_committed()
+    let founder = context.identity.node == NodeId(1);
+    context.lifecycle.knows_others(context.identity.node) || founder && log.knew_committed()
 }
 
 /// Creates a snapshot of the current state. The Raft library requires that a node with a purged log has a snapshot from
 /// which the log continues.
-fn first_snapshot(held: &SharedState, streams: &Streams, log: &Log, keeper: &SnapshotStore) -> Result<(), OpenError> {
+fn first_snapshot(
+    shared: &SharedState,
+    streams: &Streams,
+    log: &Log,
+    snapshot_store: &SnapshotStore,
+) -> Result<(), OpenError> {
     info!("creating a snapshot: the log was purged, and no snapshot covers the purged entries");
-    let backend = held.state.backend();
-    let members = checkpoint::load_members(&held.state).map_err(|error| match error {
+    let backend = shared.state.backend();
+    let members = checkpoint::load_members(&shared.state).map_err(|error| match error {
         StateError::Damaged(_) => OpenError::Damaged(error.to_string()),
         StateError::Failed(_) => other(error),
     })?;
-    let index = held.machine.applied();
+    let index = shared.machine.applied();
     let plan = Plan {
         index,
         term: log.term_at(index).unwrap_or_default(),
-        digest: held.machine.digest(),
+        digest: shared.machine.digest(),
         members: members.map(|members| members.to_bytes()).unwrap_or_default().into(),
         streams: streams.listing(),
     };
-    match keeper.make(&plan, &*backend.view()) {
+    match snapshot_store.make(&plan, &*backend.view()) {
         Ok(_) => Ok(()),
         Err(StorageProblem::Damaged(reason)) => Err(OpenError::Damaged(reason)),
         Err(error @ (StorageProblem::LogDamaged(_) | StorageProblem::Failed(_))) => Err(other(error)),

@@ -17,7 +17,7 @@ use tracing::warn;
 use crate::limits::STALE_COPY_CHECK_TIMEOUT;
 use crate::peer;
 use crate::peer::frames::{self, Frame, Hello, Kind};
-use crate::peer::messages::Front;
+use crate::peer::messages::LogEnd;
 use crate::peer::startup_listener::StartupListener;
 use crate::raft;
 use crate::state::lifecycle::Lifecycle;
@@ -32,7 +32,7 @@ type Addresses = BTreeMap<NodeId, String>;
 #[derive(Default)]
 struct Reports {
     /// The last entry that this node is known to have acknowledged.
-    held: Index,
+    acknowledged: Index,
     /// The current term of each member that responded.
     terms: BTreeMap<NodeId, Term>,
     /// The latest term in which a member accepted this node as leader, and the last entry in that member's log.
@@ -53,17 +53,17 @@ pub async fn check(
     identity: &StoredIdentity,
     catalog: &Catalog,
     log: &Log,
-    condition: &Lifecycle,
+    lifecycle: &Lifecycle,
 ) -> Result<(), String> {
     // The checkpoint can be older than the node's local metadata, and can list no members at all.
     let registered = catalog.cluster.nodes.iter();
     let registered = registered.map(|(node, member)| (*node, member.peer_address.clone()));
-    let mut members: Addresses = registered.chain(condition.notes().peers).collect();
+    let mut members: Addresses = registered.chain(lifecycle.notes().peers).collect();
     members.remove(&identity.node);
     let (last, last_term) = log.last().unwrap_or_default();
     let saved_term = log.read_vote().map(|vote| vote.term).unwrap_or_default();
     let disk = &*environment.disk;
-    let marker = condition.data().join(TERM_UNCERTAIN_FILE);
+    let marker = lifecycle.data().join(TERM_UNCERTAIN_FILE);
     let disk_error = |error: std::io::Error| format!("{}: {error}", marker.display());
     let mut reports = Reports::default();
     let gathering = async {
@@ -72,10 +72,12 @@ pub async fn check(
             reports.ask_members(environment, identity, &members).await;
             // Followers do not track their leader's log. But a leader saves its term before it leads.
             let forgotten = reports.led.filter(|(term, _)| *term > saved_term);
-            let held = forgotten.map_or(reports.held, |(_, index)| reports.held.max(index).max(last.next()));
-            if held > last.max(condition.votes_from().unwrap_or_default()) {
+            let acknowledged = forgotten.map_or(reports.acknowledged, |(_, index)| {
+                reports.acknowledged.max(index).max(last.next())
+            });
+            if acknowledged > last.max(lifecycle.votes_from().unwrap_or_default()) {
                 warn!(
-                    %held,
+                    held = %acknowledged,
                     %last,
                     "the data directory is an older copy; this node does not vote until its log has caught up. \
                          If the other voters do not form a quorum, as in a cluster of two, run `seachange recover` on \
@@ -83,7 +85,7 @@ pub async fn check(
                 );
                 // Both are saved before waiting, because the member that detected the copy may be down at the next start.
                 disk.write_whole(&marker, &[]).map_err(disk_error)?;
-                condition.update_notes(|notes| notes.votes_from = Some(held))?;
+                lifecycle.update_notes(|notes| notes.votes_from = Some(acknowledged))?;
             }
             if !disk.exists(&marker).map_err(disk_error)? {
                 return Ok::<bool, String>(false);
@@ -112,7 +114,7 @@ pub async fn check(
     if is_copy {
         let removed = disk.remove_file(&marker);
         removed
-            .and_then(|()| disk.sync_dir(condition.data()))
+            .and_then(|()| disk.sync_dir(lifecycle.data()))
             .map_err(disk_error)?;
     }
     Ok(())
@@ -121,8 +123,8 @@ pub async fn check(
 impl Reports {
     async fn ask_members(&mut self, environment: &Environment, identity: &StoredIdentity, members: &Addresses) {
         let requests = members.values().map(|address| report(environment, address, identity));
-        for (node, (held, probed)) in members.keys().zip(join_all(requests).await) {
-            self.held = self.held.max(held.unwrap_or_default());
+        for (node, (acknowledged, probed)) in members.keys().zip(join_all(requests).await) {
+            self.acknowledged = self.acknowledged.max(acknowledged.unwrap_or_default());
             let Some(probed) = probed else { continue };
             self.terms.insert(*node, probed.term);
             if probed.leader == Some(identity.node) {
@@ -134,11 +136,11 @@ impl Reports {
     /// Returns whether a leader confirmed its term with a quorum. The leader may have joined after the copy was made.
     async fn ask_leader(&mut self, environment: &Environment, identity: &StoredIdentity, members: &Addresses) -> bool {
         let requests = members.values().map(|address| async move {
-            let leader = call(environment, address, identity, Kind::WhoLeads, Vec::new()).await;
+            let leader = call(environment, address, identity, Kind::LeaderAddress, Vec::new()).await;
             let leader = leader.and_then(|leader| String::from_bytes(&leader).ok());
             let leader = leader.as_ref().unwrap_or(address);
-            let front = call(environment, leader, identity, Kind::Front, Vec::new()).await?;
-            Some(Front::from_bytes(&front).ok()?.term)
+            let log_end = call(environment, leader, identity, Kind::LogEnd, Vec::new()).await?;
+            Some(LogEnd::from_bytes(&log_end).ok()?.term)
         });
         self.confirmed = join_all(requests).await.into_iter().flatten().max();
         self.confirmed.is_some()
@@ -165,19 +167,26 @@ async fn report(
     address: &str,
     identity: &StoredIdentity,
 ) -> (Option<Index>, Option<raft::Probed>) {
-    let held = async {
+    let acknowledged = async {
         // Release 0.1.0 does not know this request.
         if identity.level < Feature::Members.level() {
             return None;
         }
-        let response = call(environment, address, identity, Kind::Held, identity.node.to_bytes()).await?;
+        let response = call(
+            environment,
+            address,
+            identity,
+            Kind::LastStored,
+            identity.node.to_bytes(),
+        )
+        .await?;
         Index::from_bytes(&response).ok()
     };
     let term = async {
         let probe = raft::term_probe(identity.node);
         raft::probed(&call(environment, address, identity, Kind::PreVote, probe).await?)
     };
-    join(held, term).await
+    join(acknowledged, term).await
 }
 
 async fn call(
@@ -193,7 +202,7 @@ async fn call(
         let body = body.into();
         frames::write(&mut stream, &Frame { kind, id: 1, body }).await.ok()?;
         let response = frames::read(&mut stream).await.ok()??;
-        (response.kind == Kind::Answer).then_some(response.body)
+        (response.kind == Kind::Response).then_some(response.body)
     };
     timeout(environment, STALE_COPY_CHECK_TIMEOUT, exchange).await.ok()?
 }
@@ -209,10 +218,11 @@ mod tests {
 
     const CLUSTER: ClusterId = ClusterId(5);
 
-    /// Plays node 2, which knows that node 1 held `held`, and reports `term` if there is one. It leads in term 12.
+    /// Plays node 2, which knows that node 1 stored the entries up to `acknowledged`, and reports `term` if there is
+    /// one. It leads in term 12.
     async fn member(
         listener: Box<dyn Listener>,
-        held: Index,
+        acknowledged: Index,
         term: Option<Term>,
         leader: NodeId,
         environment: Environment,
@@ -231,16 +241,16 @@ mod tests {
                     .expect("sent");
                 let request = frames::read(&mut stream).await.expect("read").expect("a request");
                 let (kind, body) = match (request.kind, term) {
-                    (Kind::Held, _) => (Kind::Answer, held.to_bytes()),
+                    (Kind::LastStored, _) => (Kind::Response, acknowledged.to_bytes()),
                     // A committed vote for `leader`, not granted, and an empty log.
                     (Kind::PreVote, Some(term)) => {
                         let vote = [term.to_bytes(), leader.to_bytes(), true.to_bytes()].concat();
                         let rest = [false.to_bytes(), Index(0).to_bytes(), Term(0).to_bytes()].concat();
-                        (Kind::Answer, [vote, rest].concat())
+                        (Kind::Response, [vote, rest].concat())
                     }
-                    (Kind::Front, _) => {
-                        let (leader, term, last) = (NodeId(2), Term(12), held);
-                        (Kind::Answer, Front { leader, term, last }.to_bytes())
+                    (Kind::LogEnd, _) => {
+                        let (leader, term, last) = (NodeId(2), Term(12), acknowledged);
+                        (Kind::Response, LogEnd { leader, term, last }.to_bytes())
                     }
                     _ => (Kind::Failed, Vec::new()),
                 };
@@ -253,13 +263,13 @@ mod tests {
     }
 
     /// Starts node 1 with an empty log and a vote in term 3. Returns whether it may start, its voting bar and its vote.
-    async fn start(level: u16, held: u64, term: Option<u64>) -> Outcome {
-        start_under(NodeId(2), level, held, term).await
+    async fn start(level: u16, acknowledged: u64, term: Option<u64>) -> Outcome {
+        start_under(NodeId(2), level, acknowledged, term).await
     }
 
     type Outcome = (bool, Option<Index>, (Term, Option<NodeId>));
 
-    async fn start_under(leader: NodeId, level: u16, held: u64, term: Option<u64>) -> Outcome {
+    async fn start_under(leader: NodeId, level: u16, acknowledged: u64, term: Option<u64>) -> Outcome {
         let environment = real::environment();
         let here = environment.network.bind("127.0.0.1:0").await.expect("a port");
         let other = environment.network.bind("127.0.0.1:0").await.expect("a port");
@@ -273,7 +283,7 @@ mod tests {
         };
         environment.spawn(
             "member",
-            member(other, Index(held), term.map(Term), leader, environment.clone()),
+            member(other, Index(acknowledged), term.map(Term), leader, environment.clone()),
         );
         let catalog = Catalog {
             cluster: ClusterCatalog {
@@ -291,7 +301,8 @@ mod tests {
             level: Level(level),
         };
         let directory = tempfile::tempdir().expect("a directory");
-        let (condition, _endings) = Lifecycle::read(environment.disk.clone(), directory.path()).expect("its notes");
+        let (lifecycle, _exit_reasons) =
+            Lifecycle::read(environment.disk.clone(), directory.path()).expect("its notes");
         let options = LogOptions {
             segment_bytes: 64 << 10,
             ..LogOptions::default()
@@ -309,10 +320,10 @@ mod tests {
             committed: true,
         };
         log.save_vote(vote).expect("saved");
-        let checked = check(&environment, &*here, &identity, &catalog, &log, &condition).await;
+        let checked = check(&environment, &*here, &identity, &catalog, &log, &lifecycle).await;
         log.shutdown().await;
         let vote = log.read_vote().expect("a vote");
-        (checked.is_ok(), condition.votes_from(), (vote.term, vote.node))
+        (checked.is_ok(), lifecycle.votes_from(), (vote.term, vote.node))
     }
 
     #[tokio::test]

@@ -13,39 +13,39 @@ use crate::migration::Error;
 impl Copier {
     /// Copies the next events of the first stream that has any, in round-robin order. Returns the number of events.
     pub(super) async fn copy_events(&self, job: Job<'_>, reader: &mut Reader) -> Result<usize, Error> {
-        let there = self.connect_source(job.migration, reader).await?;
+        let source = self.connect_source(job.migration, reader).await?;
         let requested_at = self.watch.now();
-        let listed = there.streams().await.map_err(describe_error)?;
+        let listed = source.streams().await.map_err(describe_error)?;
         let (as_of, own) = (Index(listed.index), self.streams.streams());
         let streams = job.migration.plan.streams.iter().zip(&job.migration.streams);
         let streams: Vec<_> = streams.enumerate().collect();
         let turn = (reader.turn + 1) % streams.len().max(1);
         let in_turn = streams[turn..].iter().chain(&streams[..turn]);
-        for (position, (name, one)) in in_turn.copied() {
-            let ends = own.get(name).copied().unwrap_or_default();
+        for (position, (name, progress)) in in_turn.copied() {
+            let local = own.get(name).copied().unwrap_or_default();
             let known = listed.streams.iter().find(|known| known.name == *name);
             let (start, end) = known.map_or((0, 0), |known| (known.start, known.end));
-            let is_through = ends.end.0 == end;
-            let note = || {
+            let is_caught_up = local.end.0 == end;
+            let record_lag = || {
                 self.lags
                     .record(job.id, job.migration.tables.len() + position, requested_at)
             };
-            if is_through {
-                note();
+            if is_caught_up {
+                record_lag();
             }
             // With no new events, an entry is needed only to record the first catch-up or that the fence was reached.
-            if is_through && one.reached.is_some() && one.reached >= job.fence {
+            if is_caught_up && progress.reached.is_some() && progress.reached >= job.fence {
                 continue;
             }
             // A migration that replicates back from a successor continues the same stream, so it needs no check.
-            if one.taken == 0 && job.migration.plan.since.is_none() {
-                self.check_prefix(&there, name, ends, known).await?;
+            if progress.taken == 0 && job.migration.plan.since.is_none() {
+                self.check_prefix(&source, name, local, known).await?;
             }
-            let (from, events) = match ends.end.0 {
+            let (from, events) = match local.end.0 {
                 // The source trimmed the events in between before they were copied.
                 own if own < start => (start, Vec::new()),
-                from if is_through => (from, Vec::new()),
-                from => (from, read(&there, name, from).await?),
+                from if is_caught_up => (from, Vec::new()),
+                from => (from, read(&source, name, from).await?),
             };
             let reached = (from + events.len() as u64 >= end).then_some(as_of);
             let count = events.len();
@@ -58,7 +58,7 @@ impl Copier {
                 reached,
             });
             if self.propose_batch(body).await && reached.is_some() {
-                note();
+                record_lag();
             }
             return Ok(count.max(1));
         }
@@ -68,7 +68,7 @@ impl Copier {
     /// Verifies that the local stream is a prefix of the source stream, by comparing its last event.
     async fn check_prefix(
         &self,
-        there: &Admin,
+        source: &Admin,
         name: &str,
         own: StreamStatus,
         known: Option<&StreamRecord>,
@@ -100,7 +100,11 @@ impl Copier {
             return Ok(());
         }
         let page = self.streams.events(name.to_owned(), last, 1, None).await?;
-        let same = there.events(name, last.0, false).next().await.map_err(describe_error)?;
+        let same = source
+            .events(name, last.0, false)
+            .next()
+            .await
+            .map_err(describe_error)?;
         let is_same = page.events.first().zip(same).is_some_and(|(own, theirs)| {
             (own.time.0, &own.key, &own.value) == (theirs.time_ms, &theirs.key, &theirs.value)
         });
@@ -109,8 +113,8 @@ impl Copier {
 }
 
 /// Reads one batch of events, starting at offset `from`.
-async fn read(there: &Admin, name: &str, from: u64) -> Result<Vec<ImportedEvent>, Error> {
-    let mut reading = there.events(name, from, false);
+async fn read(source: &Admin, name: &str, from: u64) -> Result<Vec<ImportedEvent>, Error> {
+    let mut reading = source.events(name, from, false);
     let (mut events, mut bytes) = (Vec::new(), 0);
     while events.len() < ARRIVAL_ROWS && bytes < ARRIVAL_BYTES {
         let Some(event) = reading.next().await.map_err(describe_error)? else {

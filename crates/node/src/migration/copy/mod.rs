@@ -94,7 +94,7 @@ impl Copier {
     async fn copy_next(&self, readers: &mut Readers) -> bool {
         let catalog = self.watch.catalog();
         readers.retain(|(id, _), _| catalog.migrations().any(|(running, ..)| running == *id));
-        let mut some = false;
+        let mut has_copied = false;
         for (id, _, migration) in catalog
             .migrations()
             .filter(|(.., migration)| !migration.paused && !migration.plan.from.is_empty())
@@ -113,32 +113,32 @@ impl Copier {
                 ..Reader::default()
             };
             // Each reader has its own cursor in the log, so the readers can run concurrently.
-            let taking: Vec<(usize, Reader)> = job
+            let reads: Vec<(usize, Reader)> = job
                 .next(due, now)
                 .into_iter()
                 .map(|position| (position, readers.remove(&(id, position)).unwrap_or_else(new_reader)))
                 .collect();
-            let taking = taking.into_iter().map(|(position, mut reader)| async move {
-                let taken = if position < migration.plan.tables.len() {
+            let reads = reads.into_iter().map(|(position, mut reader)| async move {
+                let copied = if position < migration.plan.tables.len() {
                     self.copy_rows(job, position, &mut reader).await
                 } else {
                     self.copy_events(job, &mut reader).await
                 };
-                let some = self.record_result(job, &mut reader, taken).await;
-                (position, reader, some)
+                let has_copied = self.record_result(job, &mut reader, copied).await;
+                (position, reader, has_copied)
             });
-            for (position, reader, taken) in futures::future::join_all(taking).await {
+            for (position, reader, copied) in futures::future::join_all(reads).await {
                 readers.insert((id, position), reader);
-                some |= taken;
+                has_copied |= copied;
             }
         }
-        some
+        has_copied
     }
 
     /// Schedules the reader's next read, and records or clears its error. Returns whether any data was copied.
-    async fn record_result(&self, job: Job<'_>, reader: &mut Reader, taken: Result<usize, Error>) -> bool {
+    async fn record_result(&self, job: Job<'_>, reader: &mut Reader, copied: Result<usize, Error>) -> bool {
         let now = self.watch.now();
-        match taken {
+        match copied {
             Ok(count) => {
                 if std::mem::take(&mut reader.has_error) {
                     // The source is responding again, so clear the recorded problem.
@@ -165,7 +165,7 @@ impl Copier {
     /// Reads the next rows of a table and proposes them. Returns the number of records.
     async fn copy_rows(&self, job: Job<'_>, position: usize, reader: &mut Reader) -> Result<usize, Error> {
         let migration = job.migration;
-        let (spec, one) = (&migration.plan.tables[position], &migration.tables[position]);
+        let (spec, progress) = (&migration.plan.tables[position], &migration.tables[position]);
         let application = &migration.plan.application;
         if self.watch.catalog().active_version(application).is_none() {
             return Err(Error::Blocked(format!(
@@ -180,13 +180,13 @@ impl Copier {
         // Read at most one second's worth of rows.
         let rows_max = usize::try_from(job.rate()).unwrap_or(rows_max).clamp(1, rows_max);
         let batch = match reader.prefetched.take() {
-            Some((after, batch)) if after == one.cursor => batch?,
+            Some((after, batch)) if after == progress.cursor => batch?,
             _ => {
-                if reader.changes.is_none() || reader.cursor != one.cursor {
+                if reader.changes.is_none() || reader.cursor != progress.cursor {
                     let source = self.connect_source(migration, reader).await?;
                     (reader.fence, reader.requested_at) = (job.fence, self.watch.now());
-                    reader.changes = Some(self.open(&source, migration, spec, one).await?);
-                    reader.cursor.clone_from(&one.cursor);
+                    reader.changes = Some(self.open(&source, migration, spec, progress).await?);
+                    reader.cursor.clone_from(&progress.cursor);
                 }
                 read(reader, rows_max).await?
             }
@@ -194,27 +194,27 @@ impl Copier {
         if batch.is_last {
             self.lags.record(job.id, position, reader.requested_at);
         }
-        if batch.next == one.cursor && batch.reached <= one.reached {
+        if batch.next == progress.cursor && batch.reached <= progress.reached {
             return Ok(0);
         }
         let (rows, next) = (batch.rows.len(), batch.next.clone());
         let body = Body::TakeRows(ImportRows {
             change: job.id,
             table: position as u64,
-            after: one.cursor.clone(),
+            after: progress.cursor.clone(),
             rows: batch.rows,
             next: batch.next,
             reached: batch.reached,
         });
-        let read_on = async {
+        let prefetch = async {
             match reader.changes {
                 Some(_) => Some((next, read(reader, rows_max).await)),
                 None => None,
             }
         };
-        let (is_taken, ahead) = futures::join!(self.propose_batch(body), read_on);
-        reader.prefetched = ahead;
-        if !is_taken {
+        let (is_accepted, prefetched) = futures::join!(self.propose_batch(body), prefetch);
+        reader.prefetched = prefetched;
+        if !is_accepted {
             (reader.changes, reader.prefetched) = (None, None);
         }
         Ok(rows.max(1))
@@ -263,17 +263,17 @@ impl Copier {
         source: &Admin,
         migration: &Migration,
         spec: &MigrationTable,
-        one: &TableProgress,
+        progress: &TableProgress,
     ) -> Result<RowChanges, Error> {
         let application = &migration.plan.application;
         // The source must retain changes from before the first row is read.
-        if one.cursor.is_empty() {
+        if progress.cursor.is_empty() {
             // This writes to the source cluster, and the client may have been created long ago.
             self.remote.gate.confirm().await?;
             source.switch_feed(application, &spec.from, true).await?;
         }
         let parameters = RowChangesParameters {
-            cursor: Some(one.cursor.clone()).filter(|cursor| !cursor.is_empty()),
+            cursor: Some(progress.cursor.clone()).filter(|cursor| !cursor.is_empty()),
             ..RowChangesParameters::default()
         };
         Ok(source.row_changes(application, &spec.from, parameters))
@@ -319,9 +319,18 @@ impl Job<'_> {
         let (tables, streams) = (&self.migration.tables, self.migration.tables.len());
         let has_streams = !self.migration.plan.streams.is_empty();
         if let Some(fence) = self.fence {
-            let behind = |(_, one): &(usize, &TableProgress)| one.stuck.is_none() && one.reached < Some(fence);
-            let tables = tables.iter().enumerate().filter(behind).map(|(position, _)| position);
-            let is_behind = self.migration.streams.iter().any(|one| one.reached < Some(fence));
+            let is_lagging =
+                |(_, progress): &(usize, &TableProgress)| progress.stuck.is_none() && progress.reached < Some(fence);
+            let tables = tables
+                .iter()
+                .enumerate()
+                .filter(is_lagging)
+                .map(|(position, _)| position);
+            let is_behind = self
+                .migration
+                .streams
+                .iter()
+                .any(|progress| progress.reached < Some(fence));
             return tables.chain(is_behind.then_some(streams)).collect();
         }
         let streams = has_streams.then_some(streams);
@@ -338,11 +347,11 @@ impl Job<'_> {
     /// references. Copied tables are followed in the meantime, so that their changes do not accumulate.
     fn next_tables(&self) -> Vec<usize> {
         let tables = &self.migration.tables;
-        let has_come = |one: &TableProgress| one.reached.is_some();
-        let copied = tables.iter().take_while(|one| has_come(one)).count();
-        let is_due = |(position, one): &(usize, &TableProgress)| {
+        let is_copied = |progress: &TableProgress| progress.reached.is_some();
+        let copied = tables.iter().take_while(|progress| is_copied(progress)).count();
+        let is_due = |(position, progress): &(usize, &TableProgress)| {
             let is_next = *position == copied || copied == tables.len() || self.migration.plan.follow;
-            one.stuck.is_none() && is_next
+            progress.stuck.is_none() && is_next
         };
         let begun = tables.iter().enumerate().take(copied + 1);
         begun.filter(is_due).map(|(position, _)| position).collect()

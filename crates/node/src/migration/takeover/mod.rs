@@ -106,9 +106,9 @@ impl TakeoverDriver {
         let Some(fence) = takeover.fence else {
             return self.fence_source(catalog, takeover, &source, attempt).await;
         };
-        let asked = |step| request(catalog, takeover, id, step);
+        let handover = |step| request(catalog, takeover, id, step);
         if let Some(reason) = &takeover.giving_up {
-            return match source.hand_over(&asked(HandoverStepName::Lift)).await {
+            return match source.hand_over(&handover(HandoverStepName::Lift)).await {
                 Ok(_) => self.fail(id, reason.clone(), true).await,
                 // The source refuses to lift the fence only if it has already handed over.
                 Err(Error::Problem(problem)) if problem.code == Code::ChangeRefused => self.open(id, fence).await,
@@ -118,11 +118,11 @@ impl TakeoverDriver {
         if !takeover.carried {
             return self.copy_client_state(catalog, id, takeover, &source).await;
         }
-        let mut behind = catalog.migrations_from(takeover.plan.cluster);
-        if behind.any(|(.., migration)| !migration.has_reached(fence)) {
+        let mut migrations = catalog.migrations_from(takeover.plan.cluster);
+        if migrations.any(|(.., migration)| !migration.has_reached(fence)) {
             return self.wait_for_rows(attempt, &source).await;
         }
-        match source.hand_over(&asked(HandoverStepName::Commit)).await {
+        match source.hand_over(&handover(HandoverStepName::Commit)).await {
             Ok(_) => self.open(id, fence).await,
             // The source lifted the fence before it received the commit.
             Err(Error::Problem(problem)) if problem.code == Code::ChangeRefused => {
@@ -164,8 +164,8 @@ impl TakeoverDriver {
             self.watch.environment.sleep(TAKEOVER_PAUSE / 4).await;
             return StepOutcome::Progress;
         }
-        let asked = request(catalog, takeover, id, HandoverStepName::Fence);
-        match source.hand_over(&asked).await {
+        let handover = request(catalog, takeover, id, HandoverStepName::Fence);
+        match source.hand_over(&handover).await {
             Ok(decided) => {
                 let fence = Index(decided.index);
                 self.record_step(id, TakeoverStep::Fenced { fence }).await
@@ -187,8 +187,8 @@ impl TakeoverDriver {
 
     /// Waits for the last rows and events while the source cluster remains fenced.
     async fn wait_for_rows(&self, attempt: &mut Attempt, source: &Admin) -> StepOutcome {
-        let (published, seen) = (&self.watch.state, self.watch.state.changed.get());
-        let changed = published.changed.until(|| published.changed.get() != seen);
+        let (applied_state, seen) = (&self.watch.state, self.watch.state.changed.get());
+        let changed = applied_state.changed.until(|| applied_state.changed.get() != seen);
         let _ = environment::timeout(&self.watch.environment, TAKEOVER_PAUSE, changed).await;
         let now = self.watch.now();
         if now - attempt.last_checked < TAKEOVER_CHECK_INTERVAL {
@@ -259,9 +259,9 @@ impl TakeoverDriver {
                 rows,
                 all,
             };
-            let taken = self.record_step(id, step).await;
-            if all || !matches!(taken, StepOutcome::Progress) {
-                return taken;
+            let outcome = self.record_step(id, step).await;
+            if all || !matches!(outcome, StepOutcome::Progress) {
+                return outcome;
             }
             after = next;
         }
@@ -320,8 +320,8 @@ impl TakeoverDriver {
         };
         if let Ok(source) = self.remote.connect(&takeover.plan.from).await {
             // Ignore errors, because the predecessor may no longer exist.
-            let asked = request(&catalog, takeover, id, HandoverStepName::Fence);
-            let _ = source.hand_over(&asked).await;
+            let handover = request(&catalog, takeover, id, HandoverStepName::Fence);
+            let _ = source.hand_over(&handover).await;
             *announced = now;
         }
     }

@@ -89,7 +89,7 @@ impl Admission {
     ///
     /// # Errors
     /// Returns [`SubmitError::Overloaded`] if the queue is full.
-    pub fn admit(&self, packed: PackedRequests, reign: LeaderTerm) -> Result<(Submission, Replies), SubmitError> {
+    pub fn admit(&self, packed: PackedRequests, leader_term: LeaderTerm) -> Result<(Submission, Replies), SubmitError> {
         let (count, bytes) = (packed.count(), packed.bytes());
         let requests = self.0.requests.fetch_add(count, Ordering::Relaxed) + count;
         let total = self.0.bytes.fetch_add(bytes, Ordering::Relaxed) + bytes;
@@ -107,7 +107,7 @@ impl Admission {
         Ok((
             Submission {
                 requests: packed,
-                leader_term: reign,
+                leader_term,
                 replies,
                 _permit: permit,
             },
@@ -126,8 +126,8 @@ pub struct Driver {
     in_flight: usize,
     stopped: bool,
     clocks: Clocks,
-    published: Arc<AppliedState>,
-    measures: Arc<Metrics>,
+    applied_state: Arc<AppliedState>,
+    metrics: Arc<Metrics>,
 }
 
 impl Driver {
@@ -138,8 +138,8 @@ impl Driver {
         events: mpsc::UnboundedReceiver<Event>,
         events_back: mpsc::UnboundedSender<Event>,
         clocks: Clocks,
-        published: Arc<AppliedState>,
-        measures: Arc<Metrics>,
+        applied_state: Arc<AppliedState>,
+        metrics: Arc<Metrics>,
     ) -> Driver {
         Driver {
             environment,
@@ -150,8 +150,8 @@ impl Driver {
             in_flight: 0,
             stopped: false,
             clocks,
-            published,
-            measures,
+            applied_state,
+            metrics,
         }
     }
 
@@ -179,7 +179,7 @@ impl Driver {
             Event::Propose(body, decision) => self.propose_control(*body, decision).await,
             Event::Settled => {
                 self.in_flight = self.in_flight.saturating_sub(1);
-                self.measures.driver.in_flight.set(self.in_flight as u64);
+                self.metrics.driver.in_flight.set(self.in_flight as u64);
             }
             Event::Stop => self.stopped = true,
         }
@@ -189,21 +189,22 @@ impl Driver {
         let Some(leader_term) = self.waiting.first().map(|first| first.leader_term) else {
             return;
         };
-        let of_reign = self
+        let same_term = self
             .waiting
             .iter()
             .take_while(|submission| submission.leader_term == leader_term);
-        let count = how_many_fit(of_reign.map(|submission| (submission.requests.count(), submission.requests.bytes())));
+        let count =
+            how_many_fit(same_term.map(|submission| (submission.requests.count(), submission.requests.bytes())));
         let rest = self.waiting.split_off(count.min(self.waiting.len()));
         let now = std::mem::replace(&mut self.waiting, rest);
-        let packed = self.measures.clock.now();
+        let packed = self.metrics.clock.now();
         let payload = pack(
             self.clocks.log_time(),
             now.iter().map(|submission| &submission.requests),
         );
         let commands = now.iter().map(|submission| submission.requests.count()).sum();
-        self.measures.driver.entry_commands.size(commands);
-        let proposed = if self.published.catalog().cluster.service.fences == leader_term.fences {
+        self.metrics.driver.entry_commands.size(commands);
+        let proposed = if self.applied_state.catalog().cluster.service.fences == leader_term.fences {
             self.group.propose_in(leader_term.term, payload.into()).await
         } else {
             Err(GroupError::NotLeader)
@@ -211,13 +212,13 @@ impl Driver {
         match proposed {
             Ok(proposal) => {
                 self.in_flight += 1;
-                self.measures.driver.in_flight.set(self.in_flight as u64);
-                let (group, settled, measures) = (self.group.clone(), self.event_sender.clone(), self.measures.clone());
+                self.metrics.driver.in_flight.set(self.in_flight as u64);
+                let (group, settled, metrics) = (self.group.clone(), self.event_sender.clone(), self.metrics.clone());
                 self.environment.spawn("replies", async move {
                     let waiting = now
                         .into_iter()
                         .map(|waiting| (waiting.requests.count(), waiting.replies));
-                    super::replies::deliver(proposal, waiting, &group, &measures, packed).await;
+                    super::replies::deliver(proposal, waiting, &group, &metrics, packed).await;
                     settled.send(Event::Settled).ok();
                 });
             }

@@ -43,9 +43,9 @@ async fn until(handle: &Handle, met: impl Fn(&Status) -> bool) {
     waited.await.expect("the condition is met before the timeout");
 }
 
-async fn submit_in(handle: &Handle, reign: Term) -> Result<Reply, SubmitError> {
+async fn submit_in(handle: &Handle, leader_term: Term) -> Result<Reply, SubmitError> {
     let packed = PackedRequests::from(&[request(0)][..]);
-    let (submission, replies) = handle.admission.admit(packed, of(reign)).unwrap();
+    let (submission, replies) = handle.admission.admit(packed, of(leader_term)).unwrap();
     handle.events.send(Event::Submit(submission)).ok().unwrap();
     replies.await.unwrap().map(|mut replies| replies.remove(0))
 }
@@ -117,8 +117,11 @@ async fn ordered_requests_are_batched_in_order() {
     let directory = tempfile::tempdir().unwrap();
     let node = start(directory.path()).await;
     let requests = (0..1000).map(request).collect();
-    let answers = futures::future::join_all(node.handle.submit_in_order(requests)).await;
-    let mut entries: Vec<Index> = answers.iter().map(|answer| answer.as_ref().unwrap().index).collect();
+    let responses = futures::future::join_all(node.handle.submit_in_order(requests)).await;
+    let mut entries: Vec<Index> = responses
+        .iter()
+        .map(|response| response.as_ref().unwrap().index)
+        .collect();
     assert!(entries.is_sorted());
     entries.dedup();
     assert!(entries.len() < 100, "{} entries", entries.len());
@@ -126,10 +129,10 @@ async fn ordered_requests_are_batched_in_order() {
     // After one request is rejected, all later requests are rejected too.
     let mut requests: Vec<Request> = (0..3).map(request).collect();
     requests[1].payload = vec![b' '; machine::limits::COMMAND_BYTES_MAX + 1].into();
-    let answers = futures::future::join_all(node.handle.submit_in_order(requests)).await;
-    assert!(answers[0].is_ok());
-    assert!(matches!(answers[1], Err(SubmitError::TooLarge(_))));
-    assert_eq!(answers[2], answers[1]);
+    let responses = futures::future::join_all(node.handle.submit_in_order(requests)).await;
+    assert!(responses[0].is_ok());
+    assert!(matches!(responses[1], Err(SubmitError::TooLarge(_))));
+    assert_eq!(responses[2], responses[1]);
     node.shutdown().await;
 }
 
@@ -211,9 +214,9 @@ async fn batched_requests_share_one_entry() {
     let node = start(directory.path()).await;
     let requests: Vec<Request> = (0..ATOMIC_BATCH_COMMANDS_MAX).map(request).collect();
     let groups = requests.chunks(100).map(|requests| node.handle.submit_batch(requests));
-    let answers = futures::future::join_all(groups).await;
-    for (answer, requests) in answers.into_iter().zip(requests.chunks(100)) {
-        let replies = answer.unwrap();
+    let responses = futures::future::join_all(groups).await;
+    for (response, requests) in responses.into_iter().zip(requests.chunks(100)) {
+        let replies = response.unwrap();
         assert_eq!(replies.len(), requests.len());
         assert!(replies.iter().all(|reply| reply.index == replies[0].index));
     }

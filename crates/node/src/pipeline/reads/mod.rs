@@ -64,7 +64,7 @@ struct EventsRequest {
 pub struct Readers {
     queues: Arc<Vec<mpsc::Sender<Job>>>,
     next: Arc<AtomicUsize>,
-    published: Arc<AppliedState>,
+    applied_state: Arc<AppliedState>,
     environment: Environment,
     clocks: Clocks,
 }
@@ -77,7 +77,7 @@ impl Readers {
         registry: &Registry,
         streams: &StreamReader,
         lifecycle: &Lifecycle,
-        published: &Arc<AppliedState>,
+        applied_state: &Arc<AppliedState>,
         clocks: &Clocks,
     ) -> Readers {
         let queues = (0..READERS)
@@ -97,7 +97,7 @@ impl Readers {
         Readers {
             queues: Arc::new(queues),
             next: Arc::default(),
-            published: published.clone(),
+            applied_state: applied_state.clone(),
             environment: environment.clone(),
             clocks: clocks.clone(),
         }
@@ -112,7 +112,7 @@ impl Readers {
     /// # Errors
     /// See [`ReadError`].
     pub async fn read(&self, read: Read, consistency: Consistency) -> Result<ReadResponse, ReadError> {
-        let has_expiring = !self.published.catalog().expiring.is_empty();
+        let has_expiring = !self.applied_state.catalog().expiring.is_empty();
         let now = if has_expiring {
             self.clocks.lower_bound()
         } else {
@@ -127,10 +127,10 @@ impl Readers {
             if attempt.is_ahead_of_log && consistency == Consistency::Linearizable {
                 let time = self.environment.clock.now();
                 let deadline = *deadline.get_or_insert(time + EXPIRY_WAIT);
-                let next_entry = self.published.applied.reach(index.next());
+                let next_entry = self.applied_state.applied.reach(index.next());
                 if time < deadline
                     && timeout(&self.environment, deadline - time, next_entry).await.is_ok()
-                    && !self.published.applied.is_closed()
+                    && !self.applied_state.applied.is_closed()
                 {
                     continue;
                 }
@@ -212,7 +212,10 @@ impl Readers {
             Err(ReadError::Unavailable(_)) => {}
             reply => return reply,
         }
-        self.published.prepared.reach(self.published.applied.get()).await;
+        self.applied_state
+            .prepared
+            .reach(self.applied_state.applied.get())
+            .await;
         self.dispatch(&job).await
     }
 

@@ -26,7 +26,7 @@ pub struct LogStore {
     flushed: Arc<Progress>,
     /// Decides which entries are retained when Raft purges the log.
     retained: ReplayRetention,
-    measures: Arc<Metrics>,
+    metrics: Arc<Metrics>,
 }
 
 impl LogStore {
@@ -37,7 +37,7 @@ impl LogStore {
             log,
             flushed,
             retained,
-            measures: metrics,
+            metrics,
         }
     }
 
@@ -183,7 +183,7 @@ impl RaftLogStorage<Types> for LogStore {
         I::IntoIter: OptionalSend,
     {
         let records: Vec<_> = entries.into_iter().map(codec::to_record).collect();
-        let (flushed, log, metrics) = (self.flushed.clone(), self.log.clone(), self.measures.clone());
+        let (flushed, log, metrics) = (self.flushed.clone(), self.log.clone(), self.metrics.clone());
         let ends = records.first().zip(records.last());
         let appended = ends.map(|(first, last)| first.index.0..=last.index.0);
         let done = move |result: io::Result<()>| {

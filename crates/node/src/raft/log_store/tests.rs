@@ -29,10 +29,11 @@ fn open() -> (TempDir, LogStore) {
     };
     let log = Log::open(&environment, directory.path(), identity, options);
     let log = log.expect("a log").log;
-    let measures = Arc::new(Metrics::new(NodeId(1), environment.clock.clone()));
-    let keeper = SnapshotStore::open(environment.disk.clone(), directory.path(), ClusterId(7)).expect("it opens");
-    let retained = ReplayRetention::new(log.clone(), keeper, 0);
-    (directory, LogStore::new(log, Arc::default(), retained, measures))
+    let metrics = Arc::new(Metrics::new(NodeId(1), environment.clock.clone()));
+    let snapshot_store =
+        SnapshotStore::open(environment.disk.clone(), directory.path(), ClusterId(7)).expect("it opens");
+    let retained = ReplayRetention::new(log.clone(), snapshot_store, 0);
+    (directory, LogStore::new(log, Arc::default(), retained, metrics))
 }
 
 fn id(index: u64) -> LogId {

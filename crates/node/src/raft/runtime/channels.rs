@@ -1,6 +1,6 @@
 //! Implementations of openraft's channel traits on the environment's channels.
 
-use environment::channel::{Mutex as Held, MutexGuard, mpsc, oneshot};
+use environment::channel::{Mutex as LastStored, MutexGuard, mpsc, oneshot};
 use openraft::OptionalSend;
 use openraft::async_runtime::{mpsc as channel, mutex, oneshot as once};
 
@@ -95,13 +95,13 @@ impl<T: OptionalSend> once::OneshotSender<T> for OnceSender<T> {
 }
 
 /// An async mutex, which can be held across await points.
-pub struct Mutex<T>(Held<T>);
+pub struct Mutex<T>(LastStored<T>);
 
 impl<T: OptionalSend + 'static> mutex::Mutex<T> for Mutex<T> {
     type Guard<'a> = MutexGuard<'a, T>;
 
     fn new(value: T) -> Self {
-        Mutex(Held::new(value))
+        Mutex(LastStored::new(value))
     }
 
     async fn lock(&self) -> MutexGuard<'_, T> {

@@ -35,7 +35,7 @@ struct Shared {
     notes: Mutex<NodeMetadata>,
     /// Free disk space in bytes at the last check.
     free: AtomicU64,
-    endings: mpsc::UnboundedSender<ExitReason>,
+    exit_reasons: mpsc::UnboundedSender<ExitReason>,
 }
 
 impl Lifecycle {
@@ -48,13 +48,13 @@ impl Lifecycle {
         data: &Path,
     ) -> Result<(Lifecycle, mpsc::UnboundedReceiver<ExitReason>), store::format::Error> {
         let notes = notes::read(&*disk, data)?;
-        let (endings, receiver) = mpsc::unbounded_channel();
+        let (exit_reasons, receiver) = mpsc::unbounded_channel();
         let shared = Shared {
             disk,
             data: data.to_owned(),
             notes: Mutex::new(notes),
             free: AtomicU64::new(u64::MAX),
-            endings,
+            exit_reasons,
         };
         Ok((Lifecycle(Arc::new(shared)), receiver))
     }
@@ -199,9 +199,9 @@ impl Lifecycle {
         }
     }
 
-    fn end(&self, ending: ExitReason) {
+    fn end(&self, exit_reason: ExitReason) {
         // There is no receiver if the node is already stopping.
-        self.0.endings.send(ending).ok();
+        self.0.exit_reasons.send(exit_reason).ok();
     }
 }
 

@@ -45,29 +45,29 @@ impl Disk for LimitedDisk {
 }
 
 /// Returns how a node exits after a fatal error, given the free space at the previous check and now.
-fn ending(before: u64, now: u64) -> Option<ExitReason> {
+fn exit_reason(before: u64, now: u64) -> Option<ExitReason> {
     let directory = tempfile::tempdir().expect("a directory");
     let disk = Arc::new(LimitedDisk(AtomicU64::new(before)));
-    let (condition, mut endings) =
+    let (lifecycle, mut exit_reasons) =
         Lifecycle::read(disk.clone(), directory.path()).expect("a missing notes file is not an error");
-    condition.free_bytes();
+    lifecycle.free_bytes();
     disk.0.store(now, Ordering::Relaxed);
-    condition.broken("a write failed".to_owned());
-    endings.try_recv().ok()
+    lifecycle.broken("a write failed".to_owned());
+    exit_reasons.try_recv().ok()
 }
 
 #[test]
 fn full_disk_causes_restart_even_if_freed() {
-    let stops = |ending: Option<ExitReason>| ending == Some(ExitReason::Stop("a write failed".to_owned()));
-    assert!(stops(ending(u64::MAX, DISK_START_BYTES_MIN)));
+    let stops = |exit_reason: Option<ExitReason>| exit_reason == Some(ExitReason::Stop("a write failed".to_owned()));
+    assert!(stops(exit_reason(u64::MAX, DISK_START_BYTES_MIN)));
     for (before, now) in [
         (u64::MAX, DISK_START_BYTES_MIN - 1),
         (DISK_START_BYTES_MIN - 1, u64::MAX),
     ] {
-        let ending = ending(before, now);
+        let exit_reason = exit_reason(before, now);
         assert!(
-            matches!(&ending, Some(ExitReason::Restart(why)) if why.contains("disk is full")),
-            "{ending:?}"
+            matches!(&exit_reason, Some(ExitReason::Restart(why)) if why.contains("disk is full")),
+            "{exit_reason:?}"
         );
     }
 }

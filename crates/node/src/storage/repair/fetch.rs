@@ -16,7 +16,7 @@ use crate::limits::{
     DISK_START_BYTES_MIN, PEER_CALL_TIMEOUT, SNAPSHOT_CHUNK_BYTES, SNAPSHOT_CHUNK_TIMEOUT, SNAPSHOT_MAKE_TIMEOUT,
 };
 use crate::peer::frames::{self, Frame, Hello, Kind};
-use crate::peer::messages::Front;
+use crate::peer::messages::LogEnd;
 use crate::storage::snapshots::ChunkRequest;
 
 /// A connection to a node from which a snapshot can be downloaded.
@@ -53,12 +53,12 @@ impl Source {
             frames::write(stream, &frame).await?;
             frames::read(stream).await
         };
-        let answered = timeout(&environment, limit, exchange).await;
-        let response = answered
+        let responded = timeout(&environment, limit, exchange).await;
+        let response = responded
             .map_err(|_| format!("{} did not respond within {} s", self.address, limit.as_secs()))?
             .map_err(|error| format!("{}: {error}", self.address))?;
         match response {
-            Some(frame) if frame.kind == Kind::Answer => Ok(frame.body),
+            Some(frame) if frame.kind == Kind::Response => Ok(frame.body),
             Some(frame) => Err(format!("{}: {}", self.address, String::from_utf8_lossy(&frame.body))),
             None => Err(format!("{} closed the connection", self.address)),
         }
@@ -68,9 +68,9 @@ impl Source {
     ///
     /// # Errors
     /// Fails if the call fails, most often because the node is not the leader.
-    pub async fn front(&mut self) -> Result<Front, String> {
-        let response = self.call(Kind::Front, Vec::new(), PEER_CALL_TIMEOUT).await?;
-        Front::from_bytes(&response).map_err(|error| format!("{}: {error}", self.address))
+    pub async fn log_end(&mut self) -> Result<LogEnd, String> {
+        let response = self.call(Kind::LogEnd, Vec::new(), PEER_CALL_TIMEOUT).await?;
+        LogEnd::from_bytes(&response).map_err(|error| format!("{}: {error}", self.address))
     }
 
     /// Returns the peer address of the leader that the other node knows.
@@ -78,7 +78,7 @@ impl Source {
     /// # Errors
     /// Fails if the call fails, most often because the node knows no leader.
     pub async fn leader_address(&mut self) -> Result<String, String> {
-        let response = self.call(Kind::WhoLeads, Vec::new(), PEER_CALL_TIMEOUT).await?;
+        let response = self.call(Kind::LeaderAddress, Vec::new(), PEER_CALL_TIMEOUT).await?;
         String::from_bytes(&response).map_err(|error| format!("{}: {error}", self.address))
     }
 

@@ -12,7 +12,7 @@ use super::fetch::{Source, sync_incoming};
 use super::install::{LogHandling, RepairContext, install, purged};
 use crate::limits::REBUILD_RETRY;
 use crate::peer::frames::Hello;
-use crate::peer::messages::Front;
+use crate::peer::messages::LogEnd;
 use crate::storage::snapshots::SnapshotStore;
 
 /// Rebuilds the state and the streams, and also the log if `all` is set. Uses this node's own snapshot and log if they
@@ -59,16 +59,16 @@ pub async fn rebuild(context: &RepairContext<'_>, hello: &Hello, reason: &str, a
 async fn from_local_data(context: &RepairContext<'_>) -> Result<bool, String> {
     let (disk, data) = (&context.environment.disk, context.lifecycle.data());
     let purged = purged(context).await?;
-    let keeper =
+    let snapshot_store =
         SnapshotStore::open(disk.clone(), data, context.identity.cluster).map_err(|error| error.to_string())?;
-    if let Some(header) = keeper.newest().filter(|header| header.index >= purged) {
-        let sound = keeper.directory().check(header.index);
+    if let Some(header) = snapshot_store.newest().filter(|header| header.index >= purged) {
+        let sound = snapshot_store.directory().check(header.index);
         let missing = streams::missing(&**disk, &data.join("streams"), &header.streams);
         match (sound, missing) {
             (Ok(()), Ok(missing)) if missing.is_empty() => {
                 info!(index = %header.index, "rebuilding from this node's own snapshot and log");
                 let bundle = Bundle {
-                    snapshot: keeper.directory().path(header.index),
+                    snapshot: snapshot_store.directory().path(header.index),
                     streams: data.join(INCOMING),
                 };
                 install(context, &bundle, LogHandling::Keep).await?;
@@ -120,14 +120,14 @@ async fn from_peers(
     let (handling, at_least) = match log_purged_to {
         Some(purged) => (LogHandling::Keep, purged.max(Index(1))),
         None => {
-            let front = front(context, hello, peers).await?;
+            let log_end = log_end(context, hello, peers).await?;
             // This node may have acknowledged any entry up to the leader's last. It must not vote until it has those
             // entries again.
-            let from = context.lifecycle.votes_from().unwrap_or_default().max(front.last);
+            let from = context.lifecycle.votes_from().unwrap_or_default().max(log_end.last);
             context.lifecycle.update_notes(|notes| notes.votes_from = Some(from))?;
             let vote = Vote {
-                term: front.term,
-                node: Some(front.leader),
+                term: log_end.term,
+                node: Some(log_end.leader),
                 committed: true,
             };
             (LogHandling::Discard(vote), Index(1))
@@ -159,7 +159,11 @@ async fn from_peer(
 
 /// Returns the end of the leader's log. Follows the peers' leader hints, because the leader may have joined after this
 /// node last saved the members' addresses.
-async fn front(context: &RepairContext<'_>, hello: &Hello, peers: &BTreeMap<NodeId, String>) -> Result<Front, String> {
+async fn log_end(
+    context: &RepairContext<'_>,
+    hello: &Hello,
+    peers: &BTreeMap<NodeId, String>,
+) -> Result<LogEnd, String> {
     let mut addresses: Vec<String> = peers.values().cloned().collect();
     let mut why = Vec::new();
     let mut at = 0;
@@ -167,13 +171,13 @@ async fn front(context: &RepairContext<'_>, hello: &Hello, peers: &BTreeMap<Node
         at += 1;
         let attempt = async {
             let mut source = Source::connect(context.environment, &address, hello).await?;
-            match source.front().await {
-                Ok(front) => Ok(Ok(front)),
+            match source.log_end().await {
+                Ok(log_end) => Ok(Ok(log_end)),
                 Err(error) => Ok(Err((error, source.leader_address().await))),
             }
         };
         match attempt.await {
-            Ok(Ok(front)) => return Ok(front),
+            Ok(Ok(log_end)) => return Ok(log_end),
             Ok(Err((error, leader))) => {
                 why.push(error);
                 let further = leader.ok().filter(|leader| !addresses.contains(leader));

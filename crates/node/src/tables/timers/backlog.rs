@@ -20,16 +20,16 @@ const PAGE_TIMERS: u64 = 2048;
 const PAUSE_FACTOR: u32 = 9;
 
 /// Updates the count periodically. It reads from disk, so it needs a worker thread.
-pub(crate) async fn count(watch: StateWatch, clocks: Clocks, shared: Arc<RwLock<SharedState>>, measures: Arc<Metrics>) {
+pub(crate) async fn count(watch: StateWatch, clocks: Clocks, shared: Arc<RwLock<SharedState>>, metrics: Arc<Metrics>) {
     let mut next_count = watch.now();
     while watch.pause(EXECUTOR_INTERVAL).await {
         let now = clocks.lower_bound();
-        if watch.state.facts().timer_to_run().is_none_or(|next| next > now) {
+        if watch.state.summary().timer_to_run().is_none_or(|next| next > now) {
             // The next backlog must inherit neither this count nor its pause.
-            measures.timers_due.set(0);
+            metrics.timers_due.set(0);
             next_count = watch.now();
         } else if watch.now() >= next_count {
-            match count_at(&watch, &shared, &measures.timers_due, now) {
+            match count_at(&watch, &shared, &metrics.timers_due, now) {
                 Ok(busy) => next_count = watch.now() + busy * PAUSE_FACTOR,
                 // The applier reads the same rows, and reports damage.
                 Err(error) => debug!(%error, "could not count due timers"),

@@ -25,11 +25,11 @@ const BURST_TIME: Duration = Duration::from_millis(10);
 /// Pause once there is no backlog. It batches timers that become due one by one, and throttles a timer that keeps scheduling itself.
 const BATCH_INTERVAL: Duration = Duration::from_millis(20);
 
-pub(crate) async fn run(mut watch: StateWatch, clocks: Clocks, commands: Arc<dyn Commands>, measures: Arc<Metrics>) {
+pub(crate) async fn run(mut watch: StateWatch, clocks: Clocks, commands: Arc<dyn Commands>, metrics: Arc<Metrics>) {
     let (mut entries, mut last_error) = (1, String::new());
     loop {
         let now = clocks.log_time();
-        let next = watch.state.facts().timer_to_run();
+        let next = watch.state.summary().timer_to_run();
         let Some(due) = next.filter(|next| *next <= now) else {
             // A command may schedule an earlier timer in the meantime.
             let until_next = next.map_or(EXECUTOR_INTERVAL, |next| Duration::from_millis(next.0 - now.0));
@@ -38,9 +38,9 @@ pub(crate) async fn run(mut watch: StateWatch, clocks: Clocks, commands: Arc<dyn
             }
             continue;
         };
-        let pause = match propose(&*commands, &measures, due, entries).await {
+        let pause = match propose(&*commands, &metrics, due, entries).await {
             Ok(burst) => {
-                let has_backlog = watch.state.facts().timer_to_run().is_some_and(|next| next < now);
+                let has_backlog = watch.state.summary().timer_to_run().is_some_and(|next| next < now);
                 debug!(entries, has_backlog, "ran due timers");
                 entries = burst.next_size(has_backlog);
                 last_error.clear();
@@ -64,14 +64,14 @@ pub(crate) async fn run(mut watch: StateWatch, clocks: Clocks, commands: Arc<dyn
 }
 
 /// Proposes a burst, and waits until it is applied.
-async fn propose(commands: &dyn Commands, measures: &Metrics, due: TimeMs, entries: u32) -> Result<Burst, String> {
-    let start = measures.clock.now();
+async fn propose(commands: &dyn Commands, metrics: &Metrics, due: TimeMs, entries: u32) -> Result<Burst, String> {
+    let start = metrics.clock.now();
     let proposals = (0..entries).map(|_| commands.propose(Body::RunTimers(RunTimers { due })));
     let mut applying = Duration::ZERO;
     for decision in join_all(proposals).await {
         match decision.map_err(|error| error.to_string())? {
             Decision::Done { index } => {
-                let times = measures.entries.times(index);
+                let times = metrics.entries.times(index);
                 let span = times.apply_begun.zip(times.applied);
                 applying += span.map_or(Duration::ZERO, |(begun, ended)| ended - begun);
             }
@@ -82,7 +82,7 @@ async fn propose(commands: &dyn Commands, measures: &Metrics, due: TimeMs, entri
     Ok(Burst {
         entries,
         applying,
-        elapsed: measures.clock.now() - start,
+        elapsed: metrics.clock.now() - start,
     })
 }
 

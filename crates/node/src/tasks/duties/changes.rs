@@ -14,7 +14,7 @@ pub(crate) struct Changes {
 impl Duty for Changes {
     fn next(&mut self, view: &LeaderView<'_>) -> Option<Due> {
         let down = self.absent.observe(view.members, view.node, view.now, ABSENT_AFTER);
-        let (catalog, time) = (view.catalog(), view.facts.time);
+        let (catalog, time) = (view.catalog(), view.summary.time);
         // Deadlines are in log time, which advances only when an entry is written.
         let is_over = |deadline| time < deadline && deadline <= view.log_time;
         if catalog.deadline().is_some_and(is_over) {

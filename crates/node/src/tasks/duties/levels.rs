@@ -16,7 +16,7 @@ pub(crate) struct Levels(Option<(Level, Moment)>);
 
 impl Duty for Levels {
     fn next(&mut self, view: &LeaderView<'_>) -> Option<Due> {
-        let next = next_level(view.catalog(), &BTreeSet::new(), view.facts.time);
+        let next = next_level(view.catalog(), &BTreeSet::new(), view.summary.time);
         // Every member must be alive and report the level itself, because it may have been downgraded since it
         // registered.
         let is_known = |level: Level| {
@@ -80,12 +80,12 @@ mod tests {
             matched: None,
             alive: true,
         };
-        let facts = AppliedSummary {
+        let summary = AppliedSummary {
             catalog: catalog.into(),
             ..AppliedSummary::default()
         };
         let view = LeaderView {
-            facts: &facts,
+            summary: &summary,
             members: &[member(1), member(2)],
             caught_up: &BTreeSet::new(),
             levels: &BTreeMap::from([(NodeId(2), Level(reported))]),

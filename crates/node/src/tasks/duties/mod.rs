@@ -59,45 +59,45 @@ pub struct DutyLoop {
 
 impl DutyLoop {
     pub async fn run(mut self, mut duties: Vec<Box<dyn Duty>>) {
-        let mut failed = String::new();
+        let mut last_error = String::new();
         while self.watch.changed().await {
             let (view, now) = (self.group.view(), self.watch.now());
-            let near = self.followers.observe(&view.members, &self.log, view.last, now);
+            let caught_up = self.followers.observe(&view.members, &self.log, view.last, now);
             for duty in &mut duties {
                 for _ in 0..duty.entries_max() {
-                    let (facts, members) = (self.watch.state.facts(), self.group.view().members);
+                    let (summary, members) = (self.watch.state.summary(), self.group.view().members);
                     let levels = self.peers.levels();
                     let leader_view = LeaderView {
-                        facts: &facts,
+                        summary: &summary,
                         members: &members,
-                        caught_up: &near,
+                        caught_up: &caught_up,
                         levels: &levels,
                         node: self.group.node(),
                         now: self.watch.now(),
                         log_time: self.clocks.log_time(),
                     };
                     let Some(due) = duty.next(&leader_view) else { break };
-                    self.propose(due, &mut failed).await;
+                    self.propose(due, &mut last_error).await;
                 }
             }
         }
     }
 
-    async fn propose(&self, Due { body, what }: Due, failed: &mut String) {
+    async fn propose(&self, Due { body, description }: Due, last_error: &mut String) {
         let is_routine = matches!(
             body,
             Body::Tick | Body::MarkDigest | Body::OpenWindow(_) | Body::CleanTopics(_)
         );
         match self.commands.propose(body).await {
-            Ok(Decision::Refused { reason, .. }) => info!(what, reason, "leader action was rejected"),
-            Ok(_) if is_routine => debug!(what, "leader action completed"),
-            Ok(_) => info!(what, "leader action completed"),
+            Ok(Decision::Refused { reason, .. }) => info!(what = description, reason, "leader action was rejected"),
+            Ok(_) if is_routine => debug!(what = description, "leader action completed"),
+            Ok(_) => info!(what = description, "leader action completed"),
             Err(error) => {
-                let text = format!("{what}: {error}");
+                let text = format!("{description}: {error}");
                 // Log each failure once, regardless of the number of retries.
-                if text != *failed {
-                    warn!(what, %error, "leader action failed and will be retried");
-                    *failed = text;
+                if text != *last_error {
+                    warn!(what = description, %error, "leader action failed and will be retried");
+                    *last_error = text;
                 }
             }
         }
