@@ -8,12 +8,13 @@ use std::time::Duration;
 use environment::timeout;
 use machine::{Catalog, Feature, NodeId, Reads, Roster, Stage, Way};
 use store::log::Log;
-use tracing::{info, warn};
+use tracing::{debug, info, warn};
 
 use super::followers::Followers;
 use super::leadership::hand_over_to;
 use super::probes::responsive_members;
 use crate::background::StateWatch;
+use crate::metrics::debug_log::CHANGE;
 use crate::raft::{Group, View};
 
 /// Timeout for a membership change, which completes when its entry is applied.
@@ -126,6 +127,7 @@ impl MembershipReconciler {
         }
         // Once the change starts, writes also require a majority of the new voters, and the change cannot be undone.
         if (voters & &responsive_members(&self.group).await).len() * 2 <= voters.len() {
+            debug!(target: CHANGE, ?voters, "waiting for a majority of the new voters to respond");
             return;
         }
         let with_vote = |votes: bool| -> BTreeSet<NodeId> {

@@ -7,12 +7,13 @@ use environment::{Environment, Moment, timeout};
 use machine::log::codec::Codec;
 use machine::{Feature, Index, NodeId};
 use store::log::Log;
-use tracing::{info, warn};
+use tracing::{debug, info, warn};
 
 use super::fitness::Fitness;
 use super::probes::reaches;
 use crate::background::StateWatch;
 use crate::limits::{PEER_CALL_TIMEOUT, REACH_INTERVAL};
+use crate::metrics::debug_log::ELECTION;
 use crate::peer::frames::Kind;
 use crate::peer::messages::TransferReason;
 use crate::raft::{Group, LeaderCalls};
@@ -75,6 +76,7 @@ impl LeadershipMonitor {
                 },
                 None => continue,
             };
+            debug!(target: ELECTION, node = %self.group.node(), why, candidates = ?able, "looking for a successor");
             if !able.is_empty() {
                 warn!(why, "this node is unfit to lead; transferring leadership");
                 hand_over_to(&self.watch.environment, &self.group, self.group.node(), &able).await;
@@ -200,7 +202,9 @@ pub async fn hand_over_to(environment: &Environment, group: &Group, me: NodeId, 
                 environment.sleep(Duration::from_millis(5)).await;
             }
         };
-        if timeout(environment, HANDOVER_ATTEMPT, gone).await.is_ok() {
+        let completed = timeout(environment, HANDOVER_ATTEMPT, gone).await.is_ok();
+        debug!(target: ELECTION, node = %me, to = %member.node, completed, "leadership transfer ended");
+        if completed {
             return true;
         }
     }

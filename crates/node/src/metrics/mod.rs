@@ -1,5 +1,6 @@
 //! The node's metrics. They are used for monitoring, and do not affect the replicated state.
 
+pub mod debug_log;
 mod elections;
 mod entries;
 mod peers;
@@ -9,12 +10,13 @@ use std::sync::Arc;
 use environment::measure::{Counter, Gauge, Histogram, Rarely};
 use environment::{Clock, Moment};
 use machine::{Entry, FailureCode, Index, NodeId, Outcome, Output, SubmitError};
-use tracing::{error, info, warn};
+use tracing::{debug, error, info, warn};
 
 pub use elections::Elections;
 pub use entries::{Entries, EntryTimes, Stage};
 pub use peers::{PeerMetrics, PeerMetricsMap};
 
+use self::debug_log::COMMAND;
 use crate::limits::{APPLY_SLOW, CHECKPOINT_SLOW, OVERLOAD_WARNING_INTERVAL};
 
 /// All metrics of one node.
@@ -171,6 +173,7 @@ impl Metrics {
     /// Records that the entries are durable in the local log.
     pub fn appended(&self, entries: std::ops::RangeInclusive<u64>) {
         let now = self.clock.now();
+        debug!(target: COMMAND, node = %self.node, indexes = ?entries, "entries are durable");
         for index in entries {
             self.entries.record(Index(index), Stage::Appended, now);
         }
@@ -179,6 +182,7 @@ impl Metrics {
     /// Records that an entry is committed.
     pub fn committed(&self, index: Index) {
         self.entries.record(index, Stage::Committed, self.clock.now());
+        debug!(target: COMMAND, node = %self.node, %index, "entry committed");
     }
 
     /// Records that an entry whose apply started at `begun` has been applied. Returns the current time, which is the
@@ -194,6 +198,7 @@ impl Metrics {
         self.entries.record(index, Stage::ApplyBegun, begun);
         self.entries.record(index, Stage::Applied, now);
         self.apply.entry.time(took);
+        debug!(target: COMMAND, node = %self.node, %index, ?took, "entry applied");
         if let Some(Output::Replies(replies)) = output {
             self.apply.command.time_each(took, replies.len() as u64);
             let of =

@@ -3,8 +3,10 @@
 use environment::Moment;
 use environment::channel::oneshot;
 use machine::{Output, Reply, SubmitError};
+use tracing::debug;
 
 use super::driver::submit_error;
+use crate::metrics::debug_log::COMMAND;
 use crate::metrics::{Metrics, Stage};
 use crate::raft::{Applied, Group, Proposal};
 
@@ -20,6 +22,7 @@ pub async fn deliver(
     let error = match proposal.outcome().await {
         Ok((index, Applied::Output(Output::Replies(replies)))) => {
             metrics.entries.record(index, Stage::Packed, packed);
+            debug!(target: COMMAND, %index, commands = replies.len(), "sending replies");
             let mut replies = replies.into_iter();
             for (count, client) in waiting {
                 // A client that has disconnected either retries within its session or no longer needs the reply.
@@ -34,6 +37,7 @@ pub async fn deliver(
         }
         Err(error) => submit_error(error, group),
     };
+    debug!(target: COMMAND, %error, "proposal failed");
     for (_, client) in waiting {
         client.send(Err(error.clone())).ok();
     }

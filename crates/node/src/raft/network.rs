@@ -23,12 +23,14 @@ use openraft::raft::{
 use openraft::type_config::alias::{SnapshotOf, VoteOf};
 use store::snapshot::Header;
 use tokio::io::{AsyncWriteExt, BufReader, WriteHalf};
+use tracing::debug;
 
 use super::codec;
 use super::responses::{Appended, InFlight, Responses};
 use super::types::Types;
 use crate::limits::{CALL_TIMEOUT_FACTOR, PEER_CALL_TIMEOUT, PEER_INPUT_BYTES, SNAPSHOT_OFFER_TIME, SNAPSHOT_POLL};
 use crate::metrics::PeerMetrics;
+use crate::metrics::debug_log::ELECTION;
 use crate::peer::Peers;
 use crate::peer::caller::{self, Caller, Callers};
 use crate::peer::frames::{self, Frame, Kind};
@@ -99,6 +101,18 @@ impl Network {
                 .into()
             }
         })
+    }
+
+    async fn request_vote(&self, kind: Kind, rpc: &VoteRequest<Types>, limit: Duration) -> Rpc<VoteResponse<Types>> {
+        let (node, peer, term) = (self.peers.node(), self.target, rpc.vote.leader_id.term);
+        let called = self.call(RPCTypes::Vote, kind, codec::encode_vote(rpc), limit).await;
+        let body = called.inspect_err(|error| {
+            debug!(target: ELECTION, %node, %peer, ?kind, term, %error, "vote request failed");
+        })?;
+        let response = codec::decode_vote_response(&body).map_err(|error| decode_error(&error))?;
+        let (granted, peer_term) = (response.vote_granted, response.vote.leader_id.term);
+        debug!(target: ELECTION, %node, %peer, ?kind, term, granted, peer_term, "received a vote response");
+        Ok(response)
     }
 
     fn now(&self) -> Moment {
@@ -231,22 +245,11 @@ impl RaftNetworkV2<Types> for Network {
     }
 
     async fn vote(&mut self, rpc: VoteRequest<Types>, option: RPCOption) -> Rpc<VoteResponse<Types>> {
-        let response = self
-            .call(RPCTypes::Vote, Kind::Vote, codec::encode_vote(&rpc), option.hard_ttl())
-            .await?;
-        codec::decode_vote_response(&response).map_err(|error| decode_error(&error))
+        self.request_vote(Kind::Vote, &rpc, option.hard_ttl()).await
     }
 
     async fn pre_vote(&mut self, rpc: VoteRequest<Types>, option: RPCOption) -> Rpc<VoteResponse<Types>> {
-        let response = self
-            .call(
-                RPCTypes::Vote,
-                Kind::PreVote,
-                codec::encode_vote(&rpc),
-                option.hard_ttl(),
-            )
-            .await?;
-        codec::decode_vote_response(&response).map_err(|error| decode_error(&error))
+        self.request_vote(Kind::PreVote, &rpc, option.hard_ttl()).await
     }
 
     /// Offers a snapshot and polls the peer until it has installed one. The peer downloads the snapshot itself and

@@ -10,11 +10,13 @@ use machine::NodeId;
 use openraft::EntryPayload;
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
+use tracing::debug;
 
 use super::codec;
 use super::group::Group;
 use super::succession::Succession;
 use super::types::{Entry, Payload, Types};
+use crate::metrics::debug_log::ELECTION;
 use crate::peer::frames::{self, Frame, Kind};
 use crate::state::lifecycle::Lifecycle;
 use crate::storage::disk_space::{DiskSpace, Purpose};
@@ -54,9 +56,12 @@ impl PeerService {
     fn may_vote(&self) -> Result<(), String> {
         match self.lifecycle.votes_from() {
             None => Ok(()),
-            Some(from) => Err(format!(
-                "this node was rebuilt and cannot vote until its log contains entry {from}"
-            )),
+            Some(from) => {
+                debug!(target: ELECTION, node = %self.group.node(), %from, "not voting until the log is restored");
+                Err(format!(
+                    "this node was rebuilt and cannot vote until its log contains entry {from}"
+                ))
+            }
         }
     }
 
@@ -84,13 +89,16 @@ impl PeerService {
                     return Ok(codec::encode_vote_response(&response));
                 }
                 self.may_vote()?;
+                let (candidate, term) = (request.vote.leader_id.voted_for, request.vote.leader_id.term);
                 let metrics = &self.group.metrics().raft;
                 let (response, counted) = match kind {
                     Kind::PreVote => (raft.pre_vote(request).await, &metrics.pre_votes),
                     _ => (raft.vote(request).await, &metrics.votes),
                 };
                 let response = response.map_err(|error| text(&error))?;
-                counted[usize::from(response.vote_granted)].increment();
+                let (node, granted) = (self.group.node(), response.vote_granted);
+                debug!(target: ELECTION, %node, candidate, ?kind, term, granted, "responded to a vote request");
+                counted[usize::from(granted)].increment();
                 Ok(codec::encode_vote_response(&response))
             }
             Kind::TransferLeader => {
@@ -100,7 +108,9 @@ impl PeerService {
                     .handle_transfer_leader(request)
                     .await
                     .map_err(|error| text(&error))?;
-                Ok(vec![u8::from(response.is_ok())])
+                let (node, accepted) = (self.group.node(), response.is_ok());
+                debug!(target: ELECTION, %node, accepted, "received a leadership transfer");
+                Ok(vec![u8::from(accepted)])
             }
             Kind::Hello
             | Kind::Welcome

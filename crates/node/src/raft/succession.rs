@@ -6,9 +6,11 @@ use std::time::Duration;
 
 use environment::Environment;
 use machine::NodeId;
+use tracing::debug;
 
 use super::group::Group;
 use crate::limits::{ELECTION_MS_MAX, SUCCESSION_ATTEMPTS, SUCCESSION_SPREAD_MS};
+use crate::metrics::debug_log::ELECTION;
 use crate::state::lifecycle::Lifecycle;
 
 /// Starts an election early when the leader's process has exited.
@@ -59,6 +61,7 @@ impl Succession {
             if self.group.leader() != Some(gone) || self.lifecycle.votes_from().is_some() {
                 return;
             }
+            debug!(target: ELECTION, node = %self.group.node(), leader = %gone, "leader disconnected; campaigning");
             self.group.elect_if_missed().await;
         }
     }

@@ -7,10 +7,11 @@ use std::time::Duration;
 
 use environment::Clock;
 use machine::{Body, Catalog, Commands, Decision, limits, next_batch, next_drop, next_fill, next_move};
-use tracing::{info, warn};
+use tracing::{debug, info, warn};
 
 use crate::background::StateWatch;
 use crate::limits::{CONVERSION_PAUSE_FACTOR, CONVERSION_STEP, EXECUTOR_INTERVAL, FILL_PAUSE_FACTOR};
+use crate::metrics::debug_log::{CHANGE, VariantName};
 
 /// The next entry to propose, with its row count and throttling parameters.
 struct Batch {
@@ -105,6 +106,7 @@ async fn propose(commands: &dyn Commands, clock: &dyn Clock, batch: Batch) -> Du
         pause_factor,
     } = batch;
 
+    debug!(target: CHANGE, kind = %VariantName(&body), rows, "proposing a batch of row processing");
     let begun = clock.now();
     match commands.propose(body).await {
         Ok(Decision::Refused { reason, .. }) => info!(reason, "a batch of background row processing was rejected"),

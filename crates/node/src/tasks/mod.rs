@@ -9,11 +9,12 @@ mod stages;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
+use self::duties::DutyLoop;
 use environment::Environment;
 use machine::{MemberAttributes, RegisterNode};
 use parking_lot::RwLock;
+use tracing::{Instrument, debug, debug_span};
 
-use self::duties::DutyLoop;
 use crate::apps::modules::ModuleLoader;
 use crate::apps::rehearsal_task;
 use crate::apps::verification_task::RowVerifier;
@@ -24,6 +25,7 @@ use crate::members::clock_task::ClockPoller;
 use crate::members::leadership::LeadershipMonitor;
 use crate::members::registration::Registrar;
 use crate::members::{attributes, departure, discovery, duplicate_detection, fitness_task};
+use crate::metrics::debug_log::{CHANGE, ELECTION};
 use crate::migration::copy::{Copier, Lags};
 use crate::migration::remote::RemoteClusters;
 use crate::migration::takeover::TakeoverDriver;
@@ -229,12 +231,15 @@ where
     F: Future<Output = ()> + Send + 'static,
 {
     let (mut watch, gate, followers) = (watch(node), gate(node), node.followers.clone());
-    node.leader.environment().spawn(name, async move {
+    let (environment, node) = (node.leader.environment(), node.node);
+    environment.spawn(name, async move {
         while watch.changed().await {
             match gate.current_term() {
                 Some(term) => {
-                    let task = task();
+                    debug!(target: ELECTION, %node, %term, task = name, "starting a leader task");
+                    let task = task().instrument(debug_span!(target: CHANGE, "leader_task", %node, %term, name));
                     gate.run_in(term, task).await;
+                    debug!(target: ELECTION, %node, %term, task = name, "stopped a leader task");
                 }
                 None => followers.forget(),
             }

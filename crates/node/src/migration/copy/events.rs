@@ -5,9 +5,11 @@ use bytes::Bytes;
 use client::Admin;
 use client::wire::StreamRecord;
 use machine::{Body, ImportEvents, ImportedEvent, Index, Offset, StreamStatus, TimeMs};
+use tracing::debug;
 
 use super::{Copier, Job, Reader, describe_error};
 use crate::limits::{ARRIVAL_BYTES, ARRIVAL_ROWS};
+use crate::metrics::debug_log::CHANGE;
 use crate::migration::Error;
 
 impl Copier {
@@ -49,6 +51,7 @@ impl Copier {
             };
             let reached = (from + events.len() as u64 >= end).then_some(as_of);
             let count = events.len();
+            debug!(target: CHANGE, change = %job.id, stream = name, from, count, "proposing copied events");
             reader.turn = position;
             let body = Body::TakeEvents(ImportEvents {
                 change: job.id,

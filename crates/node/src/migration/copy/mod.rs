@@ -15,7 +15,7 @@ use machine::{
     Body, Catalog, ChangeId, Commands, ControlMigration, Decision, ImportRows, ImportedRow, Index, Migration,
     MigrationTable, Shape, Streams, TableProgress, TimeMs,
 };
-use tracing::{info, warn};
+use tracing::{debug, info, warn};
 
 use super::Error;
 use super::remote::RemoteClusters;
@@ -24,6 +24,7 @@ use crate::limits::{
     ARRIVAL_BYTES, ARRIVAL_ROWS, ARRIVAL_ROWS_UNSERVED, EXECUTOR_INTERVAL, MIGRATION_FOLLOW_PAUSE,
     MIGRATION_RETRY_PAUSE,
 };
+use crate::metrics::debug_log::CHANGE;
 
 pub use lag::Lags;
 
@@ -198,6 +199,7 @@ impl Copier {
             return Ok(0);
         }
         let (rows, next) = (batch.rows.len(), batch.next.clone());
+        debug!(target: CHANGE, change = %job.id, table = spec.to, rows, "proposing copied rows");
         let body = Body::TakeRows(ImportRows {
             change: job.id,
             table: position as u64,

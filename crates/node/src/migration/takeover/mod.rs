@@ -16,12 +16,13 @@ use machine::{
     Body, Catalog, ChangeId, ClientStatePage, Commands, Decision, Index, Stage, StepTakeover, Subject, SwitchFeed,
     Takeover, TakeoverStep,
 };
-use tracing::{info, warn};
+use tracing::{debug, info, warn};
 
 use super::copy::Lags;
 use super::remote::RemoteClusters;
 use crate::background::StateWatch;
 use crate::limits::{TAKEOVER_CHECK_INTERVAL, TAKEOVER_LAG, TAKEOVER_PAUSE, TAKEOVER_SILENCE_MAX, TAKEOVER_WAIT_MAX};
+use crate::metrics::debug_log::{CHANGE, VariantName};
 
 /// The outcome of one attempt to advance a takeover.
 enum StepOutcome {
@@ -161,6 +162,7 @@ impl TakeoverDriver {
                  switch when the load is lower";
                 return self.fail(id, reason.to_owned(), false).await;
             }
+            debug!(target: CHANGE, change = %id, ?allowed, ?waited, "waiting for the replication lag to fall");
             self.watch.environment.sleep(TAKEOVER_PAUSE / 4).await;
             return StepOutcome::Progress;
         }
@@ -195,6 +197,7 @@ impl TakeoverDriver {
             return StepOutcome::Progress;
         }
         attempt.last_checked = now;
+        debug!(target: CHANGE, change = %attempt.id, "waiting for the rows and events before the fence");
         match source.handover().await {
             Ok(record) if record.served_by == ServedBy::Itself => {
                 let reason = "the remaining data was not copied before the hold time expired: see `seachange migrate show`, \
@@ -282,6 +285,7 @@ impl TakeoverDriver {
     }
 
     async fn record_step(&self, change: ChangeId, step: TakeoverStep) -> StepOutcome {
+        debug!(target: CHANGE, %change, step = %VariantName(&step), "recording a takeover step");
         match self
             .commands
             .propose(Body::StepTakeover(StepTakeover { change, step }))

@@ -11,9 +11,11 @@ use environment::Environment;
 use environment::channel::{mpsc, oneshot};
 use machine::log::codec::Codec;
 use machine::{Body, Decision, Entry, Output, PackedRequests, Reply, SubmitError, Term, limits as log_limits, pack};
+use tracing::{Instrument, Span, debug, debug_span};
 
 use crate::limits::{ENTRIES_IN_FLIGHT_MAX, ENTRY_PACK_BYTES, REQUESTS_WAITING_BYTES_MAX, REQUESTS_WAITING_MAX};
 use crate::metrics::Metrics;
+use crate::metrics::debug_log::{COMMAND, VariantName};
 use crate::raft::{Applied, Group, GroupError, Proposal};
 use crate::state::applied_state::AppliedState;
 use crate::state::clocks::Clocks;
@@ -124,6 +126,8 @@ pub struct Driver {
     event_sender: mpsc::UnboundedSender<Event>,
     waiting: Vec<Submission>,
     in_flight: usize,
+    /// Number of proposals so far. It identifies a proposal in log events until its index is known.
+    proposals: u64,
     stopped: bool,
     clocks: Clocks,
     applied_state: Arc<AppliedState>,
@@ -148,6 +152,7 @@ impl Driver {
             event_sender: events_back,
             waiting: Vec::new(),
             in_flight: 0,
+            proposals: 0,
             stopped: false,
             clocks,
             applied_state,
@@ -202,8 +207,10 @@ impl Driver {
             self.clocks.log_time(),
             now.iter().map(|submission| &submission.requests),
         );
-        let commands = now.iter().map(|submission| submission.requests.count()).sum();
+        let commands: usize = now.iter().map(|submission| submission.requests.count()).sum();
         self.metrics.driver.entry_commands.size(commands);
+        let span = self.proposal_span();
+        debug!(target: COMMAND, parent: &span, term = %leader_term.term, commands, "proposing commands");
         let proposed = if self.applied_state.catalog().cluster.service.fences == leader_term.fences {
             self.group.propose_in(leader_term.term, payload.into()).await
         } else {
@@ -214,16 +221,18 @@ impl Driver {
                 self.in_flight += 1;
                 self.metrics.driver.in_flight.set(self.in_flight as u64);
                 let (group, settled, metrics) = (self.group.clone(), self.event_sender.clone(), self.metrics.clone());
-                self.environment.spawn("replies", async move {
+                let replies = async move {
                     let waiting = now
                         .into_iter()
                         .map(|waiting| (waiting.requests.count(), waiting.replies));
                     super::replies::deliver(proposal, waiting, &group, &metrics, packed).await;
                     settled.send(Event::Settled).ok();
-                });
+                };
+                self.environment.spawn("replies", replies.instrument(span));
             }
             Err(error) => {
                 let error = submit_error(error, &self.group);
+                debug!(target: COMMAND, parent: &span, %error, "proposal failed");
                 for submission in now {
                     submission.replies.send(Err(error.clone())).ok();
                 }
@@ -231,11 +240,18 @@ impl Driver {
         }
     }
 
+    fn proposal_span(&mut self) -> Span {
+        self.proposals += 1;
+        debug_span!(target: COMMAND, "proposal", node = %self.metrics.node, id = self.proposals)
+    }
+
     /// Proposes a control entry on its own, after all requests that were submitted before it.
     async fn propose_control(&mut self, body: Body, decision: oneshot::Sender<Result<Decision, SubmitError>>) {
         while !self.waiting.is_empty() {
             self.propose_waiting().await;
         }
+        let span = self.proposal_span();
+        debug!(target: COMMAND, parent: &span, kind = %VariantName(body.bare()), "proposing a control entry");
         let payload: Bytes = Entry {
             time: self.clocks.log_time(),
             body,
@@ -245,10 +261,11 @@ impl Driver {
         match self.group.propose(payload).await {
             Ok(proposal) => {
                 let group = self.group.clone();
-                self.environment.spawn("decision", async move {
+                let deciding = async move {
                     let decided = decided(proposal, &group).await;
                     decision.send(decided).ok();
-                });
+                };
+                self.environment.spawn("decision", deciding.instrument(span));
             }
             Err(error) => drop(decision.send(Err(submit_error(error, &self.group)))),
         }
@@ -267,12 +284,18 @@ fn how_many_fit(sizes: impl Iterator<Item = (usize, usize)>) -> usize {
 }
 
 async fn decided(proposal: Proposal, group: &Group) -> Result<Decision, SubmitError> {
-    match proposal.outcome().await.map(|(_, applied)| applied) {
-        Ok(Applied::Output(Output::Decision(decision))) => Ok(decision),
-        Ok(Applied::Output(Output::Replies(_) | Output::Void) | Applied::Nothing | Applied::Unknown(_)) => Err(
+    match proposal.outcome().await {
+        Ok((index, Applied::Output(Output::Decision(decision)))) => {
+            debug!(target: COMMAND, %index, decision = %VariantName(&decision), "control entry decided");
+            Ok(decision)
+        }
+        Ok((_, Applied::Output(Output::Replies(_) | Output::Void) | Applied::Nothing | Applied::Unknown(_))) => Err(
             SubmitError::OutcomeUnknown("the control entry produced an unexpected kind of result".to_owned()),
         ),
-        Err(error) => Err(submit_error(error, group)),
+        Err(error) => {
+            debug!(target: COMMAND, %error, "proposal failed");
+            Err(submit_error(error, group))
+        }
     }
 }
 

@@ -10,11 +10,13 @@ use machine::{Index, NodeId, Term};
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
 use openraft::{OptionalSend, RaftLogReader};
 use store::log::{Flushed, Log, Vote as StoredVote};
+use tracing::debug;
 
 use super::codec;
 use super::types::{Entry, LogId, Types, Vote, from_log_id, to_index, to_log_id};
 use crate::limits::{APPEND_BYTES_MAX, LOG_STALL_MAX};
 use crate::metrics::Metrics;
+use crate::metrics::debug_log::ELECTION;
 use crate::state::progress::Progress;
 use crate::storage::replay_retention::ReplayRetention;
 
@@ -163,6 +165,14 @@ impl RaftLogStorage<Types> for LogStore {
             node: Some(NodeId(vote.leader_id.voted_for)),
             committed: vote.committed,
         };
+        debug!(
+            target: ELECTION,
+            node = %self.metrics.node,
+            term = vote.leader_id.term,
+            candidate = vote.leader_id.voted_for,
+            elected = vote.committed,
+            "saving the term and vote"
+        );
         self.log.save_vote(stored).map_err(io::Error::other)
     }
 

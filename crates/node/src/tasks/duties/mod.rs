@@ -22,6 +22,7 @@ use crate::kafka::compaction;
 use crate::maintenance::comparison_duty;
 use crate::members::followers::Followers;
 use crate::members::membership_duty;
+use crate::metrics::debug_log::CHANGE;
 use crate::migration::{deadline_duty, fence_duty};
 use crate::peer::Peers;
 use crate::raft::Group;
@@ -88,6 +89,9 @@ impl DutyLoop {
             body,
             Body::Tick | Body::MarkDigest | Body::OpenWindow(_) | Body::CleanTopics(_)
         );
+        if !is_routine {
+            debug!(target: CHANGE, what = description, "proposing a leader action");
+        }
         match self.commands.propose(body).await {
             Ok(Decision::Refused { reason, .. }) => info!(what = description, reason, "leader action was rejected"),
             Ok(_) if is_routine => debug!(what = description, "leader action completed"),
