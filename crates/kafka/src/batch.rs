@@ -1,35 +1,17 @@
-//! Record batches in format v2, as clients write and read them (<https://kafka.apache.org/documentation/#recordbatch>).
+//! Record batches as Kafka clients write and read them. The crate `record_batch` implements the byte layout.
 
-use bytes::{BufMut, Bytes};
+use bytes::Bytes;
 use machine::kafka::{Code, KafkaError, Record, Sequenced};
 use machine::{Offset, TimeMs};
+use record_batch::{HEADER_BYTES, Header, put_record};
 
 use crate::compression::{Budget, decompress};
 use crate::limits::ELEMENTS_MAX;
 
-/// The byte offsets of the header fields. The length covers everything from the leader epoch on, and the checksum
-/// covers everything from the attributes on.
-const LENGTH: usize = 8;
-const LEADER_EPOCH: usize = 12;
-const MAGIC: usize = 16;
-const CHECKSUM: usize = 17;
-const ATTRIBUTES: usize = 21;
-const LAST_DELTA: usize = 23;
-const TIME_FIRST: usize = 27;
-const TIME_MAX: usize = 35;
-const PRODUCER: usize = 43;
-const PRODUCER_EPOCH: usize = 51;
-const SEQUENCE: usize = 53;
-const COUNT: usize = 57;
-const RECORDS: usize = 61;
-
-/// Bit masks of the attributes. The higher bits are used for transactions.
-const COMPRESSION: u8 = 0b0111;
-const APPEND_TIME: u8 = 0b1000;
-
 /// A complete batch with a valid checksum.
 #[derive(Debug, Clone)]
 pub struct Batch {
+    header: Header,
     bytes: Bytes,
     /// The decompressed records.
     decompressed: Bytes,
@@ -47,7 +29,7 @@ impl Batch {
     /// Returns whether the header at the start of `bytes` names a compression codec.
     #[must_use]
     pub fn is_compressed(bytes: &[u8]) -> bool {
-        bytes.get(ATTRIBUTES + 1).is_some_and(|bits| bits & COMPRESSION != 0)
+        Header::parse(bytes).is_ok_and(|header| header.attributes & Header::COMPRESSION != 0)
     }
 
     /// Removes the first batch from `from` and decompresses it within `budget`.
@@ -55,41 +37,43 @@ impl Batch {
     /// # Errors
     /// Returns the error to send to the producer.
     pub fn take_within(from: &mut Bytes, budget: Budget<'_>) -> Result<Batch, KafkaError> {
-        if from.get(MAGIC).is_some_and(|magic| *magic < 2) {
+        if record_batch::magic(from).is_some_and(|magic| magic < Header::MAGIC) {
             return Err(Code::UNSUPPORTED_FOR_MESSAGE_FORMAT
                 .because("unsupported record format: use format v2 (Kafka 0.11 or later)"));
         }
-        let length = LEADER_EPOCH + u32::from_be_bytes(field(from, LENGTH)) as usize;
-        if !(RECORDS..=from.len()).contains(&length) || from[MAGIC] != 2 {
+        let parsed = Header::parse(from).and_then(|header| Ok((header, header.total_size()?)));
+        let Some((header, size)) = parsed.ok().filter(|(_, size)| *size <= from.len()) else {
             return Err(Code::CORRUPT_MESSAGE.because("the batch is truncated or has an invalid header"));
-        }
-        let bytes = from.split_to(length);
-        if crc32c::crc32c(&bytes[ATTRIBUTES..]).to_be_bytes() != field(&bytes, CHECKSUM) {
+        };
+        let bytes = from.split_to(size);
+        if header.verify_checksum(&bytes).is_err() {
             return Err(Code::CORRUPT_MESSAGE.because("the batch's checksum does not match"));
         }
-        let [0, attributes @ 0..16] = field(&bytes, ATTRIBUTES) else {
+        if header.has_transaction_attributes() {
             return Err(Code::INVALID_RECORD.because("transactions are not supported: do not set transactional.id"));
-        };
-        let unpacked = decompress(attributes & COMPRESSION, bytes.slice(RECORDS..), budget)?;
+        }
+        let codec = (header.attributes & Header::COMPRESSION) as u8;
+        let decompressed = decompress(codec, bytes.slice(HEADER_BYTES..), budget)?;
         Ok(Batch {
+            header,
             bytes,
-            decompressed: unpacked,
+            decompressed,
         })
     }
 
     /// Returns the record count from the header.
     #[must_use]
     pub fn count(&self) -> u32 {
-        u32::from_be_bytes(field(&self.bytes, COUNT))
+        self.header.count as u32
     }
 
     /// Returns the batch's sequence information, or `None` if its producer is not idempotent.
     #[must_use]
     pub fn sequenced(&self) -> Option<Sequenced> {
         Some(Sequenced {
-            producer: i64::from_be_bytes(field(&self.bytes, PRODUCER)).try_into().ok()?,
-            epoch: i16::from_be_bytes(field(&self.bytes, PRODUCER_EPOCH)).try_into().ok()?,
-            first: i32::from_be_bytes(field(&self.bytes, SEQUENCE)).try_into().ok()?,
+            producer: self.header.producer_id.try_into().ok()?,
+            epoch: self.header.producer_epoch.try_into().ok()?,
+            first: self.header.base_sequence.try_into().ok()?,
         })
     }
 
@@ -101,10 +85,10 @@ impl Batch {
     pub fn check(&self) -> Result<Option<TimeMs>, KafkaError> {
         let (mut next, mut latest) = (0, None);
         self.each(|record| {
-            (next, latest) = (next + 1, latest.max(record.time));
-            (record.delta + 1 == next).then_some(())
+            (next, latest) = (next + 1, latest.max(self.time(&record)));
+            (record.offset_delta + 1 == next).then_some(())
         })?;
-        let is_counted = next == u64::from(u32::from_be_bytes(field(&self.bytes, LAST_DELTA))) + 1;
+        let is_counted = next == u64::from(self.header.last_offset_delta as u32) + 1;
         is_counted.then_some(latest).ok_or_else(damaged)
     }
 
@@ -128,12 +112,14 @@ impl Batch {
     pub fn records(&self) -> Result<Vec<(Offset, Record)>, KafkaError> {
         let (mut records, mut elements) = (Vec::new(), 0);
         let shared = |bytes| self.decompressed.slice_ref(bytes);
-        let read = self.each(|mut record| {
-            elements += 1 + record.header_count;
+        let read = self.each(|record| {
+            elements += 1 + record.headers.len();
             (elements <= ELEMENTS_MAX).then_some(())?;
             let (offset, time) = self.offset_and_time(&record);
-            let headers = std::iter::from_fn(|| record.headers.header());
-            let headers = headers.map(|(name, value)| (shared(name), value.map(shared))).collect();
+            let headers = record
+                .headers
+                .map(|(name, value)| (shared(name), value.map(shared)))
+                .collect();
             records.push((
                 offset,
                 Record {
@@ -156,36 +142,46 @@ impl Batch {
     /// `is_append_time` is set, that timestamp applies to all records.
     #[must_use]
     pub fn stamped(&self, latest: TimeMs, is_append_time: bool) -> Bytes {
-        let mut bytes = self.bytes.to_vec();
-        // The leader epoch is 0, as in every stream. Served records are never truncated, so readers do not need to
-        // distinguish epochs.
-        bytes[LEADER_EPOCH..MAGIC].fill(0);
-        bytes[ATTRIBUTES + 1] |= if is_append_time { APPEND_TIME } else { 0 };
-        bytes[TIME_MAX..PRODUCER].copy_from_slice(&latest.0.to_be_bytes());
-        if bytes[ATTRIBUTES..RECORDS] == self.bytes[ATTRIBUTES..RECORDS] {
+        let append_time = if is_append_time { Header::APPEND_TIME } else { 0 };
+        let header = Header {
+            // The leader epoch is 0, as in every stream. Served records are never truncated, so readers do not need to
+            // distinguish epochs.
+            leader_epoch: 0,
+            attributes: self.header.attributes | append_time,
+            max_timestamp: latest.0 as i64,
+            ..self.header
+        };
+        let bytes = [&header.to_bytes()[..], &self.bytes[HEADER_BYTES..]].concat();
+        // The checksum does not cover the leader epoch.
+        if (header.attributes, header.max_timestamp) == (self.header.attributes, self.header.max_timestamp) {
             bytes.into()
         } else {
             sealed(bytes)
         }
     }
 
-    fn offset_and_time(&self, record: &RecordView<'_>) -> (Offset, TimeMs) {
-        let base = u64::from_be_bytes(field(&self.bytes, 0));
-        (Offset(base.wrapping_add(record.delta)), record.time.unwrap_or_default())
+    /// Returns a record's timestamp, or `None` if it is negative, which means that the record has none.
+    fn time(&self, record: &record_batch::Record<'_>) -> Option<TimeMs> {
+        let time = match self.header.attributes & Header::APPEND_TIME {
+            0 => self.header.base_timestamp.saturating_add(record.timestamp_delta),
+            _ => self.header.max_timestamp,
+        };
+        time.try_into().ok().map(TimeMs)
     }
 
-    fn each<'b>(&'b self, mut visit: impl FnMut(RecordView<'b>) -> Option<()>) -> Result<(), KafkaError> {
-        let time = |at| i64::from_be_bytes(field(&self.bytes, at));
-        let (first, appended) = (
-            time(TIME_FIRST),
-            (self.bytes[ATTRIBUTES + 1] & APPEND_TIME != 0).then(|| time(TIME_MAX)),
-        );
-        let mut rest = Cursor(&self.decompressed);
+    fn offset_and_time(&self, record: &record_batch::Record<'_>) -> (Offset, TimeMs) {
+        let offset = (self.header.base_offset as u64).wrapping_add(record.offset_delta);
+        (Offset(offset), self.time(record).unwrap_or_default())
+    }
+
+    /// Calls `visit` for each record. Fails if a record is malformed, or if `visit` returns `None`.
+    fn each<'b>(&'b self, mut visit: impl FnMut(record_batch::Record<'b>) -> Option<()>) -> Result<(), KafkaError> {
+        let mut rest = &self.decompressed[..];
         for _ in 0..self.count() {
-            let record = rest.record(|delta| appended.unwrap_or(first.saturating_add(delta)));
+            let record = record_batch::Record::take(&mut rest).ok();
             record.and_then(&mut visit).ok_or_else(damaged)?;
         }
-        rest.0.is_empty().then_some(()).ok_or_else(damaged)
+        rest.is_empty().then_some(()).ok_or_else(damaged)
     }
 }
 
@@ -196,33 +192,27 @@ pub fn encode(records: &[(Offset, Record)], sequenced: Option<Sequenced>) -> Byt
     let (Some((base, first)), Some((last, _))) = (records.first(), records.last()) else {
         return Bytes::new();
     };
-    let mut out = base.0.to_be_bytes().to_vec();
-    out.resize(LAST_DELTA, 0);
-    out[MAGIC] = 2;
-    out.put_u32(last.0.wrapping_sub(base.0) as u32);
-    out.put_u64(first.time.0);
-    out.put_u64(records.iter().map(|(_, record)| record.time.0).max().unwrap_or(0));
-    if let Some(Sequenced { producer, epoch, first }) = sequenced {
-        out.put_u64(producer);
-        out.put_u16(epoch);
-        out.put_u32(first);
-    }
-    out.resize(COUNT, 0xff);
-    out.put_u32(records.len() as u32);
-    let mut one = vec![0];
+    let header = Header {
+        base_offset: base.0 as i64,
+        last_offset_delta: last.0.wrapping_sub(base.0) as i32,
+        base_timestamp: first.time.0 as i64,
+        max_timestamp: records.iter().map(|(_, record)| record.time.0).max().unwrap_or(0) as i64,
+        producer_id: sequenced.map_or(-1, |sequenced| sequenced.producer as i64),
+        producer_epoch: sequenced.map_or(-1, |sequenced| sequenced.epoch as i16),
+        base_sequence: sequenced.map_or(-1, |sequenced| sequenced.first as i32),
+        count: records.len() as i32,
+        ..Header::EMPTY
+    };
+    let mut out = header.to_bytes().to_vec();
     for (offset, record) in records {
-        // Reuse the first byte, which is the record's attributes and is always 0.
-        one.truncate(1);
-        put_varint(record.time.0.wrapping_sub(first.time.0) as i64, &mut one);
-        put_varint(offset.0.wrapping_sub(base.0) as i64, &mut one);
-        put_bytes(record.key.as_deref(), &mut one);
-        put_bytes(record.value.as_deref(), &mut one);
-        put_varint(record.headers.len() as i64, &mut one);
-        for (name, value) in &record.headers {
-            put_bytes(Some(name), &mut one);
-            put_bytes(value.as_deref(), &mut one);
-        }
-        put_bytes(Some(&one), &mut out);
+        put_record(
+            record.time.0.wrapping_sub(first.time.0) as i64,
+            offset.0.wrapping_sub(base.0) as i64,
+            record.key.as_deref(),
+            record.value.as_deref(),
+            record.headers.iter().map(|(name, value)| (&name[..], value.as_deref())),
+            &mut out,
+        );
     }
     sealed(out)
 }
@@ -230,92 +220,24 @@ pub fn encode(records: &[(Offset, Record)], sequenced: Option<Sequenced>) -> Byt
 /// Fills in the length and checksum of a batch. A batch with an incomplete header is returned unchanged.
 #[must_use]
 pub fn sealed(mut batch: Vec<u8>) -> Bytes {
-    if batch.len() >= RECORDS {
-        let (length, checksum) = (
-            (batch.len() - LEADER_EPOCH) as u32,
-            crc32c::crc32c(&batch[ATTRIBUTES..]),
-        );
-        batch[LENGTH..LEADER_EPOCH].copy_from_slice(&length.to_be_bytes());
-        batch[CHECKSUM..ATTRIBUTES].copy_from_slice(&checksum.to_be_bytes());
-    }
+    record_batch::seal(&mut batch);
     batch.into()
-}
-
-/// Returns the header field at offset `at`, or zeros if `bytes` is too short.
-fn field<const N: usize>(bytes: &[u8], at: usize) -> [u8; N] {
-    bytes.get(at..).and_then(<[u8]>::first_chunk).copied().unwrap_or([0; N])
 }
 
 fn damaged() -> KafkaError {
     Code::INVALID_RECORD.because("a record in the batch has an invalid length, count or offset")
 }
 
-fn put_varint(value: i64, out: &mut Vec<u8>) {
-    machine::log::codec::put_varint(((value << 1) ^ (value >> 63)) as u64, out);
-}
-
-fn put_bytes(bytes: Option<&[u8]>, out: &mut Vec<u8>) {
-    put_varint(bytes.map_or(-1, |bytes| bytes.len() as i64), out);
-    out.extend_from_slice(bytes.unwrap_or_default());
-}
-
-struct RecordView<'b> {
-    time: Option<TimeMs>,
-    /// The record's offset relative to the batch's base offset.
-    delta: u64,
-    key: Option<&'b [u8]>,
-    value: Option<&'b [u8]>,
-    header_count: usize,
-    headers: Cursor<'b>,
-}
-
-/// A cursor over encoded records. Each method returns `None` if the input is malformed.
-struct Cursor<'b>(&'b [u8]);
-
-impl<'b> Cursor<'b> {
-    fn record(&mut self, time_of: impl Fn(i64) -> i64) -> Option<RecordView<'b>> {
-        let mut record = Cursor(self.bytes()??.get(1..)?);
-        let view = RecordView {
-            time: time_of(record.varint(64)?).try_into().ok().map(TimeMs),
-            delta: record.varint(32)?.try_into().ok()?,
-            key: record.bytes()?,
-            value: record.bytes()?,
-            header_count: record.varint(32)?.try_into().ok()?,
-            headers: Cursor(record.0),
-        };
-        for _ in 0..view.header_count {
-            record.header()?;
-        }
-        record.0.is_empty().then_some(view)
-    }
-
-    fn header(&mut self) -> Option<(&'b [u8], Option<&'b [u8]>)> {
-        Some((self.bytes()??, self.bytes()?))
-    }
-
-    fn bytes(&mut self) -> Option<Option<&'b [u8]>> {
-        match self.varint(32)? {
-            -1 => Some(None),
-            length => self.0.split_off(..usize::try_from(length).ok()?).map(Some),
-        }
-    }
-
-    fn varint(&mut self, bits: u32) -> Option<i64> {
-        let mut value = 0_u64;
-        for shift in (0..bits).step_by(7) {
-            let byte = self.0.split_off_first()?;
-            value |= u64::from(byte & 0x7f) << shift;
-            if byte & 0x80 == 0 {
-                return Some((value >> 1) as i64 ^ -((value & 1) as i64));
-            }
-        }
-        None
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// Byte positions in a batch.
+    const MAGIC: usize = 16;
+    const ATTRIBUTES: usize = 21;
+    const LAST_DELTA: usize = 23;
+    const COUNT: usize = 57;
+    const RECORDS: usize = HEADER_BYTES;
 
     fn records(offsets: &[u64]) -> Vec<(Offset, Record)> {
         let record = |offset: u64| Record {

@@ -9,20 +9,21 @@ use toml::{Table, Value};
 use crate::repository;
 
 /// The workspace's crates, each with the workspace crates on which it may depend.
-const WORKSPACE_CRATES: [(&str, &[&str]); 15] = [
+const WORKSPACE_CRATES: [(&str, &[&str]); 16] = [
     ("machine", &[]),
     ("environment", &[]),
-    ("store", &["machine", "environment"]),
+    ("store", &["machine", "environment", "record-batch"]),
     ("host", &["machine", "sdk", "environment", "json"]),
     ("node", &["machine", "store", "host", "client", "environment"]),
     (
         "edge",
         &["machine", "client", "credentials", "kafka", "environment", "json"],
     ),
-    ("kafka", &["machine"]),
+    ("kafka", &["machine", "record-batch"]),
     ("credentials", &["environment", "json"]),
-    ("client", &["environment", "json"]),
+    ("client", &["environment", "json", "record-batch"]),
     ("json", &[]),
+    ("record-batch", &[]),
     ("sdk", &[]),
     (
         "seachange",
