@@ -57,6 +57,21 @@ pub enum Error {
     Options(String),
 }
 
+/// The reason why the log rejects an append. It is the source of an I/O error of the kind `InvalidInput`.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(super) enum InvalidAppend {
+    #[error("the records of one append must be consecutive")]
+    NotConsecutive,
+    #[error("record {index} precedes the first retained record, {first}")]
+    Purged { index: Index, first: Index },
+    #[error("record {index} leaves a gap: the next one is {next}")]
+    Gap { index: Index, next: u64 },
+    #[error("an append of {bytes} bytes exceeds the size limit: split it")]
+    TooLarge { bytes: usize },
+    #[error("record {index} has {bytes} bytes, which exceeds the size limit")]
+    RecordTooLarge { index: Index, bytes: usize },
+}
+
 impl Error {
     pub(super) fn disk(path: &Path) -> impl FnOnce(io::Error) -> Error {
         let path = path.to_owned();

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use environment::File;
 use machine::{Index, Term};
 
+use super::error::InvalidAppend;
 use super::{Error, Record};
 
 /// A segment and the locations of its live records.
@@ -162,37 +163,38 @@ impl Memory {
     }
 
     /// Checks that `records` are consecutive, can be appended at their index, and are within the size limits.
-    pub(super) fn check(&self, records: &[Record]) -> Result<(), String> {
+    pub(super) fn check(&self, records: &[Record]) -> Result<(), InvalidAppend> {
         let Some(first) = records.first() else {
             return Ok(());
         };
         let dense = records.windows(2).all(|pair| pair[1].index.0 == pair[0].index.0 + 1);
         if !dense {
-            return Err("the records of one append must be consecutive".to_owned());
+            return Err(InvalidAppend::NotConsecutive);
         }
         if first.index < self.first() && self.purged.is_some() {
-            return Err(format!(
-                "record {} precedes the first retained record, {}",
-                first.index,
-                self.first()
-            ));
+            return Err(InvalidAppend::Purged {
+                index: first.index,
+                first: self.first(),
+            });
         }
         if let Some(next) = self.next
             && first.index.0 > next
         {
-            return Err(format!("record {} leaves a gap: the next one is {next}", first.index));
+            return Err(InvalidAppend::Gap {
+                index: first.index,
+                next,
+            });
         }
         let bytes: usize = records.iter().map(|record| record.payload.len()).sum();
         if bytes > crate::limits::LOG_APPEND_BYTES_MAX {
-            return Err(format!("an append of {bytes} bytes exceeds the size limit: split it"));
+            return Err(InvalidAppend::TooLarge { bytes });
         }
         let big = |record: &&Record| record.payload.len() > crate::limits::LOG_RECORD_BYTES_MAX;
         if let Some(record) = records.iter().find(big) {
-            return Err(format!(
-                "record {} has {} bytes, which exceeds the size limit",
-                record.index,
-                record.payload.len()
-            ));
+            return Err(InvalidAppend::RecordTooLarge {
+                index: record.index,
+                bytes: record.payload.len(),
+            });
         }
         Ok(())
     }

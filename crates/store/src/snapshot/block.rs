@@ -44,24 +44,33 @@ pub(super) fn put(kind: Kind, body: &[u8], out: &mut Vec<u8>) {
     out.extend_from_slice(body);
 }
 
+/// The reason why a block is corrupt.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(super) enum InvalidBlock {
+    #[error("a block declares {0} bytes, but must have at least 1 and at most {SNAPSHOT_BLOCK_BYTES_MAX}")]
+    Length(usize),
+    #[error("a block's checksum does not match")]
+    Checksum,
+    #[error("a block has the unknown kind {0}")]
+    UnknownKind(u8),
+}
+
 /// Returns the body size that a block's head declares. Fails if it is out of range.
-pub(super) fn body_bytes(head: &[u8; HEAD_BYTES]) -> Result<usize, String> {
+pub(super) fn body_bytes(head: &[u8; HEAD_BYTES]) -> Result<usize, InvalidBlock> {
     let length = u32::from_le_bytes([head[0], head[1], head[2], head[3]]) as usize;
     if !(1..=SNAPSHOT_BLOCK_BYTES_MAX).contains(&length) {
-        return Err(format!(
-            "a block declares {length} bytes, but must have at least 1 and at most {SNAPSHOT_BLOCK_BYTES_MAX}"
-        ));
+        return Err(InvalidBlock::Length(length));
     }
     Ok(length - 1)
 }
 
 /// Verifies a block's checksum and returns its kind.
-pub(super) fn check(head: &[u8; HEAD_BYTES], body: &[u8]) -> Result<Kind, String> {
+pub(super) fn check(head: &[u8; HEAD_BYTES], body: &[u8]) -> Result<Kind, InvalidBlock> {
     let checksum = u32::from_le_bytes([head[4], head[5], head[6], head[7]]);
     if crc32c::crc32c_append(crc32c::crc32c(&head[8..]), body) != checksum {
-        return Err("a block's checksum does not match".to_owned());
+        return Err(InvalidBlock::Checksum);
     }
-    Kind::of(head[8]).ok_or_else(|| format!("a block has the unknown kind {}", head[8]))
+    Kind::of(head[8]).ok_or(InvalidBlock::UnknownKind(head[8]))
 }
 
 #[cfg(test)]
@@ -70,14 +79,14 @@ mod tests {
 
     #[test]
     fn declared_block_size_is_limited() {
-        let says = |length: usize| {
+        let declared = |length: usize| {
             let mut head = [0; HEAD_BYTES];
             head[..4].copy_from_slice(&u32::try_from(length).unwrap().to_le_bytes());
             body_bytes(&head)
         };
-        assert_eq!(says(SNAPSHOT_BLOCK_BYTES_MAX), Ok(SNAPSHOT_BLOCK_BYTES_MAX - 1));
-        assert!(says(SNAPSHOT_BLOCK_BYTES_MAX + 1).is_err());
-        assert_eq!(says(1), Ok(0));
-        assert!(says(0).is_err());
+        assert_eq!(declared(SNAPSHOT_BLOCK_BYTES_MAX), Ok(SNAPSHOT_BLOCK_BYTES_MAX - 1));
+        assert!(declared(SNAPSHOT_BLOCK_BYTES_MAX + 1).is_err());
+        assert_eq!(declared(1), Ok(0));
+        assert!(declared(0).is_err());
     }
 }

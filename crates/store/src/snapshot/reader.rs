@@ -120,7 +120,7 @@ fn next(file: &dyn File, path: &Path, at: &mut u64) -> Result<(Kind, Bytes), Err
     if read < HEAD_BYTES {
         return Err(damaged("it ends before its last block".to_owned()));
     }
-    let bytes = block::body_bytes(&head).map_err(damaged)?;
+    let bytes = block::body_bytes(&head).map_err(|error| damaged(error.to_string()))?;
     let length = file.len().map_err(Error::disk(path))?;
     // Check the declared length against the file's size before allocating.
     if begin + (HEAD_BYTES + bytes) as u64 > length {
@@ -131,7 +131,7 @@ fn next(file: &dyn File, path: &Path, at: &mut u64) -> Result<(Kind, Bytes), Err
         .read_at(&mut body, begin + HEAD_BYTES as u64)
         .map_err(Error::disk(path))?;
     body.truncate(read);
-    let kind = block::check(&head, &body).map_err(damaged)?;
+    let kind = block::check(&head, &body).map_err(|error| damaged(error.to_string()))?;
     *at = begin + (HEAD_BYTES + bytes) as u64;
     Ok((kind, body.into()))
 }

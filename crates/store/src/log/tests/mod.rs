@@ -7,6 +7,7 @@ use bytes::Bytes;
 use environment::channel::oneshot;
 use parking_lot::Mutex;
 
+use super::error::InvalidAppend;
 use super::segment::HEADER_BYTES;
 use super::*;
 use crate::crash_disk::{CrashDisk, Rng};
@@ -613,7 +614,13 @@ async fn oversized_records_and_appends_are_rejected() {
     let refused = append(&log, vec![large(3, LOG_RECORD_BYTES_MAX + 1)])
         .await
         .unwrap_err();
-    assert!(refused.to_string().contains("more than a record may have"), "{refused}");
+    let reason = refused
+        .get_ref()
+        .and_then(|source| source.downcast_ref::<InvalidAppend>());
+    assert!(
+        matches!(reason, Some(InvalidAppend::RecordTooLarge { .. })),
+        "{refused}"
+    );
     // These payloads are never read, so their pages are never committed to memory.
     let halves = vec![
         large(3, LOG_APPEND_BYTES_MAX / 2),
@@ -621,7 +628,10 @@ async fn oversized_records_and_appends_are_rejected() {
         large(5, 1),
     ];
     let refused = append(&log, halves).await.unwrap_err();
-    assert!(refused.to_string().contains("split it"), "{refused}");
+    let reason = refused
+        .get_ref()
+        .and_then(|source| source.downcast_ref::<InvalidAppend>());
+    assert!(matches!(reason, Some(InvalidAppend::TooLarge { .. })), "{refused}");
     append(&log, records(3..=4, 1)).await.unwrap();
     assert_eq!(all(&log), records(1..=4, 1));
     log.shutdown().await;
