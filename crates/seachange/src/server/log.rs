@@ -291,7 +291,7 @@ mod tests {
     }
 
     fn gap(count: u64) -> String {
-        format!("{count} lines of the log were dropped here: standard error did not take them")
+        format!("{count} log lines were dropped here because they could not be written to standard error")
     }
 
     #[tokio::test]

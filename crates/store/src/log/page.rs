@@ -100,6 +100,6 @@ mod tests {
         let mut page = Vec::new();
         Frame::mark(Tag::Purge, Index(9), Term(1), 0).encode(&[], 0, 0, &mut page);
         let error = read_page(&page.into()).unwrap_err();
-        assert_eq!((error.offset, error.detail), (0, "what stands there is no record"));
+        assert_eq!((error.offset, error.detail), (0, "the frame is not a record"));
     }
 }
