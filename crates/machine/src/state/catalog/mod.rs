@@ -52,7 +52,7 @@ pub struct Catalog {
     /// The contracts of versions, by application.
     pub contracts: Section<BTreeMap<String, BTreeMap<Version, Contract>>>,
     /// The event version that each pinned consumer reads, by stream and consumer.
-    pub pins: BTreeMap<String, BTreeMap<String, u16>>,
+    pub pins: Section<BTreeMap<String, BTreeMap<String, u16>>>,
     /// Retired versions, by application. They were once active, and can no longer be called.
     pub retired: Section<BTreeMap<String, BTreeSet<Version>>>,
     /// Retained tables that the active version does not declare, by application.
@@ -93,7 +93,7 @@ pub struct ClusterCatalog {
     /// Whether this cluster or another one serves the clients.
     pub service: Service,
     /// Roles and tokens.
-    pub access: Access,
+    pub access: Section<Access>,
     /// Connection security settings.
     pub security: Security,
 }
