@@ -92,7 +92,7 @@ pub(crate) fn change(catalog: &mut Catalog, index: Index, request: &ChangeSettin
             let (name, min, max) = (setting.name(), range.start(), range.end());
             return refused(
                 "setting_out_of_range",
-                format!("{name} may be {min} to {max}, and not {value}"),
+                format!("invalid value {value} for {name}: it must be between {min} and {max}"),
             );
         }
         Some(value) => drop(catalog.cluster.settings.insert(*setting, *value)),
