@@ -52,7 +52,7 @@ pub(super) fn changed(before: &Catalog, after: &Catalog, index: Index, time: Tim
                 time,
                 application: upgrade.application.clone(),
                 change: Some(id),
-                what: event.to_string(),
+                what: event.message(),
                 before: versions[0],
                 after: if last { versions[1] } else { versions[0] },
                 place: place.filter(|_| last),
