@@ -318,7 +318,7 @@ pub fn parse(words: &[OsString], options: OutputOptions) -> Result<Arguments, Ex
 }
 
 /// Returns whether the address of a node that this process connects to begins with `https://`.
-fn names_https(matches: &clap::ArgMatches) -> bool {
+fn uses_https(matches: &clap::ArgMatches) -> bool {
     let Some((command, matches)) = matches.subcommand() else {
         return false;
     };
