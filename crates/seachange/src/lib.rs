@@ -10,7 +10,6 @@ pub mod server;
 pub use self::{
     cli::{connection, contexts, credentials as signing_in, exit, interrupt, output, quantity, secret_file, style},
     commands::apps::{change_progress as watch, package},
-    commands::cluster::{diagnosis as doctor, log_time},
     commands::data::payloads,
     commands::streams::bookmark,
     demo::{acknowledgements, bench, local_cluster},

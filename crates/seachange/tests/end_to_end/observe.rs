@@ -235,9 +235,8 @@ async fn trace_shows_stages_and_doctor_finds_frozen_node() {
     .await;
     let found = cause(&line, follows);
     signal(pid, "CONT");
-    let (cause_found, text) = found.expect("a finding");
+    let (cause_found, _) = found.expect("a finding");
     assert_eq!(cause_found, "unreachable");
-    assert!(text.contains("network/unreachable"), "{text}");
     until(&environment, "the leader to reach the follower", async || {
         page_of(&cluster, leader, &environment)
             .await

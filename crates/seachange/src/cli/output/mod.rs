@@ -9,6 +9,7 @@ use std::borrow::Cow;
 use std::io::Write;
 use std::time::{Duration, UNIX_EPOCH};
 
+pub use client::health::format::grouped;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use serde::Serialize;
 use serde::de::IgnoredAny;
@@ -291,20 +292,6 @@ pub fn date(ms: u64) -> String {
 
 /// The end of the year 9999, the latest time that RFC 3339 can represent.
 const DATE_MS_MAX: u64 = 253_402_300_799_000;
-
-/// Formats a number with commas as thousands separators.
-#[must_use]
-pub fn grouped(number: u64) -> String {
-    let digits = number.to_string();
-    let mut out = String::with_capacity(digits.len() + digits.len() / 3);
-    for (at, digit) in digits.chars().enumerate() {
-        if at > 0 && (digits.len() - at).is_multiple_of(3) {
-            out.push(',');
-        }
-        out.push(digit);
-    }
-    out
-}
 
 #[cfg(test)]
 mod tests {

@@ -315,7 +315,7 @@ fn remark(member: &Member) -> String {
     let lacks = lacks.map(|bytes| {
         let soon = member.caught_up_in_seconds.filter(|seconds| *seconds > 0);
         let soon = soon.map_or_else(String::new, |seconds| format!(", about {seconds} s"));
-        format!("behind by {}{soon}", super::cluster::diagnosis::bytes(bytes as f64))
+        format!("behind by {}{soon}", client::health::format::bytes(bytes as f64))
     });
     let is = [(member.leader, "leader"), (member.drained, "drained")];
     let is = is.into_iter().filter(|(is, _)| *is).map(|(_, what)| what.to_owned());

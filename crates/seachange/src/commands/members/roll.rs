@@ -7,6 +7,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use anyhow::Context;
 use client::Admin;
+use client::health::Scrape;
 use client::wire::{Member, Status};
 use environment::{Environment, Moment};
 use machine::Setting;
@@ -17,7 +18,6 @@ use crate::cli::connection::{ClusterFlags, explain};
 use crate::cli::exit::CliError;
 use crate::cli::interrupt::unless_interrupted;
 use crate::cli::{output, quantity};
-use crate::commands::cluster::diagnosis::Scrape;
 use crate::commands::cluster::status;
 
 /// Poll interval while a node restarts.

@@ -210,7 +210,7 @@ impl Differences {
         let read = |read: &RowRead| match read {
             RowRead::Absent => "(none)".to_owned(),
             RowRead::Document(document) => output::text(document),
-            RowRead::Failed(failure) => format!("failed {}: {}", failure.code().name(), failure),
+            RowRead::Failed(failure) => format!("failed {}: {}", failure.code().name(), failure.message()),
         };
         if !self.json {
             return output::line(format!(
@@ -240,7 +240,7 @@ fn row_json(key: &Bytes, read: &RowRead) -> serde_json::Result<Option<JsonObject
         RowRead::Failed(failure) => {
             let row = row(&Bytes::new())?.retain(|name| name.starts_with("key"));
             let row = row.with("code", &failure.code().name())?;
-            row.with("detail", &failure.to_string()).map(Some)
+            row.with("detail", &failure.message()).map(Some)
         }
     }
 }

@@ -240,7 +240,7 @@ impl Printer {
                 "first failure: entry {}, command {place}, {command} of {application}: {}: {}",
                 output::grouped(index.0),
                 failure.code().name(),
-                failure
+                failure.message()
             ))?;
         }
         let proven = match (tally.equal, tally.unequal_count) {
@@ -273,7 +273,7 @@ fn failed_json(failed: &Failed) -> Value {
         "application": failed.application,
         "command": failed.command,
         "code": failed.failure.code().name(),
-        "detail": failed.failure.to_string(),
+        "detail": failed.failure.message(),
     })
 }
 
@@ -291,7 +291,7 @@ pub fn outcome(outcome: &Outcome) -> String {
     match outcome {
         Outcome::Applied(reply) => format!("applied {}", output::text(reply)),
         Outcome::Refused(reply) => format!("refused {}", output::text(reply)),
-        Outcome::Failed(failure) => format!("failed {}: {}", failure.code().name(), failure),
+        Outcome::Failed(failure) => format!("failed {}: {}", failure.code().name(), failure.message()),
         Outcome::SessionExpired => "session expired".to_owned(),
     }
 }
@@ -303,7 +303,7 @@ pub fn outcome_json(index: Index, outcome: &Outcome) -> serde_json::Result<outpu
         Outcome::Refused(reply) => (CommandOutcome::Refused, reply),
         Outcome::Failed(failure) => {
             return output::JsonObject::of(
-                &json!({ "outcome": "failed", "code": failure.code().name(), "detail": failure.to_string() }),
+                &json!({ "outcome": "failed", "code": failure.code().name(), "detail": failure.message() }),
             );
         }
         Outcome::SessionExpired => return output::JsonObject::of(&json!({ "outcome": "session_expired" })),
