@@ -148,12 +148,12 @@ async fn invalid_manifest_is_rejected_with_reason() {
     };
     for (manifest, expected) in [
         ("application = ".to_owned(), "manifest"),
-        (replaced("version = 1", "version = 0"), "versions count from 1"),
+        (replaced("version = 1", "version = 0"), "version must be at least 1"),
         (replaced("version = 1", "version = -1"), "manifest"),
-        (replaced("\"counter\"", "\"Counter\""), "is no name"),
+        (replaced("\"counter\"", "\"Counter\""), "invalid application name"),
         (
             replaced("\"counter\"", &format!("\"{}\"", "c".repeat(65))),
-            "is no name",
+            "invalid application name",
         ),
         (
             replaced("counter.counted", "ledger.transfers"),
@@ -180,26 +180,29 @@ async fn invalid_manifest_is_rejected_with_reason() {
         (with("queries = [{ name = \"a\" }, { name = \"a\" }]"), "twice"),
         (
             replaced("{ name = \"count\" }", "{ name = \"count\", versions = [] }"),
-            "names no version",
+            "at least one payload version",
         ),
         (
             replaced("{ name = \"count\" }", "{ name = \"count\", versions = [0] }"),
-            "version 0",
+            "versions start at 1",
         ),
         (
             replaced("{ name = \"counters\" }", "{ name = \"counters\", shape = 0 }"),
-            "shapes count from 1",
+            "shapes start at 1",
         ),
         (
             replaced(
                 "{ name = \"counters\" }",
                 "{ name = \"counters\", shape = 2, converts = [2] }",
             ),
-            "other than its own",
+            "the table's own shape",
         ),
         (with("tabels = []"), "tabels"),
-        (with(&format!("queries = [{}]", names(257))), "256 are the most"),
-        (with(&format!("about = \"{}\"", "x".repeat(64 << 10))), "are the most"),
+        (with(&format!("queries = [{}]", names(257))), "the limit of 256"),
+        (
+            with(&format!("about = \"{}\"", "x".repeat(64 << 10))),
+            "exceeds the limit",
+        ),
     ] {
         let directory = package(&manifest, &module);
         // The CLI rejects an unparsable manifest locally, without contacting the cluster.

@@ -82,9 +82,9 @@ async fn consumer_can_be_moved_and_interrupted() {
     );
     line.ok(&["consumer", "commit", STREAM, "audit", "--offset", "3"]);
     let back = line.fails(1, &["consumer", "commit", STREAM, "audit", "--offset", "1"]);
-    assert!(back.contains("ask for a reset"), "{back}");
+    assert!(back.contains("request a reset"), "{back}");
     let beyond = line.fails(1, &["consumer", "reset", STREAM, "audit", "--to", "9"]);
-    assert!(beyond.contains("ends at 4"), "{beyond}");
+    assert!(beyond.contains("(offset_past_end)"), "{beyond}");
     let moved = line.fails(
         1,
         &[
@@ -98,7 +98,7 @@ async fn consumer_can_be_moved_and_interrupted() {
             "1",
         ],
     );
-    assert!(moved.contains("somebody else"), "{moved}");
+    assert!(moved.contains("(consumer_moved)"), "{moved}");
     line.ok(&["consumer", "reset", STREAM, "audit", "--to", "end"]);
     assert_eq!(offset_and_lag(&line), (4, 0));
     line.ok(&["consumer", "reset", STREAM, "audit", "--to", "start"]);
@@ -145,7 +145,7 @@ async fn trimmed_stream_reports_missed_events() {
     transfers(&line, 6);
     line.ok(&["tail", STREAM, "--consumer", "audit", "--limit", "2"]);
     let beyond = line.fails(1, &["stream", "trim", STREAM, "--before", "7"]);
-    assert!(beyond.contains("ends at 6"), "{beyond}");
+    assert!(beyond.contains("(offset_past_end)"), "{beyond}");
     assert!(
         line.fails(1, &["stream", "trim", "no.stream", "--before", "0"])
             .contains("no.stream")

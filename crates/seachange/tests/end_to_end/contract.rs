@@ -64,7 +64,7 @@ async fn old_payload_version_is_upcast() {
     let next = next.path().display().to_string();
     let dry_run = line.ok(&["app", "upgrade", "ledger", &next, "--dry-run"]);
     for expected in [
-        "clients that still send version 1 of command transfer are served",
+        "clients can still send version 1 of command transfer",
         "the upcast of command transfer from version 1 to 2 compiles",
     ] {
         assert!(dry_run.contains(expected), "{expected}: {dry_run}");
@@ -142,7 +142,10 @@ async fn pinned_consumer_receives_downcast_events() {
     );
     let served = served.path().display().to_string();
     let dry_run = line.ok(&["app", "upgrade", "ledger", &served, "--dry-run"]);
-    assert!(dry_run.contains("programs go on giving audit (version 1)"), "{dry_run}");
+    assert!(
+        dry_run.contains("downcasts continue to serve audit (version 1)"),
+        "{dry_run}"
+    );
     line.ok(&["app", "upgrade", "ledger", &served]);
     transfer(&line, &json!(60), "1");
 

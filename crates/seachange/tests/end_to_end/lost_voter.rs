@@ -21,9 +21,9 @@ async fn returning_voter_runs_missed_installation() {
         .find_map(|line| line.trim().split("  planned").next()?.parse::<u64>().ok());
     let change = change.expect("the line starts with the change id").to_string();
     let error = line.fails(1, &["change", "proceed-without", &change, "c"]);
-    assert!(error.contains("waits for no voter"), "{error}");
-    let error = line.fails(1, &["change", "proceed-without", &change, "nobody"]);
-    assert!(error.contains("no member \"nobody\""), "{error}");
+    assert!(error.contains("is not waiting for any voter"), "{error}");
+    let error = line.fails(1, &["change", "proceed-without", &change, "stranger"]);
+    assert!(error.contains("no member \"stranger\""), "{error}");
     cluster.restart(2).await.unwrap();
     let back = CommandLine::at(cluster.nodes()[2].http().to_owned());
     assert!(back.ok(&["get", "ledger", "accounts", "ada"]).contains("Ada Lovelace"));

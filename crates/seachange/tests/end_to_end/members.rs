@@ -19,7 +19,7 @@ async fn removing_lost_member_restores_health() {
         "{error}"
     );
     assert!(
-        line.fails(1, &["members", "remove", "nobody"])
+        line.fails(1, &["members", "remove", "stranger"])
             .contains("no member is named")
     );
     assert!(line.fails(1, &["members", "set", "a,b,d"]).contains("no member \"d\""));
@@ -59,16 +59,16 @@ async fn members_can_lead_drain_and_be_removed() {
     line.install("ledger-1");
     let outlook = line.ok(&["members", "remove", "c", "--dry-run", "--allow-degraded"]);
     assert!(
-        outlook.contains("before") && outlook.contains("an even number of voters"),
+        outlook.contains("before") && outlook.contains("the number of voters is even"),
         "{outlook}"
     );
     let refused = line.fails(6, &["members", "remove", "c", "--dry-run"]);
-    assert!(refused.contains("would be rejected: now 1 more may fail"), "{refused}");
+    assert!(refused.contains("tolerated failures from 1 to 0"), "{refused}");
     let refused = line.fails(
         6,
         &["members", "set", "a", "--one-step", "--allow-degraded", "--dry-run"],
     );
-    assert!(refused.contains("2 voters differ"), "{refused}");
+    assert!(refused.contains("changes 2 voters"), "{refused}");
     let twice = line.fails(1, &["members", "set", "a,a,b", "--allow-degraded"]);
     assert!(twice.contains("a member is specified twice"), "{twice}");
     assert!(

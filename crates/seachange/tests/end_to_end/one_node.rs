@@ -55,7 +55,7 @@ async fn application_is_installed_upgraded_and_reverted() {
         "yes      the module (",
         "is responding and applying",
         "accounts from shape 1 to 2",
-        "to undo: revert it: version 1 answers",
+        "to undo: revert the change: version 1 is active",
     ] {
         assert!(dry_run.contains(expected), "{expected}: {dry_run}");
     }
@@ -103,7 +103,7 @@ async fn removed_application_keeps_data_until_purged() {
     with_two_accounts(&line);
     let package = app("ledger-1").display().to_string();
     let early = line.fails(1, &["app", "purge", "ledger", "--permanent"]);
-    assert!(early.contains("is in service: remove it first"), "{early}");
+    assert!(early.contains("is still in service: remove it first"), "{early}");
     line.ok(&["app", "remove", "ledger", "--reason", "moved away"]);
     let refused = line.fails(1, &["get", "ledger", "accounts", "ada"]);
     assert!(refused.contains("unknown_application"), "{refused}");
@@ -278,11 +278,11 @@ async fn version_is_rehearsed_before_switch() {
     let next = app("ledger-2").display().to_string();
     let request = ["app", "upgrade", "ledger", &next, "--rehearse", "3"];
     let dry_run = line.ok(&[&request[..], &["--dry-run"]].concat());
-    let tried = "version 2 is tried on each command that version 1 answers, on the leader, as there is no other node";
+    let tried = "version 2 is rehearsed on each command that version 1 applies, on the leader, which is the only node";
     assert!(dry_run.contains(tried), "{dry_run}");
     let unfit = line.run(&[&request[..], &["--expect-difference", "replies"]].concat());
     assert!(
-        unfit.code == 2 && unfit.err.contains("names no difference"),
+        unfit.code == 2 && unfit.err.contains("is not a valid expected difference"),
         "{unfit:?}"
     );
 
@@ -346,7 +346,10 @@ async fn version_is_rehearsed_before_switch() {
     assert!(shown.contains("has(\\\"old\\\") == false"), "{shown}");
     let unfit = with_differences("[[expected_differences]]\nat = \"replies\"");
     let refused = line.fails(6, &["app", "upgrade", "ledger", &unfit.path().display().to_string()]);
-    assert!(refused.contains("\"replies\" names no difference"), "{refused}");
+    assert!(
+        refused.contains("\"replies\" is not a valid expected difference"),
+        "{refused}"
+    );
     assert_eq!(transfer(&line, 1)["fee"], 1);
     cluster.stop().await;
 }
@@ -371,7 +374,7 @@ async fn failing_version_is_blocked_or_reverted_with_reason() {
     let stuck = while_transferring(&line, || line.fails(1, &request));
     assert!(
         stuck.contains("only the new version failed; the first difference: failure:migration_failed: ")
-            && stuck.contains("could not be brought from shape 1 to shape 2: version 3 trapped on it"),
+            && stuck.contains("could not be converted from shape 1 to shape 2: version 3 trapped on the row"),
         "{stuck}"
     );
     let last = |line: &CommandLine| {
@@ -422,7 +425,7 @@ async fn rows_are_converted_after_finalize() {
     let line = CommandLine::of(&cluster);
     with_two_accounts(&line);
     let none = line.fails(1, &["app", "convert", "ledger", "--pause"]);
-    assert!(none.contains("nothing to steer"), "{none}");
+    assert!(none.contains("has no row conversion"), "{none}");
     let upgraded = line.ok(&[
         "app",
         "upgrade",
@@ -431,7 +434,7 @@ async fn rows_are_converted_after_finalize() {
         "--verify-data",
     ]);
     assert!(
-        upgraded.contains("has brought 2 rows into the new shape and back, and 0 of them"),
+        upgraded.contains("verified 2 rows by converting them to the new shape and back, and 0 failed"),
         "{upgraded}"
     );
     let changes = line.ok(&["change", "list", "--json"]);

@@ -282,7 +282,7 @@ async fn unreadable_row_counts_as_difference() {
         .expect("ada's row differs");
     assert_eq!(ada["was"]["code"], "migration_failed", "{ada}");
     let detail = ada["was"]["detail"].as_str().unwrap();
-    assert!(detail.contains("version 3 trapped on it"), "{ada}");
+    assert!(detail.contains("version 3 trapped on the row"), "{ada}");
     assert_eq!(ada["would_be"]["document"]["balance"]["amount"], 986, "two fees");
     assert_eq!(of(&compared, "compared").len(), 1, "{compared:#?}");
     let text = replays.run(&["--at-index", &opened, "--use", &package, "--diff"]);
@@ -382,9 +382,7 @@ async fn removal_is_reported_and_shown_in_replay() {
         ] {
             let error = line.fails(1, request);
             assert!(
-                error.contains("was removed by entry")
-                    && error.contains("(moved)")
-                    && error.contains("install it again"),
+                error.contains("was removed by entry") && error.contains("(moved)") && error.contains("reinstall it"),
                 "{request:?}: {error}"
             );
             assert!(error.contains("(unknown_application)"), "{request:?}: {error}");

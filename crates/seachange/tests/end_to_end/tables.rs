@@ -20,7 +20,7 @@ async fn new_index_covers_existing_rows() {
     }
     let unindexed = line.fails(1, &["scan", "ledger", "accounts", "--index", "owner"]);
     assert!(
-        unindexed.contains("unknown_index") && unindexed.contains("it has none"),
+        unindexed.contains("unknown_index") && unindexed.contains("it has no indexes"),
         "{unindexed}"
     );
 
@@ -198,12 +198,9 @@ async fn rekeying_works_unless_keys_collide() {
     let by_owner = moved(2, "key = '.document.owner'\n");
     let by_owner = by_owner.path().display().to_string();
     let one_way = line.fails(6, &["app", "upgrade", "ledger", &by_owner]);
-    assert!(
-        one_way.contains("`back_key` says under which key such a row lay"),
-        "{one_way}"
-    );
+    assert!(one_way.contains("add `back_key`"), "{one_way}");
     let clash = line.fails(1, &["app", "upgrade", "ledger", &by_owner, "--finalize"]);
-    let alike = "1 row wants a place that another one has (\"c\", like \"a\")";
+    let alike = "1 row has the same target key as another row (\"c\" conflicts with \"a\")";
     assert!(clash.contains(alike), "{clash}");
     let changes = line.ok(&["change", "list", "--json"]);
     let change: Value = serde_json::from_str(changes.lines().last().unwrap()).unwrap();
