@@ -274,7 +274,7 @@ fn reply_of(reply: machine::Reply) -> Reply {
             machine::Outcome::Refused(bytes) => Outcome::Refused(bytes),
             machine::Outcome::Failed(failure) => Outcome::Failed(Failure {
                 code: codes::from_failure_code(failure.code()),
-                detail: failure.to_string(),
+                detail: failure.message(),
             }),
             machine::Outcome::SessionExpired => Outcome::SessionExpired,
         },

@@ -237,7 +237,7 @@ impl TransportSecurity {
 pub(super) fn invalid_credentials() -> ApiError {
     ApiError::new(
         Code::Unauthenticated,
-        "the credentials were rejected, so the request had no effect; the node's log has the reason: create a \
+        "the credentials were rejected, so the requested action was not taken; the node's log has the reason: create a \
              new token (seachange token create), or check that the credentials belong to this cluster and a trusted \
              CA",
     )
