@@ -109,7 +109,7 @@ pub const CATCH_UP_TIME_MAX: Duration = Duration::from_secs(2);
 /// the client to another node.
 pub const CATALOG_TIME_MAX: Duration = Duration::from_millis(500);
 /// The maximum number of committed but unapplied entries at which a node reports that it is ready.
-pub const READY_LAG_MAX: u64 = 10_000;
+pub const READY_LAG_MAX: u64 = client::health::thresholds::LAG_ENTRIES_MAX;
 /// The timeout for confirming, in a readiness check, that the node reaches a leader with a quorum. It is shorter than
 /// the one-second timeout of a Kubernetes probe.
 pub const READY_TIME_MAX: Duration = Duration::from_millis(800);

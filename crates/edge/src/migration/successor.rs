@@ -12,12 +12,13 @@ use crate::codes::ApiError;
 use crate::routing::proxy::{self, Upstream};
 
 /// The paths under `/v1` that a cluster always handles itself, because they concern its own state and members.
-const LOCAL_PATHS: [&str; 16] = [
+const LOCAL_PATHS: [&str; 17] = [
     "copies",
     "docs",
     "entries",
     "errors",
     "handover",
+    "health",
     "level",
     "members",
     "migrations",
@@ -100,6 +101,7 @@ mod tests {
             "/",
             "/healthz",
             "/v1",
+            "/v1/health",
             "/v1/status",
             "/v1/members/b",
             "/v1/handover/carried?behind=",
