@@ -16,6 +16,8 @@ mod counters;
 mod driver;
 mod error;
 mod feeds;
+#[doc(hidden)]
+pub mod health;
 mod http;
 mod in_flight;
 pub mod limits;

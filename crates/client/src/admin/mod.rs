@@ -1,4 +1,5 @@
 mod access;
+mod health;
 mod internal_commands;
 mod migration;
 mod timers;

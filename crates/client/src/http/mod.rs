@@ -7,6 +7,7 @@ mod lines;
 mod request;
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use environment::{Environment, Moment};
@@ -135,6 +136,11 @@ impl Http {
     #[must_use]
     pub fn options(&self) -> &Options {
         &self.options
+    }
+
+    pub(crate) fn with_deadline(mut self, deadline: Duration) -> Http {
+        self.options.deadline = deadline;
+        self
     }
 
     pub(crate) fn environment(&self) -> &Environment {

@@ -1,7 +1,7 @@
 //! The wire formats of the public API: JSON bodies ([`v1`], re-exported here), problems, and the binary client protocol
 //! ([`frames`]).
 //!
-//! These types are used only for the API. Servers convert their internal types to them, and their encoding stays stable
+//! The types are used only for the API. Servers convert their internal types to them, and their encoding stays stable
 //! for as long as their API version is supported. Clients ignore unknown fields in responses. Servers reject unknown
 //! fields in requests where ignoring them could do harm, such as manifests and plans.
 
@@ -45,6 +45,10 @@ pub use v1::{
     RowChangesParameters, SchemaSpec, StreamSpec,
 };
 pub use v1::{Check, DryRun, Forecast, StepAhead, Verdict};
+pub use v1::{
+    ClusterOverview, HealthCode, HealthFinding, HealthReport, HealthSeverity, Latency, MemberHealth, MemberMetrics,
+    Readiness,
+};
 pub use v1::{
     Collection, CollectionChanged, CollectionList, CollectionRules, Document, DocumentHow, DocumentList,
     DocumentParameters, DocumentReadParameters, DocumentValue, DocumentWrite, DocumentWrites, DocumentWritten,

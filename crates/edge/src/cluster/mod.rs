@@ -2,6 +2,7 @@
 
 pub(crate) mod copies;
 pub(crate) mod entries;
+pub(crate) mod health;
 pub(crate) mod level;
 pub(crate) mod settings;
 pub(crate) mod snapshots;

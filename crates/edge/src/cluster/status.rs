@@ -8,7 +8,7 @@ use axum::extract::{RawQuery, State};
 use axum::http::{HeaderName, StatusCode, header};
 use bytes::Bytes;
 use client::wire;
-use client::wire::{Code, Health, Member};
+use client::wire::{Code, Health, HealthCode, Member, Readiness};
 use environment::timeout;
 use futures::FutureExt;
 use machine::{Consistency, FAILED_TIMERS, Feature, Index, Read, ReadError, ReadValue, Setting, Version};
@@ -36,15 +36,21 @@ problems!(ReadyProblems: &[Code::Malformed, Code::Internal]);
     responses((status = 200, description = "The status as seen by the node that receives the request.", body = wire::StatusDetails), ShowProblems),
 )]
 pub(crate) async fn show(State(api): State<Arc<Api>>, RawQuery(query): RawQuery) -> Json<wire::StatusDetails> {
+    // Unlike other routes, this one has always ignored unknown parameters.
+    let with_failed_timers = query.is_some_and(|query| query.split('&').any(|pair| pair == "failed_timers=true"));
+    Json(details(&api, with_failed_timers).await)
+}
+
+/// Returns the node's status and timer backlog, and optionally the number of failed timers.
+pub(super) async fn details(api: &Api, with_failed_timers: bool) -> wire::StatusDetails {
     let backlog = api.cluster.timer_backlog();
     let backlog = wire::TimerBacklog::new(backlog.due, backlog.lag_ms);
-    let mut details = wire::StatusDetails::new(of_node(&api), backlog);
-    // Unlike other routes, this one has always ignored unknown parameters.
-    if query.is_some_and(|query| query.split('&').any(|pair| pair == "failed_timers=true")) {
-        let counted = timeout(&api.environment, FAILED_TIMERS_TIME_MAX, failed_timers(&api)).await;
+    let mut details = wire::StatusDetails::new(of_node(api), backlog);
+    if with_failed_timers {
+        let counted = timeout(&api.environment, FAILED_TIMERS_TIME_MAX, failed_timers(api)).await;
         details.failed_timers = counted.ok().and_then(Result::ok);
     }
-    Json(details)
+    details
 }
 
 /// Counts the failed timers in this node's state. Each count is a read that delays apply, so it is done only on request.
@@ -83,7 +89,7 @@ pub(crate) fn of_node(api: &Api) -> wire::Status {
     let catalog = api.cluster.catalog();
     let members = status.members.iter().map(|member| {
         let known = catalog.cluster.nodes.get(&member.node);
-        let notes = catalog.member_attributes(member.node);
+        let attributes = catalog.member_attributes(member.node);
         Member {
             node: member.node.0,
             name: catalog.node_name(member.node),
@@ -93,14 +99,15 @@ pub(crate) fn of_node(api: &Api) -> wire::Status {
             leader: status.leader == Some(member.node),
             matched: member.matched.map(|index| index.0),
             binary: known.map(|node| node.binary.clone()).unwrap_or_default(),
-            zone: notes.zone,
-            learner: notes.learner,
-            drained: notes.drained,
+            zone: attributes.zone,
+            learner: attributes.learner,
+            drained: attributes.drained,
             lacks_bytes: member.lacks_bytes,
             caught_up_in_seconds: member.caught_up_in_ms.map(|ms| ms.div_ceil(1000)),
         }
     });
-    let clients = api.router.observer.metrics.clients.count();
+    let clients = api.router.observer.metrics.clients.count().into_iter();
+    let clients = clients.map(|(binary, connections)| wire::ConnectedClients { binary, connections });
     wire::Status {
         node: status.node.0,
         name: catalog.node_name(status.node),
@@ -133,13 +140,9 @@ pub(crate) fn of_node(api: &Api) -> wire::Status {
         log_ahead_ms: status.log_ahead_ms,
         linked: api.linked.clone(),
         process_ms: u64::try_from(api.environment.clock.now().0.as_millis()).ok(),
-        clients: clients.into_iter().map(show_clients).collect(),
+        clients: clients.collect(),
         rolling_since_ms: catalog.setting(Setting::RollingSince),
     }
-}
-
-fn show_clients((binary, connections): (String, u64)) -> wire::ConnectedClients {
-    wire::ConnectedClients { binary, connections }
 }
 
 pub(crate) fn show_linked((application, version): &(String, Version)) -> wire::LinkedVersion {
@@ -149,62 +152,82 @@ pub(crate) fn show_linked((application, version): &(String, Version)) -> wire::L
     }
 }
 
-/// Returns the reason why the node is not ready, if any. `confirmed` is the result of [`confirmed`].
-pub(crate) async fn not_ready(api: &Api, confirmed: Result<Index, String>) -> Option<String> {
+/// The reason why a node cannot confirm that it reaches a leader with a quorum.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum NoQuorum {
+    #[error("no leader is known: a majority of the voters must be running and able to reach each other")]
+    LeaderUnknown,
+    #[error("no leader confirmed that this node reaches it and a majority of the voters")]
+    Unconfirmed,
+    #[error(
+        "no leader confirmed within {} ms that this node reaches it and a majority of the voters",
+        READY_TIME_MAX.as_millis()
+    )]
+    TimedOut,
+    #[error("{0}")]
+    Failed(ReadError),
+}
+
+/// Returns the code and the reason if the node is not ready. `confirmed` is the result of [`confirmed`].
+pub(crate) async fn not_ready(api: &Api, confirmed: Result<Index, NoQuorum>) -> Option<(HealthCode, String)> {
+    let other = |reason: &str| Some((HealthCode::MemberNotReady, reason.to_owned()));
     let status = api.cluster.status();
     if api.leaving.is_triggered() || api.stopping.is_triggered() {
-        return Some("the node is stopping".to_owned());
+        return other("the node is stopping");
     }
     if let Some(parked) = status.parked {
-        return Some(format!("the node is parked at index {}: {parked}", status.applied));
+        let reason = format!("the node is parked at index {}: {parked}", status.applied);
+        return Some((HealthCode::MemberParked, reason));
     }
     if api.cluster.catalog().is_drained(status.node) {
-        return Some("the node is about to be stopped (seachange members drain)".to_owned());
+        return other("the node is about to be stopped (seachange members drain)");
     }
-    let confirmed = match status.leader {
-        Some(_) => confirmed,
-        None => {
-            Err("no leader is known: a majority of the voters must be running and able to reach each other".to_owned())
-        }
-    };
-    let confirmed = match confirmed {
+    let confirmed = match status.leader.ok_or(NoQuorum::LeaderUnknown).and(confirmed) {
         Ok(index) => index,
         // The node's own problem may be why there is no leader. The check is not awaited, because the
         // confirmation may already have used up the probe's timeout.
-        Err(no_leader) => match api.cluster.readiness().now_or_never() {
-            Some(Err(own)) => return Some(format!("{own}; {no_leader}")),
-            _ => return Some(no_leader),
+        Err(no_quorum) => match (api.cluster.readiness().now_or_never(), &no_quorum) {
+            (Some(Err(own)), _) => return other(&format!("{own}; {no_quorum}")),
+            (_, NoQuorum::Failed(_)) => return other(&no_quorum.to_string()),
+            _ => return Some((HealthCode::NoLeader, no_quorum.to_string())),
         },
     };
     // A rebuilt node learns the commit index only gradually, so the confirmed index is considered too.
     let lag = status.committed.max(confirmed).0.saturating_sub(status.applied.0);
     if lag > READY_LAG_MAX {
-        return Some(format!(
-            "the node is {lag} entries behind the commit index, and is catching up"
-        ));
+        let reason = format!("the node is {lag} entries behind the commit index, and is catching up");
+        return Some((HealthCode::MemberLagging, reason));
     }
-    api.cluster.readiness().await.err()
+    other(&api.cluster.readiness().await.err()?)
 }
 
 /// Returns the leader's commit index, if the leader has a quorum and this node can reach it. A partitioned node keeps
 /// reporting the last leader that it knew of, so only a response from the leader proves connectivity.
-pub(crate) async fn confirmed(api: &Api) -> Result<Index, String> {
+pub(crate) async fn confirmed(api: &Api) -> Result<Index, NoQuorum> {
     match timeout(&api.environment, READY_TIME_MAX, api.cluster.read_index()).await {
         Ok(Ok(index)) => Ok(index),
-        Ok(Err(ReadError::Unconfirmed(_))) => {
-            Err("no leader confirmed that this node reaches it and a majority of the voters".to_owned())
-        }
-        Ok(Err(error)) => Err(error.to_string()),
-        Err(_) => Err(format!(
-            "no leader confirmed within {} ms that this node reaches it and a majority of the voters",
-            READY_TIME_MAX.as_millis()
-        )),
+        Ok(Err(ReadError::Unconfirmed(_))) => Err(NoQuorum::Unconfirmed),
+        Ok(Err(error)) => Err(NoQuorum::Failed(error)),
+        Err(_) => Err(NoQuorum::TimedOut),
     }
 }
 
+/// Runs the readiness check.
+pub(super) async fn readiness(api: &Api) -> Readiness {
+    let confirmed = confirmed(api).await;
+    let leader = confirmed.is_ok();
+    let (code, reason) = not_ready(api, confirmed).await.unzip();
+    let health = Health {
+        ok: code.is_none(),
+        reason,
+        leader: code.map(|_| leader),
+    };
+    Readiness::new(health, code)
+}
+
 /// Headers that prevent a health response from being cached.
-type HealthHeaders = [(HeaderName, &'static str); 1];
-const NO_STORE: HealthHeaders = [(header::CACHE_CONTROL, "no-store")];
+pub(super) type HealthHeaders = [(HeaderName, &'static str); 1];
+pub(super) const NO_STORE: HealthHeaders = [(header::CACHE_CONTROL, "no-store")];
 const HEALTHY: Health = Health {
     ok: true,
     reason: None,
@@ -241,23 +264,17 @@ pub(crate) async fn alive() -> (HealthHeaders, Json<Health>) {
     get, path = "/readyz", tag = "health", operation_id = "ready",
     responses(
         (status = 200, description = "The node is ready for requests.", body = Health, example = json!({"ok": true})),
-        (status = 503, description = "The node is not ready; `reason` explains why.", body = Health,
-         example = json!({"ok": false, "reason": "the node is stopping", "leader": true})),
+        (status = 503, description = "The node is not ready; `reason` explains why.", body = Readiness,
+         example = json!({"ok": false, "reason": "the node is stopping", "leader": true, "code": "member_not_ready"})),
         ReadyProblems,
     ),
 )]
-pub(crate) async fn ready(State(api): State<Arc<Api>>) -> (StatusCode, HealthHeaders, Json<Health>) {
-    let confirmed = confirmed(&api).await;
-    let leader = confirmed.is_ok();
-    match not_ready(&api, confirmed).await {
-        None => (StatusCode::OK, NO_STORE, Json(HEALTHY)),
-        Some(reason) => {
-            let health = Health {
-                ok: false,
-                reason: Some(reason),
-                leader: Some(leader),
-            };
-            (StatusCode::SERVICE_UNAVAILABLE, NO_STORE, Json(health))
-        }
-    }
+pub(crate) async fn ready(State(api): State<Arc<Api>>) -> (StatusCode, HealthHeaders, Json<Readiness>) {
+    let readiness = readiness(&api).await;
+    let status = if readiness.health.ok {
+        StatusCode::OK
+    } else {
+        StatusCode::SERVICE_UNAVAILABLE
+    };
+    (status, NO_STORE, Json(readiness))
 }

@@ -3,18 +3,17 @@
 
 use std::sync::Arc;
 
-use axum::http::{Method, Uri};
 use axum::middleware::{from_fn, from_fn_with_state};
 use axum::routing::{delete, get, patch, post, put};
-use client::wire::{Code, Consistency, Problem};
+use client::wire::{Consistency, Problem};
 use machine::Right::{Administer, Change, Consume, Create, Manage, Operate, Query, Read, See, Send};
 use utoipa::OpenApi;
 
 use super::openapi::{docs, errors};
+use super::problem::{no_such_method, no_such_path};
 use super::{Api, openapi, origin_check};
 use crate::apps::{batch, changes, commands, dry_run, internal_commands, modules, queries, removal, sessions, usage};
-use crate::cluster::{copies, entries, level, settings, snapshots, status, watch};
-use crate::codes::ApiError;
+use crate::cluster::{copies, entries, health, level, settings, snapshots, status, watch};
 use crate::documents::collections;
 use crate::documents::collections::APPLICATION as DOCUMENTS;
 use crate::kafka::topic_routes;
@@ -116,6 +115,7 @@ routes! {
     post "/v1/handover" => handover::step, To(Operate);
     get "/v1/handover/carried" => handover::carried, To(Operate);
     post "/v1/handover/reopen" => handover::reopen, To(Operate);
+    get "/v1/health" => health::show, To(See);
     get "/v1/level" => level::show, To(See);
     post "/v1/level/hold" => level::hold, Audited(&To(Operate), Operation::HoldLevel);
     post "/v1/level/raise" => level::raise, Audited(&To(Operate), Operation::RaiseLevel);
@@ -174,7 +174,7 @@ pub(crate) fn is_operator_path(path: &str) -> bool {
         ["healthz" | "readyz" | "metrics"]
         | [
             "v1",
-            "status" | "members" | "level" | "apps" | "changes" | "consumers" | "streams" | "traces",
+            "status" | "health" | "members" | "level" | "apps" | "changes" | "consumers" | "streams" | "traces",
         ]
         | ["v1", "apps" | "changes", _] => true,
         ["v1", "changes", _, step] => *step != "watch",
@@ -202,26 +202,6 @@ fn stateless() -> axum::Router<Arc<Api>> {
     table()
         .fallback(no_such_path)
         .method_not_allowed_fallback(no_such_method)
-}
-
-async fn no_such_path(uri: Uri) -> ApiError {
-    ApiError::new(
-        Code::NotFound,
-        format!(
-            "there is no route {:?}: API paths begin with /v1, and `GET /v1/openapi.json` lists them",
-            uri.path()
-        ),
-    )
-}
-
-async fn no_such_method(method: Method, uri: Uri) -> ApiError {
-    ApiError::new(
-        Code::MethodNotAllowed,
-        format!(
-            "{:?} does not support {method}: the Allow header lists the supported methods",
-            uri.path()
-        ),
-    )
 }
 
 #[cfg(test)]
@@ -260,6 +240,7 @@ mod tests {
             "/readyz",
             "/metrics",
             "/v1/status",
+            "/v1/health",
             "/v1/changes/5",
             "/v1/changes/5/abort",
         ] {

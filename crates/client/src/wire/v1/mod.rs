@@ -15,6 +15,7 @@ mod dry_run;
 mod entry;
 mod error;
 mod event;
+mod health;
 mod internal_commands;
 mod level;
 mod manifest;
@@ -70,6 +71,10 @@ pub use dry_run::{Check, DryRun, Forecast, StepAhead, Verdict};
 pub use entry::{SkipDecided, SkipRequest, SkippedEntry, SkippedList};
 pub use error::{ErrorInfo, ErrorList};
 pub use event::{EventRecord, EventsParameters};
+pub use health::{
+    ClusterOverview, HealthCode, HealthFinding, HealthReport, HealthSeverity, Latency, MemberHealth, MemberMetrics,
+    Readiness,
+};
 pub use internal_commands::{ExtendedManifest, ExtendedPlanRequest, InternalCommands};
 pub use level::{LevelAhead, LevelDecided, LevelInfo, LevelKnown, LevelRaised, RaiseRequest};
 pub use manifest::{

@@ -2,21 +2,35 @@
 
 use std::time::Duration;
 
+use client::health::format::{self, time};
+use client::health::thresholds::ELECTIONS_MAX;
+use client::wire::{HealthCode, HealthFinding, HealthReport, Latency, MemberMetrics};
 use environment::Environment;
+use serde::Serialize;
 use serde_json::json;
 
-use super::diagnosis;
-use super::diagnosis::{Finding, Latency, NodeReport};
-use super::log_time;
+use super::health;
 use crate::cli::connection::{ClusterFlags, explain};
 use crate::cli::exit::CliError;
 use crate::cli::output;
 use crate::cli::quantity::seconds_within;
 
+/// The codes that `doctor` reports for a node, each with its `cause` in the JSON output. An earlier code usually explains
+/// the later ones.
+const CAUSES: [(HealthCode, &str); 8] = [
+    (HealthCode::MemberUnreachable, "unreachable"),
+    (HealthCode::PeerUnreachable, "unreachable"),
+    (HealthCode::MemberParked, "parked"),
+    (HealthCode::DiskSpaceLow, "disk_space"),
+    (HealthCode::SlowFsync, "fsync"),
+    (HealthCode::SlowApply, "apply"),
+    (HealthCode::SlowNetwork, "network"),
+    (HealthCode::ClockSkew, "clock"),
+];
+
 /// Flags of `doctor`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = "\
-\
 Example:
   seachange doctor --at 127.0.0.1:7070
 
@@ -24,8 +38,8 @@ Samples every member twice, and reports one cause for each member that needs att
 network, clock, elections or not ready. The exit code is 1 if any member needs attention.")]
 pub struct Arguments {
     /// Seconds between the two samples; the results cover this interval
-    #[arg(long, default_value_t = 2, value_name = "SECONDS", value_parser = seconds_within::<0, 600>)]
-    pub between: u32,
+    #[arg(long, alias = "between", default_value_t = 2, value_name = "SECONDS", value_parser = seconds_within::<0, 600>)]
+    pub interval: u32,
     #[command(flatten)]
     pub cluster: ClusterFlags,
 }
@@ -36,14 +50,26 @@ impl Arguments {
     /// # Errors
     /// Fails if no node responds, or if a node needs attention.
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
-        let status = self.cluster.admin(&environment)?.status().await.map_err(explain)?;
-        let between = Duration::from_secs(self.between.into());
-        let nodes = diagnosis::check(&environment, &status, between).await;
-        let findings = diagnosis::findings(&nodes);
+        let (admin, seconds) = (self.cluster.admin(&environment)?, self.interval.into());
+        let first = admin.status().await.map_err(explain)?;
+        let report = match health::from_node(&admin, &first, Some(seconds)).await {
+            Some(report) if health::is_conclusive(&report) => report,
+            from_node => {
+                let observations =
+                    health::observe(&admin, &environment, &first, Some(Duration::from_secs(seconds))).await;
+                health::more_complete(from_node, client::health::evaluate(&observations))
+            }
+        };
+        let nodes = &report.metrics;
+        let findings: Vec<Diagnosis> = nodes
+            .iter()
+            .filter_map(|node| diagnose(node, &report.findings))
+            .collect();
+        let remarks = remarks(&report, &findings);
         if self.cluster.json {
-            output::json(&json!({"nodes": nodes, "findings": findings, "remarks": diagnosis::remarks(&nodes)}))?;
+            output::json(&json!({"nodes": nodes, "findings": findings, "remarks": remarks}))?;
         } else {
-            output::line(describe(&nodes, &findings))?;
+            output::line(describe(&report, &findings, remarks))?;
         }
         if findings.is_empty() {
             return Ok(());
@@ -53,7 +79,46 @@ impl Arguments {
     }
 }
 
-fn describe(nodes: &[NodeReport], findings: &[Finding]) -> String {
+/// The one cause that best explains a node's symptoms.
+#[derive(Debug, Serialize)]
+struct Diagnosis {
+    node: u64,
+    name: String,
+    cause: &'static str,
+    text: String,
+}
+
+fn diagnose(node: &MemberMetrics, findings: &[HealthFinding]) -> Option<Diagnosis> {
+    let find = |code, node| {
+        let finding = findings.iter().find(|it| it.code == code && it.node == node);
+        finding.map(health::summary)
+    };
+    let own = CAUSES
+        .iter()
+        .find_map(|(code, cause)| Some((*cause, find(*code, Some(node.node))?)));
+    // All members observe about the same number of elections, so they are attributed to the leader.
+    let elections = find(HealthCode::FrequentElections, None).filter(|_| node.leads && node.elections > ELECTIONS_MAX);
+    let elections = elections.map(|text| ("elections", format!("node {} is the leader after {text}", node.name)));
+    // The report attributes a missing leader to the cluster, but `doctor` lists every node that is not ready.
+    let not_ready = node.not_ready.as_ref();
+    let not_ready = not_ready.map(|reason| ("not_ready", format!("node {} is not ready: {reason}", node.name)));
+    let (cause, text) = own.or(elections).or(not_ready)?;
+    Some(Diagnosis {
+        node: node.node,
+        name: node.name.clone(),
+        cause,
+        text,
+    })
+}
+
+/// Returns the high latencies of the nodes that have no diagnosis.
+fn remarks(report: &HealthReport, diagnoses: &[Diagnosis]) -> Vec<String> {
+    let latencies = report.findings.iter().filter(|it| it.code == HealthCode::HighLatency);
+    let unexplained = latencies.filter(|finding| diagnoses.iter().all(|it| Some(it.node) != finding.node));
+    unexplained.map(|finding| finding.cause.clone()).collect()
+}
+
+fn describe(report: &HealthReport, diagnoses: &[Diagnosis], remarks: Vec<String>) -> String {
     let heading = [
         "id",
         "name",
@@ -70,13 +135,13 @@ fn describe(nodes: &[NodeReport], findings: &[Finding]) -> String {
     let mut rows = vec![heading.map(str::to_owned).to_vec()];
     let shown = |times: Option<Latency>, part: fn(&Latency) -> f64| {
         let mark = |times: &Latency| if times.since_start { "*" } else { "" };
-        let text = |times: Latency| format!("{}{}", diagnosis::time(part(&times)), mark(&times));
+        let text = |times: Latency| format!("{}{}", time(part(&times)), mark(&times));
         times.map_or_else(|| "-".to_owned(), text)
     };
     let p50 = |times| shown(times, |times| times.p50_seconds);
     let p99 = |times| shown(times, |times| times.p99_seconds);
-    let bytes = |bytes: Option<f64>| bytes.map_or_else(|| "-".to_owned(), diagnosis::bytes);
-    for node in nodes {
+    let bytes = |bytes: Option<f64>| bytes.map_or_else(|| "-".to_owned(), format::bytes);
+    for node in &report.metrics {
         let role = match (node.answers, node.leads) {
             (false, _) => "silent",
             (true, true) => "leader",
@@ -97,11 +162,7 @@ fn describe(nodes: &[NodeReport], findings: &[Finding]) -> String {
             bytes(node.memory_bytes),
         ]);
     }
-    let (found, remarks) = (
-        findings.iter().map(|finding| finding.text.clone()),
-        diagnosis::remarks(nodes),
-    );
-    let summary: Vec<String> = found.chain(remarks).collect();
+    let summary: Vec<String> = diagnoses.iter().map(|it| it.text.clone()).chain(remarks).collect();
     let summary = match summary[..] {
         [] => "No problems found: no node exceeds a threshold.".to_owned(),
         [..] => summary.join("\n"),
@@ -112,8 +173,52 @@ fn describe(nodes: &[NodeReport], findings: &[Finding]) -> String {
     } else {
         ""
     };
-    // Log time that is ahead of the clocks is not attributed to a node, and resolves itself.
-    let ahead_ms = nodes.iter().map(|node| node.log_ahead_ms).max().unwrap_or(0);
-    let ahead = log_time::ahead(ahead_ms).map_or_else(String::new, |text| format!("{text}\n"));
+    let ahead = health::log_time_notice(&report.findings).map_or_else(String::new, |text| format!("{text}\n"));
     format!("{table}\n{note}\n{ahead}{summary}")
+}
+
+#[cfg(test)]
+mod tests {
+    use client::health::{Observations, Scrape};
+
+    use super::*;
+    use crate::commands::cluster::health::tests::{report, stop};
+
+    /// Returns the node and the cause of each diagnosis.
+    fn check(change: impl FnOnce(&mut Observations)) -> Vec<(u64, &'static str)> {
+        let report = report(|it| {
+            change(it);
+            it.baseline = Some((it.members.clone(), Duration::ZERO));
+        });
+        let diagnoses = report
+            .metrics
+            .iter()
+            .filter_map(|node| diagnose(node, &report.findings));
+        diagnoses.map(|it| (it.node, it.cause)).collect()
+    }
+
+    #[test]
+    fn each_node_gets_its_first_cause() {
+        assert_eq!(check(|_| {}), []);
+        let causes = check(|it| {
+            for status in it.members.iter_mut().flat_map(|member| &mut member.status) {
+                status.elections = ELECTIONS_MAX + 1;
+            }
+            stop(it, 1);
+            let page = "seachange_disk_free_bytes 1\nseachange_disk_total_bytes 100\nseachange_clock_off_seconds 60";
+            it.members[2].metrics = Some(Scrape::read(page));
+        });
+        assert_eq!(causes, [(1, "elections"), (2, "unreachable"), (3, "disk_space")]);
+    }
+
+    #[test]
+    fn nodes_without_a_leader_are_not_ready() {
+        let response = json!({"ok": false, "reason": "why", "leader": false, "code": "no_leader"});
+        let causes = check(|it| {
+            for member in &mut it.members {
+                member.readiness = serde_json::from_value(response.clone()).unwrap();
+            }
+        });
+        assert_eq!(causes, [1, 2, 3].map(|node| (node, "not_ready")));
+    }
 }

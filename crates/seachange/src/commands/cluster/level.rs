@@ -169,7 +169,7 @@ mod tests {
         let info = json!({
             "index": 9, "level": 1, "faults": ["it forgets tables"],
             "nodes": [{"node": 1, "name": "a", "binary": "0.1.0", "knows": 1}],
-            "next": {"level": 2, "blockers": [{"node": 1, "name": "a", "since_ms": 0, "what": "a knows levels up to 1"}]}
+            "next": {"level": 2, "blockers": [{"node": 1, "name": "a", "since_ms": 0, "what": "a supports levels up to 1"}]}
         });
         let text = describe(&serde_json::from_value(info).unwrap());
         expect_test::expect![[r#"

@@ -2,6 +2,7 @@
 
 pub mod diagnosis;
 pub mod doctor;
+mod health;
 pub mod level;
 pub mod log_time;
 pub mod settings;

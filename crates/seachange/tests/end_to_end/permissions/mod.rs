@@ -3,6 +3,7 @@
 mod audit;
 mod collections;
 mod documents;
+mod health;
 mod routes;
 mod takeover;
 

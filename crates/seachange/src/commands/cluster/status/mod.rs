@@ -1,16 +1,17 @@
-//! `seachange status`: shows the state of the cluster, querying each member directly.
+//! `seachange status`: shows the state and health of the cluster.
 
 mod text;
-mod timers;
 mod view;
 
 use client::Admin;
+use client::wire::{HealthCode, HealthFinding, HealthReport, HealthSeverity, MemberHealth};
 use environment::Environment;
 
-use crate::cli::connection::ClusterFlags;
+use super::health;
+use crate::cli::connection::{ClusterFlags, explain};
 use crate::cli::exit::CliError;
 use crate::cli::output;
-use view::{MemberView, View};
+use view::View;
 
 /// Flags of `status`.
 #[derive(Debug, clap::Args)]
@@ -41,7 +42,7 @@ impl Arguments {
             output::line(text::describe(&view))?;
         }
         if self.check && !view.ok {
-            return Err(CliError::failed(view.wrongs.join("; "), "")
+            return Err(CliError::failed(view.problems.join("; "), "")
                 .with_code("not_well")
                 .into());
         }
@@ -49,12 +50,30 @@ impl Arguments {
     }
 }
 
-/// Returns the problems that `status --check` finds, except timer problems.
+/// Applies the health rules to responses that this machine collects. `roll` and `entry skip` act on individual members, so they
+/// must not rely on another node's ability to reach them.
+async fn direct_report(admin: &Admin, environment: &Environment) -> anyhow::Result<HealthReport> {
+    let first = admin.status().await.map_err(explain)?;
+    Ok(view::check_directly(admin, environment, first).await?.0)
+}
+
+/// Returns the problems that make it unsafe to stop a node.
 ///
 /// # Errors
 /// No node responded.
 pub async fn problems(admin: &Admin, environment: &Environment) -> anyhow::Result<Vec<String>> {
-    Ok(View::gather(admin, environment).await?.obstacles())
+    let findings = direct_report(admin, environment).await?.findings;
+    Ok(findings
+        .iter()
+        .filter(|it| blocks_restart(it))
+        .map(health::summary)
+        .collect())
+}
+
+/// Returns whether a finding makes it unsafe to stop a node. Timer problems do not, because an upgrade may be their fix.
+fn blocks_restart(finding: &HealthFinding) -> bool {
+    use HealthCode::{TimersFailed, TimersLate, TimersUncounted};
+    finding.severity != HealthSeverity::Info && !matches!(finding.code, TimersLate | TimersFailed | TimersUncounted)
 }
 
 /// Returns a member that has applied `entry`, or an unreachable voter that may have, if there is one.
@@ -65,8 +84,28 @@ pub(crate) async fn member_past(
     admin: &Admin,
     environment: &Environment,
     entry: u64,
-) -> anyhow::Result<Option<MemberView>> {
-    let members = View::gather(admin, environment).await?.members.into_iter();
-    let past = |member: &MemberView| member.applied.map_or(member.voter, |applied| applied >= entry);
+) -> anyhow::Result<Option<MemberHealth>> {
+    let members = direct_report(admin, environment).await?.overview.members.into_iter();
+    let past = |member: &MemberHealth| member.applied.map_or(member.voter, |applied| applied >= entry);
     Ok(members.into_iter().find(past))
+}
+
+#[cfg(test)]
+mod tests {
+    use client::wire::{FailedTimers, TimerBacklog};
+
+    use super::*;
+    use crate::commands::cluster::health::tests::{report, stop};
+
+    #[test]
+    fn timers_and_notices_do_not_block_restarts() {
+        let report = report(|it| {
+            stop(it, 1);
+            it.timer_backlog = TimerBacklog::new(1, u64::MAX);
+            it.failed_timers = Some(vec![FailedTimers::new("alarm".into(), 1, false)]);
+            it.first.log_ahead_ms = 3_600_000;
+        });
+        let blocking: Vec<bool> = report.findings.iter().map(blocks_restart).collect();
+        assert_eq!(blocking, [true, false, false, false]);
+    }
 }

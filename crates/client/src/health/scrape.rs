@@ -1,3 +1,5 @@
+//! A parser for the Prometheus text format.
+
 use std::collections::BTreeMap;
 
 /// A parsed metrics page.
@@ -34,7 +36,7 @@ impl Scrape {
         samples.iter().find(fits).map(|(_, value)| *value)
     }
 
-    /// Returns the histogram with the given name and labels, or an empty histogram if there is none.
+    /// Returns the histogram with the given name and labels, which is empty if the page lacks it.
     #[must_use]
     pub fn histogram(&self, name: &str, labels: &[(&str, &str)]) -> Histogram {
         let samples = self.0.get(&format!("{name}_bucket"));

@@ -1,0 +1,77 @@
+//! The severity and remedy of each kind of finding.
+
+use crate::wire::HealthSeverity::{Critical, Info, Warning};
+use crate::wire::{HealthCode, HealthFinding, HealthSeverity};
+
+impl HealthFinding {
+    pub(super) fn new(code: HealthCode, cause: impl Into<String>) -> HealthFinding {
+        HealthFinding {
+            code,
+            severity: severity(code),
+            cause: cause.into(),
+            remedy: remedy(code).to_owned(),
+            node: None,
+            name: None,
+            application: None,
+        }
+    }
+
+    pub(super) fn on_node(mut self, node: u64, name: &str) -> HealthFinding {
+        (self.node, self.name) = (Some(node), Some(name.to_owned()));
+        self
+    }
+
+    pub(super) fn in_application(mut self, application: &str) -> HealthFinding {
+        self.remedy = self.remedy.replace("APP", application);
+        self.application = Some(application.to_owned());
+        self
+    }
+}
+
+fn severity(code: HealthCode) -> HealthSeverity {
+    use HealthCode as C;
+    match code {
+        C::NoLeader | C::MemberParked | C::DiskFull | C::DigestMismatch | C::IntegrityProblem | C::ForwardingFailed => {
+            Critical
+        }
+        C::MemberUnreachable | C::MemberLagging | C::MemberNotReady | C::ClockSkew | C::FrequentElections => Warning,
+        C::ChangeBlocked | C::TimersUncounted | C::TimersLate | C::TimersFailed | C::Unrecognised => Warning,
+        C::PeerUnreachable | C::DiskSpaceLow | C::SlowFsync | C::SlowApply | C::SlowNetwork => Warning,
+        C::HighLatency | C::LogTimeAhead | C::LevelFault => Info,
+    }
+}
+
+/// Returns a clause that can follow the cause after a colon. `APP` stands for the application's name.
+fn remedy(code: HealthCode) -> &'static str {
+    use HealthCode as C;
+    match code {
+        C::NoLeader => {
+            "commands are blocked until a majority of the voters are running and can reach each other; if most voters \
+             are permanently lost, use `seachange recover` to continue from a survivor"
+        }
+        C::MemberUnreachable => "check the process and the network, and replace the node if it is permanently lost",
+        C::MemberParked => "follow the instructions in the cause, and see docs/runbooks/parked-node.md",
+        C::MemberLagging => "if it does not catch up, run `seachange doctor` to find the cause",
+        C::MemberNotReady => "see the table of readiness reasons in docs/guides/monitoring.md",
+        C::DiskFull | C::DiskSpaceLow => "free some disk space, or enlarge the disk",
+        C::ClockSkew => "synchronize it",
+        C::FrequentElections => "check for a slow or unreliable network and for stalled machines (`seachange doctor`)",
+        C::DigestMismatch => "see docs/runbooks/diverged-node.md",
+        C::IntegrityProblem => "follow the instructions in the cause, and see the matching runbook in docs/runbooks",
+        C::ForwardingFailed => "start the successor, or run `seachange migrate reopen` if it is permanently lost",
+        C::ChangeBlocked => "resolve the blocker or abort the change; see docs/runbooks/stuck-change.md",
+        C::TimersUncounted => "try again",
+        C::TimersLate => "if it does not shrink, schedule fewer timers or make their commands cheaper",
+        C::TimersFailed => {
+            "see the errors with `seachange app timers failed APP`, then deploy a fix, or run `seachange app timers \
+             retry` or `cancel`"
+        }
+        C::PeerUnreachable | C::SlowNetwork => "check the network between the nodes",
+        C::SlowFsync => "check for other load on the disk, or use a faster one",
+        C::SlowApply => "check for CPU starvation and for expensive commands",
+        C::HighLatency => "sample again while the cluster is under load",
+        C::LogTimeAhead => "no action is needed except to keep the clocks synchronized (NTP)",
+        C::LevelFault => "upgrade all members and raise the level; `seachange level` shows what prevents that",
+        C::Unrecognised => "upgrade the client",
+    }
+}

@@ -1,0 +1,41 @@
+//! The rules for cluster health. This module is internal, and is not part of the supported API.
+//!
+//! A [`Prober`] collects [`Observations`] from the members, using only routes that every release serves. [`evaluate`]
+//! is a pure function that turns them into a report. A node runs both for `GET /v1/health`, and the command line runs
+//! both if it cannot use that route.
+
+mod finding;
+pub mod format;
+mod observations;
+mod overview;
+mod performance;
+mod probe;
+mod rules;
+mod scrape;
+#[cfg(test)]
+mod tests;
+pub mod thresholds;
+
+pub use observations::{MemberObservation, Observations, Unreachable};
+pub use probe::{MEMBER_TIMEOUT, Prober, SAMPLE_SECONDS_MAX, observe_members, response_time_max};
+pub use scrape::Scrape;
+
+use crate::wire::{HealthReport, HealthSeverity};
+
+/// Applies all rules. The performance rules apply only if the observations include two samples of the metrics.
+#[must_use]
+pub fn evaluate(observations: &Observations) -> HealthReport {
+    let overview = overview::of(observations);
+    let metrics = performance::measure(observations);
+    let mut findings = rules::problems(observations, &overview, &metrics);
+    findings.extend(metrics.iter().flat_map(performance::findings));
+    findings.extend(rules::notices(&overview));
+    HealthReport {
+        ok: findings.iter().all(|finding| finding.severity == HealthSeverity::Info),
+        findings,
+        node: observations.first.node,
+        overview,
+        rolling_since_ms: observations.newest().rolling_since_ms,
+        metrics,
+    }
+}

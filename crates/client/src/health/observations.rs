@@ -1,0 +1,99 @@
+//! The input of the health rules.
+
+use std::time::Duration;
+
+use super::Scrape;
+use crate::wire::{ChangeRecord, FailedTimers, Member, Readiness, Status, StatusDetails, TimerBacklog};
+
+/// The responses of a cluster's members.
+#[derive(Debug, Clone)]
+pub struct Observations {
+    /// The status from which the member list was taken.
+    pub first: Status,
+    /// One observation per member, in the order of `first.members`.
+    pub members: Vec<MemberObservation>,
+    /// An earlier observation of each member, and the interval since then, if the metrics were sampled.
+    pub baseline: Option<(Vec<MemberObservation>, Duration)>,
+    /// The application changes, already redacted for the caller.
+    pub changes: Vec<ChangeRecord>,
+    /// Timers and row expiries that are due.
+    pub timer_backlog: TimerBacklog,
+    /// The applications that have failed timers, or `None` if they could not be counted.
+    pub failed_timers: Option<Vec<FailedTimers>>,
+    /// Whether a request that the cluster forwards to its successor failed.
+    pub forwarding_fails: bool,
+}
+
+/// The responses of one member.
+#[derive(Debug, Clone)]
+pub struct MemberObservation {
+    /// The response to `GET /v1/status`.
+    pub status: Result<Status, Unreachable>,
+    /// The response to `GET /readyz`, if there was one.
+    pub readiness: Option<Readiness>,
+    /// The response to `GET /metrics`, if it was requested and received.
+    pub metrics: Option<Scrape>,
+}
+
+/// The reason why a member's status is unknown.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum Unreachable {
+    /// The request failed.
+    #[error("{0}")]
+    Failed(String),
+    /// The member has never started.
+    #[error("it has not advertised its address yet: try again shortly")]
+    NoAddress,
+    /// Another node responded.
+    #[error("its address is used by node {name} of cluster {cluster}")]
+    OtherNode {
+        /// That node's name.
+        name: String,
+        /// That node's cluster id.
+        cluster: String,
+    },
+}
+
+impl Observations {
+    /// Returns observations without changes or timers.
+    #[must_use]
+    pub fn new(first: Status, members: Vec<MemberObservation>) -> Observations {
+        Observations {
+            first,
+            members,
+            baseline: None,
+            changes: Vec::new(),
+            timer_backlog: TimerBacklog::default(),
+            failed_timers: Some(Vec::new()),
+            forwarding_fails: false,
+        }
+    }
+
+    /// Records the response to `GET /v1/status?failed_timers=true`, or that there was none.
+    pub fn set_timers(&mut self, details: Option<StatusDetails>) {
+        let timers = details.map(|details| (details.timer_backlog, details.failed_timers));
+        (self.timer_backlog, self.failed_timers) = timers.unwrap_or_default();
+    }
+
+    /// Returns the statuses of the members that responded, followed by `first`.
+    pub fn statuses(&self) -> impl Iterator<Item = &Status> {
+        let members = self.members.iter().flat_map(|member| &member.status);
+        members.chain([&self.first])
+    }
+
+    /// Returns the most recent status, which is the one with the highest term.
+    #[must_use]
+    pub fn newest(&self) -> &Status {
+        let recency = |status: &&Status| (status.term, status.leader.is_some(), status.committed);
+        self.statuses().max_by_key(recency).unwrap_or(&self.first)
+    }
+
+    /// Returns the leader, if it responded. It has the most recent changes and timers.
+    #[must_use]
+    pub fn responding_leader(&self) -> Option<&Member> {
+        let mut members = self.first.members.iter().zip(&self.members);
+        let leader =
+            members.find(|(member, observed)| Some(member.node) == self.first.leader && observed.status.is_ok());
+        leader.map(|(member, _)| member)
+    }
+}

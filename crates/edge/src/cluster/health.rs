@@ -1,0 +1,118 @@
+//! `GET /v1/health`
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Json;
+use axum::extract::State;
+use axum::http::{HeaderMap, header};
+use client::health::{self, MEMBER_TIMEOUT, MemberObservation, Prober, SAMPLE_SECONDS_MAX, Scrape};
+use client::wire::HealthReport;
+use environment::timeout;
+use serde::Deserialize;
+
+use super::status::{self, HealthHeaders, NO_STORE};
+use crate::apps::changes;
+use crate::codes::ApiError;
+use crate::http::Api;
+use crate::http::extract::{Parameters, UrlQuery};
+use crate::http::openapi::problems::{ANY, problems};
+use crate::routing::forward::FORWARDED_HEADER;
+use crate::security::authenticate::{PRINCIPAL_HEADER, principal_of};
+
+problems!(Problems: ANY);
+
+#[derive(Deserialize)]
+pub(crate) struct HealthParameters {
+    sample_seconds: Option<u64>,
+}
+
+impl Parameters for HealthParameters {
+    const NAMES: &'static [&'static str] = &["sample_seconds"];
+    const NUMBERS: &'static [&'static str] = Self::NAMES;
+}
+
+/// Check the cluster's health
+///
+/// The node queries every member and returns findings, each with a stable code, a severity, a cause and a remedy. It
+/// needs no leader or quorum, and responds within 8 seconds even if members are down. The status is 200 whether or not
+/// the cluster is healthy. docs/guides/monitoring.md lists the codes.
+#[utoipa::path(
+    get, path = "/v1/health", tag = "cluster", operation_id = "show_health",
+    params((
+        "sample_seconds" = Option<u64>, Query, maximum = 10,
+        description = "Also sample the members' metrics over this interval, and report slow members. This delays the \
+                       response by the interval and up to 2 more seconds."
+    )),
+    responses((status = 200, description = "The cluster's health, as seen by the node that receives the request.", body = HealthReport), Problems),
+)]
+pub(crate) async fn show(
+    State(api): State<Arc<Api>>,
+    UrlQuery(parameters): UrlQuery<HealthParameters>,
+    headers: HeaderMap,
+) -> Result<(HealthHeaders, Json<HealthReport>), ApiError> {
+    if parameters.sample_seconds > Some(SAMPLE_SECONDS_MAX) {
+        let detail = format!("sample_seconds is too large: the maximum is {SAMPLE_SECONDS_MAX}");
+        return Err(ApiError::malformed(detail));
+    }
+    let report = check(&api, &headers, parameters.sample_seconds.map(Duration::from_secs)).await;
+    Ok((NO_STORE, Json(report)))
+}
+
+/// Queries the members on behalf of the caller that `headers` identify, and applies the health rules.
+async fn check(api: &Api, headers: &HeaderMap, sample_interval: Option<Duration>) -> HealthReport {
+    // A node that cannot catch up still reports what it knows.
+    let catalog = match api.fresh_catalog().await {
+        Ok((_, catalog)) => catalog,
+        Err(_) => api.cluster.catalog(),
+    };
+    // The caller's credentials go only to the addresses in this node's own catalog: never to an address from another
+    // node's response, and never to a successor cluster.
+    let own = status::of_node(api);
+    let prober = Prober {
+        environment: &api.environment,
+        headers: forwarded_credentials(headers),
+        retries: false,
+        with_metrics: sample_interval.is_some(),
+    };
+    let (prober, own) = (&prober, &own);
+    let mut observations = health::observe_members(&api.environment, own, sample_interval, |member| async move {
+        if member.node == own.node {
+            observe_self(api, prober.with_metrics).await
+        } else {
+            prober.observe(member, own).await
+        }
+    })
+    .await;
+    let timers = match observations.responding_leader() {
+        Some(leader) if leader.node != own.node => prober.timers(leader).await,
+        Some(_) | None => Some(status::details(api, true).await),
+    };
+    observations.set_timers(timers);
+    let (now, caller) = (api.now(), principal_of(headers).caller);
+    let running = catalog.upgrades().filter(|(_, change, _)| !change.stage.is_final());
+    let records = running.map(|upgrade| changes::record(&catalog, upgrade, now, caller.as_ref()));
+    observations.changes = records.collect();
+    health::evaluate(&observations)
+}
+
+/// Returns the headers with which a member identifies the caller, as it does for a forwarded write.
+fn forwarded_credentials(headers: &HeaderMap) -> Vec<(String, String)> {
+    let credentials = [header::AUTHORIZATION, PRINCIPAL_HEADER].into_iter();
+    credentials
+        .filter_map(|name| Some((name.to_string(), headers.get(&name)?.to_str().ok()?.to_owned())))
+        .chain([(FORWARDED_HEADER.to_string(), "1".to_owned())])
+        .collect()
+}
+
+/// Observes this node without a request, because a node may be unable to connect to its own advertised address.
+async fn observe_self(api: &Api, with_metrics: bool) -> MemberObservation {
+    let readiness = timeout(&api.environment, MEMBER_TIMEOUT, status::readiness(api)).await;
+    // The rules do not read the two readiness gauges.
+    let metrics = with_metrics.then(|| Scrape::read(&api.router.observer.page(true, true)));
+    MemberObservation {
+        status: Ok(status::of_node(api)),
+        readiness: readiness.ok(),
+        metrics,
+    }
+}

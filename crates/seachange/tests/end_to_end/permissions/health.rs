@@ -1,0 +1,102 @@
+//! The credentials with which `GET /v1/health` queries the members, and the data that it reveals.
+
+use std::io::Read;
+use std::net::TcpListener;
+use std::time::Duration;
+
+use client::wire::HealthReport;
+use client::{Admin, Options};
+use serde_json::{Value, json};
+
+use super::{ADMIN, Secured, request, text};
+use crate::binary::{app, cluster};
+use crate::signed::Certificates;
+
+async fn health(node: &Secured, principal: &str) -> HealthReport {
+    let response = node
+        .send(principal, request("GET", "/v1/health?sample_seconds=0", ""))
+        .await;
+    assert_eq!(response.status, 200, "{}", text(&response));
+    response.json().unwrap()
+}
+
+fn assert_all_measured(report: &HealthReport, members: usize) {
+    let measured = report.metrics.iter().filter(|member| member.disk_total_bytes.is_some());
+    assert_eq!(measured.count(), members, "{:#?}", report.findings);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn members_are_queried_with_the_callers_token() {
+    let mut node = match Secured::start_mixed(2).await {
+        Some(mixed) => mixed,
+        None => Secured::secure(cluster(2).await.0).await,
+    };
+    node.add("gateway", &[]).await;
+    assert_all_measured(&health(&node, "gateway").await, 2);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn members_accept_a_caller_with_a_certificate() {
+    let certificates = Certificates::new();
+    let cluster = certificates.cluster(2, &[]).await;
+    let administrator = certificates.administrator(&cluster, 0, "admin");
+    administrator.ok(&["role", "grant", "reader", "ada"]);
+    let admin = Admin::new(certificates.environment(Some("ada")), Options::new(cluster.addresses())).unwrap();
+    administrator.ok(&["access", "require"]);
+    assert_all_measured(&admin.health_with_metrics(0).await.unwrap(), 2);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn blockers_quote_rows_only_to_their_readers() {
+    let mut node = Secured::start(&[], &["ledger-1"]).await;
+    node.add("gateway", &[]).await;
+    let account = json!({"id": "classified", "owner": "Ada", "balance": 1});
+    node.admin("POST", "/v1/apps/ledger/commands/open", &account).await;
+    // The module cannot convert rows to the new shape, so the verification fails and quotes the key.
+    let module = machine::Digest::of(&std::fs::read(app("ledger-1/ledger.wasm")).unwrap());
+    let manifest = json!({
+        "application": "ledger", "version": 2, "commands": [{"name": "open"}, {"name": "transfer"}],
+        "queries": [{"name": "total"}], "tables": [{"name": "accounts", "shape": 2, "converts": [1]}],
+        "streams": [{"name": "ledger.transfers"}]
+    });
+    let plan = json!({"manifest": manifest, "code": {"module": module.to_string()}, "verify_data": true});
+    node.admin("POST", "/v1/changes", &plan).await;
+    let quotes_row = |report: &Value| report["findings"].to_string().contains("classified");
+    node.wait_until("/v1/health", quotes_row).await;
+
+    let redacted = json!(health(&node, "gateway").await);
+    assert!(!redacted.to_string().contains("classified"), "{redacted}");
+    assert_eq!(redacted["findings"][0]["code"], "change_blocked");
+    assert_eq!(redacted["findings"][0]["application"], "ledger");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn successor_receives_no_credentials() {
+    let node = Secured::start(&[], &[]).await;
+    let successor = TcpListener::bind("127.0.0.1:0").unwrap();
+    let (address, id) = (
+        successor.local_addr().unwrap(),
+        node.get("/v1/status").await["cluster"].take(),
+    );
+    let mut step =
+        json!({"cluster": id, "to": "0000000000000001", "change": 1, "step": "fence", "addresses": [address]});
+    step["fence"] = node.admin("POST", "/v1/handover", &step).await["index"].take();
+    step["step"] = json!("commit");
+    node.admin("POST", "/v1/handover", &step).await;
+
+    let overview = health(&node, ADMIN).await.overview;
+    assert_eq!(
+        (json!(overview.cluster), overview.served_at),
+        (id, vec![address.to_string()])
+    );
+    // The node polls its successor for the readiness check, so the listener may have connections.
+    successor.set_nonblocking(true).unwrap();
+    let connections: Vec<_> = successor.incoming().map_while(Result::ok).collect();
+    for mut connection in connections {
+        let mut received = Vec::new();
+        connection.set_read_timeout(Some(Duration::from_millis(100))).unwrap();
+        // The read ends with a timeout if the node still waits for a response.
+        let _ = connection.read_to_end(&mut received);
+        assert!(!String::from_utf8_lossy(&received).contains(&node.tokens[ADMIN]));
+    }
+}
