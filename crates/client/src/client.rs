@@ -309,7 +309,7 @@ impl Client {
         let deadline = inner.environment.clock.now() + inner.options.deadline;
         let limiter = inner
             .limiter
-            .reserve((1, ask.bytes()), deadline, &inner.environment, &inner.options);
+            .reserve(1, ask.bytes(), deadline, &inner.environment, &inner.options);
         let places = match limiter.await {
             Ok(places) => places,
             Err(error) => return Done::unsent(error),
@@ -375,7 +375,7 @@ impl Client {
         let inner = &self.inner;
         let limiter = inner
             .limiter
-            .reserve((count, bytes), deadline, &inner.environment, &inner.options);
+            .reserve(count, bytes, deadline, &inner.environment, &inner.options);
         let places = match limiter.await {
             Ok(places) => places,
             Err(error) => return (count, Err(error)),

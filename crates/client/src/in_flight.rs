@@ -36,7 +36,8 @@ impl InFlightLimiter {
     /// acquired before byte permits, so callers cannot deadlock.
     pub(crate) async fn reserve(
         &self,
-        (count, bytes): (usize, usize),
+        count: usize,
+        bytes: usize,
         deadline: Moment,
         environment: &Environment,
         options: &Options,

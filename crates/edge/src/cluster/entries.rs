@@ -54,7 +54,7 @@ pub(crate) async fn skip(
 
 /// List skipped entries
 ///
-/// These records are retained permanently, because they are the only explanation of why those log entries had no
+/// The records are retained permanently, because they are the only explanation of why those log entries had no
 /// effect.
 #[utoipa::path(
     get, path = "/v1/entries/skipped", tag = "cluster", operation_id = "list_skipped",

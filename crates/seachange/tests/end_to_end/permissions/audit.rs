@@ -34,7 +34,7 @@ const RECORDED_BY_0_2_0: [(&str, &str, &str); 20] = [
 ];
 
 /// Sends a request that must be rejected, and returns the one event that records it, without the fields that always differ.
-async fn recorded(node: &Secured, address: &str, (method, path, body): (&str, &str, &str)) -> Value {
+async fn recorded(node: &Secured, address: &str, method: &str, path: &str, body: &str) -> Value {
     let before = node.audit(WRITER).await.len();
     let response = node
         .send_to(address, WRITER, request(method, path, body.to_owned()))
@@ -70,13 +70,17 @@ async fn rejections_are_recorded_as_in_0_2_0() {
             if path == "/v1/level/release" {
                 node.admin("POST", "/v1/level/hold", &Value::Null).await;
             }
-            let case = (method, &*path.replace("$change", &change), body);
-            let expected = recorded(&node, &addresses[1], case).await;
-            assert_eq!(expected["code"], "permission_denied", "{case:?}");
-            assert_eq!(recorded(&node, &addresses[0], case).await, expected, "{case:?}");
+            let path = path.replace("$change", &change);
+            let expected = recorded(&node, &addresses[1], method, &path, body).await;
+            assert_eq!(expected["code"], "permission_denied", "{method} {path}");
+            assert_eq!(
+                recorded(&node, &addresses[0], method, &path, body).await,
+                expected,
+                "{method} {path}"
+            );
         }
         node.admin("POST", "/v1/level/release", &Value::Null).await;
-        let raise = recorded(&node, &addresses[0], ("POST", "/v1/level/raise", "")).await;
+        let raise = recorded(&node, &addresses[0], "POST", "/v1/level/raise", "").await;
         assert_eq!(raise["entry"], "RaiseLevel");
     }
     node.admin("PUT", "/v1/access", &json!({"required": false})).await;
@@ -105,7 +109,7 @@ async fn rejections_are_recorded_at_the_latest_level() {
         ("POST", "/v1/apps/a/timers/failed/retry", "ResolveTimers", "change a"),
         ("POST", "/v1/apps/a/timers/failed/cancel", "ResolveTimers", "change a"),
     ] {
-        let event = recorded(&node, node.address(), (method, path, "")).await;
+        let event = recorded(&node, node.address(), method, path, "").await;
         let fields = ["entry", "right", "outcome", "code"].map(|field| event[field].as_str().unwrap());
         assert_eq!(fields, [entry, right, "refused", "permission_denied"], "{path}");
     }
