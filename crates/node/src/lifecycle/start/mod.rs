@@ -60,8 +60,6 @@ struct Applying {
     queue: Queue,
     clocks: Clocks,
     metrics: Arc<Metrics>,
-    followers: Followers,
-    fitness: Fitness,
 }
 
 /// Starts a node with the given state backend and peer listener.
@@ -86,7 +84,7 @@ pub async fn start(
     )
     .with_level_max(config.level_max);
     let applying = start_applying(&config, &environment, stores, &peers, &applied_state, &lifecycle).await?;
-    let leader = LeaderCalls::new(peers.clone(), applying.group.clone());
+    let leader = LeaderCalls::new(peers, applying.group.clone());
     let disk_space = DiskSpace::new(config.upkeep.disk_reserve_bytes);
     disk_space.record(lifecycle.free_bytes());
     let handle = start_handle(
@@ -98,22 +96,7 @@ pub async fn start(
         &applied_state,
         &disk_space,
     );
-    let server = Server {
-        peers,
-        raft: PeerService::new(applying.group.clone(), lifecycle.clone(), disk_space.clone()),
-        calls: Arc::new(PeerCallHandler {
-            cluster: handle.clone(),
-            group: applying.group.clone(),
-            leader: leader.clone(),
-            maintenance: applying.maintenance.clone(),
-            batches: Batches::new(environment.clone(), handle.clone()),
-            environment: environment.clone(),
-            followers: applying.followers.clone(),
-            fitness: applying.fitness.clone(),
-        }),
-        stop: applied_state.clone(),
-    };
-    environment.spawn("peer server", server.run(peer_listener));
+    environment.spawn("peer server", peer_server(&handle, &lifecycle).run(peer_listener));
     if opened.founding {
         let founded = applying.group.bootstrap(identity.node, &config.peer_address).await;
         founded.map_err(StartError::Store)?;
@@ -144,6 +127,25 @@ pub async fn start(
         exit_reasons: Mutex::new(Some(opened.exit_reasons)),
         _lock: lock,
     })
+}
+
+fn peer_server(handle: &Arc<Handle>, lifecycle: &Lifecycle) -> Server {
+    let environment = handle.leader.environment();
+    Server {
+        peers: handle.leader.peers().clone(),
+        raft: PeerService::new(handle.group.clone(), lifecycle.clone(), handle.disk_space.clone()),
+        calls: Arc::new(PeerCallHandler {
+            cluster: handle.clone(),
+            group: handle.group.clone(),
+            leader: handle.leader.clone(),
+            maintenance: handle.maintenance.clone(),
+            batches: Batches::new(environment.clone(), handle.clone()),
+            environment: environment.clone(),
+            followers: handle.followers.clone(),
+            fitness: handle.fitness.clone(),
+        }),
+        stop: handle.applied_state.clone(),
+    }
 }
 
 /// Returns this node's configured attributes. `named` is set only if the default name was given explicitly, because any
@@ -237,8 +239,6 @@ async fn start_applying(
         queue,
         clocks: Clocks::new(peers.node(), environment.clock.clone(), applied_state.clone()),
         metrics: peers.metrics().clone(),
-        followers: Followers::default(),
-        fitness: Fitness::default(),
     })
 }
 
@@ -261,7 +261,6 @@ fn maintenance_of(
     sender: &mpsc::UnboundedSender<ApplierMessage>,
 ) -> Maintenance {
     let owner = (peers.cluster(), peers.node());
-
     Maintenance::new(
         environment.clone(),
         owner,
@@ -381,8 +380,8 @@ fn start_handle(
         disk_space: disk_space.clone(),
         metrics,
         log: applying.log.clone(),
-        followers: applying.followers.clone(),
-        fitness: applying.fitness.clone(),
+        followers: Followers::default(),
+        fitness: Fitness::default(),
         registry: config.registry.clone(),
         draining: Default::default(),
     })

@@ -55,11 +55,7 @@ pub async fn check(
     log: &Log,
     lifecycle: &Lifecycle,
 ) -> Result<(), String> {
-    // The checkpoint can be older than the node's local metadata, and can list no members at all.
-    let registered = catalog.cluster.nodes.iter();
-    let registered = registered.map(|(node, member)| (*node, member.peer_address.clone()));
-    let mut members: Addresses = registered.chain(lifecycle.notes().peers).collect();
-    members.remove(&identity.node);
+    let members = other_members(catalog, lifecycle, identity.node);
     let (last, last_term) = log.last().unwrap_or_default();
     let saved_term = log.read_vote().map(|vote| vote.term).unwrap_or_default();
     let disk = &*environment.disk;
@@ -118,6 +114,15 @@ pub async fn check(
             .map_err(disk_error)?;
     }
     Ok(())
+}
+
+fn other_members(catalog: &Catalog, lifecycle: &Lifecycle, own: NodeId) -> Addresses {
+    // The checkpoint can be older than the node's local metadata, and can list no members at all.
+    let registered = catalog.cluster.nodes.iter();
+    let registered = registered.map(|(node, member)| (*node, member.peer_address.clone()));
+    let mut members: Addresses = registered.chain(lifecycle.notes().peers).collect();
+    members.remove(&own);
+    members
 }
 
 impl Reports {
