@@ -21,15 +21,6 @@ enum Host {
 pub struct InvalidAddress(pub String);
 
 impl Address {
-    /// Returns the IPv4 loopback address with the given port.
-    #[must_use]
-    pub fn loopback(port: u16) -> Address {
-        Address {
-            host: Host::Ip(Ipv4Addr::LOCALHOST.into()),
-            port,
-        }
-    }
-
     /// Returns the port. Port 0 means any free port.
     #[must_use]
     pub fn port(&self) -> u16 {

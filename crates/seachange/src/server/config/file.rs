@@ -1,103 +1,113 @@
-use std::path::PathBuf;
+//! Reads the configuration file into the same struct as the flags.
+//!
+//! Errors are raised while the offending key or value is deserialized, so that the TOML parser reports its position.
 
-use serde::Deserialize;
+use std::fmt;
 
-use crate::cli::quantity::{file_bytes, file_hours, file_milliseconds, file_seconds};
+use serde::de::{DeserializeSeed, Error as _, MapAccess, Visitor};
+use serde::{Deserialize, Deserializer};
 
-/// The raw contents of the configuration file. [`super::Config`] is the merged and validated form.
-#[derive(Debug, Clone, Default, Deserialize)]
-#[serde(deny_unknown_fields, default)]
-pub struct ConfigFile {
-    pub name: Option<String>,
-    pub data: Option<PathBuf>,
-    pub http: Option<String>,
-    pub peer: Option<String>,
-    pub kafka: Option<String>,
-    pub advertise_kafka: Option<String>,
-    pub join: Option<String>,
-    pub zone: Option<String>,
-    pub learner: Option<bool>,
-    pub leave: Option<bool>,
-    pub insecure_network: Option<bool>,
-    pub ca: Option<PathBuf>,
-    pub certificate: Option<PathBuf>,
-    pub certificate_key: Option<PathBuf>,
-    pub peer_names: Option<String>,
-    pub jwt_keys: Option<PathBuf>,
-    pub jwt_issuer: Option<String>,
-    pub jwt_audience: Option<String>,
-    pub jwt_principal: Option<String>,
-    pub jwt_groups: Option<String>,
-    pub advertise_http: Option<String>,
-    pub advertise_peer: Option<String>,
-    pub allowed_hosts: Option<String>,
-    #[serde(deserialize_with = "file_seconds")]
-    pub leave_seconds: Option<u64>,
-    #[serde(deserialize_with = "file_hours")]
-    pub keep_removed_hours: Option<u64>,
-    pub log: Option<String>,
-    pub log_json: Option<bool>,
-    #[serde(deserialize_with = "file_milliseconds")]
-    pub slow_command_ms: Option<u64>,
-    pub trace_one_in: Option<u64>,
-    pub otlp_endpoint: Option<String>,
-    pub limits: LimitsFile,
-    #[serde(deserialize_with = "file_bytes")]
-    pub log_segment_bytes: Option<u64>,
-    #[serde(deserialize_with = "file_bytes")]
-    pub cache_bytes: Option<u64>,
-    #[serde(deserialize_with = "file_bytes")]
-    pub snapshot_log_bytes: Option<u64>,
-    pub log_keep_entries: Option<u64>,
-    #[serde(deserialize_with = "file_bytes")]
-    pub replay_keep_bytes: Option<u64>,
-    #[serde(deserialize_with = "file_seconds")]
-    pub scan_seconds: Option<u64>,
-    #[serde(deserialize_with = "file_bytes")]
-    pub disk_reserve_bytes: Option<u64>,
-    #[serde(deserialize_with = "file_bytes")]
-    pub stream_retain_bytes: Option<u64>,
-    #[serde(deserialize_with = "file_hours")]
-    pub stream_retain_hours: Option<u64>,
+use super::kind::Kind;
+use super::setting::Source;
+use super::{Flags, LimitsFlags};
+
+/// The name of the only section. Its settings are also accepted at the top level, but the section takes precedence.
+const LIMITS_SECTION: &str = "limits";
+
+/// Parses the text of a configuration file.
+pub(super) fn parse(text: &str) -> Result<Flags, toml::de::Error> {
+    let Table { mut values, section } = toml::from_str::<Table<Flags, true>>(text)?;
+    values.limits = section.or(&values.limits);
+    Ok(values)
 }
 
-/// The `[limits]` section. Its settings are also accepted at the top level of the file.
-#[derive(Debug, Clone, Default, Deserialize)]
-#[serde(deny_unknown_fields, default)]
-pub struct LimitsFile {
-    #[serde(deserialize_with = "file_bytes")]
-    pub log_segment_bytes: Option<u64>,
-    #[serde(deserialize_with = "file_bytes")]
-    pub cache_bytes: Option<u64>,
-    #[serde(deserialize_with = "file_bytes")]
-    pub snapshot_log_bytes: Option<u64>,
-    pub log_keep_entries: Option<u64>,
-    #[serde(deserialize_with = "file_bytes")]
-    pub replay_keep_bytes: Option<u64>,
-    #[serde(deserialize_with = "file_seconds")]
-    pub scan_seconds: Option<u64>,
-    #[serde(deserialize_with = "file_bytes")]
-    pub disk_reserve_bytes: Option<u64>,
-    #[serde(deserialize_with = "file_bytes")]
-    pub stream_retain_bytes: Option<u64>,
-    #[serde(deserialize_with = "file_hours")]
-    pub stream_retain_hours: Option<u64>,
+/// A known key of the file.
+#[derive(Clone, Copy)]
+pub(super) struct Key {
+    /// The field that receives the value.
+    pub field: &'static str,
+    /// Whether the key is the former name of a setting.
+    is_former: bool,
 }
 
-impl ConfigFile {
-    /// Merges the limits from the `[limits]` section and the top level. The section takes precedence.
-    pub fn all_limits(&self) -> LimitsFile {
-        let section = &self.limits;
-        LimitsFile {
-            log_segment_bytes: section.log_segment_bytes.or(self.log_segment_bytes),
-            cache_bytes: section.cache_bytes.or(self.cache_bytes),
-            snapshot_log_bytes: section.snapshot_log_bytes.or(self.snapshot_log_bytes),
-            log_keep_entries: section.log_keep_entries.or(self.log_keep_entries),
-            replay_keep_bytes: section.replay_keep_bytes.or(self.replay_keep_bytes),
-            scan_seconds: section.scan_seconds.or(self.scan_seconds),
-            disk_reserve_bytes: section.disk_reserve_bytes.or(self.disk_reserve_bytes),
-            stream_retain_bytes: section.stream_retain_bytes.or(self.stream_retain_bytes),
-            stream_retain_hours: section.stream_retain_hours.or(self.stream_retain_hours),
+impl Key {
+    /// Reads the key's value into `field`. A former name does not override the current one.
+    pub fn read<'de, K: Kind, A: MapAccess<'de>>(
+        self,
+        table: &mut A,
+        field: &mut Option<K::Value>,
+    ) -> Result<(), A::Error> {
+        let Value::<K>(value) = table.next_value()?;
+        if value.is_some() && (field.is_none() || !self.is_former) {
+            *field = value;
         }
+        Ok(())
+    }
+}
+
+/// The keys that a table accepts, by name.
+struct Keys(Vec<(&'static str, Key)>);
+
+impl<'de> DeserializeSeed<'de> for &Keys {
+    type Value = Key;
+
+    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<Key, D::Error> {
+        let name = String::deserialize(deserializer)?;
+        let found = self.0.iter().find(|(known, _)| *known == name);
+        found.map(|(_, key)| *key).ok_or_else(|| {
+            let current = self.0.iter().filter(|(_, key)| !key.is_former);
+            let expected = current.map(|(known, _)| *known).collect::<Vec<_>>().join("`, `");
+            D::Error::custom(format!("unknown field `{name}`, expected one of `{expected}`"))
+        })
+    }
+}
+
+struct Value<K: Kind>(Option<K::Value>);
+
+impl<'de, K: Kind> Deserialize<'de> for Value<K> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        K::deserialize(deserializer).map(Value)
+    }
+}
+
+/// A TOML table with the settings of `S`. Only the root table may contain the section.
+#[derive(Default)]
+struct Table<S, const IS_ROOT: bool> {
+    values: S,
+    section: LimitsFlags,
+}
+
+impl<'de, S: Source, const IS_ROOT: bool> Deserialize<'de> for Table<S, IS_ROOT> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_map(Self::default())
+    }
+}
+
+impl<'de, S: Source, const IS_ROOT: bool> Visitor<'de> for Table<S, IS_ROOT> {
+    type Value = Self;
+
+    fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("a table of settings")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(mut self, mut table: A) -> Result<Self, A::Error> {
+        let key = |field, is_former| Key { field, is_former };
+        let mut keys = Keys(Vec::new());
+        for setting in S::settings().iter().filter(|setting| !setting.is_flag_only) {
+            keys.0.push((setting.key, key(setting.field, false)));
+            keys.0
+                .extend(setting.former_key.map(|name| (name, key(setting.field, true))));
+        }
+        if IS_ROOT {
+            keys.0.push((LIMITS_SECTION, key(LIMITS_SECTION, false)));
+        }
+        while let Some(key) = table.next_key_seed(&keys)? {
+            if key.field == LIMITS_SECTION {
+                self.section = table.next_value::<Table<LimitsFlags, false>>()?.values;
+            } else {
+                self.values.read(key, &mut table)?;
+            }
+        }
+        Ok(self)
     }
 }

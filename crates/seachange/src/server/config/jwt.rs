@@ -4,47 +4,41 @@ use std::path::PathBuf;
 
 use credentials::JwtRules;
 
-use super::file::ConfigFile;
-use super::{Error, flag_or_file, home};
+use super::setting::{self, optional, settings, value};
+use super::{Error, file, kind};
 
-/// The JWT settings as command-line flags.
-#[derive(Debug, Clone, Default, clap::Args)]
-pub struct JwtFlags {
-    /// Public keys of the identity provider, as a JWK set or PEM file; enables authentication with JWTs
-    #[arg(long, env = "SEACHANGE_JWT_KEYS", value_name = "FILE", value_parser = home::path())]
-    pub jwt_keys: Option<PathBuf>,
-    /// Required issuer of JWTs (iss)
-    #[arg(long, env = "SEACHANGE_JWT_ISSUER", value_name = "URL")]
-    pub jwt_issuer: Option<String>,
-    /// Required audience of JWTs (aud)
-    #[arg(long, env = "SEACHANGE_JWT_AUDIENCE", value_name = "NAME")]
-    pub jwt_audience: Option<String>,
-    /// JWT claim that contains the principal [default: sub]
-    #[arg(long, env = "SEACHANGE_JWT_PRINCIPAL", value_name = "CLAIM")]
-    pub jwt_principal: Option<String>,
-    /// JWT claim that lists the principal's groups; use dots for a nested claim [default: groups]
-    #[arg(long, env = "SEACHANGE_JWT_GROUPS", value_name = "CLAIM")]
-    pub jwt_groups: Option<String>,
+settings! {
+    /// The JWT settings as command-line flags.
+    flags JwtFlags;
+    /// The JWT settings, which may be incomplete.
+    config Jwt;
+    settings {
+        /// Public keys of the identity provider, as a JWK set or PEM file; enables authentication with JWTs
+        jwt_keys: File => keys: Option<PathBuf> = optional;
+        /// Required issuer of JWTs (iss)
+        jwt_issuer: Text.value_name("URL") => issuer: Option<String> = optional;
+        /// Required audience of JWTs (aud)
+        jwt_audience: Text => audience: Option<String> = optional;
+        /// JWT claim that contains the principal
+        jwt_principal: Text.value_name("CLAIM").default_value("sub") => principal: String = value;
+        /// JWT claim that lists the principal's groups; use dots for a nested claim
+        jwt_groups: Text.value_name("CLAIM").default_value("groups") => groups: String = value;
+    }
 }
 
-pub(super) fn merge(flags: &JwtFlags, file: &ConfigFile) -> Result<Option<JwtRules>, Error> {
-    let mut keys = [&flags.jwt_keys, &file.jwt_keys].into_iter().flatten();
-    let keys = keys
-        .find(|path| !path.as_os_str().is_empty())
-        .cloned()
-        .map(home::expanded);
-    let issuer = flag_or_file(&flags.jwt_issuer, &file.jwt_issuer);
-    let audience = flag_or_file(&flags.jwt_audience, &file.jwt_audience);
-    let claim = |flag, file, default: &str| flag_or_file(flag, file).unwrap_or(default).to_owned();
-    match (keys, issuer, audience) {
-        (None, None, None) => Ok(None),
-        (Some(keys), Some(issuer), Some(audience)) => Ok(Some(JwtRules {
-            keys,
-            issuer: issuer.to_owned(),
-            audience: audience.to_owned(),
-            principal: claim(&flags.jwt_principal, &file.jwt_principal, "sub"),
-            groups: claim(&flags.jwt_groups, &file.jwt_groups, "groups"),
-        })),
-        _ => Err(Error::HalfJwt),
+impl Jwt {
+    /// Returns the validation rules, or `None` if JWTs are not configured.
+    pub(super) fn into_rules(self) -> Result<Option<JwtRules>, Error> {
+        match (self.keys, self.issuer, self.audience) {
+            (None, None, None) => Ok(None),
+            (Some(keys), Some(issuer), Some(audience)) => Ok(Some(JwtRules {
+                keys,
+                issuer,
+                audience,
+                principal: self.principal,
+                groups: self.groups,
+            })),
+            _ => Err(Error::IncompleteJwt),
+        }
     }
 }

@@ -8,80 +8,107 @@ mod guide;
 /// Expansion of a leading `~` that the shell did not expand.
 pub mod home;
 mod jwt;
+mod kind;
 mod limits;
 mod log;
 mod observe;
+mod setting;
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use clap::builder::BoolishValueParser;
 use credentials::{Files, JwtRules, PeerNames};
 
 pub use address::{Address, InvalidAddress};
-use file::ConfigFile;
 pub use jwt::JwtFlags;
 pub use limits::{Limits, LimitsFlags};
 pub use log::LogLevels;
 pub use observe::{Observe, ObserveFlags};
+use setting::{Resolved, Source as _, settings, value};
 
-use crate::cli::{credentials as signing_in, quantity};
+use crate::cli;
 
-/// The validated configuration of a node.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Config {
-    /// The node's human-readable name.
-    pub name: String,
-    /// The data directory.
-    pub data: PathBuf,
-    /// Listening address for HTTP and the client protocol. Port 0 selects a free port.
-    pub http: Address,
-    /// Listening address for the peer protocol. Port 0 selects a free port.
-    pub peer: Address,
-    /// Listening address for the Kafka protocol, or `None` to disable it.
-    pub kafka: Option<Address>,
-    /// Address advertised to Kafka clients. Defaults to the listening address.
-    pub advertise_kafka: Option<Address>,
-    /// Peer address of a member of the cluster to join. If `None`, the node resumes with the cluster in `data`, or
-    /// creates a new cluster.
-    pub join: Option<Address>,
-    /// The node's failure domain: members in one zone may fail together. Empty if not configured.
-    pub zone: String,
-    /// Whether the node joins as a non-voting learner.
-    pub learner: bool,
-    /// Whether `name` was configured explicitly.
-    pub named: bool,
-    /// Whether the node leaves the cluster permanently when it stops.
-    pub leaves: bool,
-    /// Whether the node may listen on non-loopback addresses without authentication.
-    pub insecure_network: bool,
-    /// The TLS files with which the node authenticates itself and verifies others. Without a certificate, TLS is
-    /// disabled.
-    pub tls: Files,
-    /// The names that identify a certificate as a node's.
-    pub peer_names: PeerNames,
-    /// Rules for validating JWTs from an identity provider, or `None` if JWTs are not accepted.
-    pub jwt: Option<JwtRules>,
-    /// Advertised HTTP address. Defaults to the listening address.
-    pub advertise_http: Option<Address>,
-    /// Advertised peer address. Defaults to the listening address.
-    pub advertise_peer: Option<Address>,
-    /// Host names under which local proxies expose the node. Web pages from these hosts may send requests to it.
-    pub allowed_hosts: Vec<String>,
-    /// Drain delay: the time for which a stopping node reports that it is not ready but continues to serve.
-    pub leave: Duration,
-    /// Retention period for the node's data after it is removed from the cluster. If `None`, the data is never deleted
-    /// automatically.
-    pub keep_removed: Option<Duration>,
-    /// The log filter.
-    pub log: LogLevels,
-    /// Whether log lines are JSON objects.
-    pub log_json: bool,
-    /// Tracing and slow-command logging.
-    pub observe: Observe,
-    /// Resource and retention limits.
-    pub limits: Limits,
+settings! {
+    /// The node's settings as command-line flags. Each also has an environment variable, which the flag overrides.
+    flags Flags;
+    /// The validated configuration of a node.
+    config Config;
+    settings {
+        /// TOML file with the same settings, using underscores in names; flags and environment variables override it
+        config: File.flag_only();
+        /// Node name
+        name: Text.default_value(machine::UNNAMED) => name: String = value;
+        /// Data directory
+        data: File.value_name("DIRECTORY").default_value("./seachange-data") => data: PathBuf = value;
+        /// Listening address for HTTP and the client protocol; port 0 selects a free port
+        http: Text.value_name(ADDRESS).default_value("127.0.0.1:7070") => http: Address = address;
+        /// Listening address for other nodes; port 0 selects a free port
+        peer: Text.value_name(ADDRESS).default_value("127.0.0.1:7071") => peer: Address = address;
+        /// Listening address for the Kafka protocol, such as 127.0.0.1:9092; port 0 selects a free port
+        kafka: Text.value_name(ADDRESS).if_unset("disabled") => kafka: Option<Address> = optional_address;
+        /// Peer address of a member of the cluster to join
+        join: Text.value_name(ADDRESS) => join: Option<Address> = optional_address;
+        /// Failure domain of the node, such as a data centre; members in one zone may fail together
+        zone: Text.range(0..=machine::limits::ZONE_BYTES_MAX as u64) => zone: String = value;
+        /// Join as a non-voting learner
+        learner: Switch.default_value("false") => learner: bool = value;
+        /// Leave the cluster permanently when the node stops
+        leave: Switch.default_value("false") => leaves: bool = value;
+        /// Allow listening on non-loopback addresses without TLS or authentication
+        insecure_network: Switch.default_value("false") => insecure_network: bool = value;
+        /// CA certificates used to verify members and clients
+        authorities: File.key("ca");
+        /// Certificate of the node; enables TLS on both ports
+        certificate: File;
+        /// Private key of the certificate
+        private_key: File.key("certificate_key").if_unset("the certificate's path with the extension .key");
+        /// Comma-separated certificate names that identify nodes; * is a wildcard
+        peer_names: Text.value_name("NAMES").if_unset("certificates in the group \"nodes\"")
+            => peer_names: PeerNames = parse_peer_names;
+        /// HTTP address to advertise
+        advertise_http: Text.value_name(ADDRESS).if_unset("the listening address")
+            => advertise_http: Option<Address> = optional_address;
+        /// Peer address to advertise
+        advertise_peer: Text.value_name(ADDRESS).if_unset("the listening address")
+            => advertise_peer: Option<Address> = optional_address;
+        /// Address to advertise to Kafka clients
+        advertise_kafka: Text.value_name(ADDRESS).if_unset("the listening address")
+            => advertise_kafka: Option<Address> = optional_address;
+        /// Comma-separated host names that local proxies forward, and whose web pages may send requests to the node
+        allowed_hosts: Text.value_name("HOSTS") => allowed_hosts: Vec<String> = hosts;
+        /// Seconds for which /readyz fails before the node stops serving, so that load balancers can drain it
+        leave_seconds: Seconds.renamed("drain_delay").default_value("0").range(0..=3600) => leave: Duration = seconds;
+        /// Hours to retain the node's data after it is removed from the cluster; the first start after that deletes the
+        /// data
+        keep_removed_hours: Hours.if_unset("never delete") => keep_removed: Option<Duration> = hours;
+        /// Level of the log on standard error: error, warn, info, debug, trace, or per component, such as
+        /// info,node=debug
+        log: Text.value_name("LEVEL").default_value("info") => log: LogLevels = log_levels;
+        /// Write log lines as JSON objects
+        log_json: Switch.default_value("false") => log_json: bool = value;
+    }
+    nested {
+        jwt: JwtFlags;
+        observe: ObserveFlags;
+        limits: LimitsFlags;
+    }
+    derived {
+        /// Whether `name` was configured explicitly.
+        named: bool = name.is_configured;
+        /// The TLS files with which the node authenticates itself and verifies others. Without a certificate, TLS is
+        /// disabled.
+        tls: Files = cli::credentials::files(&authorities.value, &certificate.value, &private_key.value);
+        /// Rules for validating JWTs from an identity provider, or `None` if JWTs are not accepted.
+        jwt: Option<JwtRules> = jwt.into_rules()?;
+        /// Tracing and slow-command logging.
+        observe: Observe = observe;
+        /// Resource and retention limits.
+        limits: Limits = limits;
+    }
 }
+
+/// The placeholder of an address in help texts.
+const ADDRESS: &str = "HOST:PORT";
 
 /// An invalid configuration. Each message says what is wrong, why, and what to do.
 #[derive(Debug, thiserror::Error)]
@@ -109,7 +136,7 @@ pub enum Error {
     #[error("invalid --{flag}: {error}")]
     Address {
         /// Name of the flag, without the leading dashes.
-        flag: &'static str,
+        flag: String,
         /// The reason why the address is invalid.
         error: InvalidAddress,
     },
@@ -118,7 +145,7 @@ pub enum Error {
         "JWT validation needs the provider's keys, issuer and audience: specify all of --jwt-keys, --jwt-issuer \
              and --jwt-audience, or none of them"
     )]
-    HalfJwt,
+    IncompleteJwt,
     /// A non-loopback address is used without TLS or `--insecure-network`.
     #[error(
         "--{flag} {address} is not a loopback address, and without TLS anyone who can reach the port can read \
@@ -158,7 +185,7 @@ pub enum Error {
     #[error("--{flag} {value} is out of range: it must be between {min} and {max}")]
     Limit {
         /// Name of the flag, without the leading dashes.
-        flag: &'static str,
+        flag: String,
         /// The configured value.
         value: u64,
         /// The minimum allowed value.
@@ -166,93 +193,6 @@ pub enum Error {
         /// The maximum allowed value.
         max: u64,
     },
-}
-
-/// The node's settings as command-line flags. Each also has an environment variable, which the flag overrides.
-#[derive(Debug, Clone, Default, clap::Args)]
-pub struct Flags {
-    /// TOML file with the same settings, using underscores in names; flags and environment variables override it
-    #[arg(long, env = "SEACHANGE_CONFIG", value_name = "FILE", value_parser = home::path())]
-    pub config: Option<PathBuf>,
-    /// Node name [default: a]
-    #[arg(long, env = "SEACHANGE_NAME")]
-    pub name: Option<String>,
-    /// Data directory [default: ./seachange-data]
-    #[arg(long, env = "SEACHANGE_DATA", value_name = "DIRECTORY", value_parser = home::path())]
-    pub data: Option<PathBuf>,
-    /// Listening address for HTTP and the client protocol; port 0 selects a free port [default: 127.0.0.1:7070]
-    #[arg(long, env = "SEACHANGE_HTTP", value_name = "HOST:PORT")]
-    pub http: Option<String>,
-    /// Listening address for other nodes; port 0 selects a free port [default: 127.0.0.1:7071]
-    #[arg(long, env = "SEACHANGE_PEER", value_name = "HOST:PORT")]
-    pub peer: Option<String>,
-    /// Listening address for the Kafka protocol, such as 127.0.0.1:9092; port 0 selects a free port [default: disabled]
-    #[arg(long, env = "SEACHANGE_KAFKA", value_name = "HOST:PORT")]
-    pub kafka: Option<String>,
-    /// Peer address of a member of the cluster to join
-    #[arg(long, env = "SEACHANGE_JOIN", value_name = "HOST:PORT")]
-    pub join: Option<String>,
-    /// Failure domain of the node, such as a data centre; members in one zone may fail together
-    #[arg(long, env = "SEACHANGE_ZONE", value_name = "NAME")]
-    pub zone: Option<String>,
-    /// Join as a non-voting learner
-    #[arg(long, env = "SEACHANGE_LEARNER", num_args = 0..=1, default_missing_value = "true", value_name = "BOOL", value_parser = BoolishValueParser::new())]
-    pub learner: Option<bool>,
-    /// Leave the cluster permanently when the node stops
-    #[arg(long, env = "SEACHANGE_LEAVE", num_args = 0..=1, default_missing_value = "true", value_name = "BOOL", value_parser = BoolishValueParser::new())]
-    pub leave: Option<bool>,
-    /// Allow listening on non-loopback addresses without TLS or authentication
-    #[arg(long, env = "SEACHANGE_INSECURE_NETWORK", num_args = 0..=1, default_missing_value = "true", value_name = "BOOL", value_parser = BoolishValueParser::new())]
-    pub insecure_network: Option<bool>,
-    /// CA certificates used to verify members and clients
-    #[arg(long = "ca", env = "SEACHANGE_CA", value_name = "FILE", value_parser = home::path())]
-    pub authorities: Option<PathBuf>,
-    /// Certificate of the node; enables TLS on both ports
-    #[arg(long, env = "SEACHANGE_CERTIFICATE", value_name = "FILE", value_parser = home::path())]
-    pub certificate: Option<PathBuf>,
-    /// Private key of the certificate [default: the certificate's path with the extension .key]
-    #[arg(long = "certificate-key", env = "SEACHANGE_CERTIFICATE_KEY", value_name = "FILE", value_parser = home::path())]
-    pub private_key: Option<PathBuf>,
-    /// Comma-separated certificate names that identify nodes; * is a wildcard [default: certificates in the group
-    /// "nodes"]
-    #[arg(long, env = "SEACHANGE_PEER_NAMES", value_name = "NAMES")]
-    pub peer_names: Option<String>,
-    #[command(flatten)]
-    pub jwt: JwtFlags,
-    /// HTTP address to advertise [default: the listening address]
-    #[arg(long, env = "SEACHANGE_ADVERTISE_HTTP", value_name = "HOST:PORT")]
-    pub advertise_http: Option<String>,
-    /// Peer address to advertise [default: the listening address]
-    #[arg(long, env = "SEACHANGE_ADVERTISE_PEER", value_name = "HOST:PORT")]
-    pub advertise_peer: Option<String>,
-    /// Address to advertise to Kafka clients [default: the listening address]
-    #[arg(long, env = "SEACHANGE_ADVERTISE_KAFKA", value_name = "HOST:PORT")]
-    pub advertise_kafka: Option<String>,
-    /// Comma-separated host names that local proxies forward, and whose web pages may send requests to the node
-    #[arg(long, env = "SEACHANGE_ALLOWED_HOSTS", value_name = "HOSTS")]
-    pub allowed_hosts: Option<String>,
-    /// Seconds for which /readyz fails before the node stops serving, so that load balancers can drain it [default: 0]
-    #[arg(long, env = "SEACHANGE_LEAVE_SECONDS", value_name = "SECONDS", value_parser = quantity::seconds)]
-    pub leave_seconds: Option<u64>,
-    /// Hours to retain the node's data after it is removed from the cluster; the first start after that deletes the
-    /// data [default: never delete]
-    #[arg(long, env = "SEACHANGE_KEEP_REMOVED_HOURS", value_name = "HOURS", value_parser = quantity::hours)]
-    pub keep_removed_hours: Option<u64>,
-    /// Level of the log on standard error: error, warn, info, debug, trace, or per component, such as info,node=debug
-    /// [default: info]
-    #[arg(long, env = "SEACHANGE_LOG", value_name = "LEVEL")]
-    pub log: Option<String>,
-    /// Write log lines as JSON objects
-    #[arg(long, env = "SEACHANGE_LOG_JSON", num_args = 0..=1, default_missing_value = "true", value_name = "BOOL", value_parser = BoolishValueParser::new())]
-    pub log_json: Option<bool>,
-    #[command(flatten)]
-    pub observe: ObserveFlags,
-    #[command(flatten)]
-    pub limits: LimitsFlags,
-}
-
-fn keep_removed(hours: Option<u64>) -> Option<Duration> {
-    hours.map(|hours| Duration::from_secs(hours.saturating_mul(3600)))
 }
 
 impl Config {
@@ -264,68 +204,20 @@ impl Config {
     pub fn load(flags: &Flags) -> Result<Config, Error> {
         let file = match &flags.config {
             Some(path) => read(path)?,
-            None => ConfigFile::default(),
+            None => Flags::default(),
         };
-        Config::merge(flags, file)
+        Config::merge(flags, &file)
     }
 
     /// Builds a configuration from the text of a configuration file, without flags.
     #[cfg(test)]
     pub(crate) fn of_text(text: &str) -> Result<Config, String> {
-        let file = toml::from_str(text).map_err(|error| error.to_string())?;
-        Config::merge(&Flags::default(), file).map_err(|error| error.to_string())
+        let file = file::parse(text).map_err(|error| error.to_string())?;
+        Config::merge(&Flags::default(), &file).map_err(|error| error.to_string())
     }
 
-    fn merge(flags: &Flags, file: ConfigFile) -> Result<Config, Error> {
-        let observe = Observe::merge(&flags.observe, &file)?;
-        let config = Config {
-            name: flag_or_file(&flags.name, &file.name)
-                .unwrap_or(machine::UNNAMED)
-                .to_owned(),
-            named: flag_or_file(&flags.name, &file.name).is_some(),
-            data: [&flags.data, &file.data]
-                .into_iter()
-                .flatten()
-                .find(|data| !data.as_os_str().is_empty())
-                .map_or_else(|| "./seachange-data".into(), |data| home::expanded(data.clone())),
-            http: address("http", flag_or_file(&flags.http, &file.http))?.unwrap_or(Address::loopback(7070)),
-            peer: address("peer", flag_or_file(&flags.peer, &file.peer))?.unwrap_or(Address::loopback(7071)),
-            kafka: address("kafka", flag_or_file(&flags.kafka, &file.kafka))?,
-            advertise_kafka: address(
-                "advertise-kafka",
-                flag_or_file(&flags.advertise_kafka, &file.advertise_kafka),
-            )?,
-            join: address("join", flag_or_file(&flags.join, &file.join))?,
-            zone: flag_or_file(&flags.zone, &file.zone).unwrap_or_default().to_owned(),
-            learner: flags.learner.or(file.learner).unwrap_or(false),
-            leaves: flags.leave.or(file.leave).unwrap_or(false),
-            insecure_network: flags.insecure_network.or(file.insecure_network).unwrap_or(false),
-            tls: tls(flags, &file),
-            peer_names: PeerNames::read(flag_or_file(&flags.peer_names, &file.peer_names).unwrap_or_default()),
-            jwt: jwt::merge(&flags.jwt, &file)?,
-            advertise_http: address(
-                "advertise-http",
-                flag_or_file(&flags.advertise_http, &file.advertise_http),
-            )?,
-            advertise_peer: address(
-                "advertise-peer",
-                flag_or_file(&flags.advertise_peer, &file.advertise_peer),
-            )?,
-            allowed_hosts: hosts(flag_or_file(&flags.allowed_hosts, &file.allowed_hosts))?,
-            leave: Duration::from_secs(flags.leave_seconds.or(file.leave_seconds).unwrap_or(0)),
-            keep_removed: keep_removed(flags.keep_removed_hours.or(file.keep_removed_hours)),
-            log: LogLevels::read(flag_or_file(&flags.log, &file.log).unwrap_or_default()),
-            log_json: flags.log_json.or(file.log_json).unwrap_or(false),
-            observe,
-            limits: Limits::merge(&flags.limits, &file.all_limits())?,
-        };
-        limits::in_range(
-            "zone",
-            config.zone.len() as u64,
-            0,
-            machine::limits::ZONE_BYTES_MAX as u64,
-        )?;
-        limits::in_range("leave-seconds", config.leave.as_secs(), 0, 3600)?;
+    fn merge(flags: &Flags, file: &Flags) -> Result<Config, Error> {
+        let config = flags.or(file).resolve()?;
         config.check()?;
         Ok(config)
     }
@@ -368,46 +260,50 @@ impl Config {
     }
 }
 
-fn read(path: &Path) -> Result<ConfigFile, Error> {
+fn read(path: &Path) -> Result<Flags, Error> {
     let text = std::fs::read_to_string(path).map_err(|error| Error::Unreadable {
         path: path.to_path_buf(),
         error,
     })?;
     // Some editors write a byte order mark at the start of a UTF-8 file.
-    toml::from_str(text.strip_prefix('\u{feff}').unwrap_or(&text)).map_err(|error| Error::File {
+    file::parse(text.strip_prefix('\u{feff}').unwrap_or(&text)).map_err(|error| Error::File {
         path: path.to_path_buf(),
         reason: error.to_string().trim_end().to_owned(),
     })
 }
 
-/// Returns the paths of the TLS files. An empty path counts as unset.
-fn tls(flags: &Flags, file: &ConfigFile) -> Files {
-    let either = |flag: &Option<PathBuf>, file: &Option<PathBuf>| {
-        let mut paths = [flag, file].into_iter().flatten();
-        let path = paths.find(|path| !path.as_os_str().is_empty());
-        path.map(|path| home::expanded(path.clone()))
-    };
-    signing_in::files(
-        &either(&flags.authorities, &file.ca),
-        &either(&flags.certificate, &file.certificate),
-        &either(&flags.private_key, &file.certificate_key),
-    )
+fn address(setting: &Resolved<String>) -> Result<Address, Error> {
+    value(setting)?.parse().map_err(|error| Error::Address {
+        flag: setting.flag.clone(),
+        error,
+    })
 }
 
-/// Returns the flag's value, or else the file's. An empty string counts as unset.
-fn flag_or_file<'a>(flag: &'a Option<String>, file: &'a Option<String>) -> Option<&'a str> {
-    let texts = [flag, file].into_iter().flatten();
-    texts.map(|text| text.trim()).find(|text| !text.is_empty())
+fn optional_address(setting: &Resolved<String>) -> Result<Option<Address>, Error> {
+    setting.value.is_some().then(|| address(setting)).transpose()
 }
 
-fn address(flag: &'static str, text: Option<&str>) -> Result<Option<Address>, Error> {
-    text.map(|text| text.parse::<Address>().map_err(|error| Error::Address { flag, error }))
-        .transpose()
+fn seconds(setting: &Resolved<u64>) -> Result<Duration, Error> {
+    value(setting).map(Duration::from_secs)
+}
+
+fn hours(setting: &Resolved<u64>) -> Result<Option<Duration>, Error> {
+    Ok(setting
+        .value
+        .map(|hours| Duration::from_secs(hours.saturating_mul(3600))))
+}
+
+fn parse_peer_names(setting: &Resolved<String>) -> Result<PeerNames, Error> {
+    Ok(PeerNames::read(&value(setting)?))
+}
+
+fn log_levels(setting: &Resolved<String>) -> Result<LogLevels, Error> {
+    Ok(LogLevels::read(&value(setting)?))
 }
 
 /// Parses and validates a comma-separated list of host names.
-fn hosts(text: Option<&str>) -> Result<Vec<String>, Error> {
-    let names = text.unwrap_or_default().split(',').map(str::trim);
+fn hosts(setting: &Resolved<String>) -> Result<Vec<String>, Error> {
+    let names = setting.value.as_deref().unwrap_or_default().split(',').map(str::trim);
     let checked = names.filter(|name| !name.is_empty()).map(|name| {
         if address::is_host_name(name) {
             Ok(name.to_owned())
@@ -423,17 +319,87 @@ mod tests {
     use super::*;
 
     fn load(flags: &Flags, file: &str) -> Result<Config, Error> {
-        Config::merge(flags, toml::from_str(file).unwrap())
+        Config::merge(flags, &file::parse(file).unwrap())
+    }
+
+    fn parse_flags(arguments: &[&str]) -> Flags {
+        let command = <Flags as clap::Args>::augment_args(clap::Command::new("serve").no_binary_name(true));
+        clap::FromArgMatches::from_arg_matches(&command.try_get_matches_from(arguments).unwrap()).unwrap()
     }
 
     #[test]
-    fn defaults_listen_on_loopback() {
+    fn released_names_are_accepted() {
+        let released = "config name data http peer kafka join zone learner leave insecure-network ca certificate \
+            certificate-key peer-names jwt-keys jwt-issuer jwt-audience jwt-principal jwt-groups advertise-http \
+            advertise-peer advertise-kafka allowed-hosts leave-seconds keep-removed-hours log log-json slow-command-ms \
+            trace-one-in otlp-endpoint log-segment-bytes cache-bytes snapshot-log-bytes log-keep-entries \
+            replay-keep-bytes scan-seconds disk-reserve-bytes stream-retain-bytes stream-retain-hours";
+        for flag in released.split(' ') {
+            let key = flag.replace('-', "_");
+            let variable = format!("SEACHANGE_{}", key.to_ascii_uppercase());
+            let mut settings = Flags::settings().into_iter();
+            let setting = settings.find(|setting| setting.variable(|name| name == variable) == variable);
+            let (argument, toml) = match setting.expect(flag).value_name {
+                "BOOL" => ("true", "true"),
+                "N" | "ENTRIES" | "SIZE" | "MS" | "SECONDS" | "HOURS" => ("7", "7"),
+                _ => ("x", "'x'"),
+            };
+            let from_flag = format!("{:?}", parse_flags(&[&format!("--{flag}={argument}")]));
+            assert_ne!(from_flag, format!("{:?}", Flags::default()), "{flag}");
+            let from_file = file::parse(&format!("{key} = {toml}")).map(|file| format!("{file:?}"));
+            assert_eq!(from_file.ok(), (flag != "config").then_some(from_flag));
+        }
+    }
+
+    #[test]
+    fn new_name_overrides_former_name() {
+        let flags = parse_flags(&["--drain-delay", "5s", "--scrub-interval", "2m"]);
+        let config = load(&flags, "leave_seconds = 1").unwrap();
+        assert_eq!((config.leave.as_secs(), config.limits.scan_seconds), (5, 120));
+        let file = "leave_seconds = 1\ndrain_delay = 5\n[limits]\nscan_seconds = 1\nscrub_interval = '2m'";
+        assert_eq!(load(&Flags::default(), file).unwrap(), config);
+        assert_eq!(Flags::leave_seconds().variable(|_| true), "SEACHANGE_DRAIN_DELAY");
+    }
+
+    #[test]
+    fn limits_section_accepts_only_limits() {
+        let file = "cache_bytes = '8MiB'\nlog_keep_entries = 1\n[limits]\ncache_bytes = '9MiB'";
+        let limits = load(&Flags::default(), file).unwrap().limits;
+        assert_eq!((limits.cache_bytes, limits.log_keep_entries), (9 << 20, 1));
+        for (file, culprit) in [
+            ("[limits]\nname = 'a'", "name"),
+            ("[limits.limits]", "limits"),
+            ("log = 'warn'\nnmae = 'a'", "nmae"),
+            ("log = 'warn'\ncache_bytes = '1XB'", "'1XB'"),
+        ] {
+            assert_eq!(&file[file::parse(file).unwrap_err().span().unwrap()], culprit);
+        }
+    }
+
+    #[test]
+    fn defaults_apply_without_settings() {
         let config = load(&Flags::default(), "").unwrap();
         assert_eq!(config.name, "a");
         assert_eq!(config.http.to_string(), "127.0.0.1:7070");
         assert_eq!(config.peer.to_string(), "127.0.0.1:7071");
         assert_eq!(config.data, Path::new("./seachange-data"));
-        assert_eq!(config.join, None);
+        assert_eq!((config.join, config.named), (None, false));
+        let limits = Limits {
+            log_segment_bytes: 64 << 20,
+            cache_bytes: 256 << 20,
+            snapshot_log_bytes: 256 << 20,
+            log_keep_entries: 10_000,
+            replay_keep_bytes: 1 << 30,
+            scan_seconds: 3600,
+            disk_reserve_bytes: 256 << 20,
+            stream_retain_bytes: None,
+            stream_retain: None,
+        };
+        assert_eq!(config.limits, limits);
+        assert_eq!(
+            (config.observe.slow_command_ms, config.observe.trace_one_in),
+            (1000, 1000)
+        );
     }
 
     #[test]
@@ -516,30 +482,7 @@ mod tests {
     }
 
     #[test]
-    fn every_flag_has_a_file_setting() {
-        let command = <Flags as clap::Args>::augment_args(clap::Command::new("serve"));
-        let values = |name: &str| match name {
-            "http" | "peer" | "advertise_http" | "advertise_peer" | "join" => "\"127.0.0.1:0\"",
-            "insecure_network" | "log_json" | "learner" | "leave" => "true",
-            "otlp_endpoint" => "\"http://127.0.0.1:4318\"",
-            name if name.ends_with("_bytes") => "\"64MiB\"",
-            name if name.ends_with("_seconds") || name.ends_with("_hours") => "\"2d\"",
-            name if name.ends_with("_ms") => "\"2s\"",
-            name if name.ends_with("_entries") || name == "trace_one_in" => "100",
-            _ => "\"a\"",
-        };
-        let mut count = 0;
-        for flag in command.get_arguments().filter_map(clap::Arg::get_long) {
-            let name = flag.replace('-', "_");
-            if name == "config" {
-                continue;
-            }
-            count += 1;
-            let text = format!("{name} = {}", values(&name));
-            let file = toml::from_str::<ConfigFile>(&text);
-            assert!(file.is_ok(), "{text}: {}", file.unwrap_err());
-        }
-        assert!(count > 15, "{count}");
+    fn file_accepts_units() {
         let config = load(
             &Flags::default(),
             "cache_bytes = \"64MiB\"\nstream_retain_hours = \"2d\"",
@@ -597,70 +540,25 @@ mod tests {
     }
 
     #[test]
-    fn size_limits_are_enforced() {
-        type Set = fn(&mut LimitsFlags, u64);
-        type Get = fn(&Limits) -> u64;
-        let all: [(&str, u64, u64, Set, Get); 7] = [
-            (
-                "--log-segment-bytes",
-                8 << 20,
-                1 << 30,
-                |flags, value| flags.log_segment_bytes = Some(value),
-                |limits| limits.log_segment_bytes,
-            ),
-            (
-                "--cache-bytes",
-                8 << 20,
-                1 << 40,
-                |flags, value| flags.cache_bytes = Some(value),
-                |limits| limits.cache_bytes,
-            ),
-            (
-                "--snapshot-log-bytes",
-                1 << 10,
-                1 << 40,
-                |flags, value| flags.snapshot_log_bytes = Some(value),
-                |limits| limits.snapshot_log_bytes,
-            ),
-            (
-                "--log-keep-entries",
-                0,
-                1 << 40,
-                |flags, value| flags.log_keep_entries = Some(value),
-                |limits| limits.log_keep_entries,
-            ),
-            (
-                "--replay-keep-bytes",
-                0,
-                1 << 40,
-                |flags, value| flags.replay_keep_bytes = Some(value),
-                |limits| limits.replay_keep_bytes,
-            ),
-            (
-                "--scan-seconds",
-                1,
-                366 * 24 * 3600,
-                |flags, value| flags.scan_seconds = Some(value),
-                |limits| limits.scan_seconds,
-            ),
-            (
-                "--disk-reserve-bytes",
-                16 << 20,
-                1 << 40,
-                |flags, value| flags.disk_reserve_bytes = Some(value),
-                |limits| limits.disk_reserve_bytes,
-            ),
-        ];
-        for (named, least, most, set, get) in all {
-            let asked = |value: u64| {
-                let mut flags = Flags::default();
-                set(&mut flags.limits, value);
-                load(&flags, "").map(|config| get(&config.limits))
+    fn ranges_are_enforced() {
+        for setting in Flags::settings() {
+            let (flag, Some(range)) = (setting.flag(), setting.range) else {
+                continue;
             };
-            assert_eq!((asked(least).unwrap(), asked(most).unwrap()), (least, most), "{named}");
-            for past in [least.checked_sub(1), Some(most + 1)].into_iter().flatten() {
-                let refused = asked(past).unwrap_err().to_string();
-                assert!(refused.contains(named) && refused.contains("it may be"), "{refused}");
+            let load_value = |value: u64| {
+                let text = match flag.as_str() {
+                    "zone" => "z".repeat(value as usize),
+                    _ => value.to_string(),
+                };
+                load(&parse_flags(&[&format!("--{flag}={text}")]), "")
+            };
+            assert_ne!(load_value(*range.start()).unwrap(), load_value(*range.end()).unwrap());
+            for value in range.start().checked_sub(1).into_iter().chain([range.end() + 1]) {
+                let error = load_value(value).unwrap_err();
+                assert!(
+                    matches!(&error, Error::Limit { flag: named, .. } if *named == flag),
+                    "{error}"
+                );
             }
         }
         // The log must support the largest segment size that can be configured.

@@ -1,0 +1,146 @@
+//! The value types of node settings, and their syntax on the command line and in the configuration file.
+
+use std::path::PathBuf;
+
+use clap::Arg;
+use clap::builder::BoolishValueParser;
+use serde::{Deserialize, Deserializer};
+
+use super::home;
+use crate::cli::quantity;
+
+/// The value type of a setting.
+pub trait Kind {
+    type Value: Clone + for<'de> Deserialize<'de>;
+    /// The placeholder in the help text, unless the setting has its own.
+    const VALUE_NAME: &'static str;
+
+    /// Adds the value parser to a command-line argument.
+    fn with_parser(argument: Arg) -> Arg;
+
+    /// Parses a default value.
+    fn parse(text: &str) -> Option<Self::Value>;
+
+    /// Reads a value from the configuration file.
+    fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Self::Value>, D::Error> {
+        <Self::Value as Deserialize<'de>>::deserialize(deserializer).map(Some)
+    }
+
+    /// Returns the canonical form of a value, or `None` if the value is empty and therefore counts as unset.
+    fn normalize(value: &Self::Value) -> Option<Self::Value> {
+        Some(value.clone())
+    }
+
+    /// Returns the number that the setting's range applies to.
+    fn magnitude(_value: &Self::Value) -> Option<u64> {
+        None
+    }
+}
+
+/// Returns the first value that is neither unset nor empty, in its canonical form.
+pub(super) fn first_set<K: Kind>(values: [&Option<K::Value>; 2]) -> Option<K::Value> {
+    values.into_iter().flatten().find_map(K::normalize)
+}
+
+/// A string. Surrounding whitespace is ignored.
+pub struct Text;
+
+impl Kind for Text {
+    type Value = String;
+    const VALUE_NAME: &'static str = "NAME";
+
+    fn with_parser(argument: Arg) -> Arg {
+        argument
+    }
+
+    fn parse(text: &str) -> Option<String> {
+        Some(text.to_owned())
+    }
+
+    fn normalize(value: &String) -> Option<String> {
+        Some(value.trim().to_owned()).filter(|text| !text.is_empty())
+    }
+
+    fn magnitude(value: &String) -> Option<u64> {
+        Some(value.len() as u64)
+    }
+}
+
+/// A path. A leading `~/` is expanded.
+pub struct File;
+
+impl Kind for File {
+    type Value = PathBuf;
+    const VALUE_NAME: &'static str = "FILE";
+
+    fn with_parser(argument: Arg) -> Arg {
+        argument.value_parser(home::path())
+    }
+
+    fn parse(text: &str) -> Option<PathBuf> {
+        Some(text.into())
+    }
+
+    fn normalize(value: &PathBuf) -> Option<PathBuf> {
+        (!value.as_os_str().is_empty()).then(|| home::expanded(value.clone()))
+    }
+}
+
+/// A boolean. The flag without a value means `true`.
+pub struct Switch;
+
+impl Kind for Switch {
+    type Value = bool;
+    const VALUE_NAME: &'static str = "BOOL";
+
+    fn with_parser(argument: Arg) -> Arg {
+        let argument = argument.num_args(0..=1).default_missing_value("true");
+        argument.value_parser(BoolishValueParser::new())
+    }
+
+    fn parse(text: &str) -> Option<bool> {
+        text.parse().ok()
+    }
+}
+
+/// Defines numeric kinds: `Name: placeholder, parser for flags, parser for the file;`.
+macro_rules! numbers {
+    ($($(#[$doc:meta])* $name:ident: $value_name:literal, $parse:expr, $deserialize:expr;)*) => {$(
+        $(#[$doc])*
+        pub struct $name;
+
+        impl Kind for $name {
+            type Value = u64;
+            const VALUE_NAME: &'static str = $value_name;
+
+            fn with_parser(argument: Arg) -> Arg {
+                argument.value_parser($parse)
+            }
+
+            fn parse(text: &str) -> Option<u64> {
+                $parse(text).ok()
+            }
+
+            fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<u64>, D::Error> {
+                $deserialize(deserializer)
+            }
+
+            fn magnitude(value: &u64) -> Option<u64> {
+                Some(*value)
+            }
+        }
+    )*};
+}
+
+numbers! {
+    /// A number without a unit.
+    Count: "N", str::parse::<u64>, Option::<u64>::deserialize;
+    /// A size in bytes.
+    Size: "SIZE", quantity::bytes, quantity::file_bytes;
+    /// A duration in milliseconds.
+    Milliseconds: "MS", quantity::milliseconds, quantity::file_milliseconds;
+    /// A duration in seconds.
+    Seconds: "SECONDS", quantity::seconds, quantity::file_seconds;
+    /// A duration in hours.
+    Hours: "HOURS", quantity::hours, quantity::file_hours;
+}
