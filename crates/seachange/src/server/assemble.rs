@@ -276,9 +276,9 @@ fn with_tls(config: &Config, environment: Environment) -> Result<(Environment, O
             .admit(&own)
             .map_err(|reason| Error::Tls(credentials::Error::Unusable(reason)))?;
     }
-    if let Some(trouble) = tls.stands_against(&Security::default()) {
+    if let Some(problem) = tls.stands_against(&Security::default()) {
         tracing::warn!(
-            trouble,
+            problem,
             "members that trust only this node's --ca will reject this node"
         );
     }

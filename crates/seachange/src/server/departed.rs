@@ -31,14 +31,14 @@ pub enum DataState {
 pub fn purge_if_expired(
     disk: &Arc<dyn Disk>,
     data: &Path,
-    kept: Option<Duration>,
+    retention: Option<Duration>,
     now_ms: u64,
 ) -> io::Result<DataState> {
     let Some(since) = read(disk, data)? else {
         return Ok(DataState::Present);
     };
-    let kept = kept.map(|kept| u64::try_from(kept.as_millis()).unwrap_or(u64::MAX));
-    let is_over = kept.is_some_and(|kept| now_ms.saturating_sub(since) >= kept);
+    let retention = retention.map(|retention| u64::try_from(retention.as_millis()).unwrap_or(u64::MAX));
+    let is_over = retention.is_some_and(|retention| now_ms.saturating_sub(since) >= retention);
     // Any other files do not belong to the node, and must not be deleted.
     let is_nodes = |entry: &environment::Entry| {
         let name = entry.path.file_name().unwrap_or_default().to_string_lossy();
@@ -89,27 +89,27 @@ mod tests {
 
     #[tokio::test]
     async fn data_is_purged_but_marker_remains() {
-        let (disk, place) = (real::environment().disk, tempfile::tempdir().unwrap());
-        let (data, hour) = (place.path(), Duration::from_secs(3600));
-        let look = |kept, now_ms| purge_if_expired(&disk, data, kept, now_ms).unwrap();
+        let (disk, directory) = (real::environment().disk, tempfile::tempdir().unwrap());
+        let (data, hour) = (directory.path(), Duration::from_secs(3600));
+        let purge = |retention, now_ms| purge_if_expired(&disk, data, retention, now_ms).unwrap();
         std::fs::create_dir(data.join("log")).unwrap();
         std::fs::write(data.join("identity"), "x").unwrap();
         std::fs::write(data.join("seachange.toml"), "x").unwrap();
         assert_eq!(
-            look(Some(Duration::ZERO), 5),
+            purge(Some(Duration::ZERO), 5),
             DataState::Present,
             "the node is still a member"
         );
         mark_removed(&disk, data, 1_000).unwrap();
         mark_removed(&disk, data, 9_000_000).unwrap();
-        assert_eq!(look(None, u64::MAX), DataState::Present);
-        assert_eq!(look(Some(hour), 3_600_999), DataState::Present);
-        assert_eq!(look(Some(hour), 500), DataState::Present, "the clock was set back");
-        assert_eq!(look(Some(hour), 3_601_000), DataState::Deleted);
+        assert_eq!(purge(None, u64::MAX), DataState::Present);
+        assert_eq!(purge(Some(hour), 3_600_999), DataState::Present);
+        assert_eq!(purge(Some(hour), 500), DataState::Present, "the clock was set back");
+        assert_eq!(purge(Some(hour), 3_601_000), DataState::Deleted);
         assert!(!data.join("log").exists() && !data.join("identity").exists());
         assert!(data.join("seachange.toml").exists(), "unrelated files are retained");
         assert_eq!(
-            look(None, 0),
+            purge(None, 0),
             DataState::Deleted,
             "the directory is not reused for a new node"
         );

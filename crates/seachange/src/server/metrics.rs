@@ -102,8 +102,8 @@ impl NodeMetricsSource {
         usage.iter().for_each(|usage| cpu.is(usage.cpu.as_secs_f64()));
         let mut open = page.gauge("process_open_fds", "Number of open file descriptors.");
         usage.iter().for_each(|usage| open.is(usage.files_open));
-        let mut most = page.gauge("process_max_fds", "Maximum number of open file descriptors.");
-        usage.iter().for_each(|usage| most.is(usage.files_max));
+        let mut files_max = page.gauge("process_max_fds", "Maximum number of open file descriptors.");
+        usage.iter().for_each(|usage| files_max.is(usage.files_max));
         let mut threads = page.gauge("process_threads", "Number of threads.");
         usage.iter().for_each(|usage| threads.is(usage.threads));
     }

@@ -186,13 +186,13 @@ mod tests {
     fn oversized_file_is_not_read() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join(IDENTITY_FILE);
-        for (bytes, says) in [(IDENTITY_BYTES_MAX, "instead of"), (IDENTITY_BYTES_MAX + 1, "")] {
+        for (bytes, message) in [(IDENTITY_BYTES_MAX, "instead of"), (IDENTITY_BYTES_MAX + 1, "")] {
             let mut whole = IDENTITY.prefix().to_vec();
             whole.resize(bytes, 0);
             std::fs::write(&path, whole).unwrap();
             let error = read(&RealDisk, directory.path()).unwrap_err();
-            assert!(error.to_string().contains(says), "{error}");
-            assert_eq!(matches!(error, Error::Disk { .. }), says.is_empty(), "{error}");
+            assert!(error.to_string().contains(message), "{error}");
+            assert_eq!(matches!(error, Error::Disk { .. }), message.is_empty(), "{error}");
         }
     }
 }

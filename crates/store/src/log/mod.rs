@@ -159,7 +159,7 @@ impl Log {
         let (operations, queue) = mpsc::unbounded_channel();
         let purged = recovered.memory.purged();
         let memory = Arc::new(Mutex::new(recovered.memory));
-        let measures = Arc::new(LogMetrics::default());
+        let metrics = Arc::new(LogMetrics::default());
         let writer = Writer {
             memory: memory.clone(),
             queue,
@@ -170,14 +170,14 @@ impl Log {
             purged,
             buffer: Vec::new(),
             clock: environment.clock.clone(),
-            metrics: measures.clone(),
+            metrics: metrics.clone(),
         };
         environment.spawn_worker("log-writer", writer.run());
         let shared = Shared {
             identity,
             memory,
             operations,
-            metrics: measures,
+            metrics,
             vote: Mutex::new(vote),
             committed: Mutex::new(committed),
         };

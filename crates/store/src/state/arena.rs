@@ -65,9 +65,9 @@ mod tests {
     fn only_small_values_share_a_block() {
         let mut packed = Arena::default();
         let live_bytes = usize::MAX / 2;
-        let pieces: Vec<Vec<u8>> = (0..2_000_u32).map(|at| vec![at as u8; at as usize % 300]).collect();
-        let copies: Vec<Bytes> = pieces.iter().map(|value| packed.copy(value, live_bytes)).collect();
-        assert!(copies.iter().zip(&pieces).all(|(copy, value)| copy == value));
+        let values: Vec<Vec<u8>> = (0..2_000_u32).map(|at| vec![at as u8; at as usize % 300]).collect();
+        let copies: Vec<Bytes> = values.iter().map(|value| packed.copy(value, live_bytes)).collect();
+        assert!(copies.iter().zip(&values).all(|(copy, value)| copy == value));
         let neighbours = copies.windows(2).filter(|two| next_to(&two[0], &two[1])).count();
         assert!(neighbours > 1_900, "{neighbours} of 2,000");
         let large = packed.copy(&[7; VALUE_BYTES_MAX + 1], live_bytes);
@@ -80,14 +80,14 @@ mod tests {
         let mut packed = Arena::default();
         let mut fill = || -> Vec<Bytes> { (0..200).map(|at| packed.copy(&[at; 1_000], usize::MAX / 2)).collect() };
         let first = fill();
-        let kept = first[100].clone();
+        let retained = first[100].clone();
         let places: Vec<*const u8> = first.iter().map(|value| value.as_ptr()).collect();
         drop(first);
         packed.clear();
         let blocks = packed.empty.len();
         assert_eq!(blocks, 3, "one of the four blocks is still referenced");
         let second: Vec<Bytes> = (0..200).map(|_| packed.copy(&[255; 1_000], usize::MAX / 2)).collect();
-        assert_eq!(kept, vec![100; 1_000]);
+        assert_eq!(retained, vec![100; 1_000]);
         let again = second.iter().filter(|value| places.contains(&value.as_ptr())).count();
         assert!(again >= 130, "{again} of 200 values reuse an earlier address");
     }

@@ -52,9 +52,9 @@ impl Cache {
     }
 
     /// Looks up a key. Returns `Some(None)` if the row is known not to exist, and `None` on a cache miss.
-    pub(super) fn get(&self, whole: &HashedKey) -> Option<Option<Row>> {
-        let mut shard = self.shards[shard_of(whole)].lock();
-        let found = shard.get(whole);
+    pub(super) fn get(&self, full_key: &HashedKey) -> Option<Option<Row>> {
+        let mut shard = self.shards[shard_of(full_key)].lock();
+        let found = shard.get(full_key);
         match found {
             Some(_) => shard.hits += 1,
             None => shard.misses += 1,
@@ -72,15 +72,15 @@ impl Cache {
     }
 
     /// Caches a row, or the absence of a row.
-    pub(super) fn set(&self, whole: &HashedKey, row: Option<Row>) {
-        let key = Bytes::copy_from_slice(whole);
-        self.shards[shard_of(whole)].lock().set(key, row);
+    pub(super) fn set(&self, full_key: &HashedKey, row: Option<Row>) {
+        let key = Bytes::copy_from_slice(full_key);
+        self.shards[shard_of(full_key)].lock().set(key, row);
     }
 
     /// Removes and returns the cached value of a key that is about to be written.
-    pub(super) fn take(&mut self, whole: &HashedKey) -> Option<Option<Row>> {
-        let shard = self.shards[shard_of(whole)].get_mut();
-        let found = shard.take(whole);
+    pub(super) fn take(&mut self, full_key: &HashedKey) -> Option<Option<Row>> {
+        let shard = self.shards[shard_of(full_key)].get_mut();
+        let found = shard.take(full_key);
         match found {
             Some(_) => shard.hits += 1,
             None => shard.misses += 1,
@@ -89,49 +89,49 @@ impl Cache {
     }
 }
 
-fn shard_of(whole: &HashedKey) -> usize {
+fn shard_of(full_key: &HashedKey) -> usize {
     // Use the top bits, because the hash maps use the low ones.
-    (whole.hash() >> 58) as usize % SHARDS
+    (full_key.hash() >> 58) as usize % SHARDS
 }
 
 impl Shard {
-    fn get(&mut self, whole: &[u8]) -> Option<Option<Row>> {
-        if let Some(row) = self.young.get(whole) {
+    fn get(&mut self, full_key: &[u8]) -> Option<Option<Row>> {
+        if let Some(row) = self.young.get(full_key) {
             return Some(row.clone());
         }
-        let (key, row) = self.old.remove_entry(whole)?;
+        let (key, row) = self.old.remove_entry(full_key)?;
         self.set(key, row.clone());
         Some(row)
     }
 
-    fn take(&mut self, whole: &[u8]) -> Option<Option<Row>> {
+    fn take(&mut self, full_key: &[u8]) -> Option<Option<Row>> {
         // Invariant: a key is in at most one generation.
-        let Some(row) = self.young.remove(whole) else {
-            return self.old.remove(whole);
+        let Some(row) = self.young.remove(full_key) else {
+            return self.old.remove(full_key);
         };
-        self.young_bytes -= cost(whole, &row);
+        self.young_bytes -= cost(full_key, &row);
         Some(row)
     }
 
-    fn set(&mut self, whole: Bytes, row: Option<Row>) {
+    fn set(&mut self, full_key: Bytes, row: Option<Row>) {
         // Remove the stale value even if the new one is too large to cache.
-        self.old.remove(&whole);
-        let bytes = cost(&whole, &row);
-        let before = self.young.get(&whole).map(|row| cost(&whole, row));
+        self.old.remove(&full_key);
+        let bytes = cost(&full_key, &row);
+        let before = self.young.get(&full_key).map(|row| cost(&full_key, row));
         if bytes > self.young_bytes_max {
-            self.young.remove(&whole);
+            self.young.remove(&full_key);
             self.young_bytes -= before.unwrap_or(0);
             return;
         }
         if self.young_bytes + bytes > self.young_bytes_max + before.unwrap_or(0) {
             self.old = std::mem::take(&mut self.young);
-            self.old.remove(&whole);
+            self.old.remove(&full_key);
             self.young_bytes = 0;
         } else {
             self.young_bytes -= before.unwrap_or(0);
         }
         self.young_bytes += bytes;
-        self.young.insert(whole, row);
+        self.young.insert(full_key, row);
     }
 }
 
@@ -167,9 +167,14 @@ mod tests {
         let mut bytes = 0;
         for shard in &cache.shards {
             let shard = shard.lock();
-            let kept: usize = shard.young.iter().map(|(whole, row)| cost(whole, row)).sum();
-            assert_eq!(kept, shard.young_bytes);
-            bytes += kept + shard.old.iter().map(|(whole, row)| cost(whole, row)).sum::<usize>();
+            let cached: usize = shard.young.iter().map(|(full_key, row)| cost(full_key, row)).sum();
+            assert_eq!(cached, shard.young_bytes);
+            bytes += cached
+                + shard
+                    .old
+                    .iter()
+                    .map(|(full_key, row)| cost(full_key, row))
+                    .sum::<usize>();
         }
         assert!(bytes <= 1 << 20, "{bytes}");
         assert!(bytes > 1 << 18, "{bytes}");
@@ -198,11 +203,16 @@ mod tests {
             last(&mut cache);
             assert_eq!(cache.get(&key(b"k")), None);
         }
-        let kept = |shard: &Mutex<Shard>| {
+        let cached = |shard: &Mutex<Shard>| {
             let shard = shard.lock();
-            shard.young_bytes == shard.young.iter().map(|(whole, row)| cost(whole, row)).sum::<usize>()
+            shard.young_bytes
+                == shard
+                    .young
+                    .iter()
+                    .map(|(full_key, row)| cost(full_key, row))
+                    .sum::<usize>()
         };
-        assert!(cache.shards.iter().all(kept));
+        assert!(cache.shards.iter().all(cached));
     }
 
     impl Cache {

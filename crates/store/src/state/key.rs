@@ -27,18 +27,18 @@ pub(super) struct FullKey {
 
 impl FullKey {
     pub(super) fn new(table: TableId, key: &[u8]) -> FullKey {
-        let mut whole = FullKey {
+        let mut full_key = FullKey {
             short: [0; TABLE_BYTES + SHORT_KEY_BYTES],
             bytes: TABLE_BYTES + key.len(),
             long: Vec::new(),
         };
         if key.len() <= SHORT_KEY_BYTES {
-            whole.short[..TABLE_BYTES].copy_from_slice(&table.0.to_be_bytes());
-            whole.short[TABLE_BYTES..whole.bytes].copy_from_slice(key);
+            full_key.short[..TABLE_BYTES].copy_from_slice(&table.0.to_be_bytes());
+            full_key.short[TABLE_BYTES..full_key.bytes].copy_from_slice(key);
         } else {
-            whole.long = [&table.0.to_be_bytes()[..], key].concat();
+            full_key.long = [&table.0.to_be_bytes()[..], key].concat();
         }
-        whole
+        full_key
     }
 }
 
@@ -56,15 +56,15 @@ impl Deref for FullKey {
 
 /// A full key with its hash, which is computed once for all map lookups.
 pub(super) struct HashedKey {
-    whole: FullKey,
+    full_key: FullKey,
     hash: u64,
 }
 
 impl HashedKey {
     pub(super) fn new(table: TableId, key: &[u8]) -> HashedKey {
-        let whole = FullKey::new(table, key);
-        let hash = HASHER.hash_one(&*whole);
-        HashedKey { whole, hash }
+        let full_key = FullKey::new(table, key);
+        let hash = HASHER.hash_one(&*full_key);
+        HashedKey { full_key, hash }
     }
 
     pub(super) fn hash(&self) -> u64 {
@@ -76,7 +76,7 @@ impl Deref for HashedKey {
     type Target = [u8];
 
     fn deref(&self) -> &[u8] {
-        &self.whole
+        &self.full_key
     }
 }
 
@@ -89,14 +89,14 @@ pub(super) enum StoredKey {
 
 impl StoredKey {
     /// Creates a stored key. `copy` is called to copy a key that is too long to store inline.
-    pub(super) fn new(whole: &[u8], copy: impl FnOnce(&[u8]) -> Bytes) -> StoredKey {
+    pub(super) fn new(full_key: &[u8], copy: impl FnOnce(&[u8]) -> Bytes) -> StoredKey {
         let mut within = [0; INLINE_BYTES];
-        match within.get_mut(..whole.len()) {
-            Some(place) => {
-                place.copy_from_slice(whole);
-                StoredKey::Inline(whole.len() as u8, within)
+        match within.get_mut(..full_key.len()) {
+            Some(prefix) => {
+                prefix.copy_from_slice(full_key);
+                StoredKey::Inline(full_key.len() as u8, within)
             }
-            None => StoredKey::Heap(copy(whole)),
+            None => StoredKey::Heap(copy(full_key)),
         }
     }
 }
@@ -107,7 +107,7 @@ impl Deref for StoredKey {
     fn deref(&self) -> &[u8] {
         match self {
             StoredKey::Inline(bytes, within) => &within[..usize::from(*bytes)],
-            StoredKey::Heap(whole) => whole,
+            StoredKey::Heap(full_key) => full_key,
         }
     }
 }
@@ -140,11 +140,11 @@ impl PartialOrd for StoredKey {
 }
 
 /// Splits a full key into its table and its row key.
-pub(super) fn parts(whole: &[u8]) -> (TableId, &[u8]) {
-    match whole.split_first_chunk::<TABLE_BYTES>() {
+pub(super) fn parts(full_key: &[u8]) -> (TableId, &[u8]) {
+    match full_key.split_first_chunk::<TABLE_BYTES>() {
         Some((table, key)) => (TableId(u32::from_be_bytes(*table)), key),
         // This is unreachable, because every full key starts with a table id.
-        None => (TableId(0), whole),
+        None => (TableId(0), full_key),
     }
 }
 
@@ -154,16 +154,20 @@ mod tests {
 
     #[test]
     fn stored_keys_compare_like_their_bytes() {
-        let kept = |whole: &[u8]| StoredKey::new(whole, Bytes::copy_from_slice);
+        let stored = |full_key: &[u8]| StoredKey::new(full_key, Bytes::copy_from_slice);
         let mut keys: Vec<Vec<u8>> = (0..2 * INLINE_BYTES).map(|length| vec![7; length]).collect();
         keys.extend((0..2 * INLINE_BYTES).map(|length| [&vec![7; length][..], &[0]].concat()));
         let mut map: std::collections::BTreeMap<StoredKey, usize> = std::collections::BTreeMap::new();
-        map.extend(keys.iter().enumerate().map(|(at, whole)| (kept(whole), at)));
-        for (at, whole) in keys.iter().enumerate() {
-            assert_eq!(map.get(&whole[..]), Some(&at), "{whole:?}");
-            assert_eq!(&*kept(whole), &whole[..]);
+        map.extend(keys.iter().enumerate().map(|(at, full_key)| (stored(full_key), at)));
+        for (at, full_key) in keys.iter().enumerate() {
+            assert_eq!(map.get(&full_key[..]), Some(&at), "{full_key:?}");
+            assert_eq!(&*stored(full_key), &full_key[..]);
             for other in &keys {
-                assert_eq!(kept(whole).cmp(&kept(other)), whole.cmp(other), "{whole:?} {other:?}");
+                assert_eq!(
+                    stored(full_key).cmp(&stored(other)),
+                    full_key.cmp(other),
+                    "{full_key:?} {other:?}"
+                );
             }
         }
         assert_eq!(size_of::<StoredKey>(), INLINE_BYTES + 2);
@@ -173,9 +177,9 @@ mod tests {
     fn full_keys_split_into_table_and_key() {
         for length in [0, 1, SHORT_KEY_BYTES, SHORT_KEY_BYTES + 1, 2000] {
             let key = vec![7; length];
-            let whole = FullKey::new(TableId(3), &key);
-            assert_eq!(whole.len(), TABLE_BYTES + length);
-            assert_eq!(parts(&whole), (TableId(3), &key[..]), "{length}");
+            let full_key = FullKey::new(TableId(3), &key);
+            assert_eq!(full_key.len(), TABLE_BYTES + length);
+            assert_eq!(parts(&full_key), (TableId(3), &key[..]), "{length}");
         }
     }
 }

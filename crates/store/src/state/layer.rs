@@ -46,9 +46,9 @@ pub(super) struct Ordered<'a> {
 
 impl Layer {
     /// Returns whether the row at the given position has the key `whole`.
-    pub(super) fn has(&self, position: u32, whole: &HashedKey) -> bool {
+    pub(super) fn has(&self, position: u32, full_key: &HashedKey) -> bool {
         let found = self.rows.get(position as usize);
-        found.is_some_and(|(kept, _)| **kept == **whole)
+        found.is_some_and(|(stored, _)| **stored == **full_key)
     }
 
     /// Returns the row at a position, or `None` if it is deleted.
@@ -57,19 +57,19 @@ impl Layer {
     }
 
     /// Adds a row for a key that is not yet in this layer, and returns its position.
-    pub(super) fn push(&mut self, whole: &HashedKey, row: Option<Hashed>) -> u32 {
-        self.bytes += cost(whole, row.as_ref());
-        let key = StoredKey::new(whole, |whole| self.packed.copy(whole, self.bytes));
+    pub(super) fn push(&mut self, full_key: &HashedKey, row: Option<Hashed>) -> u32 {
+        self.bytes += cost(full_key, row.as_ref());
+        let key = StoredKey::new(full_key, |full_key| self.packed.copy(full_key, self.bytes));
         let row = packed(&mut self.packed, row, self.bytes);
         self.rows.push((key, row));
         (self.rows.len() - 1) as u32
     }
 
     /// Replaces the row at its key's position, and returns the hash of the previous row.
-    pub(super) fn replace(&mut self, position: u32, whole: &HashedKey, row: Option<Hashed>) -> Option<RowHash> {
+    pub(super) fn replace(&mut self, position: u32, full_key: &HashedKey, row: Option<Hashed>) -> Option<RowHash> {
         let (_, slot) = self.rows.get_mut(position as usize)?;
-        self.bytes += cost(whole, row.as_ref());
-        self.bytes -= cost(whole, slot.as_ref());
+        self.bytes += cost(full_key, row.as_ref());
+        self.bytes -= cost(full_key, slot.as_ref());
         let before = std::mem::replace(slot, packed(&mut self.packed, row, self.bytes));
         before.map(|(_, hash)| hash)
     }
@@ -99,8 +99,8 @@ impl Layer {
         let mut keys = Arena::default();
         positions
             .filter_map(|position| self.rows.get(position))
-            .map(|(whole, row)| {
-                let (table, key) = parts(whole);
+            .map(|(full_key, row)| {
+                let (table, key) = parts(full_key);
                 let row = row.as_ref().map(|(row, _)| row.clone());
                 (table, keys.copy(key, self.bytes), row)
             })
@@ -149,7 +149,7 @@ impl Order {
         } else {
             let late = rows.iter().enumerate().skip(known);
             self.late
-                .extend(late.map(|(position, (whole, _))| (whole.clone(), position)));
+                .extend(late.map(|(position, (full_key, _))| (full_key.clone(), position)));
         }
     }
 }
@@ -159,12 +159,14 @@ impl Order {
 /// The keys are scattered in memory, and most share a prefix. The 16 bytes after the common prefix are therefore copied
 /// and compared first.
 fn in_order(rows: &Entries) -> Vec<usize> {
-    let keys = || rows.iter().map(|(whole, _)| whole);
-    let first = keys().next().map(|whole| whole.to_vec()).unwrap_or_default();
-    let common = keys().fold(first.len(), |common, whole| common_prefix_len(&first[..common], whole));
+    let keys = || rows.iter().map(|(full_key, _)| full_key);
+    let first = keys().next().map(|full_key| full_key.to_vec()).unwrap_or_default();
+    let common = keys().fold(first.len(), |common, full_key| {
+        common_prefix_len(&first[..common], full_key)
+    });
     let mut positions: Vec<(u128, usize)> = keys()
         .enumerate()
-        .map(|(position, whole)| (sort_prefix(whole, common), position))
+        .map(|(position, full_key)| (sort_prefix(full_key, common), position))
         .collect();
     positions.sort_unstable_by(|one, other| match one.0.cmp(&other.0) {
         Ordering::Equal => key_at(rows, one.1).cmp(&key_at(rows, other.1)),
@@ -174,7 +176,7 @@ fn in_order(rows: &Entries) -> Vec<usize> {
 }
 
 fn key_at(rows: &Entries, position: usize) -> Option<&[u8]> {
-    rows.get(position).map(|(whole, _)| &**whole)
+    rows.get(position).map(|(full_key, _)| &**full_key)
 }
 
 /// Returns the length of the common prefix.
@@ -184,9 +186,9 @@ fn common_prefix_len(one: &[u8], other: &[u8]) -> usize {
 
 /// Returns 16 bytes of the key from `at` on, zero-padded, as a number. The numbers sort like the keys, but keys that
 /// differ only in later bytes or in trailing zeros compare as equal.
-fn sort_prefix(whole: &[u8], at: usize) -> u128 {
+fn sort_prefix(full_key: &[u8], at: usize) -> u128 {
     let mut sixteen = [0; 16];
-    let rest = whole.get(at..).unwrap_or_default();
+    let rest = full_key.get(at..).unwrap_or_default();
     let rest = &rest[..rest.len().min(sixteen.len())];
     sixteen[..rest.len()].copy_from_slice(rest);
     u128::from_be_bytes(sixteen)
@@ -226,8 +228,8 @@ impl<'a> Iterator for Range<'a> {
     // This is called for every row of a scan.
     #[inline]
     fn next(&mut self) -> Option<Item<'a>> {
-        let (whole, row) = self.rows.get(self.places.next()?)?;
-        Some((parts(whole).1, row.as_ref().map(|(row, _)| row)))
+        let (full_key, row) = self.rows.get(self.places.next()?)?;
+        Some((parts(full_key).1, row.as_ref().map(|(row, _)| row)))
     }
 }
 
@@ -300,8 +302,8 @@ impl Iterator for Positions<'_> {
     }
 }
 
-fn cost(whole: &[u8], row: Option<&Hashed>) -> usize {
-    STATE_ROW_OVERHEAD_BYTES + whole.len() - TABLE_BYTES + row.map_or(0, |(row, _)| row.document.len())
+fn cost(full_key: &[u8], row: Option<&Hashed>) -> usize {
+    STATE_ROW_OVERHEAD_BYTES + full_key.len() - TABLE_BYTES + row.map_or(0, |(row, _)| row.document.len())
 }
 
 #[cfg(test)]
@@ -314,10 +316,10 @@ mod tests {
     fn set(layer: &mut Layer, table: u32, key: &[u8], row: Option<Row>) {
         let table = TableId(table);
         let row = row.map(|row| (row.clone(), RowHash::of(table, key, &row)));
-        let whole = HashedKey::new(table, key);
-        match (0..layer.len() as u32).find(|position| layer.has(*position, &whole)) {
-            Some(position) => drop(layer.replace(position, &whole, row)),
-            None => drop(layer.push(&whole, row)),
+        let full_key = HashedKey::new(table, key);
+        match (0..layer.len() as u32).find(|position| layer.has(*position, &full_key)) {
+            Some(position) => drop(layer.replace(position, &full_key, row)),
+            None => drop(layer.push(&full_key, row)),
         }
     }
 

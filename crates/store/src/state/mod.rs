@@ -149,10 +149,10 @@ impl State {
         if row.is_some() {
             self.gaps.get_mut().split(table, key);
         }
-        let whole = HashedKey::new(table, key);
+        let full_key = HashedKey::new(table, key);
         let (cache, backend) = (&mut self.cache, &self.backend);
-        self.rows.replace(&whole, row, || {
-            let before = match cache.take(&whole) {
+        self.rows.replace(&full_key, row, || {
+            let before = match cache.take(&full_key) {
                 Some(before) => before,
                 None => backend.get(table, key)?,
             };
@@ -164,11 +164,11 @@ impl State {
         if row.is_some() {
             self.gaps.get_mut().split(table, key);
         }
-        let whole = HashedKey::new(table, key);
+        let full_key = HashedKey::new(table, key);
         let cache = &mut self.cache;
-        let Ok(_before) = self.rows.replace(&whole, row, || {
+        let Ok(_before) = self.rows.replace(&full_key, row, || {
             // Invalidate the cached value. It would otherwise be returned after the new row is evicted from memory.
-            cache.take(&whole);
+            cache.take(&full_key);
             Ok::<_, Infallible>(None)
         });
     }
@@ -253,15 +253,15 @@ impl Checkpoint {
 
 impl StateRead for State {
     fn get(&self, table: TableId, key: &[u8]) -> Result<Option<Row>, StateError> {
-        let whole = HashedKey::new(table, key);
-        if let Some(row) = self.rows.get(&whole) {
+        let full_key = HashedKey::new(table, key);
+        if let Some(row) = self.rows.get(&full_key) {
             return Ok(row.map(|(row, _)| row.clone()));
         }
-        if let Some(row) = self.cache.get(&whole) {
+        if let Some(row) = self.cache.get(&full_key) {
             return Ok(row);
         }
         let row = self.backend.get(table, key)?;
-        self.cache.set(&whole, row.clone());
+        self.cache.set(&full_key, row.clone());
         Ok(row)
     }
 

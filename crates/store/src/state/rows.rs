@@ -193,11 +193,11 @@ mod tests {
         assert_eq!(rows.shrink(bytes_of_one).len(), 1);
         assert_eq!((document(&rows, 1), document(&rows, 2)), (Some(&b"second"[..]), None));
         assert_eq!(
-            put(&mut rows, 2, b"anew"),
+            put(&mut rows, 2, b"later"),
             None,
             "an evicted key is looked up in the backend again"
         );
-        assert_eq!(document(&rows, 2), Some(&b"anew"[..]));
+        assert_eq!(document(&rows, 2), Some(&b"later"[..]));
     }
 
     #[test]

@@ -114,8 +114,8 @@ impl Walk<'_, '_> {
     fn record_gap(&mut self, until: Option<&[u8]>) {
         let removed = std::mem::take(&mut self.removed) + self.removed_below;
         let grows = std::mem::take(&mut self.gap_before) || (until.is_none() && self.gap_after);
-        let least = if grows { 1 } else { STATE_GAP_ROWS_MIN };
-        if removed < least || self.rows >= STATE_SCAN_NOTED_ROWS {
+        let removed_min = if grows { 1 } else { STATE_GAP_ROWS_MIN };
+        if removed < removed_min || self.rows >= STATE_SCAN_NOTED_ROWS {
             return;
         }
         let mut range = self.rest.clone();

@@ -39,8 +39,8 @@ impl Streams {
     #[must_use]
     pub fn listing(&self) -> Listing {
         let streams = self.shared.streams.read();
-        let listed = streams.iter().map(|(name, published)| {
-            let extent = published.extent.read();
+        let listed = streams.iter().map(|(name, shared_stream)| {
+            let extent = shared_stream.extent.read();
             let gone = trim::obsolete_count(&extent.segments, extent.start, extent.end);
             let segments = extent.segments.iter().skip(gone);
             let segments = segments.map(|segment| (segment.base, segment.path.clone(), segment.bytes));

@@ -87,7 +87,7 @@ struct Unsynced {
 
 /// Write state of one stream.
 struct Tail {
-    published: Arc<SharedStream>,
+    shared_stream: Arc<SharedStream>,
     directory: PathBuf,
     /// Offset of the next event, counting buffered events.
     next: Offset,
@@ -279,14 +279,17 @@ impl Streams {
 
     fn add(&mut self, stream: &str, start: Offset, end: Offset, segments: Vec<Segment>) {
         let position = segments.last().map(|segment| segment.bytes);
-        let published = Arc::new(SharedStream {
+        let shared_stream = Arc::new(SharedStream {
             extent: RwLock::new(Extent { start, end, segments }),
             changed: Notify::new(),
         });
-        self.shared.streams.write().insert(stream.to_owned(), published.clone());
+        self.shared
+            .streams
+            .write()
+            .insert(stream.to_owned(), shared_stream.clone());
         self.shared.changed.notify_waiters();
         let tail = Tail {
-            published,
+            shared_stream,
             directory: self.directory.join(stream),
             next: end,
             position,
@@ -302,7 +305,7 @@ impl Drop for Streams {
         self.shared.closed.store(true, Ordering::Release);
         self.shared.changed.notify_waiters();
         for tail in self.tails.values() {
-            tail.published.changed.notify_waiters();
+            tail.shared_stream.changed.notify_waiters();
         }
     }
 }
@@ -340,7 +343,7 @@ impl Tail {
             }
             self.extend_segment(disk, &write, unsynced)?;
         }
-        self.published.changed.notify_waiters();
+        self.shared_stream.changed.notify_waiters();
         Ok(())
     }
 
@@ -352,7 +355,7 @@ impl Tail {
         unsynced: &mut Unsynced,
     ) -> Result<(), Error> {
         let path = segment::path(&self.directory, write.base);
-        if self.published.extent.read().segments.is_empty() {
+        if self.shared_stream.extent.read().segments.is_empty() {
             disk.create_dir_all(&self.directory)
                 .map_err(Error::disk(&self.directory))?;
             unsynced.directories.insert(root.to_owned());
@@ -361,7 +364,7 @@ impl Tail {
         file.write_all_at(&segment::header(write.base), 0)
             .map_err(Error::disk(&path))?;
         unsynced.directories.insert(self.directory.clone());
-        let mut extent = self.published.extent.write();
+        let mut extent = self.shared_stream.extent.write();
         if let Some(before) = extent.segments.last_mut() {
             before.file = None;
         }
@@ -378,7 +381,7 @@ impl Tail {
 
     fn extend_segment(&mut self, disk: &dyn Disk, write: &PendingWrite, unsynced: &mut Unsynced) -> Result<(), Error> {
         let (path, file, at) = {
-            let mut extent = self.published.extent.write();
+            let mut extent = self.shared_stream.extent.write();
             let Some(segment) = extent.segments.last_mut() else {
                 return Ok(());
             };
@@ -394,7 +397,7 @@ impl Tail {
         };
         file.write_all_at(&write.bytes, at).map_err(Error::disk(&path))?;
         unsynced.files.insert(path, self.stays_open.then_some(file));
-        let mut extent = self.published.extent.write();
+        let mut extent = self.shared_stream.extent.write();
         extent.end = write.next;
         if let Some(segment) = extent.segments.last_mut() {
             segment.file.take_if(|_| !self.stays_open);

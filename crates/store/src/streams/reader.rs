@@ -73,7 +73,7 @@ struct Lookup {
     start: Offset,
     end: Offset,
     /// `None` if the offset is at or after the end of the stream.
-    place: Option<ReadPosition>,
+    location: Option<ReadPosition>,
 }
 
 /// The position in a segment at which a read starts.
@@ -93,17 +93,17 @@ impl StreamReader {
     /// # Errors
     /// [`Error::Trimmed`], [`Error::Disk`], [`Error::Damaged`].
     pub fn read(&self, stream: &str, from: Offset, bytes_max: usize) -> Result<Option<EventPage>, Error> {
-        let Some(Lookup { start, end, place }) = self.find(stream, from)? else {
+        let Some(Lookup { start, end, location }) = self.find(stream, from)? else {
             return Ok(None);
         };
         let mut events = Vec::new();
-        let Some(place) = place else {
+        let Some(location) = location else {
             return Ok(Some(EventPage { events, start, end }));
         };
-        let (at, Fetched { mut batches, .. }) = self.fetch(stream, &place, from..Offset(u64::MAX), bytes_max)?;
+        let (at, Fetched { mut batches, .. }) = self.fetch(stream, &location, from..Offset(u64::MAX), bytes_max)?;
         let mut bytes = 0;
         'page: while !batches.is_empty() {
-            let damaged = |detail: &str| Error::damaged(&place.path, at, detail);
+            let damaged = |detail: &str| Error::damaged(&location.path, at, detail);
             let header = batch::header(&batches).map_err(damaged)?;
             let batch = batches.split_to(header.bytes.min(batches.len()));
             for event in batch::decode(&batch).map_err(damaged)? {
@@ -135,13 +135,13 @@ impl StreamReader {
         bytes_max: usize,
     ) -> Result<Option<BatchPage>, Error> {
         let from = range.start;
-        let Some(Lookup { start, end, place }) = self.find(stream, from)? else {
+        let Some(Lookup { start, end, location }) = self.find(stream, from)? else {
             return Ok(None);
         };
-        let Fetched { batches, next } = match place {
-            Some(place) => {
-                let (at, fetched) = self.fetch(stream, &place, range.clone(), bytes_max)?;
-                within(fetched, &range).map_err(|detail| Error::damaged(&place.path, at, detail))?
+        let Fetched { batches, next } = match location {
+            Some(location) => {
+                let (at, fetched) = self.fetch(stream, &location, range.clone(), bytes_max)?;
+                within(fetched, &range).map_err(|detail| Error::damaged(&location.path, at, detail))?
             }
             None => Fetched {
                 batches: Bytes::new(),
@@ -160,7 +160,7 @@ impl StreamReader {
     #[must_use]
     pub fn end(&self, stream: &str) -> Option<Offset> {
         let streams = self.shared.streams.read();
-        streams.get(stream).map(|published| published.extent.read().end)
+        streams.get(stream).map(|shared_stream| shared_stream.extent.read().end)
     }
 
     /// Like [`StreamReader::read_batches`], but returns unmodified batches, starting with the batch that contains
@@ -169,8 +169,11 @@ impl StreamReader {
     /// # Errors
     /// See [`StreamReader::read_batches`].
     pub fn read_whole(&self, stream: &str, from: Offset, bytes_max: usize) -> Result<Bytes, Error> {
-        match self.find(stream, from)?.and_then(|found| found.place) {
-            Some(place) => Ok(self.fetch(stream, &place, from..Offset(u64::MAX), bytes_max)?.1.batches),
+        match self.find(stream, from)?.and_then(|found| found.location) {
+            Some(location) => Ok(self
+                .fetch(stream, &location, from..Offset(u64::MAX), bytes_max)?
+                .1
+                .batches),
             None => Ok(Bytes::new()),
         }
     }
@@ -198,8 +201,8 @@ impl StreamReader {
     #[must_use]
     pub fn spans(&self) -> BTreeMap<String, StreamSpan> {
         let streams = self.shared.streams.read();
-        let extent = |published: &SharedStream| {
-            let extent = published.extent.read();
+        let extent = |shared_stream: &SharedStream| {
+            let extent = shared_stream.extent.read();
             StreamSpan {
                 start: extent.start,
                 end: extent.end,
@@ -208,7 +211,7 @@ impl StreamReader {
         };
         streams
             .iter()
-            .map(|(name, published)| (name.clone(), extent(published)))
+            .map(|(name, shared_stream)| (name.clone(), extent(shared_stream)))
             .collect()
     }
 
@@ -218,7 +221,7 @@ impl StreamReader {
         let streams = self.shared.streams.read();
         let ends = streams
             .iter()
-            .map(|(name, published)| (name.clone(), published.extent.read().end));
+            .map(|(name, shared_stream)| (name.clone(), shared_stream.extent.read().end));
         ends.collect()
     }
 
@@ -231,18 +234,18 @@ impl StreamReader {
     /// Waits until the stream's end offset exceeds `beyond`, or the streams are closed.
     pub async fn wait_beyond(&self, stream: &str, beyond: Offset) {
         loop {
-            let published = self.shared.streams.read().get(stream).cloned();
-            let changed = match &published {
-                Some(published) => &published.changed,
+            let shared_stream = self.shared.streams.read().get(stream).cloned();
+            let changed = match &shared_stream {
+                Some(shared_stream) => &shared_stream.changed,
                 None => &self.shared.changed,
             };
             let mut changed = std::pin::pin!(changed.notified());
             // Register for notification before checking the offset, so that no change is missed.
             changed.as_mut().enable();
-            let known = published.is_some();
-            let passed = published
+            let known = shared_stream.is_some();
+            let passed = shared_stream
                 .as_ref()
-                .is_some_and(|published| published.extent.read().end > beyond);
+                .is_some_and(|shared_stream| shared_stream.extent.read().end > beyond);
             if passed || self.shared.closed.load(Ordering::Acquire) {
                 return;
             }
@@ -253,11 +256,11 @@ impl StreamReader {
     }
 
     fn find(&self, stream: &str, from: Offset) -> Result<Option<Lookup>, Error> {
-        let published = self.shared.streams.read().get(stream).cloned();
-        let Some(published) = published else {
+        let shared_stream = self.shared.streams.read().get(stream).cloned();
+        let Some(shared_stream) = shared_stream else {
             return Ok(None);
         };
-        let extent = published.extent.read();
+        let extent = shared_stream.extent.read();
         if from < extent.start {
             return Err(Error::Trimmed {
                 stream: stream.to_owned(),
@@ -269,7 +272,7 @@ impl StreamReader {
             .segments
             .get(after.saturating_sub(1))
             .filter(|_| from < extent.end);
-        let place = segment.map(|segment| {
+        let location = segment.map(|segment| {
             let (base, position) = segment.index.find(from).unwrap_or((segment.base, HEADER_BYTES as u64));
             ReadPosition {
                 path: segment.path.clone(),
@@ -282,7 +285,7 @@ impl StreamReader {
         Ok(Some(Lookup {
             start: extent.start,
             end: extent.end,
-            place,
+            location,
         }))
     }
 
@@ -291,31 +294,41 @@ impl StreamReader {
     fn fetch(
         &self,
         stream: &str,
-        place: &ReadPosition,
+        location: &ReadPosition,
         range: Range<Offset>,
         bytes_max: usize,
     ) -> Result<(u64, Fetched), Error> {
-        match self.fetch_at(place, &range, bytes_max) {
+        match self.fetch_at(location, &range, bytes_max) {
             Ok(found) => Ok(found),
             // The segment may have been deleted since the lookup. In that case, report that the offset was trimmed.
             Err(error) => self.find(stream, range.start).and(Err(error)),
         }
     }
 
-    fn fetch_at(&self, place: &ReadPosition, range: &Range<Offset>, bytes_max: usize) -> Result<(u64, Fetched), Error> {
-        let file: Arc<dyn File> = match &place.file {
+    fn fetch_at(
+        &self,
+        location: &ReadPosition,
+        range: &Range<Offset>,
+        bytes_max: usize,
+    ) -> Result<(u64, Fetched), Error> {
+        let file: Arc<dyn File> = match &location.file {
             Some(file) => file.clone(),
-            None => Arc::from(self.shared.disk.open(&place.path).map_err(Error::disk(&place.path))?),
+            None => Arc::from(
+                self.shared
+                    .disk
+                    .open(&location.path)
+                    .map_err(Error::disk(&location.path))?,
+            ),
         };
-        let (mut at, mut base) = (place.position, place.base);
+        let (mut at, mut base) = (location.position, location.base);
         // The target batch starts within one index interval, or directly after one large batch.
         let mut wanted = bytes_max.min(STREAM_READ_BYTES) + STREAM_INDEX_BYTES as usize;
         loop {
-            let left = usize::try_from(place.stop.saturating_sub(at)).unwrap_or(usize::MAX);
+            let left = usize::try_from(location.stop.saturating_sub(at)).unwrap_or(usize::MAX);
             let requested = wanted.min(left);
-            let buffer = file.read_vec_at(requested, at).map_err(Error::disk(&place.path))?;
+            let buffer = file.read_vec_at(requested, at).map_err(Error::disk(&location.path))?;
             let read = buffer.len();
-            let damaged = |cursor: usize, detail: &str| Error::damaged(&place.path, at + cursor as u64, detail);
+            let damaged = |cursor: usize, detail: &str| Error::damaged(&location.path, at + cursor as u64, detail);
             let part = part(&buffer, base, range, bytes_max).map_err(|(cursor, detail)| damaged(cursor, detail))?;
             if part.start < part.stop {
                 let batches = Bytes::from(buffer).slice(part.start..part.stop);

@@ -101,7 +101,7 @@ impl Streams {
     pub(super) fn publish_starts(&self) {
         for (stream, start) in &*self.starts {
             if let Some(tail) = self.tails.get(stream) {
-                let mut extent = tail.published.extent.write();
+                let mut extent = tail.shared_stream.extent.write();
                 extent.start = extent.start.max(*start);
                 extent.end = extent.end.max(extent.start);
             }
@@ -119,7 +119,7 @@ impl Streams {
     pub fn trimmed(&mut self) -> Trimmed {
         self.starts_changed = false;
         let extents = self.starts.keys().filter_map(|stream| {
-            let extent = self.tails.get(stream)?.published.extent.read();
+            let extent = self.tails.get(stream)?.shared_stream.extent.read();
             Some((stream.clone(), (extent.start, extent.end)))
         });
         Trimmed {
@@ -162,7 +162,7 @@ impl Streams {
             let Some(tail) = self.tails.get(stream) else {
                 continue;
             };
-            let mut extent = tail.published.extent.write();
+            let mut extent = tail.shared_stream.extent.write();
             let gone = obsolete_count(&extent.segments, *start, *end);
             if gone > 0 {
                 removal

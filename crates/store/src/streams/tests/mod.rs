@@ -646,7 +646,7 @@ async fn streams_beyond_open_limit_are_synced() {
     let open_tails = streams
         .tails
         .values()
-        .filter(|tail| tail.published.extent.read().segments[0].file.is_some());
+        .filter(|tail| tail.shared_stream.extent.read().segments[0].file.is_some());
     assert_eq!(
         [open_tails.count(), streams.unsynced.files.values().flatten().count()],
         [STREAMS_OPEN_MAX; 2]

@@ -252,7 +252,7 @@ type History = Vec<(u64, u64)>;
 async fn replay_after_any_crash_recreates_identical_files() {
     let mut removals = 0;
     for seed in 0..300 {
-        let mut dice = Rng(seed);
+        let mut rng = Rng(seed);
         let mut disk = CrashDisk::default();
         // The offsets in the last checkpoint, and the history up to that checkpoint.
         let (mut start, mut end, mut durable) = (0, 0, History::new());
@@ -272,39 +272,39 @@ async fn replay_after_any_crash_recreates_identical_files() {
                 history.clone()
             };
             let mut trimmed_to = start;
-            for _ in 0..dice.below(4) {
-                let to = streams.next(STREAM).0 + 3 * dice.below(80);
+            for _ in 0..rng.below(4) {
+                let to = streams.next(STREAM).0 + 3 * rng.below(80);
                 if to == 0 {
                     continue;
                 }
                 // Occasionally trim the whole stream.
-                trimmed_to = match dice.below(4) {
+                trimmed_to = match rng.below(4) {
                     0 => to,
-                    1 => trimmed_to + dice.below(to - trimmed_to + 1),
+                    1 => trimmed_to + rng.below(to - trimmed_to + 1),
                     _ => trimmed_to,
                 };
                 let history_then = go_on(&mut streams, to, trimmed_to);
                 let start_then = trimmed_to;
                 let (job, trimmed) = (streams.begin_sync(), streams.trimmed());
                 // Apply more entries while the checkpoint is written.
-                let further = to + 3 * dice.below(40);
-                if dice.flip() {
+                let further = to + 3 * rng.below(40);
+                if rng.flip() {
                     trimmed_to = to;
                 }
                 go_on(&mut streams, further, trimmed_to);
                 job.run().unwrap();
-                if dice.flip() {
+                if rng.flip() {
                     // The crash happens before the state is written.
                     break;
                 }
                 (start, end, durable) = (start_then, to, history_then);
                 let removal = streams.remove_trimmed(&trimmed);
-                if dice.flip() {
+                if rng.flip() {
                     removal.run().unwrap();
                     removals += 1;
                 }
             }
-            disk = disk.crash(&mut dice);
+            disk = disk.crash(&mut rng);
         }
         if end > 0 {
             let mut streams = open_at(&disk, start, end).unwrap_or_else(|error| panic!("seed {seed}: {error}"));
