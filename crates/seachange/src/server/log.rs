@@ -283,7 +283,7 @@ mod tests {
         }
         let text = String::from_utf8(reader.text).unwrap();
         let bare = |line: &str| {
-            line.split_once("seachange::log: ")
+            line.split_once("seachange::server::log: ")
                 .map_or(line, |(_, text)| text)
                 .to_owned()
         };
