@@ -170,8 +170,8 @@ async fn caller_key_is_preserved_and_expiry_reports_doubt() {
         connection.outcome(correlation, Outcome::SessionExpired).await;
     };
     let callers = async {
-        let first = client.submit_claimed(claim, "ledger", "open", 1, "{}").await;
-        (first, client.submit_claimed(claim, "ledger", "open", 1, "{}").await)
+        let first = client.submit_with_key(claim, "ledger", "open", 1, "{}").await;
+        (first, client.submit_with_key(claim, "ledger", "open", 1, "{}").await)
     };
     let (first, second) = play(&environment, callers, server).await;
     assert_eq!(first, Ok(Claimed::SessionExpired { in_doubt: false }));

@@ -73,7 +73,7 @@ impl Run {
 
     fn note(&self, who: NodeSelector, request: MemberRequest) -> Option<()> {
         let (operator, member) = (self.operator.clone(), name(self.resolve(who)?));
-        self.operate(async move { Ok(operator.admin().note_member(&member, &request).await.map(drop)?) })
+        self.operate(async move { Ok(operator.admin().update_member(&member, &request).await.map(drop)?) })
     }
 
     /// Deletes a stopped node's data directory. The founder is never wiped, because it would then found a new cluster.
