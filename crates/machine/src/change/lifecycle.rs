@@ -196,9 +196,9 @@ pub fn report(catalog: &Catalog, id: ChangeId, now: TimeMs) -> Report {
     }
 }
 
-/// Moves a change to a final stage, and clears its deadline, rehearsal windows and excluded voters.
+/// Sets a change's stage, and clears its deadline, rehearsal windows and excluded voters. The stage is final, except
+/// when a security change switches.
 pub(crate) fn end(catalog: &mut Catalog, id: ChangeId, stage: Stage) {
-    debug_assert!(stage.is_final(), "a change cannot end in stage {stage:?}");
     if let Some(guarded) = catalog.guarded.get_mut(&id) {
         guarded.deadline = None;
     }

@@ -234,7 +234,7 @@ fn dry_run_reports_effect_on_pinned_consumers() {
             "{what}: {checks:?}"
         );
     };
-    says(&safeguards(&[(2, 1, "!")], None), "go on giving audit (version 1)");
+    says(&safeguards(&[(2, 1, "!")], None), "continue to serve audit (version 1)");
     says(&safeguards(&[], None), "would break consumers");
-    says(&safeguards(&[], Some("because")), "which is allowed: because");
+    says(&safeguards(&[], Some("because")), "(allowed: because)");
 }

@@ -177,7 +177,7 @@ fn invalid_migration_plans_are_rejected() {
         (&|plan| plan.application = "ledger".into(), "install it first"),
         (
             &|plan| plan.tables[0].to = "pages".into(),
-            "has no table \"pages\" here",
+            "has no table \"pages\" to receive",
         ),
         (&|plan| plan.tables.push(plan.tables[0].clone()), "same target table"),
         (&|plan| plan.rate = 0, "at least 1 row"),
@@ -191,7 +191,7 @@ fn invalid_migration_plans_are_rejected() {
     }
     run.migrating(plan(MIGRATION_ADDRESSES_MAX, true));
     let twice = code(&mut run, &|_| ());
-    assert!(twice.contains("brings rows to table \"notes\" already"), "{twice}");
+    assert!(twice.contains("already copying rows to table \"notes\""), "{twice}");
 }
 
 #[test]

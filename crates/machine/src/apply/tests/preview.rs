@@ -140,7 +140,7 @@ fn preview_warns_of_removals_and_finalization() {
     assert_eq!(remarks(&preview), warned);
     let queries = preview.checks.iter().find(|check| check.name == "queries");
     assert!(
-        queries.is_some_and(|check| check.what.contains("does not answer all,")),
+        queries.is_some_and(|check| check.what.contains("removes all,")),
         "{preview:?}"
     );
 }

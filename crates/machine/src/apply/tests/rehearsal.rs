@@ -417,7 +417,7 @@ fn differences_need_approval_and_nondeterminism_blocks() {
     assert_eq!(fixture.report(change, first, 2, found(3, 1, 9)), "done");
     let waits = fixture.waits_for(change);
     assert!(
-        waits.contains("of 3 commands 1 came out otherwise") && waits.contains("change approve"),
+        waits.contains("1 of 3 commands had a different") && waits.contains("change approve"),
         "{waits}"
     );
     assert_eq!(fixture.run.step(change, Step::Approve), "done");

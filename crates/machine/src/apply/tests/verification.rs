@@ -118,11 +118,7 @@ fn failed_rows_require_approval() {
         "{rows:?}"
     );
     run.report_verified(change, 2, rows);
-    assert!(
-        run.waits(change)[0].contains("3 of them did not come through"),
-        "{:?}",
-        run.waits(change)
-    );
+    assert!(run.waits(change)[0].contains("and 3 failed"), "{:?}", run.waits(change));
     assert_eq!(run.step(change, Step::Switch), "change_blocked");
     assert_eq!(run.step(change, Step::Approve), "done");
     assert_eq!(run.step(change, Step::Switch), "done");

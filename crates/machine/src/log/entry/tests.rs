@@ -443,7 +443,7 @@ fn entry_encoding_is_stable_and_round_trips() {
     }
     // Format 1 must remain readable. If this assertion fails, introduce a new format instead of updating the expected
     // file.
-    expect_test::expect_file!["../entry.format-1.txt"].assert_eq(&all);
+    expect_test::expect_file!["entry.format-1.txt"].assert_eq(&all);
 }
 
 proptest! {

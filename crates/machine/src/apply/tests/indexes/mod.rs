@@ -141,7 +141,7 @@ fn index_tracks_rows_and_supports_scans() {
     run.check_indexes();
     let long = format!(r#"{{"prefix":"{}"}}"#, "B".repeat(70_000));
     assert_eq!(run.scanned("owner", &long), [""; 0]);
-    assert!(run.scanned("owner", r#"{"equal":"Ada"}"#)[0].contains("UnreadBounds"));
+    assert!(run.scanned("owner", r#"{"equal":"Ada"}"#)[0].contains("InvalidBounds"));
     assert!(run.scanned("city", "")[0].contains(r#"UnknownIndex { table: "notes", index: "city", known: ["owner"] }"#));
     let catalog = run.machine.catalog();
     assert_eq!(Catalog::from_bytes(&catalog.to_bytes()).as_ref(), Ok(&**catalog));

@@ -276,7 +276,7 @@ fn unmovable_rows_block_until_fixed_or_approved() {
         run.outcome("put", r#"b {"owner":"Bob"}"#),
         r#"applied {"owner":"Bob","color":7}"#
     );
-    assert!(run.blocked_by(change)[0].contains("1 row cannot be moved (\"c\": it is no JSON"));
+    assert!(run.blocked_by(change)[0].contains("1 row cannot be moved (\"c\": a program cannot read it"));
     assert_eq!(run.step(change, Step::Approve), "done");
     assert_eq!(run.blocked_by(change), [""; 0]);
     assert_eq!(run.step(change, Step::Switch), "done");
@@ -391,7 +391,7 @@ fn lossy_or_conflicting_moves_are_rejected() {
         other => panic!("{other:?}"),
     };
     assert!(many(crate::limits::MOVES_MAX).contains("another move is declared"));
-    assert!(many(crate::limits::MOVES_MAX + 1).contains("65 moves: 64 are the most"));
+    assert!(many(crate::limits::MOVES_MAX + 1).contains("65 moves exceed the limit of 64"));
     match run.control(plan_of(&["notes"], vec![whole("older", "notes")], false)) {
         Decision::Refused { reason, .. } => {
             assert!(
@@ -521,7 +521,7 @@ fn move_rejects_occupied_target_and_removed_source() {
     }));
     let refused = why(run.control(renamed("pages", "leaves", 7)));
     assert!(
-        refused.starts_with("rows_unmoved") && refused.contains("install version 5 again"),
+        refused.starts_with("rows_unmoved") && refused.contains("reinstall version 5"),
         "{refused}"
     );
 }
