@@ -9,7 +9,7 @@ use environment::{Environment, Moment};
 use crate::counters::Counters;
 use crate::driver::{BatchOutcome, Call, Done, Driver, NewBatch, NewRequest, Operation, Response};
 use crate::in_flight::InFlightLimiter;
-use crate::wire::frames::{Claim, Get, Outcome, Reply, Row, Submit};
+use crate::wire::frames::{Get, IdempotencyKey, Outcome, Reply, Row, Submit};
 use crate::wire::{self, Code, CommandOutcome, CommandReply, Consistency, Problem};
 use crate::{Counts, Error, Options, Recovery, limits};
 
@@ -49,9 +49,9 @@ pub struct Traced {
     pub attempts: u32,
 }
 
-/// The result of [`Client::submit_claimed`].
+/// The result of [`Client::submit_with_key`].
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Claimed {
+pub enum KeyedOutcome {
     /// The command was applied or refused, either by this call or by an earlier one with the same session and sequence
     /// number.
     Answered(CommandReply),
@@ -84,13 +84,13 @@ impl Client {
         let counters = Arc::new(Counters::default());
         let driver = Driver::new(environment.clone(), options.clone(), counters.clone(), callers);
         environment.spawn("client", driver.run());
-        let room = InFlightLimiter::new(&options);
+        let limiter = InFlightLimiter::new(&options);
         Ok(Client {
             inner: Arc::new(Inner {
                 environment,
                 options,
                 requests,
-                limiter: room,
+                limiter,
                 counters,
             }),
         })
@@ -134,7 +134,7 @@ impl Client {
             Ok(()) => self.request(Operation::Submit(submit)).await,
             Err(error) => Done::unsent(error),
         };
-        let result = done.result.and_then(|answer| match answer {
+        let result = done.result.and_then(|response| match response {
             Response::Reply(reply) => command_reply(reply),
             Response::Session(_) | Response::Row(_) => Err(mismatch()),
         });
@@ -182,14 +182,14 @@ impl Client {
     ///
     /// # Errors
     /// See [`Client::submit`].
-    pub async fn submit_claimed(
+    pub async fn submit_with_key(
         &self,
-        claim: Claim,
+        claim: IdempotencyKey,
         application: &str,
         command: &str,
         version: u16,
         payload: impl Into<Bytes>,
-    ) -> Result<Claimed, Error> {
+    ) -> Result<KeyedOutcome, Error> {
         let submit = Submit {
             claim: Some(claim),
             application: application.to_owned(),
@@ -202,12 +202,12 @@ impl Client {
             Err(error) => Done::unsent(error),
         };
         let in_doubt = done.in_doubt;
-        let result = done.result.and_then(|answer| match answer {
+        let result = done.result.and_then(|response| match response {
             Response::Reply(Reply {
                 outcome: Outcome::SessionExpired,
                 ..
-            }) => Ok(Claimed::SessionExpired { in_doubt }),
-            Response::Reply(reply) => command_reply(reply).map(Claimed::Answered),
+            }) => Ok(KeyedOutcome::SessionExpired { in_doubt }),
+            Response::Reply(reply) => command_reply(reply).map(KeyedOutcome::Answered),
             Response::Session(_) | Response::Row(_) => Err(mismatch()),
         });
         self.count(&result);
@@ -303,25 +303,25 @@ impl Client {
         &self.inner.options
     }
 
-    async fn request(&self, ask: Operation) -> Done {
+    async fn request(&self, operation: Operation) -> Done {
         let inner = &self.inner;
         inner.counters.requests.add();
         let deadline = inner.environment.clock.now() + inner.options.deadline;
         let limiter = inner
             .limiter
-            .reserve(1, ask.bytes(), deadline, &inner.environment, &inner.options);
+            .reserve(1, operation.bytes(), deadline, &inner.environment, &inner.options);
         let places = match limiter.await {
             Ok(places) => places,
             Err(error) => return Done::unsent(error),
         };
-        let (answer, done) = oneshot::channel();
+        let (responder, done) = oneshot::channel();
         if inner
             .requests
             .send(Call::One(NewRequest {
-                operation: ask,
+                operation,
                 deadline,
                 permits: places,
-                responder: answer,
+                responder,
             }))
             .is_err()
         {
@@ -380,13 +380,13 @@ impl Client {
             Ok(places) => places,
             Err(error) => return (count, Err(error)),
         };
-        let (answer, outcomes) = oneshot::channel();
+        let (responder, outcomes) = oneshot::channel();
         let batch = NewBatch {
             application: application.to_owned(),
             commands,
             deadline,
             permits: places,
-            responder: answer,
+            responder,
         };
         match inner.requests.send(Call::Batch(batch)) {
             Ok(()) => (count, Ok(outcomes)),

@@ -10,7 +10,7 @@ use serde::de::DeserializeOwned;
 use crate::allocations::peak_bytes;
 use crate::mutations::{cases, hostile};
 use crate::wire::frames::{
-    Claim, ErrorAnswer, Failure, FromClient, FromServer, Hello, HelloAnswer, Outcome, Reply, Submit, decode,
+    ErrorAnswer, Failure, FromClient, FromServer, Hello, HelloAnswer, IdempotencyKey, Outcome, Reply, Submit, decode,
 };
 use crate::wire::v1::record_batch;
 use crate::wire::{self, Code, limits};
@@ -33,7 +33,7 @@ fn from_client() -> Vec<Vec<u8>> {
         }),
         FromClient::OpenSession,
         FromClient::Submit(Submit {
-            claim: Some(Claim {
+            claim: Some(IdempotencyKey {
                 session: 300,
                 sequence: 2,
                 settled: 1,

@@ -13,6 +13,7 @@ mod addresses;
 mod admin;
 mod client;
 mod counters;
+mod deprecated;
 mod driver;
 mod error;
 mod feeds;
@@ -25,12 +26,17 @@ mod options;
 pub mod wire;
 
 pub use admin::Admin;
-pub use client::{Claimed, Client, Command, Traced};
+pub use client::{Client, Command, KeyedOutcome, Traced};
 pub use counters::{Counts, Recovery};
 pub use error::Error;
 pub use feeds::{ChangeWatch, Events, RowChanges, Watch};
-pub use http::{Begun, Http, HttpRequest, HttpResponse, Lines, Repeat, escape};
+pub use http::{Http, HttpRequest, HttpResponse, Lines, ResponseStart, RetryPolicy, escape};
 pub use options::Options;
+
+// The names of release 0.2.0.
+#[doc(hidden)]
+#[deprecated(note = "use the new name of this type")]
+pub use self::{KeyedOutcome as Claimed, ResponseStart as Begun, RetryPolicy as Repeat};
 
 #[cfg(test)]
 #[path = "../../../testing/allocations.rs"]

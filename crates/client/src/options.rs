@@ -94,8 +94,8 @@ mod tests {
 
     #[test]
     fn addresses_are_checked() {
-        for good in ["127.0.0.1:7070", "[::1]:7070", "node-1.example:80"] {
-            assert!(Options::new([good]).check().is_ok(), "{good}");
+        for valid in ["127.0.0.1:7070", "[::1]:7070", "node-1.example:80"] {
+            assert!(Options::new([valid]).check().is_ok(), "{valid}");
         }
         for bad in ["", "7070", "host", ":7070", "host:0", "host:99999", "http://host:80"] {
             assert!(Options::new([bad]).check().is_err(), "{bad}");

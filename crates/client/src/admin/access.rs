@@ -2,10 +2,10 @@
 
 use super::Admin;
 use crate::Error;
-use crate::http::{HttpRequest, Repeat, escape, query_string};
+use crate::http::{HttpRequest, RetryPolicy, escape, query_string};
 use crate::wire::{
     AccessChanged, AccessCheck, AccessCheckParameters, AccessInfo, AccessRecovery, AccessRequest, Planned, RefusedList,
-    RoleList, RoleRequest, TlsInfo, TlsRequest, TokenList, TokenMade, TokenRequest,
+    RoleList, RoleRequest, TlsInfo, TlsRequest, TokenCreated, TokenList, TokenRequest,
 };
 
 impl Admin {
@@ -42,7 +42,7 @@ impl Admin {
     ///
     /// # Errors
     /// See [`Http::send`](crate::Http::send).
-    pub async fn refused(&self) -> Result<RefusedList, Error> {
+    pub async fn rejected_clients(&self) -> Result<RefusedList, Error> {
         self.http.get_json("/v1/access/refused").await
     }
 
@@ -83,13 +83,13 @@ impl Admin {
         self.http.send(&request).await?.json()
     }
 
-    /// Grants a role to a principal or to `group:NAME` if `gives` is true, and revokes it otherwise.
+    /// Grants a role to a principal or to `group:NAME` if `is_granted` is true, and revokes it otherwise.
     ///
     /// # Errors
     /// See [`Http::send`](crate::Http::send).
-    pub async fn give_role(&self, role: &str, holder: &str, gives: bool) -> Result<AccessChanged, Error> {
+    pub async fn assign_role(&self, role: &str, holder: &str, is_granted: bool) -> Result<AccessChanged, Error> {
         let path = format!("/v1/roles/{}/holders/{}", escape(role), escape(holder));
-        let request = if gives {
+        let request = if is_granted {
             HttpRequest::put(path, "")
         } else {
             HttpRequest::delete(path)
@@ -109,7 +109,7 @@ impl Admin {
     ///
     /// # Errors
     /// See [`Http::send`](crate::Http::send).
-    pub async fn make_token(&self, parameters: &TokenRequest) -> Result<TokenMade, Error> {
+    pub async fn create_token(&self, parameters: &TokenRequest) -> Result<TokenCreated, Error> {
         self.http.post_json("/v1/tokens", parameters).await
     }
 
@@ -137,7 +137,7 @@ impl Admin {
     pub async fn plan_tls(&self, parameters: &TlsRequest) -> Result<Planned, Error> {
         let body = serde_json::to_vec(parameters).map_err(|error| Error::Invalid(error.to_string()))?;
         let request = HttpRequest {
-            repeat: Repeat::IfNotDone,
+            repeat: RetryPolicy::IfNotDone,
             ..HttpRequest::post("/v1/tls", body).header("content-type", "application/json")
         };
         self.http.send(&request).await?.json()

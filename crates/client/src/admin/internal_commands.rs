@@ -2,7 +2,7 @@
 
 use super::Admin;
 use crate::Error;
-use crate::http::{HttpRequest, Repeat, escape};
+use crate::http::{HttpRequest, RetryPolicy, escape};
 use crate::wire::{Code, DryRun, ExtendedPlanRequest, InternalCommands, Planned};
 
 impl Admin {
@@ -22,7 +22,7 @@ impl Admin {
         let body = serde_json::to_vec(plan).map_err(|error| Error::Invalid(error.to_string()))?;
         let request = HttpRequest::post("/v1/changes/dry-run", body)
             .header("content-type", "application/json")
-            .repeat(Repeat::Freely);
+            .repeat(RetryPolicy::Freely);
         self.http.send(&request).await?.json()
     }
 

@@ -4,11 +4,11 @@ use bytes::Bytes;
 
 use super::Admin;
 use crate::Error;
-use crate::http::{HttpRequest, Repeat, escape, query_string};
+use crate::http::{HttpRequest, RetryPolicy, escape, query_string};
 use crate::wire::{
-    HandoverDecided, HandoverRecord, HandoverRequest, MigrationList, MigrationRequest, MigrationRows,
-    MigrationRowsTaken, MigrationSteered, MigrationStep, Planned, RangeDigest, RangeParameters, ReopenRequest,
-    StepTaken, TakeoverList, TakeoverRequest,
+    HandoverDecided, HandoverRecord, HandoverRequest, MigrationControlled, MigrationList, MigrationRequest,
+    MigrationRows, MigrationRowsTaken, MigrationStep, Planned, RangeDigest, RangeParameters, ReopenRequest, StepTaken,
+    TakeoverList, TakeoverRequest,
 };
 
 impl Admin {
@@ -32,7 +32,7 @@ impl Admin {
     ///
     /// # Errors
     /// See [`Http::send`].
-    pub async fn steer_migration(&self, id: u64, parameters: &MigrationStep) -> Result<MigrationSteered, Error> {
+    pub async fn control_migration(&self, id: u64, parameters: &MigrationStep) -> Result<MigrationControlled, Error> {
         self.http.post_json(&format!("/v1/migrations/{id}"), parameters).await
     }
 
@@ -79,7 +79,7 @@ impl Admin {
     pub async fn hand_over(&self, parameters: &HandoverRequest) -> Result<HandoverDecided, Error> {
         let body = serde_json::to_vec(parameters).map_err(|error| Error::Invalid(error.to_string()))?;
         let request = HttpRequest::post("/v1/handover", body).header("content-type", "application/json");
-        self.http.send(&request.repeat(Repeat::Freely)).await?.json()
+        self.http.send(&request.repeat(RetryPolicy::Freely)).await?.json()
     }
 
     /// Returns one page of the sessions, consumers and timers of a cluster that is fenced for a takeover. The page
@@ -87,7 +87,7 @@ impl Admin {
     ///
     /// # Errors
     /// See [`Http::send`].
-    pub async fn carried(&self, after: &[u8]) -> Result<Bytes, Error> {
+    pub async fn client_state_page(&self, after: &[u8]) -> Result<Bytes, Error> {
         let digits: String = after.iter().map(|byte| format!("{byte:02x}")).collect();
         let query = query_string(&[("behind", Some(digits))]);
         self.http

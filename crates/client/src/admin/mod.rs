@@ -12,16 +12,17 @@ use serde::de::DeserializeOwned;
 use sha2::{Digest as _, Sha256};
 
 use crate::feeds::{ChangeWatch, Events, RowChanges, Watch};
-use crate::http::{Http, HttpRequest, Repeat, escape, query_string};
+use crate::http::{Http, HttpRequest, RetryPolicy, escape, query_string};
 use crate::wire::{
     AnyChangeList, ApplicationInfo, ApplicationList, ApplicationPurged, ApplicationRemoved, Blob, ChangeList,
     ChangeRecord, CommandReply, CommitRequest, Consistency, ConsumerCommitted, ConsumerList, ConsumerPinned,
-    ConsumerRecord, ConsumerRemoved, ConversionRequest, ConversionSteered, CopyRecord, DryRun, ErrorInfo, FeedSwitched,
-    Health, IndexRowsParameters, LevelDecided, LevelInfo, MemberList, MemberNoted, MemberRequest, MembersOutlook,
-    MembersRequest, ModuleStored, PinRequest, PlanRequest, Planned, QueryReply, RaiseRequest, RemovalRequest,
-    RowAnswer, RowChangesParameters, Rows, RowsParameters, SettingChanged, SettingList, SettingRequest, SkipDecided,
-    SkipRequest, SkippedList, SnapshotRecord, Status, StepRequest, StepTaken, StreamList, StreamTrimmed, TRACE_HEADER,
-    TableList, TablePurged, TimersParameters, Trace, TraceList, TrimRequest, UsageList, VerifyRecord, WithoutRequest,
+    ConsumerRecord, ConsumerRemoved, ConversionControlled, ConversionRequest, CopyRecord, DryRun, ErrorInfo,
+    FeedSwitched, Health, IndexRowsParameters, LevelDecided, LevelInfo, MemberList, MemberRequest, MemberUpdated,
+    MembersDryRun, MembersRequest, ModuleStored, PinRequest, PlanRequest, Planned, QueryReply, RaiseRequest,
+    RemovalRequest, RowAnswer, RowChangesParameters, Rows, RowsParameters, SettingChanged, SettingList, SettingRequest,
+    SkipDecided, SkipRequest, SkippedList, SnapshotRecord, Status, StepRequest, StepTaken, StreamList, StreamTrimmed,
+    TRACE_HEADER, TableList, TablePurged, TimersParameters, Trace, TraceList, TrimRequest, UsageList, VerifyRecord,
+    WithoutRequest,
 };
 use crate::{Error, Options};
 
@@ -114,7 +115,7 @@ impl Admin {
     ///
     /// # Errors
     /// See [`Http::send`].
-    pub async fn snapshot_piece(&self, index: u64, file: &str, from: u64) -> Result<Bytes, Error> {
+    pub async fn snapshot_chunk(&self, index: u64, file: &str, from: u64) -> Result<Bytes, Error> {
         let path = format!("/v1/snapshots/{index}/files/{}?from={from}", escape(file));
         self.http.send_for_bytes(&HttpRequest::get(path)).await
     }
@@ -273,7 +274,7 @@ impl Admin {
     ///
     /// # Errors
     /// See [`Http::send`].
-    pub async fn members_outlook(&self, parameters: &MembersRequest) -> Result<MembersOutlook, Error> {
+    pub async fn dry_run_members(&self, parameters: &MembersRequest) -> Result<MembersDryRun, Error> {
         self.http.post_json("/v1/members/dry-run", parameters).await
     }
 
@@ -281,7 +282,7 @@ impl Admin {
     ///
     /// # Errors
     /// See [`Http::send`].
-    pub async fn note_member(&self, member: &str, parameters: &MemberRequest) -> Result<MemberNoted, Error> {
+    pub async fn update_member(&self, member: &str, parameters: &MemberRequest) -> Result<MemberUpdated, Error> {
         let path = format!("/v1/members/{}", escape(member));
         self.http.post_json(&path, parameters).await
     }
@@ -396,11 +397,11 @@ impl Admin {
     ///
     /// # Errors
     /// See [`Http::send`].
-    pub async fn steer_conversion(
+    pub async fn control_conversion(
         &self,
         app: &str,
         parameters: &ConversionRequest,
-    ) -> Result<ConversionSteered, Error> {
+    ) -> Result<ConversionControlled, Error> {
         let path = format!("/v1/apps/{}/conversion", escape(app));
         self.http.post_json(&path, parameters).await
     }
@@ -441,7 +442,7 @@ impl Admin {
         let body = serde_json::to_vec(plan).map_err(|error| Error::Invalid(error.to_string()))?;
         let request = HttpRequest::post("/v1/changes/dry-run", body)
             .header("content-type", "application/json")
-            .repeat(Repeat::Freely);
+            .repeat(RetryPolicy::Freely);
         self.http.send(&request).await?.json()
     }
 
@@ -480,7 +481,7 @@ impl Admin {
     ///
     /// # Errors
     /// See [`Http::send`].
-    pub async fn go_on_without(&self, id: u64, nodes: Vec<String>) -> Result<StepTaken, Error> {
+    pub async fn proceed_without(&self, id: u64, nodes: Vec<String>) -> Result<StepTaken, Error> {
         let path = format!("/v1/changes/{id}/without");
         self.http.post_json(&path, &WithoutRequest { nodes }).await
     }
@@ -642,7 +643,7 @@ impl Admin {
         } else {
             HttpRequest::delete(path)
         };
-        self.http.send(&request.repeat(Repeat::Freely)).await?.json()
+        self.http.send(&request.repeat(RetryPolicy::Freely)).await?.json()
     }
 
     /// Returns a page of an application's timers, which are the commands that it has scheduled for later.
@@ -674,7 +675,7 @@ impl Admin {
         let parameters = query_string(&[("consistency", Some(consistency.to_string()))]);
         let path = format!("/v1/apps/{}/queries/{}{parameters}", escape(application), escape(query));
         self.http
-            .send(&HttpRequest::post(path, payload).repeat(Repeat::Freely))
+            .send(&HttpRequest::post(path, payload).repeat(RetryPolicy::Freely))
             .await?
             .json()
     }
@@ -708,7 +709,7 @@ impl Admin {
         let body = serde_json::to_vec(&TrimRequest { before }).map_err(|error| Error::Invalid(error.to_string()))?;
         let request = HttpRequest::post(format!("/v1/streams/{}/trim", escape(stream)), body)
             .header("content-type", "application/json")
-            .repeat(Repeat::Freely);
+            .repeat(RetryPolicy::Freely);
         self.http.send(&request).await?.json()
     }
 
@@ -740,9 +741,9 @@ impl Admin {
         commit: &CommitRequest,
     ) -> Result<ConsumerCommitted, Error> {
         let repeat = if commit.reset && commit.expected.is_none() {
-            Repeat::IfNotDone
+            RetryPolicy::IfNotDone
         } else {
-            Repeat::Freely
+            RetryPolicy::Freely
         };
         self.put_json(consumer_path(stream, name), commit, repeat).await
     }
@@ -751,7 +752,7 @@ impl Admin {
         &self,
         path: String,
         body: &impl Serialize,
-        repeat: Repeat,
+        repeat: RetryPolicy,
     ) -> Result<T, Error> {
         let body = serde_json::to_vec(body).map_err(|error| Error::Invalid(error.to_string()))?;
         let request = HttpRequest::put(path, body)
@@ -772,7 +773,8 @@ impl Admin {
         event_version: Option<u16>,
     ) -> Result<ConsumerPinned, Error> {
         let path = format!("{}/event-version", consumer_path(stream, name));
-        self.put_json(path, &PinRequest { event_version }, Repeat::Freely).await
+        self.put_json(path, &PinRequest { event_version }, RetryPolicy::Freely)
+            .await
     }
 
     /// Deletes a consumer.

@@ -4,7 +4,7 @@ use hyper::Method;
 
 use super::Admin;
 use crate::Error;
-use crate::http::{HttpRequest, Repeat, escape};
+use crate::http::{HttpRequest, RetryPolicy, escape};
 use crate::wire::{TopicChanged, TopicList, TopicRequest};
 
 impl Admin {
@@ -53,7 +53,7 @@ impl Admin {
         let request = HttpRequest::post(format!("/v1/topics/{}", escape(name)), body.unwrap_or_default());
         let request = HttpRequest {
             method,
-            repeat: Repeat::IfNotDone,
+            repeat: RetryPolicy::IfNotDone,
             ..request.header("content-type", "application/json")
         };
         self.http.send(&request).await?.json()

@@ -6,7 +6,7 @@ use environment::channel::oneshot;
 
 use super::pending::{Response, Ticket};
 use crate::in_flight::Permits;
-use crate::wire::frames::{Claim, SubmitRef};
+use crate::wire::frames::{IdempotencyKey, SubmitRef};
 use crate::{Command, Error};
 
 /// A non-empty batch, as a caller sends it to the driver.
@@ -50,7 +50,7 @@ impl Batch {
     }
 
     /// Returns the request for the command with this ticket, using the given idempotency key.
-    pub(super) fn submit(&self, ticket: Ticket, claim: Option<Claim>) -> Option<SubmitRef<'_>> {
+    pub(super) fn submit(&self, ticket: Ticket, claim: Option<IdempotencyKey>) -> Option<SubmitRef<'_>> {
         let command = self.request.commands.get(self.position(ticket)?)?;
         Some(SubmitRef {
             claim,
@@ -75,12 +75,12 @@ impl Batch {
     pub(super) fn complete(self) {
         let NewBatch {
             permits: places,
-            responder: answer,
+            responder,
             ..
         } = self.request;
         drop(places);
         // The caller may have dropped its future.
-        let _ = answer.send(self.outcomes);
+        let _ = responder.send(self.outcomes);
     }
 
     fn position(&self, ticket: Ticket) -> Option<usize> {

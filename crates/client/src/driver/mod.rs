@@ -520,13 +520,11 @@ impl Driver {
         }
         match pending.caller {
             Some(Caller::Single {
-                deadline,
-                responder: answer,
-                ..
+                deadline, responder, ..
             }) => {
                 self.deadlines.remove(&(deadline, ticket));
                 // The caller may have dropped its future.
-                let _ = answer.send(Done {
+                let _ = responder.send(Done {
                     result,
                     attempts: pending.attempts,
                     in_doubt: pending.in_doubt,

@@ -1,7 +1,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::limits;
-use crate::wire::frames::Claim;
+use crate::wire::frames::IdempotencyKey;
 
 /// The sessions of one client: the current one for new requests, and older ones that still have unfinished requests.
 #[derive(Debug, Default)]
@@ -66,9 +66,9 @@ impl Sessions {
 
     /// Returns the idempotency key for the next attempt. It marks all sequence numbers below the lowest unfinished one
     /// as settled.
-    pub(super) fn claim(&self, slot: Slot) -> Claim {
+    pub(super) fn claim(&self, slot: Slot) -> IdempotencyKey {
         let settled = self.open.get(&slot.session).map_or(slot.sequence, Session::settled);
-        Claim {
+        IdempotencyKey {
             session: slot.session,
             sequence: slot.sequence,
             settled: settled.min(slot.sequence),
@@ -105,7 +105,7 @@ mod tests {
         sessions.finished(slots[1]);
         assert_eq!(
             sessions.claim(slots[2]),
-            Claim {
+            IdempotencyKey {
                 session: 5,
                 sequence: 3,
                 settled: 1
@@ -114,7 +114,7 @@ mod tests {
         sessions.finished(slots[0]);
         assert_eq!(
             sessions.claim(slots[2]),
-            Claim {
+            IdempotencyKey {
                 session: 5,
                 sequence: 3,
                 settled: 3

@@ -28,7 +28,7 @@ pub(crate) use batches::Batches;
 pub use lines::Lines;
 pub use request::escape;
 pub(crate) use request::query_string;
-pub use request::{HttpRequest, Repeat};
+pub use request::{HttpRequest, RetryPolicy};
 
 /// An HTTP client for one cluster. Clones share the known addresses and their state.
 #[derive(Clone)]
@@ -66,7 +66,7 @@ impl std::fmt::Debug for Http {
 
 /// A response whose headers have been received.
 #[derive(Debug)]
-pub enum Begun {
+pub enum ResponseStart {
     /// A 2xx response, whose body is streamed.
     Lines(Lines),
     /// A response with any other status, whose body has been read completely.
@@ -207,17 +207,20 @@ impl Http {
     ///
     /// # Errors
     /// See [`Http::send_to`].
-    pub async fn send_to_for_lines(&self, address: &str, request: &HttpRequest) -> Result<Begun, Error> {
+    pub async fn send_to_for_lines(&self, address: &str, request: &HttpRequest) -> Result<ResponseStart, Error> {
         let deadline = self.environment.clock.now() + self.options.deadline;
         let begun = match self.exchange(address, request, deadline).await {
             Ok(response) if response.status().is_success() => {
-                return Ok(Begun::Lines(Lines::new(address.to_owned(), response.into_body())));
+                return Ok(ResponseStart::Lines(Lines::new(
+                    address.to_owned(),
+                    response.into_body(),
+                )));
             }
             Ok(response) => self.read_whole(address, response, deadline).await,
             Err(failed) => Err(failed),
         };
         match begun {
-            Ok(response) => Ok(Begun::Whole(response)),
+            Ok(response) => Ok(ResponseStart::Whole(response)),
             Err(failed) if failed.sent => Err(Error::OutcomeUnknown(failed.reason)),
             Err(failed) => Err(Error::Unavailable(failed.reason)),
         }
@@ -334,15 +337,15 @@ impl Http {
         };
         let clock = &self.environment.clock;
         let until = match request.repeat {
-            Repeat::Freely if request.is_read() => {
+            RetryPolicy::Freely if request.is_read() => {
                 deadline.min(clock.now() + limits::read_attempt(self.options.deadline, retries))
             }
-            Repeat::Freely | Repeat::IfNotDone => deadline,
+            RetryPolicy::Freely | RetryPolicy::IfNotDone => deadline,
         };
         // Probe the node first. If a non-idempotent request were sent to a node that hangs, it could not be retried on
         // another node.
         if is_unconfirmed
-            && request.repeat == Repeat::IfNotDone
+            && request.repeat == RetryPolicy::IfNotDone
             && let Err(failed) = self.probe(&address).await
         {
             return self.handle_no_response(request, &address, failed);
@@ -386,9 +389,9 @@ impl Http {
     fn handle_no_response(&self, request: &HttpRequest, address: &str, failed: Failed) -> Attempt {
         self.addresses.lock().unreachable(address, self.environment.clock.now());
         match (failed.sent, request.repeat) {
-            (true, Repeat::IfNotDone) => Attempt::Final(Error::OutcomeUnknown(failed.reason)),
+            (true, RetryPolicy::IfNotDone) => Attempt::Final(Error::OutcomeUnknown(failed.reason)),
             _ if failed.timed_out => Attempt::TimedOut(failed.reason),
-            (true, Repeat::Freely) | (false, Repeat::Freely | Repeat::IfNotDone) => {
+            (true, RetryPolicy::Freely) | (false, RetryPolicy::Freely | RetryPolicy::IfNotDone) => {
                 Attempt::Retryable(Error::Unavailable(failed.reason))
             }
         }
@@ -434,7 +437,7 @@ impl Http {
                 }
                 Attempt::Retryable(Error::Problem(Box::new(problem)))
             }
-            Retry::SameClaim if request.repeat == Repeat::Freely && problem.code == Code::Timeout => {
+            Retry::SameClaim if request.repeat == RetryPolicy::Freely && problem.code == Code::Timeout => {
                 addresses.unusable(address, now);
                 Attempt::Retryable(Error::Problem(Box::new(problem)))
             }

@@ -3,7 +3,7 @@ use hyper::Method;
 
 /// The retry policy for a request that got no response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Repeat {
+pub enum RetryPolicy {
     /// The request is a read or is idempotent, so it can always be retried.
     Freely,
     /// The request is retried only if it is known to have had no effect.
@@ -22,7 +22,7 @@ pub struct HttpRequest {
     /// The request body.
     pub body: Bytes,
     /// The retry policy.
-    pub repeat: Repeat,
+    pub repeat: RetryPolicy,
 }
 
 impl HttpRequest {
@@ -33,7 +33,7 @@ impl HttpRequest {
             path: path.into(),
             headers: Vec::new(),
             body: Bytes::new(),
-            repeat: Repeat::Freely,
+            repeat: RetryPolicy::Freely,
         }
     }
 
@@ -42,7 +42,7 @@ impl HttpRequest {
         HttpRequest {
             method: Method::POST,
             body: body.into(),
-            repeat: Repeat::IfNotDone,
+            repeat: RetryPolicy::IfNotDone,
             ..HttpRequest::get(path)
         }
     }
@@ -60,7 +60,7 @@ impl HttpRequest {
     pub fn delete(path: impl Into<String>) -> Self {
         HttpRequest {
             method: Method::DELETE,
-            repeat: Repeat::IfNotDone,
+            repeat: RetryPolicy::IfNotDone,
             ..HttpRequest::get(path)
         }
     }
@@ -74,7 +74,7 @@ impl HttpRequest {
 
     /// Sets the retry policy.
     #[must_use]
-    pub fn repeat(mut self, repeat: Repeat) -> Self {
+    pub fn repeat(mut self, repeat: RetryPolicy) -> Self {
         self.repeat = repeat;
         self
     }
@@ -82,7 +82,7 @@ impl HttpRequest {
     /// Returns whether any healthy node should respond quickly. This excludes `PUT`, which can write a whole module to
     /// the log.
     pub(super) fn is_read(&self) -> bool {
-        self.repeat == Repeat::Freely && self.method != Method::PUT
+        self.repeat == RetryPolicy::Freely && self.method != Method::PUT
     }
 }
 

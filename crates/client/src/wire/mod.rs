@@ -15,17 +15,17 @@ pub use code::{Code, Retry};
 pub use problem::{PROBLEM_MEDIA_TYPE, Problem};
 pub use v1::{
     AccessChanged, AccessCheck, AccessCheckParameters, AccessInfo, AccessRecovery, AccessRequest, RefusedList,
-    RefusedRecord, RoleList, RoleRecord, RoleRequest, TokenList, TokenMade, TokenRecord, TokenRequest,
+    RefusedRecord, RoleList, RoleRecord, RoleRequest, TokenCreated, TokenList, TokenRecord, TokenRequest,
 };
 pub use v1::{
     AnyChange, AnyChangeList, ApplicationInfo, ApplicationList, BATCH_MEDIA_TYPE, BatchAnswer, BatchCommand,
-    BatchOutcome, Blob, Blocker, ChangeEvent, ChangeKind, ChangeList, ChangeRecord, CodeSource, CommandOutcome,
-    CommandReply, CommandSpec, CommitRequest, ConnectedClients, Consistency, ConsistencyParameter, ConsumerCommitted,
-    ConsumerList, ConsumerRecord, ConsumerRemoved, ErrorInfo, ErrorList, EventRecord, EventsParameters, Health,
-    IndexRecord, IndexRowsParameters, IndexSpec, InvalidConsistency, LinkedVersion, Manifest, ManifestError, Member,
-    MemberList, MemberNoted, MemberRequest, MembersCaution, MembersOutlook, MembersRequest, MembersStep, ModuleStored,
-    MoveRecord, MoveSpec, Named, NodeReadiness, PieceParameters, PlanRequest, Planned, QueryOutcome, QueryReply,
-    RevertCause, RevertedAt, Role, Row, RowAnswer, Rows, RowsParameters, SEQUENCE_HEADER, SESSION_HEADER,
+    BatchOutcome, Blob, Blocker, ChangeEvent, ChangeKind, ChangeList, ChangeRecord, ChunkParameters, CodeSource,
+    CommandOutcome, CommandReply, CommandSpec, CommitRequest, ConnectedClients, Consistency, ConsistencyParameter,
+    ConsumerCommitted, ConsumerList, ConsumerRecord, ConsumerRemoved, ErrorInfo, ErrorList, EventRecord,
+    EventsParameters, Health, IndexRecord, IndexRowsParameters, IndexSpec, InvalidConsistency, LinkedVersion, Manifest,
+    ManifestError, Member, MemberList, MemberRequest, MemberUpdated, MembersCaution, MembersDryRun, MembersRequest,
+    MembersStep, ModuleStored, MoveRecord, MoveSpec, Named, NodeReadiness, PlanRequest, Planned, QueryOutcome,
+    QueryReply, RevertCause, RevertedAt, Role, Row, RowAnswer, Rows, RowsParameters, SEQUENCE_HEADER, SESSION_HEADER,
     STREAM_END_HEADER, STREAM_FROM_HEADER, STREAM_START_HEADER, SessionOpened, SnapshotFile, SnapshotRecord, Stage,
     Status, StepRequest, StepTaken, StreamList, StreamRecord, StreamTrimmed, TableList, TableSpec, TimersParameters,
     TrimRequest, UpcastSpec, VerifyRecord, VersionInfo, VersionSwitch, WatchRecord, Watched,
@@ -35,16 +35,16 @@ pub use v1::{
     UsageList,
 };
 pub use v1::{ApplicationUsage, TimerKeys, TimerUsage, TimersResolved};
-pub use v1::{
-    CarriedParameters, HERE_HEADER, HandoverDecided, HandoverRecord, HandoverRequest, HandoverStepName, ReopenRequest,
-    SUCCESSORS_HEADER, ServedBy, TakeoverList, TakeoverRecord, TakeoverRequest,
-};
 pub use v1::{CertificateRecord, PlaintextClient, TlsInfo, TlsRequest};
 pub use v1::{
     ChangedBy, ConsumerPinned, DifferenceSpec, DowncastSpec, FeedSwitched, FollowedRow, PinRequest, RowChange,
     RowChangesParameters, SchemaSpec, StreamSpec,
 };
 pub use v1::{Check, DryRun, Forecast, StepAhead, Verdict};
+pub use v1::{
+    ClientStateParameters, HERE_HEADER, HandoverDecided, HandoverRecord, HandoverRequest, HandoverStepName,
+    ReopenRequest, SUCCESSORS_HEADER, ServedBy, TakeoverList, TakeoverRecord, TakeoverRequest,
+};
 pub use v1::{
     ClusterOverview, HealthCode, HealthFinding, HealthReport, HealthSeverity, Latency, MemberHealth, MemberMetrics,
     Readiness,
@@ -54,15 +54,15 @@ pub use v1::{
     DocumentParameters, DocumentReadParameters, DocumentValue, DocumentWrite, DocumentWrites, DocumentWritten,
     DocumentsParameters,
 };
-pub use v1::{ConversionRecord, ConversionRequest, ConversionSteered, UnconvertedRow, VerifiedRecord};
+pub use v1::{ConversionControlled, ConversionRecord, ConversionRequest, UnconvertedRow, VerifiedRecord};
 pub use v1::{CopiedSnapshot, CopyRecord, EntriesParameters};
 pub use v1::{DifferenceRecord, RehearsalRecord, RehearsalRequest};
 pub use v1::{ExtendedManifest, ExtendedPlanRequest, InternalCommands};
 pub use v1::{FailedTimers, StatusDetails, TimerBacklog};
 pub use v1::{LevelAhead, LevelDecided, LevelInfo, LevelKnown, LevelRaised, RaiseRequest, WithoutRequest};
 pub use v1::{
-    MigrationList, MigrationRecord, MigrationRequest, MigrationRow, MigrationRows, MigrationRowsTaken,
-    MigrationSteered, MigrationStep, MigrationStreamRecord, MigrationTableRecord, MigrationTableSpec,
+    MigrationControlled, MigrationList, MigrationRecord, MigrationRequest, MigrationRow, MigrationRows,
+    MigrationRowsTaken, MigrationStep, MigrationStreamRecord, MigrationTableRecord, MigrationTableSpec,
 };
 pub use v1::{RECORD_BATCH_MEDIA_TYPE, RecordBatch, heartbeat, whole_bytes};
 pub use v1::{RangeDigest, RangeParameters, from_base64, to_base64};
@@ -70,3 +70,12 @@ pub use v1::{SettingChanged, SettingList, SettingRecord, SettingRequest};
 pub use v1::{SkipDecided, SkipRequest, SkippedEntry, SkippedList};
 pub use v1::{StageName, TRACE_HEADER, TRACEPARENT_HEADER, Trace, TraceList, TraceStage};
 pub use v1::{TopicChanged, TopicList, TopicRecord, TopicRequest};
+
+// The names of release 0.2.0.
+#[doc(hidden)]
+#[deprecated(note = "use the new name of this type")]
+pub use v1::{
+    ChunkParameters as PieceParameters, ClientStateParameters as CarriedParameters,
+    ConversionControlled as ConversionSteered, MemberUpdated as MemberNoted, MembersDryRun as MembersOutlook,
+    MigrationControlled as MigrationSteered, TokenCreated as TokenMade,
+};

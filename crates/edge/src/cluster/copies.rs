@@ -8,7 +8,7 @@ use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
-use client::wire::{Code, CopiedSnapshot, CopyRecord, EntriesParameters, PieceParameters};
+use client::wire::{ChunkParameters, Code, CopiedSnapshot, CopyRecord, EntriesParameters};
 use machine::{CopyId, Index, ReadError};
 
 use crate::codes::{self, ApiError};
@@ -68,7 +68,7 @@ pub(crate) async fn begin(State(api): State<Arc<Api>>) -> Result<Json<CopyRecord
     params(
         ("copy" = String, Path, description = "The copy's id, as returned by `POST /v1/copies`."),
         ("index" = u64, Path, description = "The snapshot's index."),
-        PieceParameters,
+        ChunkParameters,
     ),
     responses(
         (status = 200, description = "A chunk of the snapshot file.", body = Vec<u8>, content_type = "application/octet-stream"),
@@ -78,7 +78,7 @@ pub(crate) async fn begin(State(api): State<Arc<Api>>) -> Result<Json<CopyRecord
 pub(crate) async fn snapshot(
     State(api): State<Arc<Api>>,
     UrlPath((copy, index)): UrlPath<(String, u64)>,
-    UrlQuery(parameters): UrlQuery<PieceParameters>,
+    UrlQuery(parameters): UrlQuery<ChunkParameters>,
 ) -> Result<Response, ApiError> {
     let copy = parse(&copy)?;
     let chunk = api.cluster.copy_snapshot(copy, Index(index), parameters.from).await;

@@ -7,7 +7,7 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::header;
 use axum::response::{IntoResponse, Response};
-use client::wire::{Code, PieceParameters, SnapshotFile, SnapshotRecord, VerifyRecord};
+use client::wire::{ChunkParameters, Code, SnapshotFile, SnapshotRecord, VerifyRecord};
 use machine::Index;
 
 use crate::codes::{self, ApiError};
@@ -15,7 +15,7 @@ use crate::http::Api;
 use crate::http::extract::{Parameters, UrlPath, UrlQuery};
 use crate::http::openapi::problems::{ANY, problems};
 
-impl Parameters for PieceParameters {
+impl Parameters for ChunkParameters {
     const NAMES: &'static [&'static str] = &["from"];
     const NUMBERS: &'static [&'static str] = Self::NAMES;
 }
@@ -59,17 +59,17 @@ pub(crate) async fn make(State(api): State<Arc<Api>>) -> Result<Json<SnapshotRec
     params(
         ("index" = u64, Path, description = "The snapshot's index."),
         ("file" = String, Path, description = "The file's name, with slashes escaped as `%2F`."),
-        PieceParameters,
+        ChunkParameters,
     ),
     responses(
         (status = 200, description = "A chunk of the file.", body = Vec<u8>, content_type = "application/octet-stream"),
         PieceProblems,
     ),
 )]
-pub(crate) async fn piece(
+pub(crate) async fn chunk(
     State(api): State<Arc<Api>>,
     UrlPath((index, file)): UrlPath<(u64, String)>,
-    UrlQuery(parameters): UrlQuery<PieceParameters>,
+    UrlQuery(parameters): UrlQuery<ChunkParameters>,
 ) -> Result<Response, ApiError> {
     let chunk = api.cluster.snapshot_chunk(Index(index), file, parameters.from).await;
     let bytes = chunk.map_err(|error| codes::from_read_error(&error))?;

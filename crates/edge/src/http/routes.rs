@@ -30,7 +30,7 @@ use crate::telemetry::routes;
 use crate::{apps, documents, members, streams, tables};
 
 macro_rules! routes {
-    ($($method:ident $path:literal => $module:ident::$handler:ident, $takes:expr;)*) => {
+    ($($method:ident $path:literal => $module:ident::$handler:ident, $permission:expr;)*) => {
         /// The OpenAPI paths, collected from the handlers' attributes.
         #[derive(OpenApi)]
         #[openapi(paths($($module::$handler),*), components(schemas(Problem, Consistency)))]
@@ -41,7 +41,7 @@ macro_rules! routes {
         }
 
         /// The method, path and required permission of each route.
-        pub(crate) const TABLE: &[(&str, &str, RoutePermission)] = &[$((stringify!($method), $path, $takes)),*];
+        pub(crate) const TABLE: &[(&str, &str, RoutePermission)] = &[$((stringify!($method), $path, $permission)),*];
     };
 }
 
@@ -140,7 +140,7 @@ routes! {
     put "/v1/settings/{name}" => settings::set, Audited(&To(Operate), Operation::SetSetting);
     delete "/v1/settings/{name}" => settings::unset, Audited(&To(Operate), Operation::UnsetSetting);
     post "/v1/snapshots" => snapshots::make, To(Operate);
-    get "/v1/snapshots/{index}/files/{file}" => snapshots::piece, To(Operate);
+    get "/v1/snapshots/{index}/files/{file}" => snapshots::chunk, To(Operate);
     get "/v1/status" => status::show, To(See);
     get "/v1/streams" => streams::list, To(See);
     get "/v1/streams/{stream}" => streams::read, Events;

@@ -34,7 +34,7 @@ pub struct Hello {
 
 /// A command's idempotency key, by which the cluster recognizes a retry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Claim {
+pub struct IdempotencyKey {
     /// The session id.
     pub session: u64,
     /// The command's sequence number in the session, starting at 1.
@@ -47,7 +47,7 @@ pub struct Claim {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Submit {
     /// The idempotency key. A request without one is never retried.
-    pub claim: Option<Claim>,
+    pub claim: Option<IdempotencyKey>,
     /// The application's name.
     pub application: String,
     /// The command's name.
@@ -77,7 +77,7 @@ impl Submit {
 
 /// A [`Submit`] with borrowed fields.
 pub(crate) struct SubmitRef<'a> {
-    pub(crate) claim: Option<Claim>,
+    pub(crate) claim: Option<IdempotencyKey>,
     pub(crate) application: &'a str,
     pub(crate) command: &'a str,
     pub(crate) version: u16,
@@ -187,7 +187,7 @@ impl FromClient {
             }
             kind::SUBMIT => FromClient::Submit(Submit {
                 claim: reader.option(|reader| {
-                    Ok(Claim {
+                    Ok(IdempotencyKey {
                         session: reader.varint()?,
                         sequence: reader.varint()?,
                         settled: reader.varint()?,

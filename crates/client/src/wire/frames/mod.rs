@@ -28,9 +28,14 @@ mod reader;
 
 pub use error::FrameError;
 pub(crate) use from_client::SubmitRef;
-pub use from_client::{Claim, FromClient, Get, Hello, Secret, Submit};
+pub use from_client::{FromClient, Get, Hello, IdempotencyKey, Secret, Submit};
 pub use from_server::{ErrorAnswer, Failure, FromServer, HelloAnswer, Outcome, Reply, Row};
 pub use raw::{RawFrame, decode, encode};
+
+// The name of release 0.2.0.
+#[doc(hidden)]
+#[deprecated(note = "use the new name of this type")]
+pub use from_client::IdempotencyKey as Claim;
 
 /// The first bytes of every connection that uses this protocol.
 pub const MAGIC: &[u8; 8] = b"SEACHNG1";

@@ -28,7 +28,7 @@ fn from_client() -> impl Strategy<Value = FromClient> {
     let claim = proptest::option::of(any::<(u64, u64, u64)>());
     let submit = (claim, ".{0,40}", ".{0,40}", any::<u16>(), bytes()).prop_map(
         |(claim, application, command, version, payload)| {
-            let claim = claim.map(|(session, sequence, settled)| Claim {
+            let claim = claim.map(|(session, sequence, settled)| IdempotencyKey {
                 session,
                 sequence,
                 settled,
@@ -196,7 +196,7 @@ fn oversized_frame_is_not_written() {
 #[test]
 fn largest_command_fits_in_a_frame() {
     let submit = Submit {
-        claim: Some(Claim {
+        claim: Some(IdempotencyKey {
             session: u64::MAX,
             sequence: u64::MAX,
             settled: u64::MAX,
@@ -251,7 +251,7 @@ fn version_1_encoding_is_stable() {
             binary: "0.1".into(),
         })),
         client(FromClient::Submit(Submit {
-            claim: Some(Claim {
+            claim: Some(IdempotencyKey {
                 session: 5,
                 sequence: 300,
                 settled: 7,

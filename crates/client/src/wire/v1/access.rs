@@ -177,7 +177,8 @@ pub struct TokenRequest {
 /// The response to `POST /v1/tokens`.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-pub struct TokenMade {
+#[cfg_attr(feature = "openapi", schema(as = TokenMade))]
+pub struct TokenCreated {
     /// The log index from which the token is valid.
     pub index: u64,
     /// The token. It cannot be retrieved again.
@@ -187,7 +188,7 @@ pub struct TokenMade {
 }
 
 /// Omits the token, so that it cannot be logged by accident.
-impl std::fmt::Debug for TokenMade {
+impl std::fmt::Debug for TokenCreated {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         formatter
             .debug_struct("TokenMade")

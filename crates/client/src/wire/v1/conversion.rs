@@ -55,7 +55,8 @@ pub struct ConversionRequest {
 /// The response to a [`ConversionRequest`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-pub struct ConversionSteered {
+#[cfg_attr(feature = "openapi", schema(as = ConversionSteered))]
+pub struct ConversionControlled {
     /// The index of the log entry that applied the request.
     pub index: u64,
 }

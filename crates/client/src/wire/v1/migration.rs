@@ -206,7 +206,8 @@ pub struct MigrationStep {
 /// The response to a [`MigrationStep`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-pub struct MigrationSteered {
+#[cfg_attr(feature = "openapi", schema(as = MigrationSteered))]
+pub struct MigrationControlled {
     /// The index of the log entry that applied the request.
     pub index: u64,
 }

@@ -40,7 +40,7 @@ mod watch;
 
 pub use access::{
     AccessChanged, AccessCheck, AccessCheckParameters, AccessInfo, AccessRecovery, AccessRequest, RefusedList,
-    RefusedRecord, RoleList, RoleRecord, RoleRequest, TokenList, TokenMade, TokenRecord, TokenRequest,
+    RefusedRecord, RoleList, RoleRecord, RoleRequest, TokenCreated, TokenList, TokenRecord, TokenRequest,
 };
 pub use application::{
     ApplicationInfo, ApplicationList, ApplicationPurged, ApplicationRemoved, CodeSource, CommandUsage, ConsumerUsage,
@@ -65,7 +65,7 @@ pub use consumer::{
     CommitRequest, ConsumerCommitted, ConsumerList, ConsumerPinned, ConsumerRecord, ConsumerRemoved, PinRequest,
 };
 pub use content::{from_base64, to_base64};
-pub use conversion::{ConversionRecord, ConversionRequest, ConversionSteered, UnconvertedRow, VerifiedRecord};
+pub use conversion::{ConversionControlled, ConversionRecord, ConversionRequest, UnconvertedRow, VerifiedRecord};
 pub use copy::{CopiedSnapshot, CopyRecord, EntriesParameters};
 pub use dry_run::{Check, DryRun, Forecast, StepAhead, Verdict};
 pub use entry::{SkipDecided, SkipRequest, SkippedEntry, SkippedList};
@@ -82,8 +82,8 @@ pub use manifest::{
     StreamSpec, TableList, TableSpec, UpcastSpec,
 };
 pub use migration::{
-    MigrationList, MigrationRecord, MigrationRequest, MigrationRow, MigrationRows, MigrationRowsTaken,
-    MigrationSteered, MigrationStep, MigrationStreamRecord, MigrationTableRecord, MigrationTableSpec,
+    MigrationControlled, MigrationList, MigrationRecord, MigrationRequest, MigrationRow, MigrationRows,
+    MigrationRowsTaken, MigrationStep, MigrationStreamRecord, MigrationTableRecord, MigrationTableSpec,
 };
 pub use record_batch::{RECORD_BATCH_MEDIA_TYPE, RecordBatch, heartbeat, whole_bytes};
 pub use rehearsal::{DifferenceRecord, RehearsalRecord, RehearsalRequest};
@@ -93,20 +93,29 @@ pub use row::{
 };
 pub use row_change::{ChangedBy, FeedSwitched, FollowedRow, RowChange, RowChangesParameters};
 pub use setting::{SettingChanged, SettingList, SettingRecord, SettingRequest};
-pub use snapshot::{PieceParameters, SnapshotFile, SnapshotRecord, VerifyRecord};
+pub use snapshot::{ChunkParameters, SnapshotFile, SnapshotRecord, VerifyRecord};
 pub use status::{
-    ConnectedClients, FailedTimers, Health, LinkedVersion, Member, MemberList, MemberNoted, MemberRequest,
-    MembersCaution, MembersOutlook, MembersRequest, MembersStep, Role, Status, StatusDetails, TimerBacklog,
+    ConnectedClients, FailedTimers, Health, LinkedVersion, Member, MemberList, MemberRequest, MemberUpdated,
+    MembersCaution, MembersDryRun, MembersRequest, MembersStep, Role, Status, StatusDetails, TimerBacklog,
 };
 pub use stream::{
     STREAM_END_HEADER, STREAM_FROM_HEADER, STREAM_START_HEADER, StreamList, StreamRecord, StreamTrimmed, TrimRequest,
 };
 pub use takeover::{
-    CarriedParameters, HERE_HEADER, HandoverDecided, HandoverRecord, HandoverRequest, HandoverStepName, ReopenRequest,
-    SUCCESSORS_HEADER, ServedBy, TakeoverList, TakeoverRecord, TakeoverRequest,
+    ClientStateParameters, HERE_HEADER, HandoverDecided, HandoverRecord, HandoverRequest, HandoverStepName,
+    ReopenRequest, SUCCESSORS_HEADER, ServedBy, TakeoverList, TakeoverRecord, TakeoverRequest,
 };
 pub use timer::{ApplicationUsage, TimerKeys, TimerUsage, TimersResolved};
 pub use tls::{CertificateRecord, PlaintextClient, TlsInfo, TlsRequest};
 pub use topic::{TopicChanged, TopicList, TopicRecord, TopicRequest};
 pub use trace::{StageName, TRACE_HEADER, TRACEPARENT_HEADER, Trace, TraceList, TraceStage};
 pub use watch::{WatchRecord, Watched};
+
+// The names of release 0.2.0.
+#[doc(hidden)]
+#[deprecated(note = "use the new name of this type")]
+pub use self::{
+    ChunkParameters as PieceParameters, ClientStateParameters as CarriedParameters,
+    ConversionControlled as ConversionSteered, MemberUpdated as MemberNoted, MembersDryRun as MembersOutlook,
+    MigrationControlled as MigrationSteered, TokenCreated as TokenMade,
+};

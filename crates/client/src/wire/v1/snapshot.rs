@@ -28,7 +28,7 @@ pub struct SnapshotFile {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::IntoParams), into_params(parameter_in = Query))]
 #[serde(default)]
-pub struct PieceParameters {
+pub struct ChunkParameters {
     /// The byte offset to start from.
     pub from: u64,
 }

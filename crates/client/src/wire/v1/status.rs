@@ -207,7 +207,8 @@ pub struct MembersRequest {
 /// The response to `POST /v1/members/dry-run`: the effect of a membership plan on fault tolerance.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-pub struct MembersOutlook {
+#[cfg_attr(feature = "openapi", schema(as = MembersOutlook))]
+pub struct MembersDryRun {
     /// The phases of the change, in order.
     pub steps: Vec<MembersStep>,
     /// Warnings about the final set of voters.
@@ -258,7 +259,8 @@ pub struct MemberRequest {
 /// The response to `POST /v1/members/{member}`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-pub struct MemberNoted {
+#[cfg_attr(feature = "openapi", schema(as = MemberNoted))]
+pub struct MemberUpdated {
     /// The index of the log entry that recorded the request.
     pub index: u64,
 }

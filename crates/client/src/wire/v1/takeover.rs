@@ -107,7 +107,7 @@ pub struct ReopenRequest {
 #[derive(Debug, Clone, PartialEq, Eq, Default, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::IntoParams), into_params(parameter_in = Query))]
 #[serde(default)]
-pub struct CarriedParameters {
+pub struct ClientStateParameters {
     /// Resume after this key, which is the last key of the previous page, in hexadecimal.
     pub behind: String,
 }

@@ -106,7 +106,10 @@ fn add_security_schemes(document: &mut Value) {
              instead. On loopback, credentials are optional until the cluster requires them.",
     }});
     document["security"] = json!([{}, {"token": []}]);
-    for (method, path, _) in TABLE.iter().filter(|(_, _, takes)| *takes == RoutePermission::Public) {
+    for (method, path, _) in TABLE
+        .iter()
+        .filter(|(_, _, permission)| *permission == RoutePermission::Public)
+    {
         document["paths"][path][method]["security"] = json!([]);
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use client::{Begun, HttpRequest};
+use client::{HttpRequest, ResponseStart};
 use machine::{ANONYMOUS, BUILT_IN, Digest};
 use serde_json::{Value, json};
 
@@ -216,8 +216,8 @@ async fn state(node: &Secured) -> BTreeMap<String, Value> {
 async fn failure(node: &Secured, principal: &str, request: HttpRequest) -> Option<(u16, String)> {
     let request = node.signed(principal, request);
     match node.http.send_to_for_lines(node.address(), &request).await.unwrap() {
-        Begun::Lines(_) => None,
-        Begun::Whole(response) => Some((response.status, text(&response))),
+        ResponseStart::Lines(_) => None,
+        ResponseStart::Whole(response) => Some((response.status, text(&response))),
     }
 }
 
