@@ -15,6 +15,7 @@ mod dev;
 mod flights;
 mod formats;
 mod gateway;
+mod health;
 mod identifiers;
 mod kafka;
 mod killed;

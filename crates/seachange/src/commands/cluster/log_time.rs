@@ -1,1 +1,0 @@
-//! Superseded by the finding `log_time_ahead`.
