@@ -175,11 +175,11 @@ mod tests {
         expect_test::expect![[r#"
             level 1
 
-            node  binary  knows levels up to
+            node  binary  supports levels up to
             a     0.1.0   1
 
-            Level 2 waits:
-            - a knows levels up to 1
+            Level 2 is blocked:
+            - a supports levels up to 1
             Until then, at level 1:
             - it forgets tables"#]]
         .assert_eq(&text);

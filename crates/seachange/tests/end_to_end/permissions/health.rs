@@ -72,7 +72,15 @@ async fn blockers_quote_rows_only_to_their_readers() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn successor_receives_no_credentials() {
-    let node = Secured::start(&[], &[]).await;
+    let mut node = Secured::start(&[], &[]).await;
+    node.add("cluster", &[]).await;
+    let hand_over = async |step: &Value| {
+        let response = node
+            .send("cluster", request("POST", "/v1/handover", step.to_string()))
+            .await;
+        assert_eq!(response.status, 200, "{}", text(&response));
+        response.json::<Value>().unwrap()
+    };
     let successor = TcpListener::bind("127.0.0.1:0").unwrap();
     let (address, id) = (
         successor.local_addr().unwrap(),
@@ -80,9 +88,9 @@ async fn successor_receives_no_credentials() {
     );
     let mut step =
         json!({"cluster": id, "to": "0000000000000001", "change": 1, "step": "fence", "addresses": [address]});
-    step["fence"] = node.admin("POST", "/v1/handover", &step).await["index"].take();
+    step["fence"] = hand_over(&step).await["index"].take();
     step["step"] = json!("commit");
-    node.admin("POST", "/v1/handover", &step).await;
+    hand_over(&step).await;
 
     let overview = health(&node, ADMIN).await.overview;
     assert_eq!(

@@ -209,7 +209,22 @@ mod tests {
     fn healthy_cluster_is_described_with_notices() {
         let text =
             text(|it| (it.first.level_faults, it.first.log_ahead_ms) = (vec!["it loses tables".into()], 3_600_000));
-        expect![[r#""#]].assert_eq(&text);
+        expect![[r#"
+            cluster c, level 2, term 2, led by n1, 20,000 entries committed
+
+            id  name  role    http         peer          applied  lag  digest  binary
+            1   n1    leader  127.0.0.1:1  127.0.0.1:11  20,000   0    d-1     0.1.0
+            2   n2    voter   127.0.0.1:2  127.0.0.1:12  20,000   0    d-1     0.1.0
+            3   n3    voter   127.0.0.1:3  127.0.0.1:13  20,000   0    d-1     0.1.0
+
+            One more voter may fail.
+
+            Level 2 has these known faults, which remain until the cluster's level is raised:
+            - it loses tables
+
+            Note: log time is 1h ahead of the clocks, because the clocks were once set too far ahead; it runs 10% slower for the next 10h, during which deadlines take longer and events have timestamps in the future; no action is needed except to keep the clocks synchronized (NTP).
+
+            The cluster is healthy."#]].assert_eq(&text);
     }
 
     #[test]
@@ -220,6 +235,20 @@ mod tests {
             it.timer_backlog = TimerBacklog::new(12_000, 6_000);
             it.failed_timers = Some(vec![FailedTimers::new("ledger".into(), 1_000, true)]);
         });
-        expect![[r#""#]].assert_eq(&text);
+        expect![[r#"
+            cluster c, level 2, term 2, led by n1, 20,000 entries committed
+
+            id  name  role         http         peer          applied  lag  digest  binary
+            1   n1    leader       127.0.0.1:1  127.0.0.1:11  20,000   0    d-1     0.1.0
+            2   n2    UNREACHABLE  127.0.0.1:2  127.0.0.1:12  -        -    -       0.1.0
+            3   n3    PARKED       127.0.0.1:3  127.0.0.1:13  20,000   0    d-1     0.1.0
+
+            No voter may fail: the cluster would lose its quorum.
+
+            Timer backlog: 12,000 timers and row expiries are due, the oldest for 6,000 ms.
+
+            Failed timers: more than 1,000 in ledger.
+
+            The cluster is unhealthy: node n2 cannot be reached: connection refused; node n3 is parked: entry 7 has an unknown kind; timers and row expiries run 6 s late, with a backlog of 12,000: if it does not shrink, schedule fewer timers or make their commands cheaper; application ledger has more than 1,000 failed timers: see the errors with `seachange app timers failed ledger`, then deploy a fix, or run `seachange app timers retry` or `cancel`."#]].assert_eq(&text);
     }
 }
