@@ -156,7 +156,7 @@ async fn tls_is_required_and_ca_rotated_under_load() {
         line.ok(&["tls", "require", "--dry-run"])
             .contains("are ready for TLS to be required")
     );
-    assert!(line.ok(&["tls", "require", "--finalize"]).contains("now requires TLS"));
+    assert!(line.ok(&["tls", "require", "--finalize"]).contains("only TLS"));
     let plain = CommandLine::of(&cluster);
     let refused = plain.run(&["status"]);
     assert!(refused.code != 0 && refused.err.contains("TLS"), "{refused:?}");

@@ -108,9 +108,9 @@ fn copy_all(from: &Path, to: &Path) -> anyhow::Result<()> {
         let entry = entry.with_context(copying)?;
         let target = to.join(entry.file_name());
         if entry.file_type().with_context(copying)?.is_dir() {
-            copy_all(&entry.path(), &target)?
+            copy_all(&entry.path(), &target)?;
         } else {
-            drop(std::fs::copy(entry.path(), &target).with_context(copying)?)
+            std::fs::copy(entry.path(), &target).with_context(copying)?;
         }
     }
     Ok(())
