@@ -59,9 +59,9 @@ use tables::get;
 use tables::scan;
 use tables::watch;
 
-/// Seachange runs deterministic applications on a replicated log, and lets you change everything without downtime.
+/// Seachange runs deterministic applications on a replicated log, and upgrades them without downtime
 #[derive(Debug, clap::Parser)]
-#[command(name = "seachange", version, about, after_help = AFTER_HELP, max_term_width = 110)]
+#[command(name = "seachange", version, after_help = AFTER_HELP, max_term_width = 110)]
 pub struct Arguments {
     /// The subcommand to run.
     #[command(subcommand)]

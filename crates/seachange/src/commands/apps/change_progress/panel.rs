@@ -183,7 +183,7 @@ mod tests {
                 "  preparing > ready > [switched] > finalized",
                 "  reverts automatically in 8m 52s, unless confirmed: seachange change confirm 15",
                 "  reverts automatically at the first command on which only the new version traps",
-                "  to revert: seachange change revert 15    to make permanent: seachange change finalize 15",
+                "  revert: seachange change revert 15    make permanent: seachange change finalize 15",
             ]
         );
     }

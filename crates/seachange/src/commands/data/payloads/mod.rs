@@ -284,14 +284,14 @@ mod tests {
         let (_, payloads) = read(format!("{{\"a\":1}}\n\"{long}\"\n{{\"a\":2}}\n").as_bytes());
         assert_eq!(payloads.len(), 3);
         assert!(
-            payloads[1].starts_with("2 ! it exceeds the limit"),
+            payloads[1].starts_with("2 ! it has more than"),
             "{}",
             &payloads[1][..40]
         );
         let (taken_for, payloads) = read(format!("[{{\"a\":1}},\"{long}\",{{\"a\":2}}]").as_bytes());
         assert_eq!((taken_for.as_str(), payloads.len()), ("JSON", 3));
         assert!(
-            payloads[1].starts_with("2 ! it exceeds the limit"),
+            payloads[1].starts_with("2 ! it has more than"),
             "{}",
             &payloads[1][..40]
         );
