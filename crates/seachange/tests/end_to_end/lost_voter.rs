@@ -23,7 +23,7 @@ async fn returning_voter_runs_missed_installation() {
     let error = line.fails(1, &["change", "proceed-without", &change, "c"]);
     assert!(error.contains("is not waiting for any voter"), "{error}");
     let error = line.fails(1, &["change", "proceed-without", &change, "stranger"]);
-    assert!(error.contains("no member \"stranger\""), "{error}");
+    assert!(error.contains("member \"stranger\" does not exist"), "{error}");
     cluster.restart(2).await.unwrap();
     let back = CommandLine::at(cluster.nodes()[2].http().to_owned());
     assert!(back.ok(&["get", "ledger", "accounts", "ada"]).contains("Ada Lovelace"));

@@ -22,7 +22,10 @@ async fn removing_lost_member_restores_health() {
         line.fails(1, &["members", "remove", "stranger"])
             .contains("no member is named")
     );
-    assert!(line.fails(1, &["members", "set", "a,b,d"]).contains("no member \"d\""));
+    assert!(
+        line.fails(1, &["members", "set", "a,b,d"])
+            .contains("member \"d\" does not exist")
+    );
     cluster.kill(2).unwrap();
     assert!(line.ok(&["status"]).contains("No voter may fail"));
     assert!(line.fails(1, &["members", "drain", "b"]).contains("members_degrade"));
