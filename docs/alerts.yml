@@ -8,10 +8,10 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "node {{ $labels.instance }} does not answer"
+          summary: "node {{ $labels.instance }} cannot be scraped"
           runbook: "docs/runbooks/lost-node.md"
 
-      # A node that does not answer says nothing of its cluster, so the last that it said counts.
+      # A node that is down reports no cluster id, so this rule uses the id that it reported last.
       - alert: SeachangeClusterDown
         expr: |
           max by (cluster) (
@@ -21,7 +21,7 @@ groups:
         for: 15s
         labels: {severity: critical}
         annotations:
-          summary: "no node of cluster {{ $labels.cluster }} answers"
+          summary: "no node of cluster {{ $labels.cluster }} can be scraped"
           runbook: "docs/runbooks/no-leader.md"
 
       - alert: SeachangeNoLeader
@@ -32,7 +32,7 @@ groups:
         for: 15s
         labels: {severity: critical}
         annotations:
-          summary: "cluster {{ $labels.cluster }} has no leader that a majority follows: no command is taken"
+          summary: "cluster {{ $labels.cluster }} has no leader with a quorum and accepts no commands"
           runbook: "docs/runbooks/no-leader.md"
 
       - alert: SeachangeCutOff
@@ -40,10 +40,10 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "node {{ $labels.instance }} does not reach a leader that a majority follows"
+          summary: "node {{ $labels.instance }} cannot reach a leader that has a quorum"
           runbook: "docs/runbooks/lost-node.md"
 
-      # Each election begins a new term. A node that has just joined begins with none.
+      # Each election starts a new term. Term 0 is ignored, because a node that has just joined reports it.
       - alert: SeachangeLeaderChanges
         expr: |
           max by (cluster) (
@@ -62,7 +62,7 @@ groups:
           ) > 0
         labels: {severity: critical}
         annotations:
-          summary: "members of cluster {{ $labels.cluster }} that do not hold what the others hold: {{ $value }}"
+          summary: "diverged members in cluster {{ $labels.cluster }}: {{ $value }}"
           runbook: "docs/runbooks/diverged-node.md"
 
       - alert: SeachangeMemberRunsTwice
@@ -72,7 +72,7 @@ groups:
           ) > 0
         labels: {severity: critical}
         annotations:
-          summary: "members of cluster {{ $labels.cluster }} as which two processes run: {{ $value }}"
+          summary: "member ids in cluster {{ $labels.cluster }} that are used by more than one process: {{ $value }}"
           runbook: "docs/runbooks/duplicate-node.md"
 
       - alert: SeachangeClockOff
@@ -80,7 +80,7 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "the clock of {{ $labels.instance }} is {{ $value | humanizeDuration }} from what most voters' clocks show"
+          summary: "the clock of {{ $labels.instance }} differs by {{ $value | humanizeDuration }} from the majority of the voters"
           runbook: "docs/reference/sizing.md#clocks"
 
       - alert: SeachangePeerUnreachable
@@ -88,7 +88,7 @@ groups:
         for: 30s
         labels: {severity: warning}
         annotations:
-          summary: "the leader {{ $labels.instance }} does not reach node {{ $labels.peer }}"
+          summary: "the leader {{ $labels.instance }} cannot reach node {{ $labels.peer }}"
           runbook: "docs/runbooks/lost-node.md"
 
       - alert: SeachangePeerLags
@@ -96,7 +96,7 @@ groups:
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: "the log of node {{ $labels.peer }} lacks {{ $value }} entries"
+          summary: "the log of node {{ $labels.peer }} lags by {{ $value }} entries"
           runbook: "docs/runbooks/slow-node.md"
 
       - alert: SeachangeParked
@@ -104,7 +104,7 @@ groups:
         for: 30s
         labels: {severity: critical}
         annotations:
-          summary: "node {{ $labels.instance }} is parked: it applies nothing"
+          summary: "node {{ $labels.instance }} is parked and has stopped applying entries"
           runbook: "docs/runbooks/parked-node.md"
 
       - alert: SeachangeNotReady
@@ -120,7 +120,7 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "node {{ $labels.instance }} is {{ $value }} entries behind in applying"
+          summary: "node {{ $labels.instance }} has {{ $value }} committed entries that are not yet applied"
           runbook: "docs/runbooks/slow-node.md"
 
       - alert: SeachangeFsyncSlow
@@ -143,14 +143,14 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} refuses requests because too much waits"
+          summary: "{{ $labels.instance }} is overloaded and is rejecting requests"
           runbook: "docs/runbooks/overload.md"
 
       - alert: SeachangeConnectionsFull
         expr: increase(seachange_connections_late_total[5m]) > 0
         labels: {severity: warning}
         annotations:
-          summary: "all places for connections of {{ $labels.instance }} were taken"
+          summary: "{{ $labels.instance }} reached its connection limit"
           runbook: "docs/runbooks/overload.md"
 
       - alert: SeachangeCommandsRefused
@@ -161,7 +161,7 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} takes no commands, or does not know what became of them: {{ $labels.reason }}"
+          summary: "commands at {{ $labels.instance }} are rejected or have an unknown outcome: {{ $labels.reason }}"
           runbook: "docs/runbooks/no-leader.md"
 
       - alert: SeachangeDiskShort
@@ -169,7 +169,7 @@ groups:
         for: 30s
         labels: {severity: critical}
         annotations:
-          summary: "the disk of {{ $labels.instance }} has less room than the reserve: as the leader it takes no commands"
+          summary: "free disk space on {{ $labels.instance }} is below the reserve; as the leader, it rejects commands"
           runbook: "docs/runbooks/full-disk.md"
 
       - alert: SeachangeCheckpointFailed
@@ -192,7 +192,7 @@ groups:
         for: 30m
         labels: {severity: warning}
         annotations:
-          summary: "at this rate the disk of {{ $labels.instance }} is full within a day"
+          summary: "the disk of {{ $labels.instance }} is projected to fill within a day"
           runbook: "docs/runbooks/full-disk.md"
 
       - alert: SeachangeFilesRunOut
@@ -200,7 +200,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} has {{ $value | humanizePercentage }} of its files open"
+          summary: "{{ $labels.instance }} is using {{ $value | humanizePercentage }} of its file descriptor limit"
           runbook: "docs/reference/sizing.md#open-files"
 
       - alert: SeachangeCertificateExpires
@@ -214,7 +214,7 @@ groups:
         expr: increase(seachange_command_failures_total{code=~"application_trapped|fuel_exhausted|depth_exhausted|application_misuse"}[5m]) > 0
         labels: {severity: warning}
         annotations:
-          summary: "commands end in {{ $labels.code }} ({{ $labels.instance }})"
+          summary: "commands are failing with {{ $labels.code }} ({{ $labels.instance }})"
           runbook: "docs/runbooks/application-traps.md"
 
       - alert: SeachangeFewVoters
@@ -225,19 +225,19 @@ groups:
         for: 10m
         labels: {severity: info}
         annotations:
-          summary: "voters of cluster {{ $labels.cluster }}: {{ $value }}; fewer than three do not outlive the loss of one"
+          summary: "voters in cluster {{ $labels.cluster }}: {{ $value }}; at least three are needed to tolerate a failure"
           runbook: "docs/guides/deployment.md#three-node-cluster"
 
       - alert: SeachangeLogLinesDropped
         expr: increase(seachange_log_lines_dropped_total[10m]) > 0
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }} could not write {{ $value }} lines of its log: nobody takes its standard error"
+          summary: "{{ $labels.instance }} dropped {{ $value }} log lines because its standard error is not being read"
           runbook: "docs/guides/logging-and-tracing.md#dropped-log-lines"
 
       - alert: SeachangeScanFailed
         expr: increase(seachange_scans_total{result="failed"}[2h]) > 0
         labels: {severity: warning}
         annotations:
-          summary: "a scan of the disk of {{ $labels.instance }} did not end well"
+          summary: "an integrity scan of the disk of {{ $labels.instance }} failed"
           runbook: "docs/runbooks/damaged-node.md"

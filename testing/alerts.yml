@@ -1,9 +1,9 @@
-# docs/alerts.yml on made-up measures: `cargo xtask alerts`, or promtool test rules testing/alerts.yml.
-# Two clusters share a Prometheus: aa, which is ill, and bb, which is well and must neither hide that nor be named.
+# Tests docs/alerts.yml with synthetic metrics. Run `cargo xtask alerts` or `promtool test rules testing/alerts.yml`.
+# Two clusters share a Prometheus server. The healthy cluster, bb, must neither mask aa's faults nor be blamed for them.
 rule_files: [../docs/alerts.yml]
 evaluation_interval: 15s
 tests:
-  - name: a majority is gone, and what is left does not reach a leader
+  - name: quorum is lost and the remaining node has no leader
     interval: 15s
     input_series:
       - {series: 'seachange_node_info{job="seachange", instance="a:1", cluster="aa"}', values: '1x40'}
@@ -17,17 +17,17 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, cluster: aa}
             exp_annotations:
-              summary: "cluster aa has no leader that a majority follows: no command is taken"
+              summary: "cluster aa has no leader with a quorum and accepts no commands"
               runbook: "docs/runbooks/no-leader.md"
       - eval_time: 4m
         alertname: SeachangeCutOff
         exp_alerts:
           - exp_labels: {severity: warning, job: seachange, instance: "a:1"}
             exp_annotations:
-              summary: "node a:1 does not reach a leader that a majority follows"
+              summary: "node a:1 cannot reach a leader that has a quorum"
               runbook: "docs/runbooks/lost-node.md"
 
-  - name: one node is cut off from a cluster that goes on
+  - name: one node is isolated from a healthy cluster
     interval: 15s
     input_series:
       - {series: 'seachange_node_info{job="seachange", instance="a:1", cluster="aa"}', values: '1x40'}
@@ -37,7 +37,7 @@ tests:
     alert_rule_test:
       - {eval_time: 5m, alertname: SeachangeNoLeader, exp_alerts: []}
 
-  - name: all nodes of a cluster are down, one of which was of another before
+  - name: all nodes of a cluster are down, and one previously belonged to another cluster
     interval: 15s
     input_series:
       - {series: 'up{job="seachange", instance="a:1"}', values: '1x19 0x60'}
@@ -54,17 +54,17 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, cluster: aa}
             exp_annotations:
-              summary: "no node of cluster aa answers"
+              summary: "no node of cluster aa can be scraped"
               runbook: "docs/runbooks/no-leader.md"
       - eval_time: 15m
         alertname: SeachangeNodeDown
         exp_alerts:
           - exp_labels: {severity: warning, job: seachange, instance: "a:1"}
-            exp_annotations: {summary: "node a:1 does not answer", runbook: "docs/runbooks/lost-node.md"}
+            exp_annotations: {summary: "node a:1 cannot be scraped", runbook: "docs/runbooks/lost-node.md"}
           - exp_labels: {severity: warning, job: seachange, instance: "a:2"}
-            exp_annotations: {summary: "node a:2 does not answer", runbook: "docs/runbooks/lost-node.md"}
+            exp_annotations: {summary: "node a:2 cannot be scraped", runbook: "docs/runbooks/lost-node.md"}
 
-  - name: elections again and again; a node that joins is none
+  - name: frequent elections alert, but a joining node does not
     interval: 15s
     input_series:
       - {series: 'seachange_node_info{job="seachange", instance="a:1", cluster="aa"}', values: '1x80'}
@@ -82,7 +82,7 @@ tests:
               summary: "cluster aa held 40 elections in ten minutes"
               runbook: "docs/runbooks/slow-node.md"
 
-  - name: replicas that differ, a member that runs twice, a wrong clock, a log that nobody takes, too many connections
+  - name: diverged replicas, a duplicate member, clock skew, dropped log lines and the connection limit
     interval: 15s
     input_series:
       - {series: 'seachange_node_info{job="seachange", instance="a:1", cluster="aa"}', values: '1x40'}
@@ -106,7 +106,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, cluster: aa}
             exp_annotations:
-              summary: "members of cluster aa that do not hold what the others hold: 1"
+              summary: "diverged members in cluster aa: 1"
               runbook: "docs/runbooks/diverged-node.md"
       - {eval_time: 1m, alertname: SeachangeMemberRunsTwice, exp_alerts: []}
       - eval_time: 4m
@@ -114,31 +114,31 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, cluster: bb}
             exp_annotations:
-              summary: "members of cluster bb as which two processes run: 1"
+              summary: "member ids in cluster bb that are used by more than one process: 1"
               runbook: "docs/runbooks/duplicate-node.md"
       - eval_time: 4m
         alertname: SeachangeConnectionsFull
         exp_alerts:
           - exp_labels: {severity: warning, job: seachange, instance: "a:1"}
             exp_annotations:
-              summary: "all places for connections of a:1 were taken"
+              summary: "a:1 reached its connection limit"
               runbook: "docs/runbooks/overload.md"
       - eval_time: 4m
         alertname: SeachangeClockOff
         exp_alerts:
           - exp_labels: {severity: warning, job: seachange, instance: "a:2"}
             exp_annotations:
-              summary: "the clock of a:2 is 1h 0m 0s from what most voters' clocks show"
+              summary: "the clock of a:2 differs by 1h 0m 0s from the majority of the voters"
               runbook: "docs/reference/sizing.md#clocks"
       - eval_time: 10m
         alertname: SeachangeLogLinesDropped
         exp_alerts:
           - exp_labels: {severity: warning, job: seachange, instance: "a:1"}
             exp_annotations:
-              summary: "a:1 could not write 8 lines of its log: nobody takes its standard error"
+              summary: "a:1 dropped 8 log lines because its standard error is not being read"
               runbook: "docs/guides/logging-and-tracing.md#dropped-log-lines"
 
-  - name: a disk that fills, until commands are refused
+  - name: a disk fills until commands are rejected
     interval: 15s
     input_series:
       - {series: 'seachange_disk_free_bytes{job="seachange", instance="a:1"}', values: '1000-1x2000'}
@@ -159,21 +159,21 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical, job: seachange, instance: "a:1"}
             exp_annotations:
-              summary: "the disk of a:1 has less room than the reserve: as the leader it takes no commands"
+              summary: "free disk space on a:1 is below the reserve; as the leader, it rejects commands"
               runbook: "docs/runbooks/full-disk.md"
       - eval_time: 5m
         alertname: SeachangeCommandsRefused
         exp_alerts:
           - exp_labels: {severity: critical, job: seachange, instance: "a:1", reason: disk_full}
             exp_annotations:
-              summary: "a:1 takes no commands, or does not know what became of them: disk_full"
+              summary: "commands at a:1 are rejected or have an unknown outcome: disk_full"
               runbook: "docs/runbooks/no-leader.md"
       - eval_time: 5m
         alertname: SeachangeOverloaded
         exp_alerts:
           - exp_labels: {severity: warning, job: seachange, instance: "b:1", reason: overloaded}
             exp_annotations:
-              summary: "b:1 refuses requests because too much waits"
+              summary: "b:1 is overloaded and is rejecting requests"
               runbook: "docs/runbooks/overload.md"
       - eval_time: 5m
         alertname: SeachangeCheckpointFailed
@@ -194,10 +194,10 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: seachange, instance: "a:1"}
             exp_annotations:
-              summary: "at this rate the disk of a:1 is full within a day"
+              summary: "the disk of a:1 is projected to fill within a day"
               runbook: "docs/runbooks/full-disk.md"
 
-  - name: nodes that are away, parked, behind or slow
+  - name: unreachable, parked, lagging and slow nodes
     interval: 15s
     input_series:
       - {series: 'seachange_raft_is_leader{job="seachange", instance="a:1"}', values: '1x80'}
@@ -227,21 +227,21 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: seachange, instance: "a:1", peer: "3"}
             exp_annotations:
-              summary: "the leader a:1 does not reach node 3"
+              summary: "the leader a:1 cannot reach node 3"
               runbook: "docs/runbooks/lost-node.md"
       - eval_time: 10m
         alertname: SeachangePeerLags
         exp_alerts:
           - exp_labels: {severity: warning, job: seachange, instance: "a:1", peer: "3"}
             exp_annotations:
-              summary: "the log of node 3 lacks 20000 entries"
+              summary: "the log of node 3 lags by 20000 entries"
               runbook: "docs/runbooks/slow-node.md"
       - eval_time: 10m
         alertname: SeachangeParked
         exp_alerts:
           - exp_labels: {severity: critical, job: seachange, instance: "a:2"}
             exp_annotations:
-              summary: "node a:2 is parked: it applies nothing"
+              summary: "node a:2 is parked and has stopped applying entries"
               runbook: "docs/runbooks/parked-node.md"
       - eval_time: 10m
         alertname: SeachangeNotReady
@@ -255,7 +255,7 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: seachange, instance: "a:2"}
             exp_annotations:
-              summary: "node a:2 is 5000 entries behind in applying"
+              summary: "node a:2 has 5000 committed entries that are not yet applied"
               runbook: "docs/runbooks/slow-node.md"
       - eval_time: 15m
         alertname: SeachangeFsyncSlow
@@ -276,24 +276,24 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: seachange, instance: "a:2", result: failed}
             exp_annotations:
-              summary: "a scan of the disk of a:2 did not end well"
+              summary: "an integrity scan of the disk of a:2 failed"
               runbook: "docs/runbooks/damaged-node.md"
       - eval_time: 10m
         alertname: SeachangeApplicationTraps
         exp_alerts:
           - exp_labels: {severity: warning, job: seachange, instance: "a:1", code: application_trapped}
             exp_annotations:
-              summary: "commands end in application_trapped (a:1)"
+              summary: "commands are failing with application_trapped (a:1)"
               runbook: "docs/runbooks/application-traps.md"
       - eval_time: 10m
         alertname: SeachangeFilesRunOut
         exp_alerts:
           - exp_labels: {severity: warning, job: seachange, instance: "a:1"}
             exp_annotations:
-              summary: "a:1 has 90% of its files open"
+              summary: "a:1 is using 90% of its file descriptor limit"
               runbook: "docs/reference/sizing.md#open-files"
 
-  - name: a certificate that expires
+  - name: expiring certificate
     interval: 1m
     input_series:
       - {series: 'seachange_certificate_expires_seconds{job="seachange", instance="a:1"}', values: '864600x20'}
@@ -320,5 +320,5 @@ tests:
         exp_alerts:
           - exp_labels: {severity: info, cluster: aa}
             exp_annotations:
-              summary: "voters of cluster aa: 1; fewer than three do not outlive the loss of one"
+              summary: "voters in cluster aa: 1; at least three are needed to tolerate a failure"
               runbook: "docs/guides/deployment.md#three-node-cluster"
