@@ -1,4 +1,4 @@
-// Counts by name: the payload of `count` and of the query `value` is a JSON text, such as "clicks".
+// Counts by name: the payload of `count` and of the query `value` is a JSON string, such as "clicks".
 typedef unsigned char u8;
 typedef unsigned int u32;
 typedef unsigned long long u64;
@@ -21,7 +21,7 @@ static u64 refuse(void) {
     return answer(reason, sizeof reason - 1);
 }
 
-// Reads the number under the payload's name and adds `by` to it; the new digits are in `output` from 1 on.
+// Reads the count for the payload's name and adds `by` to it. Writes the new digits to `output`, from offset 1.
 static u32 add(const u8 *key, u32 key_len, u64 by) {
     u8 digits[20];
     long long len = get("counters", 8, key, key_len, digits, sizeof digits);

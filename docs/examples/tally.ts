@@ -1,4 +1,4 @@
-// Counts by name: the payload of `count` and of the query `value` is a JSON text, such as "clicks".
+// Counts by name: the payload of `count` and of the query `value` is a JSON string, such as "clicks".
 // @ts-ignore: decorator
 @external("app_1", "get")
 declare function get(table: usize, tableLen: u32, key: usize, keyLen: u32, out: usize, capacity: u32): i64;
@@ -20,14 +20,14 @@ export function buffer(length: u32): usize {
   return input;
 }
 
-// `status` 0: done, 1: refused.
+// `status` is 0 for success and 1 for a refusal.
 function answer(status: string, text: string): u64 {
   const bytes = String.UTF8.encode(status + text);
   return (changetype<usize>(bytes) as u64) << 32 | bytes.byteLength;
 }
 const DONE = "\0", REFUSED = "\x01";
 
-// The number under the name in a payload, or -1 if the payload is no name.
+// Returns the count for the name in a payload, or -1 if the payload is not a name.
 function read(key: usize, len: u32): i64 {
   const found = get(changetype<usize>(COUNTERS), 8, key, len, changetype<usize>(DOCUMENT), 20);
   return found < 0 ? 0 : I64.parseInt(String.UTF8.decodeUnsafe(changetype<usize>(DOCUMENT), found as usize));
