@@ -163,7 +163,7 @@ async fn key_files_are_parsed_and_reloaded() {
         (String::new(), "openid-configuration"),
         (
             json!({"keys": [{"kty": "oct", "k": "c2VjcmV0"}]}).to_string(),
-            "holds no public key",
+            "public key for verifying JWTs",
         ),
     ] {
         let error = fixture.open(&text).unwrap_err().to_string();

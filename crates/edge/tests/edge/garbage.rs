@@ -53,7 +53,8 @@ async fn incomplete_request_times_out() {
         ..EdgeOptions::default()
     };
     let served = serve_with(Fake::leading(), options).await;
-    assert!(send_raw(&served, b"GE").await.contains("timed out"));
+    let answer = send_raw(&served, b"GE").await;
+    assert!(answer.contains(r#""code":"malformed""#), "{answer}");
     send_raw(&served, b"GET /v1/status HTTP/1.1\r\nhost:").await;
     assert_eq!(send_raw(&served, MAGIC).await, "");
     let head = b"POST /v1/apps/ledger/commands/transfer HTTP/1.1\r\ncontent-length: 9\r\n\r\n{";

@@ -30,12 +30,9 @@ async fn raise(served: &TestEdge, asked: serde_json::Value) -> TestResponse {
 async fn dry_run_validates_raise_without_writing() {
     for dry_run in [true, false] {
         let served = serve_with_peer_level(1).await;
-        for (without, why) in [
-            (vec![], "b runs a binary that knows levels up to 1"),
-            (vec!["b"], "no majority"),
-        ] {
+        for (without, why) in [(vec![], "level raise --without b"), (vec!["b"], "no quorum")] {
             let answer = raise(&served, json!({"without": without, "dry_run": dry_run})).await;
-            assert_eq!(answer.status, 409);
+            assert_eq!(answer.problem(), (409, "change_refused".into()));
             assert!(answer.text().contains(why), "{}", answer.text());
         }
         assert_eq!(served.fake.state.lock().bodies, []);
@@ -58,6 +55,6 @@ async fn hold_fails_if_any_member_fails() {
     let decisions = [Ok(Decision::Done { index: Index(11) }), Ok(refused)];
     served.fake.state.lock().decisions.extend(decisions);
     let answer = served.http.post("/v1/level/hold", "").await;
-    assert_eq!(answer.status, 409);
+    assert_eq!(answer.problem(), (409, "change_refused".into()));
     assert!(answer.text().contains("its name is too long"), "{}", answer.text());
 }

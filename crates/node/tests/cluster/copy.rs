@@ -250,9 +250,9 @@ async fn malformed_copy_data_is_rejected() {
     let mut flipped = page.to_vec();
     flipped[8] ^= 1;
     for (wrong, why) in [
-        (Bytes::new(), "gave no entry 1"),
+        (Bytes::new(), "did not send entry 1"),
         (flipped.into(), "checksum"),
-        (behind, "entry 2 came where entry 1"),
+        (behind, "entry 2, but expected entry 1"),
         (page.slice(1..), "damaged at byte 0"),
     ] {
         let error = log
