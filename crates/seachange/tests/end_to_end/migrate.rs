@@ -43,7 +43,7 @@ async fn migration_copies_then_follows_across_leader_change() {
     assert!(done.contains("done") && done.contains("2,500 read"), "{done}");
     let again = target.ok(&start);
     assert!(
-        again.contains("2,500 read, as of entry"),
+        again.contains("2,500 read, as of source entry"),
         "nothing should have been written: {again}"
     );
 

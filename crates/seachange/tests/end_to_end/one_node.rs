@@ -280,10 +280,10 @@ async fn version_is_rehearsed_before_switch() {
     let dry_run = line.ok(&[&request[..], &["--dry-run"]].concat());
     let tried = "version 2 is rehearsed on each command that version 1 applies, on the leader, which is the only node";
     assert!(dry_run.contains(tried), "{dry_run}");
-    let unfit = line.run(&[&request[..], &["--expect-difference", "replies"]].concat());
+    let invalid = line.run(&[&request[..], &["--expect-difference", "replies"]].concat());
     assert!(
-        unfit.code == 2 && unfit.err.contains("is not a valid expected difference"),
-        "{unfit:?}"
+        invalid.code == 2 && invalid.err.contains("--expect-difference"),
+        "{invalid:?}"
     );
 
     // The new version charges a fee, which was not declared as an expected difference.
@@ -344,12 +344,9 @@ async fn version_is_rehearsed_before_switch() {
     );
     let shown = line.ok(&["app", "show", "ledger", "--json"]);
     assert!(shown.contains("has(\\\"old\\\") == false"), "{shown}");
-    let unfit = with_differences("[[expected_differences]]\nat = \"replies\"");
-    let refused = line.fails(6, &["app", "upgrade", "ledger", &unfit.path().display().to_string()]);
-    assert!(
-        refused.contains("\"replies\" is not a valid expected difference"),
-        "{refused}"
-    );
+    let invalid = with_differences("[[expected_differences]]\nat = \"replies\"");
+    let refused = line.fails(6, &["app", "upgrade", "ledger", &invalid.path().display().to_string()]);
+    assert!(refused.contains("invalid expected difference \"replies\""), "{refused}");
     assert_eq!(transfer(&line, 1)["fee"], 1);
     cluster.stop().await;
 }
