@@ -47,9 +47,9 @@ pub enum Unreachable {
     /// Another node responded.
     #[error("its address is used by node {name} of cluster {cluster}")]
     OtherNode {
-        /// That node's name.
+        /// The name of the responding node.
         name: String,
-        /// That node's cluster id.
+        /// The cluster id of the responding node.
         cluster: String,
     },
 }

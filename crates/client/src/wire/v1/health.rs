@@ -275,7 +275,7 @@ pub struct Readiness {
     #[serde(flatten)]
     pub health: Health,
     /// The kind of failure: `no_leader`, `member_parked`, `member_lagging` or `member_not_ready`. It is `no_leader` only if
-    /// the node has no problem of its own.
+    /// the node has no other problem.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub code: Option<HealthCode>,
 }
