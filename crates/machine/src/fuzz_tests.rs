@@ -164,7 +164,7 @@ fn session() -> Vec<u8> {
         sessions.remember(&claim, Some(hash), Reply { index, outcome });
     }
     let (_, row) = sessions.take_dirty().remove(0);
-    row.expect("it is open")
+    row.expect("expected an open session")
 }
 
 proptest! {

@@ -67,7 +67,7 @@ impl Machine {
             Body::AssignVerification(assign) => change::assign(self.catalog_mut(), index, time, assign),
             Body::Verified(said) => change::record_verification(self.catalog_mut(), index, time, said),
             Body::SkipEntry(skip) => self.skip_decided(index, &skip)?,
-            Body::SteerConversion(steer) => conversion::control(self.catalog_mut(), index, &steer),
+            Body::SteerConversion(control) => conversion::control(self.catalog_mut(), index, &control),
             Body::RemoveApplication(remove) => self.remove_application(index, remove),
             Body::PurgeApplication(purge) => self.purge_application(index, &purge, world)?,
             Body::PurgeTable(purge) => self.purge_table(index, &purge, world)?,

@@ -227,7 +227,7 @@ mod tests {
         let replies = machine
             .skip(Index(7), &payload, (Index(9), &decision(7)), LEVEL_MAX)
             .map(outcomes);
-        let replies = replies.expect("it is passed by");
+        let replies = replies.expect("the entry should be skipped");
         assert!(replies.len() == 2 && replies.iter().all(is_skipped), "{replies:?}");
         assert_eq!((machine.applied(), machine.time()), (Index(7), TimeMs(2000)));
         let claim = IdempotencyKey {
@@ -250,7 +250,7 @@ mod tests {
         let digest = |claims: &[Option<u64>], by: u64| {
             let mut machine = machine();
             let skipped = machine.skip(Index(7), &entry(claims), (Index(by), &decision(7)), LEVEL_MAX);
-            skipped.expect("it is passed by");
+            skipped.expect("the entry should be skipped");
             machine.digest()
         };
         assert_eq!(digest(&[None], 9), digest(&[None], 9));
@@ -280,7 +280,7 @@ mod tests {
     fn skip_decision_detects_divergence() {
         let mut machine = machine();
         let skipped = machine.skip(Index(7), &entry(&[None]), (Index(9), &decision(7)), LEVEL_MAX);
-        skipped.expect("it is passed by");
+        skipped.expect("the entry should be skipped");
         let done = Decision::Done { index: Index(9) };
         assert_eq!(machine.skip_decided(Index(9), &decision(7)), Ok(done));
         let ahead = machine.skip_decided(Index(9), &decision(9));

@@ -45,6 +45,7 @@ variants!(Break {
     3 Stream { stream, before, after },
 });
 
+/// The text is stored in change history, so it is frozen. Show it with [`crate::translate`].
 impl fmt::Display for Break {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -145,17 +146,17 @@ pub fn tables_dropped<'c>(
 /// Returns the name and payload version of every command that clients can send now, but not after the planned upgrade.
 #[must_use]
 pub fn dropped<'c>(catalog: &'c Catalog, plan: &PlanApplication, safeguards: &Safeguards) -> Vec<(&'c str, u16)> {
-    let Some(in_force) = active_manifest(catalog, plan) else {
+    let Some(active) = active_manifest(catalog, plan) else {
         return Vec::new();
     };
     let nothing = Contract::default();
     let after = safeguards.contract.as_deref().unwrap_or(&nothing);
-    let before = catalog.contract(&in_force.application, in_force.version);
+    let before = catalog.contract(&active.application, active.version);
     let becomes_internal =
         |name: &str| after.internal.contains(name) && !before.unwrap_or(&nothing).internal.contains(name);
     let taken =
         |name: &str, version: u16| after.upcasts_of(&plan.manifest, name, version).is_some() && !becomes_internal(name);
-    let as_they_are = in_force
+    let as_they_are = active
         .commands
         .iter()
         .flat_map(|command| command.versions.iter().map(|version| (command.name.as_str(), *version)));

@@ -251,14 +251,14 @@ fn check_newer(catalog: &Catalog, plan: &PlanApplication, _: &Safeguards) -> Res
     let manifest = &plan.manifest;
     let name = &manifest.application;
     let application = catalog.applications.get(name);
-    let Some(in_force) = application.and_then(|application| application.active) else {
+    let Some(active) = application.and_then(|application| application.active) else {
         return Ok(());
     };
-    if manifest.version > in_force {
+    if manifest.version > active {
         return Ok(());
     }
     let reason = format!(
-        "{name} is at version {in_force}: a new version must have a higher number (to roll back, revert the change \
+        "{name} is at version {active}: a new version must have a higher number (to roll back, revert the change \
          that activated it)"
     );
     Err(refused("version_not_newer", reason))

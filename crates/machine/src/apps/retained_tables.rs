@@ -192,9 +192,9 @@ impl Machine {
 /// Returns the message that explains why a table cannot be purged.
 fn not_kept(catalog: &Catalog, purge: &PurgeTable) -> String {
     let PurgeTable { application, table } = purge;
-    let in_force = catalog.active_version(application).map(|version| &version.manifest);
+    let active = catalog.active_version(application).map(|version| &version.manifest);
     let others: Vec<&str> = catalog.kept_tables(application).map(|(name, _)| name).collect();
-    match in_force {
+    match active {
         Some(manifest) if manifest.table(table).is_some() => format!(
             "version {} of {application} uses table {table}: a table can be purged only if the active version does \
              not declare it",

@@ -265,6 +265,7 @@ impl RevertCause {
     }
 }
 
+/// The text is stored in change history, so it is frozen. Show it with [`crate::translate`].
 impl fmt::Display for RevertCause {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {

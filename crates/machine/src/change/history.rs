@@ -1,5 +1,5 @@
 //! The history of changes. Events are stored as data, except at level 1, which stores the text that `Display` produces.
-//! That text is therefore frozen (`history.txt`). To show an event, use [`ChangeEvent::message`].
+//! The wording is therefore frozen (`history.txt`). To show an event, use [`ChangeEvent::message`].
 
 use std::fmt;
 
@@ -972,19 +972,24 @@ mod tests {
         let mut codes = BTreeSet::new();
         for what in one_of_each() {
             codes.insert(what.code());
-            let (told, kept) = [&old, &new]
+            let (message, kept) = [&old, &new]
                 .map(|catalog| catalog.event((Index(9), TimeMs(5)), what.clone(), "so it was asked"))
                 .into();
-            assert_eq!(told.to_string(), kept.to_string());
-            assert_eq!(told.what, ChangeEventKind::Told { text: told.to_string() });
+            assert_eq!(message.to_string(), kept.to_string());
+            assert_eq!(
+                message.what,
+                ChangeEventKind::Told {
+                    text: message.to_string()
+                }
+            );
             assert_eq!(kept.what, what);
-            for (event, level) in [(told, Level(1)), (kept.clone(), Level(2))] {
+            for (event, level) in [(message, Level(1)), (kept.clone(), Level(2))] {
                 let mut bytes = Vec::new();
                 encode(std::slice::from_ref(&event), level, &mut bytes);
                 assert_eq!(decode(&mut Reader::new(&bytes), level), Ok(vec![event]));
             }
         }
-        assert_eq!(codes.len(), 22, "each has a name of its own");
+        assert_eq!(codes.len(), 22, "each event has a distinct code");
     }
 
     #[test]

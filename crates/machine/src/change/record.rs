@@ -89,7 +89,7 @@ impl fmt::Display for Subject {
                 )
             }
             Subject::Takeover(takeover) => write!(formatter, "the clients of cluster {:016x}", takeover.plan.cluster.0),
-            Subject::Security(securing) => formatter.write_str(&crate::translate(&securing.to_string())),
+            Subject::Security(security_change) => formatter.write_str(&crate::translate(&security_change.to_string())),
         }
     }
 }
@@ -292,9 +292,9 @@ pub(crate) fn encode_others(changes: &BTreeMap<ChangeId, Change>, level: Level, 
                 out.push(5);
                 takeover.encode(out);
             }
-            Subject::Security(securing) => {
+            Subject::Security(security_change) => {
                 out.push(6);
-                securing.encode(out);
+                security_change.encode(out);
             }
         }
         change.stage.encode(out);

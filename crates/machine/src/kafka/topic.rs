@@ -161,9 +161,9 @@ fn check_new(catalog: &Catalog, name: &str) -> Result<(), Decision> {
         return Err(refused("topic_exists", format!("topic {name} already exists")));
     }
     if !Topic::is_name(name) || name.ends_with(COMMANDS) || name.ends_with(REPLIES) {
-        let most = limits::TOPIC_NAME_BYTES_MAX;
+        let max = limits::TOPIC_NAME_BYTES_MAX;
         let reason = format!(
-            "invalid topic name {name:?}: use 1 to {most} characters from A-Z a-z 0-9 . _ -, not ending in {COMMANDS} \
+            "invalid topic name {name:?}: use 1 to {max} characters from A-Z a-z 0-9 . _ -, not ending in {COMMANDS} \
              or {REPLIES}"
         );
         return Err(refused("topic_invalid", reason));
@@ -178,15 +178,15 @@ fn altered(
     configs: &BTreeMap<String, Option<String>>,
 ) -> Result<Topic, Decision> {
     if let Some(wanted) = partitions {
-        let (has, most) = (topic.partitions, limits::PARTITIONS_MAX);
-        let free = most.saturating_sub(catalog.topics.values().map(|topic| topic.partitions).sum());
+        let (has, max) = (topic.partitions, limits::PARTITIONS_MAX);
+        let free = max.saturating_sub(catalog.topics.values().map(|topic| topic.partitions).sum());
         if wanted <= has {
             let reason = format!("the partition count can only be increased: request more than {has}");
             return Err(refused("topic_partitions_invalid", reason));
         }
         if wanted - has > free {
             let reason = format!(
-                "the cluster is limited to {most} partitions, of which {free} are available: request fewer, or delete \
+                "the cluster is limited to {max} partitions, of which {free} are available: request fewer, or delete \
                  a topic"
             );
             return Err(refused("topic_partitions_invalid", reason));

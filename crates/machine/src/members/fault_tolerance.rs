@@ -277,20 +277,20 @@ mod tests {
             for after in all.iter().filter(|voters| !voters.is_empty()) {
                 let groups = [before, after];
                 for alive in &all {
-                    let told = may_fail(groups, |node| alive.contains(&node));
+                    let message = may_fail(groups, |node| alive.contains(&node));
                     let survives = |alive: &BTreeSet<NodeId>| groups.iter().all(|group| has_majority(group, alive));
                     let worst = |failures: usize| {
                         let left = all.iter().filter(|left| left.is_subset(alive));
                         left.filter(|left| left.len() + failures == alive.len()).all(survives)
                     };
-                    match told {
+                    match message {
                         None => assert!(!survives(alive), "{before:?} {after:?} {alive:?}"),
-                        Some(told) => {
-                            let told = told as usize;
-                            assert!(worst(told), "{before:?} {after:?} {alive:?}: {told} is too much");
+                        Some(message) => {
+                            let message = message as usize;
+                            assert!(worst(message), "{before:?} {after:?} {alive:?}: {message} is too high");
                             assert!(
-                                told >= alive.len() || !worst(told + 1),
-                                "{before:?} {after:?} {alive:?}: {told} is too little"
+                                message >= alive.len() || !worst(message + 1),
+                                "{before:?} {after:?} {alive:?}: {message} is too low"
                             );
                         }
                     }
@@ -327,22 +327,25 @@ mod tests {
 
     #[test]
     fn even_voters_and_two_zones_cause_warnings() {
-        let told = |voters, zones: &[&str]| {
-            let outlook = FaultTolerance::of(&catalog(voters, zones), None, |_| true);
-            assert_eq!(FaultTolerance::from_bytes(&outlook.to_bytes()).as_ref(), Ok(&outlook));
-            let texts = outlook
+        let message = |voters, zones: &[&str]| {
+            let tolerance = FaultTolerance::of(&catalog(voters, zones), None, |_| true);
+            assert_eq!(
+                FaultTolerance::from_bytes(&tolerance.to_bytes()).as_ref(),
+                Ok(&tolerance)
+            );
+            let texts = tolerance
                 .cautions
                 .iter()
                 .map(|caution| caution.to_string().split(':').next().unwrap_or("").to_owned());
             texts.collect::<Vec<_>>().join("; ")
         };
-        assert_eq!(told(3, &[]), "");
-        assert_eq!(told(3, &["x", "y", "z"]), "");
+        assert_eq!(message(3, &[]), "");
+        assert_eq!(message(3, &["x", "y", "z"]), "");
         assert_eq!(
-            told(3, &["x", "y", "x"]),
+            message(3, &["x", "y", "x"]),
             "if zone x is lost, the remaining voters have no quorum"
         );
-        assert_eq!(told(4, &[]), "the number of voters is even");
+        assert_eq!(message(4, &[]), "the number of voters is even");
         let halves = FaultTolerance::of(&catalog(4, &["x", "y", "x", "y"]), None, |_| true).cautions;
         assert!(
             halves[0]
@@ -365,10 +368,10 @@ mod tests {
                 beside: super::super::MembershipOptions { way, ..plan.beside },
                 ..plan
             };
-            let outlook = FaultTolerance::of(&catalog(3, &[]), Some(&plan), |node| node != NodeId(3));
+            let tolerance = FaultTolerance::of(&catalog(3, &[]), Some(&plan), |node| node != NodeId(3));
             (
-                outlook.steps.iter().map(|step| step.may_fail).collect::<Vec<_>>(),
-                outlook.least(),
+                tolerance.steps.iter().map(|step| step.may_fail).collect::<Vec<_>>(),
+                tolerance.least(),
             )
         };
         assert_eq!(plan(&[1, 2, 4], Way::Joint), (vec![Some(0), Some(0), Some(1)], Some(0)));

@@ -32,12 +32,12 @@ pub(super) fn check(catalog: &Catalog, plan: &PlanMigration) -> Result<(), Strin
     // In an import, a client sends the rows, so there is no source cluster.
     let is_sent = *cluster == ClusterId(0) && from.is_empty();
     if from.is_empty() != is_sent || from.len() > limits::MIGRATION_ADDRESSES_MAX || !from.iter().all(is_address) {
-        let most = limits::MIGRATION_ADDRESSES_MAX;
-        return Err(format!("specify 1 to {most} addresses for the source cluster"));
+        let max = limits::MIGRATION_ADDRESSES_MAX;
+        return Err(format!("specify 1 to {max} addresses for the source cluster"));
     }
-    let most = limits::MANIFEST_ITEMS_MAX;
-    if (tables.is_empty() && streams.is_empty()) || tables.len().max(streams.len()) > most {
-        return Err(format!("specify 1 to {most} tables to migrate"));
+    let max = limits::MANIFEST_ITEMS_MAX;
+    if (tables.is_empty() && streams.is_empty()) || tables.len().max(streams.len()) > max {
+        return Err(format!("specify 1 to {max} tables to migrate"));
     }
     let is_its = |stream: &String| {
         let name = stream.strip_prefix(application.as_str());

@@ -175,7 +175,7 @@ impl Service {
     pub fn others(&self) -> Successors {
         match &self.serving {
             Serving::HandedOver { fence, .. } => Successors::from([(fence.to, fence.addresses.clone())]),
-            Serving::Unresolved { pending: unheard, .. } => unheard.clone(),
+            Serving::Unresolved { pending, .. } => pending.clone(),
             Serving::Here | Serving::Fenced { .. } | Serving::TakingOver { .. } => Successors::new(),
         }
     }
@@ -184,27 +184,21 @@ impl Service {
     /// stops serving until that is resolved.
     pub(crate) fn mark_unresolved(&mut self, own: ClusterId, index: Index) {
         if let (false, Serving::Here | Serving::Fenced { .. }) = (self.successors.is_empty(), &self.serving) {
-            let unheard = self.successors.clone();
+            let pending = self.successors.clone();
             self.fences += 1;
-            self.serving = Serving::Unresolved {
-                pending: unheard,
-                own,
-                index,
-            };
+            self.serving = Serving::Unresolved { pending, own, index };
         }
     }
 
     /// Returns the initial state of a cluster that is restored from a backup of the cluster `own`.
     #[must_use]
     pub(crate) fn restored(self, own: ClusterId) -> Service {
-        let (heirs, own) = match self.serving {
-            Serving::Unresolved {
-                pending: unheard, own, ..
-            } => (unheard, own),
+        let (successors, own) = match self.serving {
+            Serving::Unresolved { pending, own, .. } => (pending, own),
             _ => (self.others().into_iter().chain(self.successors).collect(), own),
         };
         let mut service = Service {
-            successors: heirs,
+            successors,
             ..Service::default()
         };
         service.mark_unresolved(own, Index::default());
@@ -378,24 +372,24 @@ fn not_elsewhere() -> Decision {
 
 fn announce(catalog: &mut Catalog, index: Index, to: ClusterId, addresses: Vec<String>) -> Decision {
     let own = catalog.cluster.id;
-    let heirs = &mut catalog.cluster.service.successors;
+    let successors = &mut catalog.cluster.service.successors;
     if addresses.is_empty() {
-        heirs.remove(&to);
+        successors.remove(&to);
         return Decision::Done { index };
     }
     if to == own || !are_addresses(&addresses) {
         let reason = "a successor must be a different cluster, with valid addresses for its nodes";
         return refused("handover_invalid", reason);
     }
-    if heirs.len() >= limits::HEIRS_MAX && !heirs.contains_key(&to) {
-        let most = limits::HEIRS_MAX;
+    if successors.len() >= limits::HEIRS_MAX && !successors.contains_key(&to) {
+        let max = limits::HEIRS_MAX;
         let reason = format!(
-            "{most} other clusters already replicate from this cluster: stop their migrations that are no longer \
+            "{max} other clusters already replicate from this cluster: stop their migrations that are no longer \
                  needed"
         );
         return refused("handover_invalid", reason);
     }
-    heirs.insert(to, addresses);
+    successors.insert(to, addresses);
     Decision::Done { index }
 }
 
@@ -437,7 +431,7 @@ fn set_fence(catalog: &mut Catalog, request: Fence, serving: Serving) -> Decisio
 fn resolve_ownership(catalog: &mut Catalog, index: Index, time: TimeMs, request: &HandOver) -> Option<Decision> {
     let (id, service) = (catalog.cluster.id, &mut catalog.cluster.service);
     let Serving::Unresolved {
-        pending: unheard,
+        pending,
         own,
         index: since,
     } = &mut service.serving
@@ -455,7 +449,7 @@ fn resolve_ownership(catalog: &mut Catalog, index: Index, time: TimeMs, request:
              cluster";
         return Some(refused("handover_invalid", reason));
     }
-    let addresses = unheard.remove(&request.to)?;
+    let addresses = pending.remove(&request.to)?;
     if serves {
         let fence = Fence {
             index: since,
@@ -468,7 +462,7 @@ fn resolve_ownership(catalog: &mut Catalog, index: Index, time: TimeMs, request:
         super::takeover::mark_reverted(catalog, (index, time), request.to);
         return Some(Decision::Done { index });
     }
-    if unheard.is_empty() {
+    if pending.is_empty() {
         service.serving = Serving::Here;
     }
     if !is_same {

@@ -229,7 +229,7 @@ pub(crate) fn control(catalog: &mut Catalog, index: Index, request: ControlMigra
         paused,
         rate,
         skip,
-        source_error: trouble,
+        source_error,
         ..
     } = request;
     if rate == Some(0) {
@@ -238,8 +238,8 @@ pub(crate) fn control(catalog: &mut Catalog, index: Index, request: ControlMigra
             "the rate must be at least 1 row per second; to stop temporarily, pause the migration",
         );
     }
-    if let Some(trouble) = trouble {
-        migration.source_error = trouble;
+    if let Some(source_error) = source_error {
+        migration.source_error = source_error;
         let end = migration.source_error.floor_char_boundary(limits::REASON_BYTES_MAX);
         migration.source_error.truncate(end);
     }
@@ -353,7 +353,7 @@ impl fmt::Display for PendingImport {
             table,
             read,
             paused,
-            source_error: trouble,
+            source_error,
             stuck,
         } = self;
         match stuck {
@@ -364,8 +364,11 @@ impl fmt::Display for PendingImport {
                 row.message()
             ),
             None if *paused => write!(formatter, "table {table} is paused after {read} rows"),
-            None if !trouble.is_empty() => {
-                write!(formatter, "{read} rows of table {table} have been copied: {trouble}")
+            None if !source_error.is_empty() => {
+                write!(
+                    formatter,
+                    "{read} rows of table {table} have been copied: {source_error}"
+                )
             }
             None => write!(formatter, "{read} rows of table {table} have been copied"),
         }

@@ -45,6 +45,7 @@ record!(PlanSecurity { security, finalize });
 
 impl PlanSecurity {
     /// The reason for refusing a plan whose settings are already in effect. The command line recognizes it in responses.
+    /// The CLI matches this text in responses from nodes of any release, so it must not change.
     pub const UNCHANGED: &str = "connections are secured like that already";
 }
 
@@ -64,6 +65,7 @@ record!(SecurityChange {
     finalize
 });
 
+/// The text is stored in change history, so it is frozen. Show it with [`crate::translate`].
 impl std::fmt::Display for SecurityChange {
     fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let SecurityChange { before, after, .. } = self;
@@ -110,21 +112,27 @@ pub(crate) fn plan(catalog: &mut Catalog, at: (Index, TimeMs), plan: PlanSecurit
     }
     let bytes = security.to_bytes().len();
     if bytes > limits::SECURITY_BYTES_MAX {
-        let most = limits::SECURITY_BYTES_MAX;
+        let max = limits::SECURITY_BYTES_MAX;
         return refused(
             "security_invalid",
-            format!("the CA certificates total {bytes} bytes, which exceeds the limit of {most} bytes"),
+            format!("the CA certificates total {bytes} bytes, which exceeds the limit of {max} bytes"),
         );
     }
-    let securing = SecurityChange {
+    let security_change = SecurityChange {
         before,
         after: security,
         finalize,
     };
     let what = ChangeEventKind::SecurityPlanned {
-        what: securing.to_string(),
+        what: security_change.to_string(),
     };
-    Decision::Planned(lifecycle::begin(catalog, at, Subject::Security(securing), what, ""))
+    Decision::Planned(lifecycle::begin(
+        catalog,
+        at,
+        Subject::Security(security_change),
+        what,
+        "",
+    ))
 }
 
 /// Moves the running security change between `Preparing` and `Ready`.
@@ -183,14 +191,14 @@ pub(crate) fn perform_step(
 ) -> Result<ChangeEventKind, Decision> {
     let unknown = || refused("unknown_change", format!("change {id} does not exist"));
     let change = catalog.changes.get(&id).ok_or_else(unknown)?;
-    let Subject::Security(securing) = &change.subject else {
+    let Subject::Security(security_change) = &change.subject else {
         return Err(unknown());
     };
     let SecurityChange {
         before,
         after,
         finalize,
-    } = securing.clone();
+    } = security_change.clone();
     match step {
         Step::Switch => {
             if let Some(blocker) = unready_voters(catalog, id, change).first() {

@@ -97,8 +97,8 @@ mod tests {
     fn difference_requires_majority() {
         assert_eq!(check(3, &[(1, 7), (2, 7), (3, 8)], 3), Some(7));
         assert_eq!(check(3, &[(1, 7), (2, 7), (3, 8)], 1), None);
-        assert_eq!(check(3, &[(1, 7), (3, 8)], 3), None, "one against one");
-        assert_eq!(check(2, &[(1, 7), (2, 8)], 2), None, "nobody can say");
+        assert_eq!(check(3, &[(1, 7), (3, 8)], 3), None, "a tie");
+        assert_eq!(check(2, &[(1, 7), (2, 8)], 2), None, "there is no majority");
         assert_eq!(check(1, &[(1, 7)], 1), None);
         assert_eq!(check(5, &[(1, 7), (2, 7), (3, 8), (4, 7), (5, 9)], 5), Some(7));
         // A learner is compared with the majority, but does not count towards it.
@@ -118,7 +118,7 @@ mod tests {
             comparison.differing(&voters).into_iter().map(|node| node.0).collect()
         };
         assert_eq!(check(&[]), [0; 0]);
-        assert_eq!(check(&[(1, 5)]), [0; 0], "one alone differs from nobody");
+        assert_eq!(check(&[(1, 5)]), [0; 0], "a single node cannot differ");
         assert_eq!(check(&[(1, 5), (2, 5), (3, 5)]), [0; 0]);
         assert_eq!(check(&[(1, 5), (2, 5), (3, 6)]), [3]);
         assert_eq!(check(&[(1, 5), (2, 5), (4, 6)]), [4], "a learner");

@@ -70,7 +70,7 @@ pub fn restore_row(
     for change in catalog.changes.values_mut().filter(|change| !change.stage.is_final()) {
         change.stage = match &change.subject {
             // The TLS settings are inherited, so a change of them that is in effect stays in effect.
-            Subject::Security(securing) if securing.after == catalog.cluster.security => Stage::Finalized,
+            Subject::Security(security_change) if security_change.after == catalog.cluster.security => Stage::Finalized,
             Subject::Members(_) | Subject::Migration(_) | Subject::Takeover(_) | Subject::Security(_) => Stage::Aborted,
             Subject::Application(_) | Subject::Level(_) => change.stage,
         };

@@ -312,7 +312,7 @@ mod tests {
         assert_eq!(
             commit(&mut consumers, 20, None, false),
             Ok(()),
-            "at the end: it has read all"
+            "the end offset is valid"
         );
         assert_eq!(commit(&mut consumers, 5, None, true), Ok(()), "at the start");
     }
@@ -323,7 +323,7 @@ mod tests {
         assert_eq!(
             commit(&mut consumers, 8, Some(5), false),
             Err("consumer_moved"),
-            "it is not there"
+            "the consumer does not exist"
         );
         assert_eq!(commit(&mut consumers, 8, None, false), Ok(()));
         assert_eq!(commit(&mut consumers, 10, Some(8), false), Ok(()));
@@ -355,7 +355,7 @@ mod tests {
             assert_eq!(make(&format!("c{number}")), Ok(()));
         }
         assert_eq!(make("one-more"), Err("too_many_consumers"));
-        assert_eq!(make("c0"), Ok(()), "one that is there can still commit");
+        assert_eq!(make("c0"), Ok(()), "an existing consumer can still commit");
         assert_eq!(consumers.remove(STREAM, "c1"), Ok(()));
         assert_eq!(
             consumers.remove(STREAM, "c1").map_err(|(code, _)| code),

@@ -92,13 +92,9 @@ impl Machine {
     /// Enables or disables a feed. Refuses the request if the application has no such table.
     pub(crate) fn switch_feed(&mut self, index: Index, request: &SwitchFeed) -> Decision {
         let SwitchFeed { application, table, on } = request;
-        let in_force = self.catalog.active_version(application).is_some();
+        let active = self.catalog.active_version(application).is_some();
         let tables = self.catalog.applications.get(application).map(|known| &known.tables);
-        let Some(id) = tables
-            .filter(|_| in_force)
-            .and_then(|tables| tables.get(table))
-            .copied()
-        else {
+        let Some(id) = tables.filter(|_| active).and_then(|tables| tables.get(table)).copied() else {
             let reason = format!("cannot change the feed: application {application:?} has no table {table:?}");
             return refused("unknown_table", reason);
         };

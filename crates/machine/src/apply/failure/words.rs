@@ -500,10 +500,10 @@ mod tests {
     #[test]
     fn both_failure_forms_round_trip() {
         for cause in of_level_1() {
-            let told = Failure::new(cause.code(), cause.to_string());
+            let message = Failure::new(cause.code(), cause.to_string());
             let known = Failure::from(cause);
-            assert_eq!(known.to_string(), told.to_string());
-            for failure in [told, known] {
+            assert_eq!(known.to_string(), message.to_string());
+            for failure in [message, known] {
                 assert_eq!(Failure::from_bytes(&failure.to_bytes()), Ok(failure));
             }
         }
@@ -513,8 +513,8 @@ mod tests {
     fn only_long_messages_are_truncated() {
         let long = "x".repeat(1000);
         let text = long.clone();
-        let said = unconverted(ConversionFailure::Message { text });
-        for failure in [Failure::new(FailureCode::Trapped, long), said.into()] {
+        let report = unconverted(ConversionFailure::Message { text });
+        for failure in [Failure::new(FailureCode::Trapped, long), report.into()] {
             assert!(failure.shortened(100).to_string().len() < 250);
         }
         let short = Failure::from(Cause::OutOfFuel);

@@ -235,11 +235,11 @@ impl Session {
     /// Encodes the session for transfer to another cluster, omitting its oldest replies if it is too large.
     pub(crate) fn encode_for_transfer(&self) -> Vec<u8> {
         let mut bytes = self.to_bytes();
-        let (mut session, mut most) = (self.clone(), self.bytes);
+        let (mut session, mut max) = (self.clone(), self.bytes);
         while bytes.len() as u64 > limits::CARRIED_REPLY_BYTES_MAX {
             // A reply's accounted size may be less than its encoded size, so halve the limit until the encoding fits.
-            most /= 2;
-            session.shrink(session.floor, most);
+            max /= 2;
+            session.shrink(session.floor, max);
             bytes = session.to_bytes();
         }
         bytes
@@ -317,7 +317,7 @@ mod tests {
         assert_eq!(
             known(&mut sessions, None),
             SessionLookup::Repeat(reply(1)),
-            "as before level 2"
+            "the behavior below level 2"
         );
         // A reply from before the level was raised has no hash, so reuse cannot be detected.
         sessions.remember(&claim(2, 1), None, reply(2));
@@ -368,7 +368,7 @@ mod tests {
         assert_eq!(
             look_up(&mut sessions, &claim(1, 1), TimeMs(1)),
             SessionLookup::Expired,
-            "it is forgotten"
+            "the session was evicted"
         );
     }
 
@@ -429,6 +429,9 @@ mod tests {
             assert!(sessions.bytes <= limits::SESSIONS_REPLY_BYTES_MAX);
             assert_eq!(sessions.count() as u64, id.min(fit), "{id}");
         }
-        assert!(!sessions.open.contains_key(&SessionId(1)), "the one unused for longest");
+        assert!(
+            !sessions.open.contains_key(&SessionId(1)),
+            "the least recently used session is evicted"
+        );
     }
 }

@@ -170,8 +170,8 @@ mod tests {
     fn excess_capacity_is_released() {
         let mut replies = Replies::default();
         (0..4096).for_each(|at| replies.insert(Sequence(at), reply(at), None));
-        let most = replies.0.capacity();
+        let max = replies.0.capacity();
         (0..4090).for_each(|_| replies.forget_first());
-        assert!(replies.0.capacity() <= SPARE, "{} of {most}", replies.0.capacity());
+        assert!(replies.0.capacity() <= SPARE, "{} of {max}", replies.0.capacity());
     }
 }

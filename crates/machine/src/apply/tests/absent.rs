@@ -15,7 +15,7 @@ impl Run {
         run.members([1, 2, 3]);
         let module = run.send_module(b"one");
         let Decision::Planned(change) = run.plan_module(1, module) else {
-            panic!("not planned")
+            panic!("the plan was rejected")
         };
         (run, change)
     }
@@ -55,7 +55,9 @@ fn change_proceeds_without_unavailable_voter() {
     );
     run.ready(2, change);
     assert_eq!(run.next_without(change, []), None, "node 3 may be compiling");
-    let without = run.next_without(change, DOWN).expect("nothing else is in the way");
+    let without = run
+        .next_without(change, DOWN)
+        .expect("there should be no other blocker");
     assert_eq!(without.nodes, DOWN.into());
     assert_eq!(run.waits_for(change), DOWN);
     assert_eq!(run.without(change, DOWN), Ok(()));
@@ -79,7 +81,7 @@ fn returning_voter_counts_again() {
     }));
     assert_eq!(run.waits_for(change), DOWN);
     assert_eq!(run.step(change, Step::Switch), "change_blocked");
-    assert_eq!(run.next_without(change, DOWN), None, "it has said that it cannot");
+    assert_eq!(run.next_without(change, DOWN), None, "the node has reported a failure");
     assert!(run.without(change, DOWN).is_err());
 }
 
@@ -109,7 +111,7 @@ fn level_1_and_native_versions_require_all_voters() {
     assert_eq!(run.next_without(change, DOWN), None);
     let (mut run, _) = Run::planned_for_three(Level(2));
     let change = run.machine.catalog().running_change("notes").map(|(id, ..)| id);
-    run.step(change.expect("it is planned"), Step::Abort);
+    run.step(change.expect("the plan should be accepted"), Step::Abort);
     let change = run.planned(2, 1, &[]);
     run.ready(1, change);
     run.ready(2, change);

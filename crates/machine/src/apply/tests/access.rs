@@ -33,8 +33,8 @@ impl Run {
         }
     }
 
-    fn access(&mut self, caller: Option<Caller>, asked: ChangeAccess) -> &'static str {
-        self.asks(caller, Body::ChangeAccess(asked))
+    fn access(&mut self, caller: Option<Caller>, request: ChangeAccess) -> &'static str {
+        self.asks(caller, Body::ChangeAccess(request))
     }
 
     /// Creates a cluster that requires credentials, in which ada is an administrator and bob is a client.
@@ -108,7 +108,7 @@ fn apply_enforces_current_roles() {
     assert_eq!(
         run.sends(named("bob"), None),
         "permission_denied",
-        "whichever node let it through"
+        "apply rejects it, whichever node accepted it"
     );
     let remove = || {
         Body::RemoveApplication(RemoveApplication {
@@ -128,18 +128,18 @@ fn with_collection_grant(level: Level, about: &str) -> Run {
     manifest.commands[0].name = "write".into();
     manifest.streams.clear();
     let Decision::Planned(change) = run.plan_manifest(manifest) else {
-        panic!("the application is not planned");
+        panic!("the application's plan was rejected");
     };
     run.ready(1, change);
     run.ready(2, change);
     assert_eq!(run.step(change, Step::Switch), "done");
     assert_eq!(run.access(owner(), give("ada", "admin")), "done");
     let (to, grant) = (Holder::from("bob"), "send documents write.books".parse().unwrap());
-    for asked in [
+    for request in [
         ChangeAccess::Allow { to, grant },
         ChangeAccess::Require { credentials: true },
     ] {
-        assert_eq!(run.access(named("ada"), asked), "done");
+        assert_eq!(run.access(named("ada"), request), "done");
     }
     run
 }
@@ -188,7 +188,7 @@ fn session_belongs_to_its_opener() {
     assert_eq!(
         run.sends(named("ada"), claim(1)),
         "permission_denied",
-        "it hears no reply of bob's"
+        "ada must not receive bob's reply"
     );
     assert_eq!(run.sends(named("ada"), claim(2)), "permission_denied");
     assert_eq!(run.sends(named("bob"), claim(2)), "applied");
@@ -228,7 +228,11 @@ fn revocation_works_and_prevents_self_lockout() {
     let revoke = || ChangeAccess::RevokeToken {
         token: TokenId::of(&hash),
     };
-    assert_eq!(run.access(eve(), revoke()), "last_administrator", "its own");
+    assert_eq!(
+        run.access(eve(), revoke()),
+        "last_administrator",
+        "an administrator cannot revoke its own token"
+    );
     assert_eq!(run.access(named("ada"), revoke()), "done");
     assert_eq!(run.access(named("ada"), revoke()), "unknown_token");
     assert_eq!(run.sends(eve(), None), "permission_denied");
@@ -254,17 +258,21 @@ fn majority_of_owners_recovers_administrator() {
     assert_eq!(
         run.access(of(9), ChangeAccess::Recover),
         "permission_denied",
-        "no voter"
+        "node 9 is not a voter"
     );
     assert_eq!(run.access(of(1), ChangeAccess::Recover), "done");
-    assert_eq!(run.access(of(1), ChangeAccess::Recover), "done", "it counts once");
+    assert_eq!(
+        run.access(of(1), ChangeAccess::Recover),
+        "done",
+        "a repeated request counts only once"
+    );
     assert_eq!(run.access(of(1), give("eve", "admin")), "permission_denied");
     run.time += crate::limits::CLAIM_MS_MAX + 1;
     assert_eq!(run.access(of(2), ChangeAccess::Recover), "done");
     assert_eq!(
         run.access(of(2), give("eve", "admin")),
         "permission_denied",
-        "the first was long ago"
+        "the first request has expired"
     );
     run.time += crate::limits::CLAIM_MS_MAX - 100;
     assert_eq!(run.access(of(3), ChangeAccess::Recover), "done");
@@ -314,15 +322,15 @@ fn cluster_copy_drops_tokens_by_default() {
 fn audit_records_requester_request_and_outcome() {
     let mut run = Run::closed();
     run.asks(named("bob"), Body::MarkDigest);
-    let told = run.rows.events.iter().filter(|(stream, _)| stream == AUDIT_STREAM);
-    let told: Vec<String> = told
+    let message = run.rows.events.iter().filter(|(stream, _)| stream == AUDIT_STREAM);
+    let message: Vec<String> = message
         .map(|(_, event)| String::from_utf8_lossy(&event.value).into_owned())
         .collect();
     expect_test::expect![[r#"
         {"index":7,"by":"owner","from":"192.0.2.1:5","entry":"ChangeAccess","right":"administer","what":"give admin to ada","outcome":"done"}
         {"index":8,"by":"ada","from":"192.0.2.1:5","entry":"ChangeAccess","right":"administer","what":"give client to bob","outcome":"done"}
         {"index":9,"by":"ada","from":"192.0.2.1:5","entry":"ChangeAccess","right":"administer","what":"require credentials","outcome":"done"}
-        {"index":10,"by":"bob","from":"192.0.2.1:5","entry":"MarkDigest","right":"operate","outcome":"refused","code":"permission_denied"}"#]].assert_eq(&told.join("\n"));
+        {"index":10,"by":"bob","from":"192.0.2.1:5","entry":"MarkDigest","right":"operate","outcome":"refused","code":"permission_denied"}"#]].assert_eq(&message.join("\n"));
     run.asks(named("bob"), Body::ChangeAccess(give(&"é".repeat(100_000), "admin")));
     assert!(run.rows.events.last().unwrap().1.value.len() < 500);
 }
@@ -347,15 +355,11 @@ fn application_can_read_caller() {
     let Ok(Output::Replies(replies)) = run.entry(Body::RequestsBy(asked)) else {
         panic!("no reply");
     };
-    let told = Bytes::from_static(br#"{"name":"bob","groups":["ops"]}"#);
-    assert_eq!(replies[0].outcome, Outcome::Applied(told));
+    let message = Bytes::from_static(br#"{"name":"bob","groups":["ops"]}"#);
+    assert_eq!(replies[0].outcome, Outcome::Applied(message));
     let mut open = Run::at(Level(2));
     open.switched(1, 1, &[]);
-    assert_eq!(
-        open.outcome("put", "a who"),
-        "applied ",
-        "whoever it is has shown nothing"
-    );
+    assert_eq!(open.outcome("put", "a who"), "applied ", "the caller is anonymous");
 }
 
 #[test]

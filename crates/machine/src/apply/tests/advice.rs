@@ -36,14 +36,14 @@ fn rejection_suggests_only_valid_steps() {
             ("abort", Step::Abort),
         ] {
             let (mut run, change) = at(stage);
-            let said = reason(run.plan(3, 2, &[1]));
+            let message = reason(run.plan(3, 2, &[1]));
             let removal = RemoveApplication {
                 application: "notes".into(),
                 reason: String::new(),
             };
-            assert_eq!(reason(run.control(Body::RemoveApplication(removal))), said);
+            assert_eq!(reason(run.control(Body::RemoveApplication(removal))), message);
             let taken = run.step(change, step) == "done";
-            assert_eq!(said.contains(word), taken, "{word}: {said}");
+            assert_eq!(message.contains(word), taken, "{word}: {message}");
         }
     }
 }
@@ -57,7 +57,7 @@ fn rejected_step_names_stage_once() {
         step: Step::Revert,
         reason: String::new(),
     };
-    let said = reason(run.control(Body::ChangeStep(revert)));
-    assert_eq!(said.matches("finalized").count(), 1, "{said}");
-    assert!(said.contains("it is permanent"), "{said}");
+    let message = reason(run.control(Body::ChangeStep(revert)));
+    assert_eq!(message.matches("finalized").count(), 1, "{message}");
+    assert!(message.contains("it is permanent"), "{message}");
 }

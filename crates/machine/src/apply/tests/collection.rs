@@ -17,9 +17,9 @@ impl Run {
 
     /// Retires every eligible version, as the leader does in the background.
     fn let_go(&mut self) {
-        while let Some(asked) = self.machine.catalog().next_to_retire() {
-            let version = asked.version;
-            let decision = self.control(Body::LetGo(asked));
+        while let Some(request) = self.machine.catalog().next_to_retire() {
+            let version = request.version;
+            let decision = self.control(Body::LetGo(request));
             assert!(matches!(decision, Decision::Done { .. }), "{decision:?}");
             assert!(!self.kept().contains(&version.0));
         }
@@ -73,7 +73,11 @@ impl Run {
 fn version_is_retired_after_finalize() {
     let mut run = Run::new();
     let first = run.planned(1, 1, &[]);
-    assert_eq!((run.kept(), run.needed()), (vec![], vec![1]), "it is to be made ready");
+    assert_eq!(
+        (run.kept(), run.needed()),
+        (vec![], vec![1]),
+        "nodes must prepare the planned version"
+    );
     run.ready(1, first);
     run.ready(2, first);
     run.step(first, Step::Switch);
@@ -101,20 +105,24 @@ fn callable_version_is_not_retired() {
     let first = run.switched(1, 1, &[]);
     run.step(first, Step::Finalize);
     run.switched(2, 2, &[1]);
-    let mut asked = |application: &str, version: u32| {
-        let asked = RetireVersion {
+    let mut request = |application: &str, version: u32| {
+        let request = RetireVersion {
             application: application.to_owned(),
             version: Version(version),
         };
-        match run.control(Body::LetGo(asked)) {
+        match run.control(Body::LetGo(request)) {
             Decision::Refused { code, .. } => code,
             other => panic!("{other:?}"),
         }
     };
-    assert_eq!(asked("notes", 1), "version_needed", "there is a way back");
-    assert_eq!(asked("notes", 2), "version_needed");
-    assert_eq!(asked("notes", 3), "nothing_to_let_go");
-    assert_eq!(asked("nobody", 1), "nothing_to_let_go");
+    assert_eq!(
+        request("notes", 1),
+        "version_needed",
+        "the change can still be reverted"
+    );
+    assert_eq!(request("notes", 2), "version_needed");
+    assert_eq!(request("notes", 3), "nothing_to_let_go");
+    assert_eq!(request("nobody", 1), "nothing_to_let_go");
 }
 
 /// Returns a cluster in which version 2 wrote `rows` and was then reverted.
@@ -128,7 +136,7 @@ fn reverted(rows: &[&str]) -> Run {
     }
     run.step(change, Step::Revert);
     run.let_go();
-    assert_eq!(run.kept(), [1, 2], "only version 2 reads what it wrote");
+    assert_eq!(run.kept(), [1, 2], "only version 2 can read its own rows");
     run.outcome("put", "c 3");
     run
 }
@@ -238,10 +246,10 @@ impl Run {
         let running = self.machine.catalog().running_change("notes").map(|(id, ..)| id);
         match next {
             Next::Put(value) => {
-                let told = self.outcome("put", &format!("k{} {value}", value % 7));
+                let message = self.outcome("put", &format!("k{} {value}", value % 7));
                 assert!(
-                    told.starts_with("applied") || told == "failed unknown_application",
-                    "{told}"
+                    message.starts_with("applied") || message == "failed unknown_application",
+                    "{message}"
                 );
             }
             // Odd versions have shape 1. Every version reads both shapes.
@@ -288,8 +296,8 @@ proptest! {
         run.let_go();
         if run.machine.catalog().active_version("notes").is_some() {
             for key in 0..7 {
-                let told = run.outcome("put", &format!("k{key} last"));
-                prop_assert!(told.starts_with("applied"), "{}", told);
+                let message = run.outcome("put", &format!("k{key} last"));
+                prop_assert!(message.starts_with("applied"), "{}", message);
             }
         }
     }
@@ -300,7 +308,7 @@ fn unused_module_is_deleted_after_idle_period() {
     let mut run = Run::new();
     let (one, two) = (run.send_module(b"one"), run.send_module(b"two"));
     let Decision::Planned(first) = run.plan_module(1, one) else {
-        panic!("it is not planned");
+        panic!("the plan was rejected");
     };
     run.ready(1, first);
     run.ready(2, first);
@@ -310,19 +318,19 @@ fn unused_module_is_deleted_after_idle_period() {
     assert_eq!(run.drop_module(two), "module_needed");
     assert_eq!(run.machine.catalog().module_to_drop(run.machine.time()), None);
     let Decision::Planned(second) = run.plan_module(2, two) else {
-        panic!("it is not planned");
+        panic!("the plan was rejected");
     };
     assert_eq!(run.unneeded(), None);
     run.ready(1, second);
     run.ready(2, second);
     run.step(second, Step::Switch);
-    assert_eq!(run.unneeded(), None, "there is a way back");
+    assert_eq!(run.unneeded(), None, "the change can still be reverted");
     assert_eq!(
         (run.drop_module(one), run.drop_module(two)),
         ("module_needed".into(), "module_needed".into())
     );
     run.step(second, Step::Finalize);
-    assert_eq!(run.unneeded(), None, "it may still be called");
+    assert_eq!(run.unneeded(), None, "the version is still in use");
     run.let_go();
     assert_eq!(run.unneeded(), Some(one));
     let before = run.machine.digest().rows;

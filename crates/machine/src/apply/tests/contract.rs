@@ -40,7 +40,7 @@ impl Run {
             ..Run::manifest(1, 1, &[])
         };
         let Decision::Planned(change) = run.plan_manifest(transform) else {
-            panic!("not planned");
+            panic!("the plan was rejected");
         };
         run.ready(1, change);
         run.ready(2, change);
@@ -72,7 +72,7 @@ impl Run {
 
     fn contracted(&mut self, safeguards: Safeguards, upcasts: Vec<Upcast>) -> ChangeId {
         let Decision::Planned(change) = self.plan_contracted(safeguards, upcasts) else {
-            panic!("not planned");
+            panic!("the plan was rejected");
         };
         self.ready(1, change);
         self.ready(2, change);
@@ -121,7 +121,7 @@ fn old_payload_versions_are_upcast() {
         .machine
         .catalog()
         .running_change("notes")
-        .expect("it can be taken back")
+        .expect("the change should be revertible")
         .0;
     run.step(change, Step::Finalize);
     let dropped = run.plan_manifest(next);
@@ -197,11 +197,11 @@ fn transform_removal_is_blocked_by_dependents() {
     let mut run = Run::with_transform();
     let says = |run: &mut Run, parts: &[&str]| {
         let refused = run.remove(TRANSFORM, "");
-        let said = reason(&refused);
-        assert!(parts.iter().all(|part| said.contains(part)), "{said}");
+        let message = reason(&refused);
+        assert!(parts.iter().all(|part| message.contains(part)), "{message}");
     };
     let Decision::Planned(change) = run.plan_contracted(Safeguards::default(), vec![upcast(1, 3, "!")]) else {
-        panic!("not planned");
+        panic!("the plan was rejected");
     };
     let program = "programs of notes: the upcast of command put from version 1 to 3 (version 2); ";
     says(
@@ -292,7 +292,7 @@ fn version_reads_its_own_configuration() {
     });
     assert_eq!(run.outcome("put", ""), "applied ");
     let Decision::Planned(change) = plan(&mut run, r#"{"about":"x","fee": {"of": [1, 2]} }"#) else {
-        panic!("not planned");
+        panic!("the plan was rejected");
     };
     run.ready(1, change);
     run.ready(2, change);

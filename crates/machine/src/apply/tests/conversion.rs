@@ -70,13 +70,13 @@ fn conversion_runs_in_batches_skipping_current_rows() {
     assert_eq!(run.conversion().done, None);
     assert!(run.batch(2).is_some());
     let Conversion {
-        examined: looked,
+        examined: scanned,
         converted,
         failed,
         done,
         ..
     } = run.conversion().clone();
-    assert_eq!((looked, converted, failed, done), (5, 4, 0, Some(run.machine.time())));
+    assert_eq!((scanned, converted, failed, done), (5, 4, 0, Some(run.machine.time())));
     assert_eq!(run.stored("k4"), "2/4 in shape 2");
     assert_eq!(run.machine.digest().rows, run.summed());
     assert_eq!(run.batch(2), None);
@@ -99,7 +99,10 @@ fn out_of_sequence_batch_is_rejected() {
             }
         )
     };
-    assert!(refused(run.control(Body::ConvertRows(first))), "an earlier leader's");
+    assert!(
+        refused(run.control(Body::ConvertRows(first))),
+        "a stale entry from an earlier leader"
+    );
     let mut other = next_batch(run.machine.catalog(), "notes", 1).unwrap();
     other.to = Shape(1);
     assert!(refused(run.control(Body::ConvertRows(other.clone()))));
@@ -149,7 +152,7 @@ fn unconvertible_row_is_reported_and_unchanged() {
 #[test]
 fn conversion_pauses_throttles_and_restarts_after_revert() {
     let mut run = Run::finalized(4);
-    let steer = |run: &mut Run, paused, rate| {
+    let control = |run: &mut Run, paused, rate| {
         let application = "notes".into();
         match run.control(Body::SteerConversion(ControlConversion {
             application,
@@ -162,11 +165,11 @@ fn conversion_pauses_throttles_and_restarts_after_revert() {
     };
     assert_eq!(run.conversion().rate, crate::limits::CONVERSION_RATE_DEFAULT);
     run.batch(1);
-    assert_eq!(steer(&mut run, Some(true), Some(7)), "done");
+    assert_eq!(control(&mut run, Some(true), Some(7)), "done");
     assert_eq!((run.batch(1), run.conversion().rate), (None, 7));
-    assert!(steer(&mut run, None, Some(0)).contains("pause the conversion"));
-    assert!(steer(&mut run, None, Some(crate::limits::CONVERSION_RATE_MAX + 1)).contains("rows per second"));
-    assert_eq!(steer(&mut run, Some(false), None), "done");
+    assert!(control(&mut run, None, Some(0)).contains("pause the conversion"));
+    assert!(control(&mut run, None, Some(crate::limits::CONVERSION_RATE_MAX + 1)).contains("rows per second"));
+    assert_eq!(control(&mut run, Some(false), None), "done");
     assert!(run.batch(1).is_some());
     // Conversion is suspended while version 5 can be reverted. It then restarts, and finds the rows that version 5
     // wrote before the cursor.
@@ -179,7 +182,7 @@ fn conversion_pauses_throttles_and_restarts_after_revert() {
     while run.batch(3).is_some() {}
     assert_eq!(run.shapes(), [2, 2, 2, 2]);
     assert_eq!(run.stored("k0"), "2/behind in shape 2");
-    assert!(steer(&mut Run::new(), None, None).contains("has no row conversion"));
+    assert!(control(&mut Run::new(), None, None).contains("has no row conversion"));
 }
 
 #[test]

@@ -39,7 +39,7 @@ impl Run {
 
     fn emitting(&mut self, version: u32, events: EventContract, safeguards: Safeguards) -> ChangeId {
         let Decision::Planned(change) = self.plan_emitting(version, events, safeguards) else {
-            panic!("not planned");
+            panic!("the plan was rejected");
         };
         self.ready(1, change);
         self.ready(2, change);
@@ -148,7 +148,7 @@ fn breaking_pinned_consumer_requires_override() {
         ..Safeguards::default()
     };
     let Decision::Planned(change) = run.plan_emitting(2, events(2, &[]), breaking) else {
-        panic!("not planned");
+        panic!("the plan was rejected");
     };
     let planned = run.machine.catalog().changes[&change].history[0].to_string();
     assert!(
@@ -183,7 +183,7 @@ fn pin_requires_servable_version_and_existing_consumer() {
     }));
     assert_eq!(code(&unknown), "unknown_consumer");
     let Decision::Planned(change) = run.plan_emitting(2, events(2, &[]), Safeguards::default()) else {
-        panic!("not planned");
+        panic!("the plan was rejected");
     };
     // The planned change could not serve this pin.
     assert_eq!(code(&run.pin("audit", Some(1))), "event_version_unserved");

@@ -59,7 +59,7 @@ fn engine_fault_in_command_stops_node() {
     assert_eq!(
         applied(&mut run, put("b two")),
         fault(),
-        "written so that it could be taken back"
+        "the write must be convertible for a revert"
     );
 }
 
@@ -67,7 +67,7 @@ fn engine_fault_in_command_stops_node() {
 fn engine_fault_in_background_conversion_stops_node() {
     let (mut run, change) = reshaped();
     assert_eq!(run.step(change, Step::Finalize), "done");
-    let batch = next_batch(run.machine.catalog(), "notes", 10).expect("one is due");
+    let batch = next_batch(run.machine.catalog(), "notes", 10).expect("a batch should be due");
     assert_eq!(applied(&mut run, Body::ConvertRows(batch)), fault());
 }
 
@@ -93,9 +93,9 @@ fn engine_fault_in_verification_stops_node() {
         ..Safeguards::default()
     };
     let Decision::Planned(change) = run.plan_guarded(2, 2, false, safeguards) else {
-        panic!("not planned");
+        panic!("the plan was rejected");
     };
-    let looked = verify_rows(
+    let scanned = verify_rows(
         run.machine.catalog(),
         change,
         &run.rows,
@@ -103,5 +103,5 @@ fn engine_fault_in_verification_stops_node() {
         &|_, _| true,
         &|| true,
     );
-    assert_eq!(looked, fault());
+    assert_eq!(scanned, fault());
 }

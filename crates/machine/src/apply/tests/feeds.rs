@@ -43,8 +43,8 @@ fn enabled_feed_records_every_change() {
     // Enabling the feed again has no effect.
     run.switch_feed("notes", true);
     assert_eq!(run.machine.catalog().feed("notes", "notes").unwrap().since, since);
-    let told = |key: &str, what: &str| (key.to_owned(), what.to_owned());
-    assert_eq!(run.changes(), [told("a", "put two"), told("a", "put gone")]);
+    let message = |key: &str, what: &str| (key.to_owned(), what.to_owned());
+    assert_eq!(run.changes(), [message("a", "put two"), message("a", "put gone")]);
     let catalog = run.machine.catalog();
     assert_eq!(Catalog::from_bytes(&catalog.to_bytes()).as_ref(), Ok(&**catalog));
 
@@ -55,7 +55,7 @@ fn enabled_feed_records_every_change() {
     assert_eq!(
         run.machine.stream_starts()[&feed],
         run.machine.streams()[&feed],
-        "it is let go"
+        "the feed is trimmed"
     );
     assert!(matches!(
         run.switch_feed("books", true),

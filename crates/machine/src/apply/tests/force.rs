@@ -46,7 +46,7 @@ fn forcing_ends_running_change_unless_rejected() {
     let switched = run.switched(4, 1, &[]);
     let before = run.machine.catalog().clone();
     assert_eq!(force(&mut run, 5, 2, &[]), Err("shape_not_converted"));
-    assert_eq!(*run.machine.catalog(), before, "nothing of it was done");
+    assert_eq!(*run.machine.catalog(), before, "the catalog must be unchanged");
     assert_eq!(force(&mut run, 5, 1, &[]), Ok(vec![]));
     assert_eq!(stage(&run, switched), Stage::Finalized);
 }

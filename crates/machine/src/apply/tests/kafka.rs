@@ -121,7 +121,11 @@ fn producer_retries_deduplicate_and_gaps_fail() {
         run.operate(Operation::NewProducer).unwrap(),
         Err(Code::OUT_OF_ORDER_SEQUENCE_NUMBER),
     );
-    assert_eq!(run.operate(batch(id, 0, 2)), gap, "the second has overtaken the first");
+    assert_eq!(
+        run.operate(batch(id, 0, 2)),
+        gap,
+        "the second batch arrived before the first"
+    );
     let firsts = (0..=PRODUCER_BATCHES_KEPT as u32).map(|number| number * 2);
     for first in firsts.clone().chain(firsts.skip(1)) {
         assert_eq!(run.operate(batch(id, 0, first)), Ok(first.into()));
@@ -137,7 +141,7 @@ fn producer_retries_deduplicate_and_gaps_fail() {
         Err(Code::INVALID_PRODUCER_ID_MAPPING)
     );
     run.clean_after(PRODUCER_IDLE_MS_MAX);
-    assert_eq!(run.machine.digest().rows, 0, "nothing is left of it");
+    assert_eq!(run.machine.digest().rows, 0, "no rows should remain");
     assert_eq!(run.operate(batch(id, 1, i32::MAX as u32)), Ok(14));
     assert_eq!(run.operate(batch(id, 1, 1)), Ok(16), "sequences wrap");
 }

@@ -19,7 +19,7 @@ fn with_tables(version: u32, tables: &[(&str, u16)]) -> Manifest {
 impl Run {
     fn brought_in(&mut self, version: u32, tables: &[(&str, u16)]) -> ChangeId {
         let Decision::Planned(change) = self.plan_manifest(with_tables(version, tables)) else {
-            panic!("not planned")
+            panic!("the plan was rejected")
         };
         self.ready(1, change);
         self.ready(2, change);
@@ -150,7 +150,7 @@ fn retained_rows_require_a_converter() {
     assert_eq!(
         conversions["totals"].to,
         Shape(2),
-        "its rows are brought into the new shape"
+        "its rows are converted to the new shape"
     );
 }
 
@@ -251,7 +251,7 @@ fn level_raise_recovers_all_same_named_tables() {
     let found = format!("totals-{first}");
     let last = run.machine.catalog().applications["notes"].tables["totals"];
     let kept: Vec<TableId> = run.machine.catalog().kept_tables("notes").map(|(_, id)| id).collect();
-    assert_eq!(kept.len(), 2, "{kept:?}, in force {last}");
+    assert_eq!(kept.len(), 2, "{kept:?}, active version {last}");
     assert_eq!(run.machine.catalog().kept_table("notes", &found), Some(first));
     assert_eq!(run.plan_blind(9, &found, 1), Some("shape_not_converted"));
     run.finalize_tables(9, &[(&found, 2)]);

@@ -37,7 +37,7 @@ pub(super) fn enable(run: &mut Run, feature: Feature) {
 fn level_raise_requires_all_members() {
     let mut run = Run::at(Level(1));
     run.knows(12, "b", 1);
-    assert_eq!(run.blockers([]), None, "nobody knows a higher one");
+    assert_eq!(run.blockers([]), None, "no member supports a higher level");
     run.knows(11, "a", 2);
     assert_eq!(run.blockers([]), Some(vec![Some(NodeId(2))]));
     assert_eq!(run.raise(Body::RaiseLevel(Level(2))), Err("level_unknown_to_member"));
@@ -51,7 +51,7 @@ fn level_raise_requires_all_members() {
     let [from, to] = [1, 2].map(Level);
     assert_eq!(raises, [Raise { from, to }]);
     assert_eq!(Catalog::from_bytes(&catalog.to_bytes()).as_ref(), Ok(&**catalog));
-    let (id, _) = catalog.changes.first_key_value().expect("it is there");
+    let (id, _) = catalog.changes.first_key_value().expect("the change should exist");
     assert_eq!(run.step(*id, Step::Revert), "step_refused", "no level is ever lowered");
 }
 
@@ -68,7 +68,10 @@ fn held_level_is_reported_as_unsupported() {
     }
     assert_eq!(run.blockers([]), Some([1, 2].map(|node| Some(NodeId(node))).into()));
     assert_eq!(run.raise(Body::RaiseLevel(Level(2))), Err("level_unknown_to_member"));
-    assert!(run.machine.catalog().hold_level().is_empty(), "all hold it already");
+    assert!(
+        run.machine.catalog().hold_level().is_empty(),
+        "every member already holds the level"
+    );
     assert_eq!(run.machine.catalog().cluster.nodes[&NodeId(2)].holds(), Some(Level(2)));
     // One member is downgraded to the first release, whose registration clears its hold. The other member still holds
     // the level.
@@ -96,7 +99,7 @@ fn level_raise_can_exclude_a_minority() {
     run.machine
         .apply_members(index, [1, 2, 3].map(NodeId).into(), BTreeSet::new());
     assert_eq!(run.blockers([3]), Some(vec![]));
-    assert_eq!(run.blockers([2, 3]), Some(vec![None]), "there would be no majority");
+    assert_eq!(run.blockers([2, 3]), Some(vec![None]), "there would be no quorum");
     let without = |nodes: &[u64]| {
         let without = nodes.iter().copied().map(NodeId).collect();
         Body::RaiseWithout(RaiseWithout {
@@ -108,7 +111,7 @@ fn level_raise_can_exclude_a_minority() {
     assert_eq!(
         run.raise(without(&[1])),
         Err("level_unknown_to_member"),
-        "node 3 is not left out"
+        "node 3 is not excluded"
     );
     assert_eq!(run.raise(without(&[3])), Ok(()));
     assert_eq!(run.machine.catalog().cluster.level, Level(2));

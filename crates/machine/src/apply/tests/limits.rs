@@ -80,7 +80,7 @@ fn keys_documents_and_events_are_bounded() {
         assert_eq!(
             (run.rows.rows.clone(), run.rows.events.len()),
             (rows, events),
-            "nothing stays"
+            "the command must have no effect"
         );
     }
     assert_eq!(
@@ -208,9 +208,9 @@ fn total_effects_are_bounded() {
 fn maximum_scan_reports_more_rows() {
     let mut run = installed();
     run.insert_rows(SCAN_ROWS_MAX, 1);
-    for asked in [SCAN_ROWS_MAX, SCAN_ROWS_MAX + 1, usize::MAX] {
-        let (pairs, more) = run.scan(None, asked, false);
-        assert_eq!((pairs.len(), more), (SCAN_ROWS_MAX, false), "{asked}");
+    for request in [SCAN_ROWS_MAX, SCAN_ROWS_MAX + 1, usize::MAX] {
+        let (pairs, more) = run.scan(None, request, false);
+        assert_eq!((pairs.len(), more), (SCAN_ROWS_MAX, false), "{request}");
     }
     run.insert_rows(SCAN_ROWS_MAX + 1, 1);
     for reverse in [false, true] {
@@ -252,7 +252,7 @@ fn scan_byte_limit_applies_to_both_shapes() {
     run.insert_rows(20, each);
     run.switched(2, 2, &[1]);
     let (pairs, more) = run.scan(Some(1), 100, false);
-    assert_eq!((pairs.len(), more), (8, true), "what is cut short says so");
+    assert_eq!((pairs.len(), more), (8, true), "a truncated page reports more rows");
 }
 
 #[test]
@@ -357,7 +357,7 @@ fn node_count_and_address_length_are_bounded() {
     assert_eq!(
         code_of(run.control(Body::RegisterNode(tell(1, 2)))),
         "",
-        "one that is known is no new one"
+        "a registered node does not count as new"
     );
 }
 

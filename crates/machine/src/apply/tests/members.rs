@@ -53,16 +53,16 @@ fn replaced_member_id_is_never_reused() {
     assert_eq!(
         run.step(change, Step::Abort),
         "done",
-        "too few may answer for the group to change"
+        "too few nodes may be reachable to change the configuration"
     );
-    let change = run.plan_members([1, 2, 4]).expect("planned again");
+    let change = run.plan_members([1, 2, 4]).expect("the second plan should be accepted");
     run.step(change, Step::Switch);
     // Joint consensus: both configurations apply temporarily.
     run.voters([1, 2, 3, 4], []);
     assert_eq!(
         run.step(change, Step::Abort),
         "step_refused",
-        "the group changes already"
+        "the configuration is already changing"
     );
     assert_eq!(run.machine.catalog().changes[&change].stage, Stage::Switched);
     run.voters([1, 2, 4], []);
@@ -88,13 +88,19 @@ fn membership_plans_are_validated_and_abortable() {
         ..PlanMembers::default()
     };
     let late = run.control(Body::PlanMembers(late));
-    assert!(matches!(late, Decision::Refused { .. }), "3 votes too: {late:?}");
+    assert!(
+        matches!(late, Decision::Refused { .. }),
+        "node 3 is also a voter: {late:?}"
+    );
     let change = run.plan_members([1, 2]).expect("planned");
     assert_eq!(run.step(change, Step::Finalize), "step_refused");
     run.step(change, Step::Abort);
     assert_eq!(run.machine.catalog().changes[&change].stage, Stage::Aborted);
     run.voters([1, 2], []);
-    assert!(!run.machine.catalog().was_removed(NodeId(3)), "nobody asked for that");
+    assert!(
+        !run.machine.catalog().was_removed(NodeId(3)),
+        "the plan did not remove node 3"
+    );
 }
 
 #[test]
@@ -134,14 +140,14 @@ fn demoted_voter_stays_and_dropped_learner_leaves() {
         );
     }
     let Decision::Planned(change) = plan(&mut run, &[1, 2], beside(&[3], &[4], Way::Joint)) else {
-        panic!("it is a plan");
+        panic!("the plan should be accepted");
     };
     run.step(change, Step::Switch);
     run.voters([1, 2], [4]);
     assert_eq!(
         run.machine.catalog().changes[&change].stage,
         Stage::Switched,
-        "4 is there yet"
+        "node 4 is still a member"
     );
     run.voters([1, 2], []);
     let catalog = run.machine.catalog().clone();
@@ -149,13 +155,13 @@ fn demoted_voter_stays_and_dropped_learner_leaves() {
     assert!(catalog.was_removed(NodeId(4)) && !catalog.was_removed(NodeId(3)));
     assert!(
         catalog.member_attributes(NodeId(3)).learner,
-        "it is not to be given its vote again"
+        "the node must not be promoted again"
     );
     assert_eq!(Catalog::from_bytes(&catalog.to_bytes()).as_ref(), Ok(&*catalog));
     // A registered node that never joined the Raft group can also be dropped.
     run.joins(15, "e");
     let Decision::Planned(change) = plan(&mut run, &[1, 2], beside(&[], &[5], Way::Joint)) else {
-        panic!("it is a plan");
+        panic!("the plan should be accepted");
     };
     run.step(change, Step::Switch);
     assert!(run.machine.catalog().was_removed(NodeId(5)));
@@ -169,11 +175,11 @@ fn member_attributes_last_until_removal() {
         run.control(Body::NoteMember(NoteMember { node, what }))
     };
     let is_refused = |decision| matches!(decision, Decision::Refused { .. });
-    assert!(is_refused(note(&mut run, 9, MemberNote::Lead)), "there is none");
-    assert!(is_refused(note(&mut run, 4, MemberNote::Lead)), "it has no vote");
+    assert!(is_refused(note(&mut run, 9, MemberNote::Lead)), "node 9 does not exist");
+    assert!(is_refused(note(&mut run, 4, MemberNote::Lead)), "node 4 is not a voter");
     assert!(
         is_refused(note(&mut run, 1, MemberNote::Learner { stays: true })),
-        "it has one"
+        "node 1 is a voter"
     );
     let zone = |bytes| MemberNote::Zone {
         name: "z".repeat(bytes),
@@ -260,30 +266,38 @@ fn voter_can_be_added_before_it_exists() {
             "{refused:?}"
         );
     }
-    assert_eq!(run.machine.catalog().cluster.node_next, NodeId(5), "nothing was done");
+    assert_eq!(
+        run.machine.catalog().cluster.node_next,
+        NodeId(5),
+        "no node was registered"
+    );
     let Decision::Planned(change) = plan(&mut run, "e", Way::BeforeData) else {
-        panic!("it is refused")
+        panic!("the plan was rejected")
     };
     assert_eq!(run.machine.catalog().cluster.nodes[&NodeId(5)].name, "e");
     run.step(change, Step::Abort);
-    assert!(run.machine.catalog().was_removed(NodeId(5)), "the plan was given up");
+    assert!(run.machine.catalog().was_removed(NodeId(5)), "the plan was aborted");
     let Decision::Planned(change) = plan(&mut run, "e", Way::BeforeData) else {
-        panic!("it is refused")
+        panic!("the plan was rejected")
     };
     run.step(change, Step::Switch);
     run.voters([1, 2, 3, 6], [4]);
     assert_eq!(run.machine.catalog().changes[&change].stage, Stage::Finalized);
-    assert_eq!(run.joins(15, "x"), Decision::Registered(NodeId(7)), "another one comes");
+    assert_eq!(
+        run.joins(15, "x"),
+        Decision::Registered(NodeId(7)),
+        "an unexpected node gets a new id"
+    );
     let older = run.control(Body::RegisterNode(register(18, "e")));
     assert!(
         matches!(older, Decision::Refused { .. }),
-        "its binary does not know the level: {older:?}"
+        "its binary does not support the level: {older:?}"
     );
     assert_eq!(run.joins(16, "e"), Decision::Registered(NodeId(6)));
     assert_eq!(
         run.joins(17, "e"),
         Decision::Registered(NodeId(8)),
-        "that place is taken"
+        "the reserved id is already in use"
     );
 }
 

@@ -132,7 +132,7 @@ fn failed_row_blocks_import_until_skipped() {
     assert_eq!((stage, one.read, one.reached), (Stage::Preparing, 1, None));
     assert!(one.stuck.is_some_and(|row| !row.why.is_empty()));
     assert_eq!(run.take(change, ("a", "r1"), &rows[1..], Some(7)), "no_filling");
-    let steer = ControlMigration {
+    let control = ControlMigration {
         change,
         paused: Some(false),
         rate: None,
@@ -140,7 +140,7 @@ fn failed_row_blocks_import_until_skipped() {
         source_error: None,
     };
     assert!(matches!(
-        run.control(Body::SteerMigration(steer)),
+        run.control(Body::SteerMigration(control)),
         Decision::Done { .. }
     ));
     assert_eq!(run.take(change, ("a", "r1"), &rows[1..], Some(7)), "");
@@ -186,8 +186,8 @@ fn invalid_migration_plans_are_rejected() {
             "addresses",
         ),
     ] {
-        let said = code(&mut run, change);
-        assert!(said.contains(why), "{why}: {said}");
+        let message = code(&mut run, change);
+        assert!(message.contains(why), "{why}: {message}");
     }
     run.migrating(plan(MIGRATION_ADDRESSES_MAX, true));
     let twice = code(&mut run, &|_| ());

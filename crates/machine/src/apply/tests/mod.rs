@@ -67,8 +67,8 @@ impl StateRead for Rows {
         visit: &mut dyn FnMut(&[u8], &Row) -> bool,
     ) -> Result<(), StateError> {
         // The real store panics on longer keys.
-        let most = usize::from(u16::MAX) / 2 + 1;
-        assert!(start.len() <= most && end.is_none_or(|end| end.len() <= most));
+        let max = usize::from(u16::MAX) / 2 + 1;
+        assert!(start.len() <= max && end.is_none_or(|end| end.len() <= max));
         let inside = |(id, key): &&(TableId, Vec<u8>)| {
             *id == table && key.as_slice() >= start && end.is_none_or(|end| key.as_slice() < end)
         };
@@ -290,8 +290,8 @@ impl Run {
     /// Simulates the availability of code: retiring a version deletes its code, and planning it restores the code.
     fn follow(&mut self, bytes: &[u8]) {
         match Entry::from_bytes(bytes).map(|entry| entry.body) {
-            Ok(Body::LetGo(asked)) if self.machine.catalog().is_retired("notes", asked.version) => {
-                self.notes.gone.insert(asked.version);
+            Ok(Body::LetGo(request)) if self.machine.catalog().is_retired("notes", request.version) => {
+                self.notes.gone.insert(request.version);
             }
             Ok(Body::PlanApplication(plan) | Body::PlanGuarded(PlanGuarded { plan, .. })) => {
                 self.notes.gone.remove(&plan.manifest.version);
@@ -371,7 +371,7 @@ impl Run {
     fn planned(&mut self, version: u32, shape: u16, converts: &[u16]) -> ChangeId {
         match self.plan(version, shape, converts) {
             Decision::Planned(id) => id,
-            other => panic!("not planned: {other:?}"),
+            other => panic!("the plan was rejected: {other:?}"),
         }
     }
 
@@ -456,7 +456,7 @@ fn unknown_application_and_command_have_distinct_codes() {
 
 #[test]
 fn panic_message_is_returned_from_level_2() {
-    for (level, said) in [
+    for (level, message) in [
         (Level(1), "the application trapped on this command; nothing was changed"),
         (
             Level(2),
@@ -468,7 +468,7 @@ fn panic_message_is_returned_from_level_2() {
         match run.request(None, "trap", "a said").outcome {
             Outcome::Failed(failure) => assert_eq!(
                 (failure.code(), failure.to_string()),
-                (FailureCode::Trapped, said.to_owned())
+                (FailureCode::Trapped, message.to_owned())
             ),
             other => panic!("{other:?}"),
         }
@@ -500,7 +500,7 @@ fn reused_sequence_is_rejected_from_level_2() {
         assert_eq!(
             run.request(claim, "put", "a one"),
             first,
-            "the first command's own repeat"
+            "a retry of the first command"
         );
     }
 }
@@ -566,7 +566,7 @@ fn revert_preserves_writes_since_switch() {
     assert_eq!(
         run.outcome("put", "a bad"),
         "failed migration_failed",
-        "it could not go the way back"
+        "the row could not be converted back for a revert"
     );
     assert_eq!(run.step(change, Step::Revert), "done");
     assert_eq!(run.outcome("put", "a three"), "applied two");
@@ -709,7 +709,7 @@ fn save_and_load_preserve_digest() {
     };
     let first = run.request(Some(claim), "put", "a one");
     run.machine.save(&mut run.rows);
-    let loaded = Machine::load(&run.rows).expect("what was saved can be loaded");
+    let loaded = Machine::load(&run.rows).expect("the saved state should load");
     assert_eq!(loaded.digest(), run.machine.digest());
     assert_eq!(loaded.catalog(), run.machine.catalog());
     run.machine = loaded;
@@ -749,7 +749,7 @@ fn module_upload_checks_order_and_digest() {
             ..
         }
     ));
-    assert_eq!(run.machine.digest().rows, digest, "nothing of it is left");
+    assert_eq!(run.machine.digest().rows, digest, "no rows of the module should remain");
 }
 
 #[test]

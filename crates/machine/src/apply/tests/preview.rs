@@ -83,7 +83,7 @@ fn plan_rejection_matches_first_failed_check() {
         assert_eq!(of, refused);
         let Decision::Refused { reason, code } = run.control(Body::PlanGuarded(PlanGuarded { plan, safeguards }))
         else {
-            panic!("planned, and {refused:?} was foretold");
+            panic!("the plan was accepted, but the dry run predicted {refused:?}");
         };
         let first = preview.checks.iter().find(|check| check.verdict == Verdict::Refused);
         assert_eq!(
@@ -126,7 +126,7 @@ fn preview_warns_of_removals_and_finalization() {
     let mut first = Run::manifest(1, 1, &[]);
     first.queries = vec!["all".into(), "some".into()];
     let Decision::Planned(change) = run.plan_manifest(first) else {
-        panic!("not planned");
+        panic!("the plan was rejected");
     };
     run.ready(1, change);
     run.ready(2, change);
@@ -209,8 +209,8 @@ fn breaking_change_requires_recorded_reason() {
         ..Safeguards::default()
     };
     let harmless = ahead(&run, &plan_of(Run::manifest(2, 1, &[]), false), because(3));
-    let told = harmless.checks.iter().find(|check| check.name == "breaking");
-    assert!(told.is_some_and(|check| check.verdict == Verdict::Met && check.what.contains("not needed")));
+    let message = harmless.checks.iter().find(|check| check.name == "breaking");
+    assert!(message.is_some_and(|check| check.verdict == Verdict::Met && check.what.contains("not needed")));
     let refused = remarks(&ahead(&run, &plan, Safeguards::default()));
     assert!(refused.contains(&("commands", Verdict::Refused)), "{refused:?}");
     for bytes in [0, crate::limits::REASON_BYTES_MAX + 1] {

@@ -148,13 +148,13 @@ impl RehearsalRun {
     }
 
     fn report(&mut self, change: ChangeId, window: Index, node: u64, findings: Findings) -> String {
-        let said = WindowReport {
+        let message = WindowReport {
             node: NodeId(node),
             change,
             window,
             findings,
         };
-        match self.entry(Body::Rehearsed(said)) {
+        match self.entry(Body::Rehearsed(message)) {
             Output::Decision(Decision::Refused { code, .. }) => code.to_owned(),
             _ => "done".to_owned(),
         }
@@ -176,7 +176,7 @@ impl RehearsalRun {
 fn planned(run: &mut Run, rehearse: RehearsalPlan) -> ChangeId {
     match plan_rehearsed(run, rehearse) {
         Decision::Planned(id) => id,
-        other => panic!("not planned: {other:?}"),
+        other => panic!("the plan was rejected: {other:?}"),
     }
 }
 
@@ -297,7 +297,7 @@ fn unreadable_round_trip_is_reported() {
         ..Safeguards::default()
     };
     let Decision::Planned(change) = fixture.run.plan_guarded(4, 2, false, safeguards) else {
-        panic!("not planned");
+        panic!("the plan was rejected");
     };
     fixture.run.ready(1, change);
     fixture.run.ready(2, change);
@@ -333,7 +333,7 @@ fn new_tables_start_empty_and_are_not_compared() {
         ..Safeguards::default()
     };
     let Decision::Planned(change) = fixture.run.control(Body::PlanGuarded(PlanGuarded { plan, safeguards })) else {
-        panic!("not planned");
+        panic!("the plan was rejected");
     };
     fixture.run.ready(1, change);
     fixture.run.ready(2, change);
@@ -378,7 +378,7 @@ fn switch_waits_for_enough_rehearsed_commands() {
     assert_eq!(
         fixture.report(change, first, 2, found(2, 0, 9)),
         "no_rehearsal",
-        "is still open"
+        "the window is still open"
     );
     let second = fixture.open(change, first).unwrap();
     assert_eq!(
@@ -446,7 +446,7 @@ fn differences_need_approval_and_nondeterminism_blocks() {
     assert_eq!(
         fixture.rehearsal(change).found.commands,
         0,
-        "one of two has not said it"
+        "one of the two nodes has not reported"
     );
     fixture.report(change, first, 2, found(3, 0, 8));
     assert!(
@@ -605,7 +605,7 @@ fn rehearsed_timer_payloads_are_upcast() {
         finalize: false,
     };
     let Decision::Planned(change) = run.control(Body::PlanGuarded(PlanGuarded { plan, safeguards })) else {
-        panic!("not planned");
+        panic!("the plan was rejected");
     };
     run.ready(1, change);
     run.ready(2, change);

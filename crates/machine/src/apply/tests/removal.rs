@@ -125,7 +125,7 @@ fn purge_deletes_tables_of_reverted_versions() {
         converts: vec![],
     });
     let Decision::Planned(change) = run.plan_manifest(manifest) else {
-        panic!("not planned");
+        panic!("the plan was rejected");
     };
     run.ready(1, change);
     run.ready(2, change);

@@ -56,7 +56,7 @@ impl Run {
         self.switched(1, 1, &[]);
         self.outcome("put", "a one");
         let Decision::Planned(change) = self.plan_guarded(2, 2, false, safeguards) else {
-            panic!("not planned");
+            panic!("the plan was rejected");
         };
         self.ready(1, change);
         self.ready(2, change);
@@ -161,7 +161,7 @@ fn unreadable_row_triggers_revert() {
     let second = run.switched(2, 2, &[1]);
     assert_eq!(run.step(second, Step::Finalize), "done");
     let Decision::Planned(change) = run.plan_guarded(4, 2, false, ON_TRAP) else {
-        panic!("not planned");
+        panic!("the plan was rejected");
     };
     run.ready(1, change);
     run.ready(2, change);
@@ -240,7 +240,7 @@ fn exceeding_refusal_limit_reverts() {
     assert_eq!(
         run.stored("a"),
         "one in shape 1",
-        "nothing of what the old version did is kept"
+        "the old version's effects are discarded"
     );
     assert_eq!(run.outcome("refuse", "a x"), "refused no");
     assert_eq!(run.outcome("trap", "a x"), "failed application_trapped");
@@ -353,7 +353,7 @@ fn confirm_or_finalize_cancels_deadline() {
         assert_eq!(
             run.step(change, Step::Revert),
             again,
-            "confirmed, the way back stays open"
+            "a confirmed change can still be reverted"
         );
     }
     let mut run = Run::new();
@@ -428,7 +428,7 @@ fn catalog_encoding_is_unchanged_without_safeguards() {
 #[test]
 fn thorough_plan_records_revert_cause() {
     let check = |safeguards: Safeguards, last: &str| {
-        let told = [true, false].map(|thorough| {
+        let message = [true, false].map(|thorough| {
             let mut run = Run::new();
             let change = run.guarded(Safeguards {
                 thorough,
@@ -445,7 +445,7 @@ fn thorough_plan_records_revert_cause() {
                 catalog.guarded[&change].cause.clone(),
             )
         });
-        let [(what, cause), (before, nothing)] = told;
+        let [(what, cause), (before, nothing)] = message;
         assert_eq!(nothing, None);
         let cause = cause.unwrap();
         assert_eq!(what, before.replacen("; reverted", &format!(" ({cause}); reverted"), 1));
@@ -456,7 +456,7 @@ fn thorough_plan_records_revert_cause() {
         "application_trapped: the application trapped on this command; nothing was changed"
     );
     let RevertCause::Failed(command, failure) = check(ON_TRAP, "a bad") else {
-        panic!("it failed");
+        panic!("the command should have failed");
     };
     assert_eq!(
         (command.as_str(), failure.code()),

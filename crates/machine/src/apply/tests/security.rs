@@ -40,7 +40,7 @@ impl Run {
 fn tls_only_requires_ready_voters_and_reverts() {
     let mut run = Run::at(Level(2));
     let Decision::Planned(change) = run.control(tls_only(false)) else {
-        panic!("not planned");
+        panic!("the plan was rejected");
     };
     assert_eq!(run.security_blockers(change).len(), 2);
     run.report_readiness(1, change, "");
@@ -56,7 +56,7 @@ fn tls_only_requires_ready_voters_and_reverts() {
     assert_eq!(
         run.security_blockers(change).len(),
         1,
-        "it is asked again until the switch"
+        "the node can report again until the switch"
     );
     run.report_readiness(1, change, "");
     let due = change::report(run.machine.catalog(), change, TimeMs(run.time)).due;
@@ -84,7 +84,7 @@ fn tls_only_requires_ready_voters_and_reverts() {
 fn security_changes_run_one_at_a_time() {
     let mut run = Run::at(Level(2));
     let Decision::Planned(change) = run.control(tls_only(true)) else {
-        panic!("not planned");
+        panic!("the plan was rejected");
     };
     assert!(matches!(
         run.control(tls_only(true)),
@@ -95,7 +95,7 @@ fn security_changes_run_one_at_a_time() {
     ));
     assert_eq!(run.step(change, Step::Abort), "done");
     let Decision::Planned(change) = run.control(tls_only(true)) else {
-        panic!("not planned");
+        panic!("the plan was rejected");
     };
     run.report_readiness(1, change, "");
     run.report_readiness(2, change, "");
@@ -103,7 +103,7 @@ fn security_changes_run_one_at_a_time() {
     assert_eq!(
         run.step(change, Step::Revert),
         "step_refused",
-        "it was to finalize by itself"
+        "the change was finalized automatically"
     );
 }
 
@@ -119,13 +119,13 @@ fn trusted_ca_size_is_bounded() {
         let finalize = true;
         run.control(Body::PlanSecurity(PlanSecurity { security, finalize }))
     };
-    let most = crate::limits::SECURITY_BYTES_MAX - 38;
+    let max = crate::limits::SECURITY_BYTES_MAX - 38;
     assert!(matches!(
-        plan(most + 1),
+        plan(max + 1),
         Decision::Refused {
             code: "security_invalid",
             ..
         }
     ));
-    assert!(matches!(plan(most), Decision::Planned(_)));
+    assert!(matches!(plan(max), Decision::Planned(_)));
 }

@@ -28,7 +28,7 @@ fn consumer_offset_is_validated_and_persisted() {
     assert_eq!(
         commit(&mut run, "notes.log", 0, None, false),
         "done",
-        "named and never written to"
+        "the stream is declared but empty"
     );
     for text in ["a one", "b two", "c three"] {
         run.outcome("put", text);
@@ -102,13 +102,25 @@ fn trim_is_bounded_atomic_and_monotonic() {
     assert_eq!(trim(&mut run, &[("notes.log", 1), ("other.log", 1)]), "unknown_stream");
     assert_eq!(start(&run), None, "nothing was changed");
     assert_eq!(trim(&mut run, &[("notes.log", 2)]), "done");
-    assert_eq!(trim(&mut run, &[("notes.log", 1)]), "done", "it begins later already");
+    assert_eq!(
+        trim(&mut run, &[("notes.log", 1)]),
+        "done",
+        "the stream is already trimmed further"
+    );
     assert_eq!(start(&run), Some(Offset(2)));
-    assert_eq!(run.machine.streams()["notes.log"], Offset(3), "the end stays");
+    assert_eq!(
+        run.machine.streams()["notes.log"],
+        Offset(3),
+        "the end offset is unchanged"
+    );
     // A consumer cannot commit an offset before the stream's start.
     assert_eq!(commit(&mut run, "notes.log", 1, None, false), "events_trimmed");
     assert_eq!(commit(&mut run, "notes.log", 2, None, false), "done");
-    assert_eq!(trim(&mut run, &[("notes.log", 3)]), "done", "all of it");
+    assert_eq!(
+        trim(&mut run, &[("notes.log", 3)]),
+        "done",
+        "the whole stream can be trimmed"
+    );
     run.machine.save(&mut run.rows);
     let loaded = Machine::load(&run.rows).expect("what was saved can be loaded");
     assert_eq!(loaded.stream_starts(), run.machine.stream_starts());

@@ -137,7 +137,7 @@ fn takeover_transfers_sessions_and_consumers() {
 
     let change = green.takes_over(BLUE);
     let fence = blue.fence(change);
-    assert_eq!(blue.fence(change), fence, "asked again, it is the same one");
+    assert_eq!(blue.fence(change), fence, "a retry returns the same fence");
     let request = Request {
         caller: None,
         claim: claim(session, 2),
@@ -166,7 +166,7 @@ fn takeover_transfers_sessions_and_consumers() {
     assert_eq!(
         green.step_over(change, open.clone()),
         Err("takeover_passed"),
-        "its sessions have not come"
+        "the sessions have not been transferred"
     );
     green.carry_from(&blue, change).unwrap();
     let elsewhere = TakeoverStep::Open {
@@ -176,14 +176,14 @@ fn takeover_transfers_sessions_and_consumers() {
     assert_eq!(
         green.step_over(change, elsewhere),
         Err("takeover_passed"),
-        "that is another fence"
+        "the fence does not match"
     );
     let commit = HandoverStep::Commit { fence };
     let handed_over = blue.hand_over(change, commit.clone());
     assert_eq!(
         blue.hand_over(change, commit),
         handed_over,
-        "asked again, it is so already"
+        "a retry returns the same result"
     );
     assert_eq!(
         blue.hand_over(change, HandoverStep::Lift { fence: Some(fence) }),
@@ -195,7 +195,7 @@ fn takeover_transfers_sessions_and_consumers() {
     assert_eq!(
         green.request(claim(session, 1), "put", "a two"),
         first,
-        "the other cluster's answer"
+        "the other cluster's reply"
     );
     assert!(!green.table("notes").contains_key("a"), "it was not applied again");
     assert_ne!(green.session().0 >> 40, session.0 >> 40);
@@ -219,7 +219,7 @@ fn lifted_fence_cannot_commit() {
     assert_eq!(
         blue.hand_over(ChangeId(1), HandoverStep::Commit { fence }),
         Err("fence_lifted"),
-        "of another change"
+        "the fence belongs to another change"
     );
     blue.hand_over(change, HandoverStep::Lift { fence: None }).unwrap();
     assert_eq!(
@@ -281,20 +281,20 @@ fn reverse_takeover_replaces_stale_client_state() {
     assert_eq!(
         blue.machine.digest().rows,
         blue.summed(),
-        "nothing is kept aside any more"
+        "no staged rows should remain"
     );
 }
 
 #[test]
 fn takeover_merges_tokens_and_preserves_revocations() {
     let (mut blue, mut green) = both();
-    let change_access = |run: &mut Run, asked| {
+    let change_access = |run: &mut Run, request| {
         let caller = Some(Caller {
             owner: Some(NodeId(1)),
             ..Caller::named(OWNER)
         });
         let from = String::new();
-        done(run.control(Body::ChangeAccess(asked).requested_by(Requester { caller, from })))
+        done(run.control(Body::ChangeAccess(request).requested_by(Requester { caller, from })))
     };
     let token = |name: &str| ChangeAccess::AddToken {
         scram: crate::ScramKeys {
@@ -342,7 +342,7 @@ fn copied_events_retain_offsets_and_times() {
     let mut green = Run::of(GREEN, LEVEL_MAX);
     green.switched(1, 1, &[]);
     let Decision::Planned(change) = green.control(Body::PlanMigration(events_of(BLUE))) else {
-        panic!("not planned");
+        panic!("the plan was rejected");
     };
     let event = ImportedEvent {
         time: TimeMs(5),
@@ -359,7 +359,11 @@ fn copied_events_retain_offsets_and_times() {
             reached: Some(Index(9)),
         })))
     };
-    assert_eq!(take(40, 1), Err("no_filling"), "it begins without events");
+    assert_eq!(
+        take(40, 1),
+        Err("no_filling"),
+        "the stream's start must be set without events"
+    );
     take(40, 0).unwrap();
     take(40, 2).unwrap();
     assert_eq!(take(40, 2), Err("no_filling"), "an earlier leader's");
@@ -393,13 +397,13 @@ fn copied_events_retain_offsets_and_times() {
 fn fence_duration_successors_and_pages_are_bounded() {
     use crate::limits::{CARRIED_BYTES, CARRIED_REPLY_BYTES_MAX, FENCE_MS_MAX, HEIRS_MAX};
     let (mut blue, _) = both();
-    for (asked, given) in [(FENCE_MS_MAX, FENCE_MS_MAX), (FENCE_MS_MAX + 1, FENCE_MS_MAX)] {
+    for (request, given) in [(FENCE_MS_MAX, FENCE_MS_MAX), (FENCE_MS_MAX + 1, FENCE_MS_MAX)] {
         let addresses = vec!["127.0.0.1:1".to_owned()];
-        let hold_ms = asked;
+        let hold_ms = request;
         let fence = HandoverStep::Fence { addresses, hold_ms };
         blue.hand_over(ChangeId(1), fence).unwrap();
         let Serving::Fenced { fence } = blue.machine.catalog().cluster.service.serving.clone() else {
-            panic!("it serves");
+            panic!("the cluster should not be serving");
         };
         assert_eq!(fence.until.0, blue.time + given);
         blue.hand_over(ChangeId(1), HandoverStep::Lift { fence: None }).unwrap();
@@ -444,7 +448,7 @@ fn failed_takeover_discards_staged_state() {
     assert_eq!(
         done(green.control(third.clone())),
         Err("not_serving"),
-        "it is about to take over itself"
+        "the cluster is itself about to take over"
     );
 
     let fence = blue.fence(change);
@@ -541,7 +545,7 @@ fn recovered_cluster_waits_for_ownership_resolution() {
         };
         assert_eq!(blue.entry(Body::Requests(vec![request])), Ok(Output::Void));
         let Serving::Unresolved { index, .. } = blue.machine.catalog().cluster.service.serving else {
-            panic!("it serves");
+            panic!("the cluster should not be serving");
         };
         (blue, index)
     };
@@ -587,13 +591,10 @@ fn restored_cluster_must_query_its_successors() {
     let cluster = ClusterId(1234);
     let (row, _) = crate::restore_row(SYSTEM_TABLE, CATALOG_KEY, row, (cluster, false), &founder).unwrap();
     let catalog = Catalog::from_bytes(&row.document).unwrap();
-    let Serving::Unresolved {
-        pending: unheard, own, ..
-    } = &catalog.cluster.service.serving
-    else {
-        panic!("it serves");
+    let Serving::Unresolved { pending, own, .. } = &catalog.cluster.service.serving else {
+        panic!("the cluster should not be serving");
     };
-    assert_eq!((unheard.keys().next(), *own), (Some(&GREEN), BLUE));
+    assert_eq!((pending.keys().next(), *own), (Some(&GREEN), BLUE));
 }
 
 #[test]

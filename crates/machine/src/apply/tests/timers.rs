@@ -143,16 +143,16 @@ fn failed_timer_emits_event() {
         Ok(())
     });
     run.run_timers(9000);
-    let told = run
+    let message = run
         .rows
         .events
         .iter()
         .filter(|(stream, _)| stream == "notes.timers.failed");
-    let told: Vec<String> = told
+    let message: Vec<String> = message
         .map(|(_, event)| String::from_utf8_lossy(&event.value).into_owned())
         .collect();
     assert_eq!(
-        told,
+        message,
         [
             r#"{"command":"trap","outcome":"failed","why":"application_trapped"}"#,
             r#"{"command":"unknown","outcome":"failed","why":"unknown_command"}"#

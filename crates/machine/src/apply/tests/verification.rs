@@ -16,7 +16,7 @@ impl Run {
             ..Safeguards::default()
         };
         let Decision::Planned(change) = run.plan_guarded(2, 2, false, safeguards) else {
-            panic!("not planned");
+            panic!("the plan was rejected");
         };
         (run, change)
     }
@@ -64,7 +64,7 @@ fn is_refused(decision: Decision) -> bool {
 #[test]
 fn switch_waits_for_assigned_verifiers() {
     let (mut run, change) = Run::to_be_verified();
-    assert!(is_refused(run.assign(change, &[2])), "nobody is ready");
+    assert!(is_refused(run.assign(change, &[2])), "no node is ready");
     run.ready(1, change);
     run.ready(2, change);
     assert!(
@@ -168,7 +168,7 @@ fn verification_is_reassigned_on_timeout_and_cancellable() {
         run.next(change, 1, now + crate::limits::VERIFICATION_MS_MAX),
         Some(vec![1])
     );
-    let asked = Cell::new(0);
+    let request = Cell::new(0);
     run.put_rows(600, b"x");
     let stopped = verify_rows(
         run.machine.catalog(),
@@ -177,9 +177,9 @@ fn verification_is_reassigned_on_timeout_and_cancellable() {
         &mut Notes::default(),
         &|_, _| true,
         &|| {
-            asked.set(asked.get() + 1);
+            request.set(request.get() + 1);
             false
         },
     );
-    assert!(stopped.is_err() && asked.get() == 1);
+    assert!(stopped.is_err() && request.get() == 1);
 }

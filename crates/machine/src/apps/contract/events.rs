@@ -83,9 +83,9 @@ impl EventContract {
     pub(crate) fn check(&self, manifest: &Manifest) -> Result<(), Error> {
         let count = self.versions.len().max(self.downcasts.len());
         if count > limits::MANIFEST_ITEMS_MAX {
-            let most = limits::MANIFEST_ITEMS_MAX;
+            let max = limits::MANIFEST_ITEMS_MAX;
             return Err(Error(format!(
-                "{count} event versions or downcasts exceed the limit of {most}"
+                "{count} event versions or downcasts exceed the limit of {max}"
             )));
         }
         for (stream, version) in &self.versions {
@@ -297,9 +297,9 @@ mod tests {
         assert_eq!(path(4, 4), Some(vec![]));
         assert_eq!(path(4, 3), Some(vec![3]));
         assert_eq!(path(4, 1), Some(vec![3, 1]));
-        assert_eq!(path(4, 2), None, "from 3 it goes past it");
+        assert_eq!(path(4, 2), None, "the downcast from version 3 skips version 2");
         assert_eq!(path(2, 1), None);
-        assert_eq!(path(3, 4), None, "there is no way up");
+        assert_eq!(path(3, 4), None, "a downcast cannot raise the version");
         assert_eq!(contract.downcasts_of("ledger.late", 4, 3), None);
         assert_eq!(
             (contract.version_of(STREAM), contract.version_of("ledger.late")),
@@ -310,10 +310,10 @@ mod tests {
     #[test]
     fn event_contract_is_validated_against_manifest() {
         let says = |contract: &EventContract, what: &str| {
-            let said = contract.check(&manifest());
+            let report = contract.check(&manifest());
             assert!(
-                said.as_ref().is_err_and(|said| said.0.contains(what)),
-                "{what}: {said:?}"
+                report.as_ref().is_err_and(|report| report.0.contains(what)),
+                "{what}: {report:?}"
             );
         };
         assert_eq!(contract(3, &[(3, 2), (2, 1)]).check(&manifest()), Ok(()));

@@ -210,8 +210,8 @@ impl Contract {
         }
         let count = self.upcasts.len().max(self.schemas.len());
         if count > limits::MANIFEST_ITEMS_MAX {
-            let most = limits::MANIFEST_ITEMS_MAX;
-            return Err(Error(format!("{count} upcasts or schemas exceed the limit of {most}")));
+            let max = limits::MANIFEST_ITEMS_MAX;
+            return Err(Error(format!("{count} upcasts or schemas exceed the limit of {max}")));
         }
         if let Some(declared) = self.differences.iter().find(|declared| declared.is_blank()) {
             let at = &declared.at;
@@ -273,11 +273,9 @@ impl Contract {
     }
 
     fn check_differences(&self) -> Result<(), Error> {
-        let (count, most) = (self.differences.len(), limits::EXPECTED_MAX);
-        if count > most {
-            return Err(Error(format!(
-                "{count} expected differences exceed the limit of {most}"
-            )));
+        let (count, max) = (self.differences.len(), limits::EXPECTED_MAX);
+        if count > max {
+            return Err(Error(format!("{count} expected differences exceed the limit of {max}")));
         }
         match self.differences.iter().find(|declared| !declared.at.is_valid()) {
             Some(declared) => Err(Error(format!("{} is not a valid expected difference", declared.at))),
@@ -526,10 +524,10 @@ mod tests {
     fn contract_is_validated_against_manifest() {
         let refusal = |casts: &[(u16, u16)]| contract(casts).check(&manifest(&[2, 4])).err().map(|error| error.0);
         let says = |casts: &[(u16, u16)], what: &str| {
-            let said = refusal(casts);
+            let report = refusal(casts);
             assert!(
-                said.as_ref().is_some_and(|said| said.contains(what)),
-                "{casts:?}: {said:?}"
+                report.as_ref().is_some_and(|report| report.contains(what)),
+                "{casts:?}: {report:?}"
             );
         };
         assert_eq!(refusal(&[(1, 2), (3, 4)]), None);

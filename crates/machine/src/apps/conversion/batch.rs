@@ -140,8 +140,8 @@ pub(crate) fn next_rows(
     after: &[u8],
     rows: u64,
 ) -> Result<RowBatch, StateError> {
-    let most = usize::try_from(rows).unwrap_or(usize::MAX);
-    let most = most.min(limits::CONVERT_ROWS_MAX);
+    let max = usize::try_from(rows).unwrap_or(usize::MAX);
+    let max = max.min(limits::CONVERT_ROWS_MAX);
     let mut start = after.to_vec();
     if !start.is_empty() {
         // Appending a zero byte gives the smallest key after it.
@@ -150,7 +150,7 @@ pub(crate) fn next_rows(
     let mut found = RowBatch::default();
     let mut bytes = 0;
     state.scan(table, &start, None, false, &mut |key, row| {
-        found.more = found.rows.len() == most || bytes >= limits::CONVERT_BYTES_MAX;
+        found.more = found.rows.len() == max || bytes >= limits::CONVERT_BYTES_MAX;
         if found.more {
             return false;
         }

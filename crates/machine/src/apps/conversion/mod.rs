@@ -68,8 +68,8 @@ record!(Unconverted { key, why });
 impl Unconverted {
     /// Creates a record, truncating the reason, which may come from the application and have any length.
     pub(crate) fn new(key: Bytes, mut why: String) -> Unconverted {
-        let most = limits::SAMPLE_BYTES_MAX.min(why.len());
-        let end = (0..=most).rev().find(|end| why.is_char_boundary(*end));
+        let max = limits::SAMPLE_BYTES_MAX.min(why.len());
+        let end = (0..=max).rev().find(|end| why.is_char_boundary(*end));
         why.truncate(end.unwrap_or(0));
         Unconverted { key, why }
     }
@@ -141,8 +141,8 @@ pub(crate) fn begin(catalog: &mut Catalog, time: TimeMs, name: &str, from: Optio
     let Some(application) = catalog.applications.get(name) else {
         return;
     };
-    let in_force = application.active.and_then(|number| application.versions.get(&number));
-    let Some(now) = in_force.map(|version| &version.manifest) else {
+    let active = application.active.and_then(|number| application.versions.get(&number));
+    let Some(now) = active.map(|version| &version.manifest) else {
         return;
     };
     let earlier = catalog.conversions.get(name);
@@ -193,8 +193,8 @@ pub(crate) fn restart_after_revert(catalog: &mut Catalog, time: TimeMs, name: &s
     let tables: Vec<TableSpec> = now.tables.iter().filter(was_other).cloned().collect();
     for table in tables {
         let conversions = catalog.conversions.entry(name.to_owned()).or_default();
-        let anew = Conversion::begin(table.shape, time, conversions.get(&table.name));
-        conversions.insert(table.name, anew);
+        let restarted = Conversion::begin(table.shape, time, conversions.get(&table.name));
+        conversions.insert(table.name, restarted);
     }
 }
 

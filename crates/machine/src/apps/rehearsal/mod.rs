@@ -309,6 +309,7 @@ impl Tally {
     }
 }
 
+/// The text is stored in change history, so it is frozen. Show it with [`crate::translate`].
 impl fmt::Display for Tally {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Tally {
@@ -543,12 +544,12 @@ mod tests {
         rehearsal.found.trapped = 1;
         assert!(
             rehearsal.has_passed(&safeguards),
-            "as it was before plans were thorough"
+            "the behavior of plans that are not thorough"
         );
         safeguards.thorough = true;
         assert!(
             !rehearsal.has_passed(&safeguards),
-            "a failure is none of those that may be"
+            "a failure is never an allowed difference"
         );
         rehearsal.found.trapped = 0;
         rehearsal.found.differed = 2;

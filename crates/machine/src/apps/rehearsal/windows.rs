@@ -223,6 +223,7 @@ fn progress_blocker(catalog: &Catalog, rehearsal: &Rehearsal, plan: &RehearsalPl
     }
 }
 
+/// The text is stored in change history, so it is frozen. Show it with [`crate::translate`].
 pub(crate) fn divergence_message(window: Index) -> String {
     format!(
         "two nodes came to different ends on the same commands, from entry {window} on: the version is not deterministic"

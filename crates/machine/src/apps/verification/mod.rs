@@ -121,6 +121,7 @@ impl RowTally {
     }
 }
 
+/// The text is stored in change history, so it is frozen. Show it with [`crate::translate`].
 impl fmt::Display for RowTally {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let RowTally { rows, failed, first } = self;

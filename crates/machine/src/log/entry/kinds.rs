@@ -202,7 +202,7 @@ impl Body {
     #[must_use]
     pub fn bare(&self) -> &Body {
         match self {
-            Body::Asked(asked) => &asked.body,
+            Body::Asked(request) => &request.body,
             body => body,
         }
     }
@@ -235,7 +235,7 @@ impl Body {
     pub fn may_use_reserve(&self) -> bool {
         use super::Step::{Abort, Confirm, Finalize, Revert};
         match self.bare() {
-            Body::ChangeStep(asked) => matches!(asked.step, Abort | Revert | Finalize | Confirm),
+            Body::ChangeStep(request) => matches!(request.step, Abort | Revert | Finalize | Confirm),
             other => other.particular().contains(&KindFlag::MayUseReserve),
         }
     }

@@ -117,9 +117,9 @@ impl Request {
             ("command name", self.command.len(), limits::NAME_BYTES_MAX),
             ("payload", self.payload.len(), limits::COMMAND_BYTES_MAX),
         ];
-        match sizes.into_iter().find(|(_, bytes, most)| bytes > most) {
-            Some((what, bytes, most)) => Err(format!(
-                "the {what} is {bytes} bytes, which exceeds the limit of {most} bytes"
+        match sizes.into_iter().find(|(_, bytes, max)| bytes > max) {
+            Some((what, bytes, max)) => Err(format!(
+                "the {what} is {bytes} bytes, which exceeds the limit of {max} bytes"
             )),
             None => Ok(()),
         }

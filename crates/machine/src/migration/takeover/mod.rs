@@ -196,8 +196,8 @@ fn check(catalog: &Catalog, plan: &PlanTakeover) -> Result<(), String> {
         return Err("a cluster cannot take over from itself: specify the addresses of the other cluster".to_owned());
     }
     if plan.from.is_empty() || plan.from.len() > limits::MIGRATION_ADDRESSES_MAX {
-        let most = limits::MIGRATION_ADDRESSES_MAX;
-        return Err(format!("specify 1 to {most} addresses for the source cluster"));
+        let max = limits::MIGRATION_ADDRESSES_MAX;
+        return Err(format!("specify 1 to {max} addresses for the source cluster"));
     }
     if let Some((id, _)) = catalog.takeover() {
         return Err(format!(
@@ -250,6 +250,7 @@ pub(crate) fn perform_step(catalog: &mut Catalog, id: ChangeId, step: Step) -> R
             ),
         )),
         (Step::Abort, Stage::Preparing | Stage::Ready) if takeover.fence.is_some() => {
+            // The reason is stored, so its wording is frozen, and is translated for display.
             takeover.giving_up = Some("somebody has given it up".to_owned());
             Ok(ChangeEventKind::TakeoverGivenUp)
         }

@@ -151,9 +151,12 @@ impl Body {
 }
 
 /// Returns the message for a denied action. It names no roles, because only administrators may see those.
-pub(crate) fn denied(name: &str, wish: &dyn fmt::Display) -> String {
+/// The text is part of a failure, so it is frozen. Show it with [`crate::translate`].
+pub(crate) fn denied(name: &str, action: &dyn fmt::Display) -> String {
     match name {
-        ANONYMOUS => format!("`{wish}` takes credentials, and none were shown: sign in with a token or a certificate"),
-        name => format!("{name} has no right to `{wish}`: ask an administrator of the cluster for it"),
+        ANONYMOUS => {
+            format!("`{action}` takes credentials, and none were shown: sign in with a token or a certificate")
+        }
+        name => format!("{name} has no right to `{action}`: ask an administrator of the cluster for it"),
     }
 }

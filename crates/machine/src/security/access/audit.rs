@@ -122,13 +122,13 @@ impl Machine {
 
     /// Appends a request and its outcome to the audit stream. The format must not change, because nodes compare these
     /// bytes.
-    pub(crate) fn write_audit(&mut self, index: Index, by: &Requester, told: &str, txn: &mut dyn StateTxn) {
+    pub(crate) fn write_audit(&mut self, index: Index, by: &Requester, message: &str, txn: &mut dyn StateTxn) {
         let mut value = format!("{{\"index\":{index},\"by\":{}", quoted(by.name()));
         let token = by.caller.as_ref().and_then(|caller| caller.token);
         if let Some(token) = token {
             value += &format!(",\"token\":\"{token}\"");
         }
-        value += &format!(",\"from\":{},{told}", quoted(&by.from));
+        value += &format!(",\"from\":{},{message}", quoted(&by.from));
         value.push('}');
         let stream = AUDIT_STREAM.to_owned();
         self.emit(&stream, (None, value.as_bytes()), EVENT_VERSION_FIRST, txn);
@@ -152,10 +152,10 @@ pub(crate) fn foreign_session(request: &RequestView<'_>) -> Outcome {
 }
 
 #[cold]
-fn permission_denied(caller: Option<&Caller>, wish: &Action<'_>) -> Outcome {
+fn permission_denied(caller: Option<&Caller>, action: &Action<'_>) -> Outcome {
     let name = caller.map_or(ANONYMOUS, |caller| &caller.name).to_owned();
-    let wish = wish.to_string();
-    Outcome::Failed(Cause::Denied { name, action: wish }.into())
+    let action = action.to_string();
+    Outcome::Failed(Cause::Denied { name, action }.into())
 }
 
 /// The description of a request in the audit stream.
@@ -178,11 +178,11 @@ impl AuditRecord {
             | Decision::Answered(_) => ("done".to_owned(), usize::MAX),
         };
         let short = |text: &str| quoted(&text[..text.floor_char_boundary(bytes_max)]);
-        let mut told = format!("\"entry\":\"{}\",\"right\":{}", self.entry, short(&self.right));
+        let mut message = format!("\"entry\":\"{}\",\"right\":{}", self.entry, short(&self.right));
         if !self.what.is_empty() {
-            told += &format!(",\"what\":{}", short(&self.what));
+            message += &format!(",\"what\":{}", short(&self.what));
         }
-        format!("{told},\"outcome\":\"{outcome}\"")
+        format!("{message},\"outcome\":\"{outcome}\"")
     }
 }
 

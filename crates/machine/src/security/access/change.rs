@@ -267,9 +267,9 @@ impl Access {
 pub(super) fn check_principal(name: &str) -> Result<(), Rejection> {
     let is_sound = !name.is_empty() && name.len() <= limits::PRINCIPAL_BYTES_MAX && !name.chars().any(char::is_control);
     if !is_sound || name == OWNER {
-        let most = limits::PRINCIPAL_BYTES_MAX;
+        let max = limits::PRINCIPAL_BYTES_MAX;
         let message = format!(
-            "invalid principal name {name:?}: use 1 to {most} bytes without control characters; {OWNER} is \
+            "invalid principal name {name:?}: use 1 to {max} bytes without control characters; {OWNER} is \
                  reserved"
         );
         return Err(("access_invalid", message));

@@ -62,12 +62,12 @@ impl Caller {
         if is_reserved || change::check_principal(&self.name).is_err() {
             return Some(format!("invalid principal name {:?}", self.name));
         }
-        let (bytes, most) = (self.bytes(), limits::CALLER_BYTES_MAX);
-        (bytes > most).then(|| {
+        let (bytes, max) = (self.bytes(), limits::CALLER_BYTES_MAX);
+        (bytes > max).then(|| {
             let (name, groups) = (&self.name, self.groups.len());
             format!(
                 "{name} belongs to {groups} groups, whose names total {bytes} bytes, which exceeds the limit of \
-                 {most} bytes"
+                 {max} bytes"
             )
         })
     }

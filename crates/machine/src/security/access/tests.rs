@@ -25,10 +25,7 @@ fn role_permits_only_its_grants() {
     assert!(may("ada", Action::within(Right::Read, "ledger", "accounts")));
     assert!(may("ada", Action::with(Right::Follow, "ledger.transfers")));
     assert!(!may("ada", Action::with(Right::Follow, "flights.landed")));
-    assert!(
-        may("ada", Action::to(Right::See)),
-        "whoever has any right sees how the cluster is"
-    );
+    assert!(may("ada", Action::to(Right::See)), "any right includes `see`");
     assert!(
         !may("bob", Action::to(Right::See)),
         "a role without grants gives nothing"
@@ -52,7 +49,7 @@ fn everything_is_allowed_until_credentials_are_required() {
     assert_eq!(
         access.evaluate(None, &Action::to(Right::Operate)),
         Verdict::Denied,
-        "and it can be told what will change"
+        "the verdict shows what enforcement would do"
     );
 }
 
@@ -75,11 +72,11 @@ fn owner_is_allowed_until_an_administrator_exists() {
 
 #[test]
 fn caller_name_and_size_are_validated() {
-    let most = limits::PRINCIPAL_BYTES_MAX;
+    let max = limits::PRINCIPAL_BYTES_MAX;
     for (name, can_be) in [
         ("ada@example.com".to_owned(), true),
-        ("x".repeat(most), true),
-        ("x".repeat(most + 1), false),
+        ("x".repeat(max), true),
+        ("x".repeat(max + 1), false),
         ("a\nb".to_owned(), false),
         (ANONYMOUS.to_owned(), false),
         (OWNER.to_owned(), false),

@@ -133,15 +133,12 @@ impl PendingIndex {
 impl fmt::Display for PendingIndex {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let PendingIndex {
-            index,
-            table,
-            scanned: looked,
-            ..
+            index, table, scanned, ..
         } = self;
         if !self.has_violations() {
             write!(
                 formatter,
-                "index {index} of table {table} is being backfilled: {looked} rows so far"
+                "index {index} of table {table} is being backfilled: {scanned} rows so far"
             )?;
             return if self.paused {
                 formatter.write_str("; paused (seachange app convert APP --resume)")

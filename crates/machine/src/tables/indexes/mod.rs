@@ -335,9 +335,9 @@ impl Catalog {
     /// may call it before the switch. Returns `None` if the indexes use the active version's shapes.
     pub(crate) fn filled_for(&self, name: &str) -> Option<&ApplicationVersion> {
         let indexes = self.indexes.get(name)?;
-        let in_force = self.active_version(name);
+        let active = self.active_version(name);
         let is_new = |index: &&StoredIndex| {
-            let table = in_force.and_then(|version| version.manifest.table(&index.spec.table));
+            let table = active.and_then(|version| version.manifest.table(&index.spec.table));
             table.is_none_or(|table| table.shape != index.shape)
         };
         let change = indexes

@@ -100,16 +100,11 @@ impl PendingMove {
 /// Describes the problem and how to fix it.
 impl fmt::Display for PendingMove {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let PendingMove {
-            from,
-            to,
-            scanned: looked,
-            ..
-        } = self;
+        let PendingMove { from, to, scanned, .. } = self;
         if !self.has_violations() {
             write!(
                 formatter,
-                "rows are being moved from table {from} to table {to}: {looked} so far"
+                "rows are being moved from table {from} to table {to}: {scanned} so far"
             )?;
             return if self.paused {
                 formatter.write_str("; paused (seachange app convert APP --resume)")
@@ -166,16 +161,16 @@ impl Machine {
         let found = next_rows(&*world.txn, one.from, &fill.after, fill.rows)?;
         let time = self.position.time;
         let mut context = CommandContext::writing(&tables, &*world.txn, world.converter, time, index, (index.0, 0));
-        let course = DirectedMove {
+        let directed = DirectedMove {
             moving,
             number,
             back: moving.switched,
         };
         let mut keys = found.rows.iter().map(|(key, _)| key);
         let visited = if moving.switched {
-            keys.try_for_each(|key| context.check_stored_row(course, key))
+            keys.try_for_each(|key| context.check_stored_row(directed, key))
         } else {
-            context.propagate_rows(course, keys)
+            context.propagate_rows(directed, keys)
         };
         match visited {
             Ok(()) => {}

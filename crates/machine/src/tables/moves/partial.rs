@@ -30,6 +30,7 @@ fn switched(catalog: &Catalog, change: ChangeId) -> Option<&RunningMoves> {
 }
 
 /// Describes the partial rows that a revert would leave, if there may be any. The text has no keys, because every role can read it.
+/// The text is stored in change history, so it is frozen.
 pub(crate) fn describe(catalog: &Catalog, change: ChangeId) -> Option<String> {
     let describe = |one: &StoredMove| {
         let (from, to) = (&one.spec.from, &one.spec.to);

@@ -107,8 +107,8 @@ fn jq(program: &Option<MoveProgram>) -> Option<&str> {
 /// Returns the first problem found, with advice on how to fix it.
 pub(crate) fn check(moves: &[TableMove], manifest: &Manifest) -> Result<(), Error> {
     if moves.len() > limits::MOVES_MAX {
-        let most = limits::MOVES_MAX;
-        return Err(Error(format!("{} moves exceed the limit of {most}", moves.len())));
+        let max = limits::MOVES_MAX;
+        return Err(Error(format!("{} moves exceed the limit of {max}", moves.len())));
     }
     let mut seen = BTreeSet::new();
     for one in moves {
@@ -160,9 +160,9 @@ fn check_fields(fields: &[String]) -> Option<String> {
     let is_pointer =
         |field: &&String| field.starts_with('/') && field.len() <= limits::POINTER_BYTES_MAX && is_sound(field);
     if let Some(field) = fields.iter().find(|field| !is_pointer(field)) {
-        let most = limits::POINTER_BYTES_MAX;
+        let max = limits::POINTER_BYTES_MAX;
         return Some(format!(
-            "{field:?} is not a JSON pointer of at most {most} bytes: escape / as ~1 and ~ as ~0 within a name"
+            "{field:?} is not a JSON pointer of at most {max} bytes: escape / as ~1 and ~ as ~0 within a name"
         ));
     }
     let is_within = |field: &String, other: &String| {

@@ -137,7 +137,7 @@ impl Machine {
         request: &ResolveTimers,
         world: &mut World<'_>,
     ) -> Result<Decision, Stop> {
-        let (application, most) = (&request.application, limits::TIMER_RETRY_BATCH_MAX);
+        let (application, max) = (&request.application, limits::TIMER_RETRY_BATCH_MAX);
         if !self.catalog.applications.contains_key(application) {
             let reason = self.catalog.no_application(application).message();
             return Ok(refused("unknown_application", reason));
@@ -149,9 +149,9 @@ impl Machine {
             return Ok(refused("not_serving", reason));
         }
         let is_valid = |key: &Bytes| (1..=limits::KEY_BYTES_MAX).contains(&key.len());
-        if !(1..=most).contains(&request.keys.len()) || !request.keys.iter().all(is_valid) {
+        if !(1..=max).contains(&request.keys.len()) || !request.keys.iter().all(is_valid) {
             let reason = format!(
-                "nothing was changed: specify 1 to {most} timer keys of 1 to {} bytes each",
+                "nothing was changed: specify 1 to {max} timer keys of 1 to {} bytes each",
                 limits::KEY_BYTES_MAX
             );
             return Ok(refused("malformed", reason));

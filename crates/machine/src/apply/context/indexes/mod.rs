@@ -299,6 +299,7 @@ impl<'a> CommandContext<'a> {
             let (catalog, application) = (self.tables.catalog, &self.tables.version.manifest.application);
             let is_hidden = !is_import && catalog.hides_documents(self.caller.as_deref(), application, table);
             let rows = if is_hidden { "two rows" } else { &rows };
+            // This reply is part of the digest, so its wording is frozen.
             let reason = format!("{rows} of table {table} would have the same values in its unique index {name}");
             return Ok(Some(
                 format!("{{\"code\":\"duplicate\",\"reason\":{}}}", quoted(&reason)).into(),

@@ -58,6 +58,7 @@ impl<'a> DirectedMove<'a> {
         Misuse::Failed(Cause::Unmoved { row }.into())
     }
 
+    /// The reason is stored, so its wording is frozen, and is translated for display.
     fn failed_with(self, key: &[u8], text: impl Into<String>) -> Misuse {
         let text = text.into();
         self.failed(key, TransformFailure::Message { text })
@@ -224,10 +225,10 @@ impl<'a> CommandContext<'a> {
         place: &[u8],
     ) -> Result<(), Misuse> {
         if place.is_empty() || place.len() > limits::KEY_BYTES_MAX {
-            let (bytes, most) = (place.len(), limits::KEY_BYTES_MAX);
+            let (bytes, max) = (place.len(), limits::KEY_BYTES_MAX);
             return Err(directed.failed_with(
                 key,
-                format!("its key there would have {bytes} bytes: 1 to {most} are allowed"),
+                format!("its key there would have {bytes} bytes: 1 to {max} are allowed"),
             ));
         }
         self.note_part(directed, key, place, document.is_some())?;
@@ -393,11 +394,11 @@ impl<'a> CommandContext<'a> {
             // These programs produce documents, not keys.
             MoveProgram::Pick { .. } | MoveProgram::Keep { .. } => None,
         };
-        let nobody = || {
+        let no_transform = || {
             let application = TRANSFORM.to_owned();
             Err(TransformError::Failed(TransformFailure::NoTransform { application }))
         };
-        match ran.unwrap_or_else(nobody) {
+        match ran.unwrap_or_else(no_transform) {
             Ok(document) if document.trim_ascii() == b"null" => Ok(None),
             Ok(document)
                 if ["key", "document", "target"]

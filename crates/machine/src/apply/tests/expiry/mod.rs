@@ -33,7 +33,7 @@ fn installed(level: u16) -> Run {
         ..Safeguards::default()
     };
     let Decision::Planned(change) = run.control(Body::PlanGuarded(PlanGuarded { plan, safeguards })) else {
-        panic!("not planned");
+        panic!("the plan was rejected");
     };
     run.ready(1, change);
     run.ready(2, change);

@@ -38,7 +38,7 @@ impl Run {
     /// Plans a version, and reports every voter as ready.
     fn prepared(&mut self, version: (u32, u16, &[u16]), indexes: &[TableIndex]) -> ChangeId {
         let Decision::Planned(change) = self.plan_indexed(version, indexes) else {
-            panic!("not planned");
+            panic!("the plan was rejected");
         };
         self.ready(1, change);
         self.ready(2, change);
@@ -188,7 +188,7 @@ fn unique_index_refuses_duplicates() {
         context.put("notes", b"a", br#"{"mail":"y"}"#)?;
         context.put("notes", b"b", br#"{"mail":"x"}"#)
     });
-    assert_eq!(run.outcome("put", ""), "applied ", "two change places");
+    assert_eq!(run.outcome("put", ""), "applied ", "two rows swap their values");
     run.check_indexes();
     assert_eq!(run.scanned("mail", r#"{"equals":"x"}"#), ["b"]);
 }
@@ -225,7 +225,7 @@ fn switch_waits_for_index_backfill() {
     assert_eq!(run.step(change, Step::Revert), "done");
     assert_eq!(run.outcome("put", r#"k5 {"mail":8}"#), "applied ");
     assert_eq!(run.stored_indexes(), []);
-    let held = next_drop(run.machine.catalog()).expect("it is not empty yet");
+    let held = next_drop(run.machine.catalog()).expect("the index should not be empty yet");
     assert!(run.rows_in(held.index) > 0);
     run.control(Body::DropIndex(held.clone()));
     assert_eq!((run.rows_in(held.index), next_drop(run.machine.catalog())), (0, None));
@@ -251,7 +251,7 @@ fn unique_violations_trigger_automatic_revert() {
         finalize: false,
     };
     let Decision::Planned(change) = run.control(Body::PlanGuarded(PlanGuarded { plan, safeguards })) else {
-        panic!("not planned");
+        panic!("the plan was rejected");
     };
     run.ready(1, change);
     run.ready(2, change);

@@ -135,7 +135,7 @@ impl Run {
                 self.ready(2, change);
                 change
             }
-            other => panic!("not planned: {other:?}"),
+            other => panic!("the plan was rejected: {other:?}"),
         }
     }
 
@@ -244,7 +244,7 @@ fn split_and_revert_preserve_concurrent_writes() {
     };
     planned.plan.manifest.version = Version(3);
     let Decision::Planned(change) = run.control(Body::PlanGuarded(planned)) else {
-        panic!("not planned");
+        panic!("the plan was rejected");
     };
     run.ready(1, change);
     run.ready(2, change);
@@ -441,7 +441,7 @@ fn moves_convert_shapes_in_both_directions() {
     }
     for (version, fields) in [(2, &[][..]), (5, &["/holder", "/color"])] {
         let Decision::Planned(change) = run.control(renamed(version, &[Shape(1)], fields)) else {
-            panic!("not planned");
+            panic!("the plan was rejected");
         };
         run.ready(1, change);
         run.ready(2, change);
@@ -504,7 +504,7 @@ fn move_rejects_occupied_target_and_removed_source() {
     };
     other.plan.manifest.version = Version(5);
     let Decision::Planned(change) = run.control(Body::PlanGuarded(other)) else {
-        panic!("not planned");
+        panic!("the plan was rejected");
     };
     run.ready(1, change);
     run.ready(2, change);
@@ -538,9 +538,9 @@ fn moving_a_table_restarts_its_feed() {
     assert_eq!(run.step(change, Step::Switch), "done");
     let switched = since(&run);
     assert!(switched > first);
-    let told = run.changes().len();
+    let message = run.changes().len();
     run.outcome("put", r#"a {"owner":"Eve"}"#);
-    assert_eq!(run.changes().len(), told + 1);
+    assert_eq!(run.changes().len(), message + 1);
     assert_eq!(run.step(change, Step::Revert), "done");
     assert!(since(&run) > switched);
 }

@@ -31,7 +31,7 @@ fn switched(level: Level, moves: Vec<TableMove>, safeguards: Safeguards) -> (Run
         ..safeguards
     };
     let Decision::Planned(change) = run.control(Body::PlanGuarded(planned)) else {
-        panic!("not planned");
+        panic!("the plan was rejected");
     };
     run.ready(1, change);
     run.ready(2, change);
