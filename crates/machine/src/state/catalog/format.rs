@@ -116,7 +116,7 @@ const OTHER_CHANGES: Part = Part {
     decode: |catalog, reader| decode_others(reader, catalog.cluster.level).map(|read| catalog.changes.extend(read)),
 };
 
-/// The first part of every contract. It also records which contracts exist, so it is empty only if there are none.
+/// The first part of every contract. It also records which contracts exist, so it is stored whenever one does.
 const COMMAND_CONTRACTS: Part = Part {
     #[cfg(test)]
     name: "contracts contracts.transform contracts.upcasts",

@@ -135,7 +135,7 @@ pub(super) struct Resolved<V> {
     pub is_configured: bool,
 }
 
-/// Returns the value, or the type's default if the setting is unset and has no default of its own.
+/// Returns the value, or the type's default if the setting is unset and declares no default.
 pub(super) fn value<V: Clone + Default>(setting: &Resolved<V>) -> Result<V, Error> {
     Ok(setting.value.clone().unwrap_or_default())
 }
@@ -170,8 +170,8 @@ pub(super) trait Source: Default {
 /// flag_field: Kind.option(..).option(..) => config_field: Type = conversion;
 /// ```
 ///
-/// The options are methods of [`Setting`], and a conversion is a function such as [`value`]. A row without `=>` has no
-/// configuration field of its own. The optional `derived` block defines fields that combine several settings: its
+/// The options are methods of [`Setting`], and a conversion is a function such as [`value`]. A row without `=>` defines no
+/// configuration field. The optional `derived` block defines fields that combine several settings: its
 /// expressions see each row as a [`Resolved`] value, and each `nested` group as its configuration.
 macro_rules! settings {
     (
