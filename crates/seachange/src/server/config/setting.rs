@@ -170,8 +170,8 @@ pub(super) trait Source: Default {
 /// flag_field: Kind.option(..).option(..) => config_field: Type = conversion;
 /// ```
 ///
-/// The options are methods of [`Setting`], and a conversion is a function such as [`value`]. A row without `=>` defines no
-/// configuration field. The optional `derived` block defines fields that combine several settings: its
+/// The options are methods of [`Setting`], and a conversion is a function such as [`value`]. A row without `=>` defines
+/// no configuration field. The optional `derived` block defines fields that combine several settings: its
 /// expressions see each row as a [`Resolved`] value, and each `nested` group as its configuration.
 macro_rules! settings {
     (
