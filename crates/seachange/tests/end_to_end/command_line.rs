@@ -194,7 +194,7 @@ async fn scan_reads_all_pages() {
     }
     let limited = line.run(&["scan", "ledger", "accounts", "--limit", "1500"]);
     assert_eq!(keys(&limited.out), expected[..1500]);
-    assert!(limited.err.contains("first 1500 rows"), "{}", limited.err);
+    assert!(limited.err.contains("the 1500 shown"), "{}", limited.err);
     let rows = line.run(&["scan", "ledger", "accounts", "--limit", "2", "--json"]);
     assert_eq!(rows.err, "", "--json prints no truncation notice");
     let first = json_of(rows.out.lines().next().unwrap());
