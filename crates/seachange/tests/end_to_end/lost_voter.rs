@@ -8,7 +8,7 @@ async fn returning_voter_runs_missed_installation() {
     let line = CommandLine::of(&cluster);
     cluster.kill(2).unwrap();
     let installed = line.ok(&["app", "install", &app("ledger-1").display().to_string()]);
-    assert!(installed.contains("proceeds without c"), "{installed}");
+    assert!(installed.contains("proceeding without c"), "{installed}");
     line.ok(&[
         "send",
         "ledger",

@@ -339,7 +339,7 @@ async fn version_is_rehearsed_before_switch() {
     assert!(dry_run.contains(compiled), "{dry_run}");
     let done = while_transferring(&line, || line.ok(&expecting));
     assert!(
-        done.contains("rehearsed: of ") && done.contains("ledger version 2 is active"),
+        done.contains("rehearsed: 0 of ") && done.contains("ledger version 2 is active"),
         "{done}"
     );
     let shown = line.ok(&["app", "show", "ledger", "--json"]);

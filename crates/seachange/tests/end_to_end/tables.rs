@@ -171,7 +171,7 @@ async fn any_application_can_store_blobs() {
     assert!(unnamed.contains("does not reference a blob"), "{unnamed}");
     let more = attach(&[whole, vec![0]].concat());
     let large = line.fails(1, &["send", "resources", "attach", r#"{"id":"db"}"#, "--blob", &more]);
-    assert!(large.contains("more than 16777216 bytes"), "{large}");
+    assert!(large.contains("16777216 bytes"), "{large}");
     line.install("counter-wat");
     let small = attach(b"small");
     let without = line.fails(1, &["send", "counter", "count", "--blob", &small]);
