@@ -40,8 +40,8 @@ async fn new_index_covers_existing_rows() {
     // Two rows have the same value, so the change is blocked and the error names them.
     let unique = package(2, &(owner.clone() + &index("one", "\"owner\"", "unique = true\n")));
     let upgrade = line.fails(1, &["app", "upgrade", "ledger", &unique.path().display().to_string()]);
-    let alike = "unique index one of table accounts: 1 row has the same values as another (\"a3\", like \"a1\")";
-    assert!(upgrade.contains(alike), "{upgrade}");
+    let conflict = r#"("a3" conflicts with "a1")"#;
+    assert!(upgrade.contains(conflict), "{upgrade}");
     let changes = line.ok(&["change", "list", "--json"]);
     let change: Value = serde_json::from_str(changes.lines().last().unwrap()).unwrap();
     line.ok(&["change", "abort", &change["id"].to_string()]);
