@@ -119,7 +119,7 @@ pub(crate) fn change(
         );
         return refused("access_invalid", message);
     }
-    catalog.cluster.access = after.into();
+    catalog.cluster.access = after;
     Decision::Done { index }
 }
 

@@ -232,7 +232,7 @@ impl TakeoverDriver {
         }
         let mut after = takeover.last.clone();
         loop {
-            let page = match source.carried(&after).await {
+            let page = match source.client_state_page(&after).await {
                 Ok(page) => ClientStatePage::from_bytes(&page).map_err(|error| error.to_string()),
                 Err(error) => return StepOutcome::Stalled(error.to_string()),
             };

@@ -44,7 +44,7 @@ impl ConvertArguments {
             rows_per_second: self.rows_per_second,
         };
         if request != ConversionRequest::default() {
-            admin.steer_conversion(&self.app, &request).await.map_err(explain)?;
+            admin.control_conversion(&self.app, &request).await.map_err(explain)?;
         }
         let app = admin.app(&self.app).await.map_err(explain)?;
         if self.cluster.json {

@@ -386,7 +386,7 @@ async fn transfer_leadership(name: &str, cluster: &ClusterFlags, environment: &E
         lead: Some(true),
         ..MemberRequest::default()
     };
-    admin.note_member(name, &lead).await.map_err(explain)?;
+    admin.update_member(name, &lead).await.map_err(explain)?;
     for _ in 0..POLLS_MAX {
         let list = admin.members().await.map_err(explain)?;
         let member = find_member(&list.members, name)?;
@@ -411,7 +411,7 @@ async fn drain(arguments: DrainArguments, environment: &Environment) -> anyhow::
             drained: Some(drained),
             ..MemberRequest::default()
         };
-        admin.note_member(name, &request).await.map_err(explain)
+        admin.update_member(name, &request).await.map_err(explain)
     };
     let drained = !arguments.cancel;
     // The member list may come from a node that has not yet applied the request.
@@ -470,7 +470,7 @@ async fn change(
         ..plan(members.clone())?
     };
     if flags.dry_run {
-        let outlook = admin.members_outlook(&request).await.map_err(explain)?;
+        let outlook = admin.dry_run_members(&request).await.map_err(explain)?;
         return fault_tolerance::show(&outlook, cluster.json);
     }
     let id = admin.change_members(&request).await.map_err(explain)?.change;

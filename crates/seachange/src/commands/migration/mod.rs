@@ -386,7 +386,7 @@ async fn control(
     environment: &Environment,
 ) -> anyhow::Result<()> {
     let admin = cluster.admin(environment)?.here();
-    admin.steer_migration(id, step).await.map_err(explain)?;
+    admin.control_migration(id, step).await.map_err(explain)?;
     show(&find_migration(&admin, id).await?, cluster)
 }
 

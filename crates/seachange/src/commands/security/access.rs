@@ -255,7 +255,12 @@ pub async fn collect_denied_requests(admin: &Admin) -> anyhow::Result<Vec<Refuse
     let members = admin.members().await.map_err(explain)?;
     let mut all: BTreeMap<(String, String, String, bool), RefusedRecord> = BTreeMap::new();
     for member in members.members {
-        let listed = match admin.at(&member.http_address).map_err(explain)?.refused().await {
+        let listed = match admin
+            .at(&member.http_address)
+            .map_err(explain)?
+            .rejected_clients()
+            .await
+        {
             Ok(listed) => listed,
             Err(client::Error::Unavailable(reason)) => {
                 output::progress(format!(

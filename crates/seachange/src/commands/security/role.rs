@@ -140,11 +140,11 @@ impl Command {
                 (cluster, removed, format!("removed the role {role}"))
             }
             Command::Grant(HolderArguments { role, holder, cluster }) => {
-                let given = cluster.admin(&environment)?.give_role(&role, &holder, true).await;
+                let given = cluster.admin(&environment)?.assign_role(&role, &holder, true).await;
                 (cluster, given, format!("{holder} has the role {role}"))
             }
             Command::Revoke(HolderArguments { role, holder, cluster }) => {
-                let taken = cluster.admin(&environment)?.give_role(&role, &holder, false).await;
+                let taken = cluster.admin(&environment)?.assign_role(&role, &holder, false).await;
                 (cluster, taken, format!("{holder} no longer has the role {role}"))
             }
         };

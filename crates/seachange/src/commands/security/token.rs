@@ -118,7 +118,7 @@ async fn create(arguments: CreateArguments, environment: &Environment) -> anyhow
     };
     let created = cluster
         .admin(environment)?
-        .make_token(&request)
+        .create_token(&request)
         .await
         .map_err(explain)?;
     if cluster.json {

@@ -105,7 +105,7 @@ async fn take(to: &Path, cluster: &ClusterFlags, environment: &Environment) -> a
     for file in &snapshot.files {
         copy(disk, to, &file.name, file.bytes, async |at| {
             let chunk = node
-                .snapshot_piece(snapshot.index, &file.name, at)
+                .snapshot_chunk(snapshot.index, &file.name, at)
                 .await
                 .map_err(explain)?;
             copied += chunk.len() as u64;

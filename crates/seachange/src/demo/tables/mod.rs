@@ -255,7 +255,10 @@ impl Scenario<'_> {
                 paused: None,
                 rows_per_second: self.plan.rows_per_second,
             };
-            admin.steer_conversion("resources", &requested).await.map_err(explain)?;
+            admin
+                .control_conversion("resources", &requested)
+                .await
+                .map_err(explain)?;
         }
         while !self.moves(admin).await?.iter().any(|one| one.looked > 0) {
             self.environment.sleep(POLL).await;

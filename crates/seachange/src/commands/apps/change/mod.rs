@@ -130,7 +130,7 @@ enum Step {
 async fn proceed_without(arguments: WithoutArguments, environment: Environment) -> anyhow::Result<()> {
     let WithoutArguments { change, nodes, cluster } = arguments;
     let names = nodes.join(" and ");
-    let result = cluster.admin(&environment)?.go_on_without(change, nodes).await;
+    let result = cluster.admin(&environment)?.proceed_without(change, nodes).await;
     let result = result.map_err(explain)?;
     if cluster.json {
         output::json(&result)

@@ -367,7 +367,9 @@ fn resume_instructions(rest: &Remainder) -> String {
 
 async fn submit(client: Client, arguments: &Arguments, key: Claim, payload: Bytes) -> Line {
     let (app, command, version) = (&arguments.app, &arguments.command, arguments.payload_version);
-    let result = client.submit_claimed(key, app, command, version, payload.clone()).await;
+    let result = client
+        .submit_with_key(key, app, command, version, payload.clone())
+        .await;
     Line {
         number: key.sequence,
         payload,
