@@ -1,7 +1,8 @@
-//! Enforces the architectural boundaries in ARCHITECTURE.md: the allowed dependencies between crates, and the
-//! identifiers that are restricted to certain directories.
+//! Enforces the architectural boundaries in ARCHITECTURE.md: the allowed dependencies between crates and between
+//! their folders, and the identifiers that are restricted to certain directories.
 
 mod crates;
+mod folders;
 mod words;
 
 pub use words::is_test;
@@ -11,6 +12,7 @@ use std::path::Path;
 /// Returns every violation of a boundary.
 pub fn check(root: &Path) -> anyhow::Result<Vec<String>> {
     let mut problems = crates::check(root)?;
+    problems.extend(folders::check(root)?);
     problems.extend(words::check(root)?);
     Ok(problems)
 }
