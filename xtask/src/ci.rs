@@ -8,7 +8,9 @@ use std::time::Instant;
 use anyhow::Context;
 
 use crate::peers::{cargo, run_checked};
-use crate::{alerts, arrows, clients, counts, dependencies, guests, kafka, mutants, releases, repository, tidy};
+use crate::{
+    alerts, arrows, clients, counts, dependencies, doc_examples, guests, kafka, mutants, releases, repository, tidy,
+};
 
 /// A step's name and its function.
 type Step = (&'static str, fn(&Path) -> anyhow::Result<()>);
@@ -28,7 +30,8 @@ const FIRST: [Step; 6] = [
 ];
 
 /// Steps that mostly wait for downloads, timeouts and other processes.
-const WAITING: [Step; 4] = [
+const WAITING: [Step; 5] = [
+    ("examples", doc_examples::run),
     ("alerts", alerts::run),
     ("dependencies", dependencies::run),
     ("clients", clients::run),

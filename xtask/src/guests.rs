@@ -48,13 +48,7 @@ pub fn run(arguments: &[String]) -> anyhow::Result<()> {
     let check = match arguments {
         [] => false,
         [flag] if flag == "--check" => true,
-        [flag] if flag == "--changed" => {
-            let root = repository::root();
-            let is_same = is_built_from(&root, &sources(&root)?);
-            anyhow::ensure!(!is_same, "the sources have not changed since the modules were built");
-            return Ok(());
-        }
-        _ => bail!("usage: cargo xtask guests [--check | --changed]"),
+        _ => bail!("usage: cargo xtask guests [--check]"),
     };
     let root = repository::root();
     if check && is_built_from(&root, &sources(&root)?) {
@@ -250,7 +244,7 @@ fn build_package(root: &Path, compiler: &Compiler, package: &str, locked: bool) 
 }
 
 /// A toolchain that can compile to WASM.
-struct Compiler {
+pub struct Compiler {
     /// The description to record, which covers everything that affects the output.
     record: String,
     /// Environment variables for this toolchain's builds.
@@ -263,7 +257,7 @@ struct Compiler {
 
 impl Compiler {
     /// Returns the installed toolchains, in order of preference.
-    fn detect() -> anyhow::Result<Vec<Compiler>> {
+    pub fn detect() -> anyhow::Result<Vec<Compiler>> {
         let ours = Rustc::query("rustc".into()).context("cannot run rustc")?;
         let mut found = Vec::new();
         found.extend(Compiler::rustup(&ours));
@@ -323,7 +317,7 @@ impl Compiler {
     }
 
     /// Returns a cargo command that uses this toolchain and ignores the user's `RUSTFLAGS`.
-    fn cargo(&self, root: &Path) -> Command {
+    pub fn cargo(&self, root: &Path) -> Command {
         let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
         command.current_dir(root).args(self.arguments).env_remove("RUSTFLAGS");
         command.envs(self.variables.iter().map(|(name, value)| (name, value)));

@@ -9,6 +9,7 @@ mod ci;
 mod clients;
 mod counts;
 mod dependencies;
+mod doc_examples;
 mod fuzz;
 mod guests;
 mod kafka;
@@ -30,7 +31,7 @@ const USAGE: &str = "\
 usage: cargo xtask TASK
 
   ci            run all of CI: formatting, arrows, tidy, clippy, guests and tests
-  arrows        check the allowed dependencies of crates and files
+  arrows        check the allowed dependencies of crates, folders and files
   tidy          check file and function lengths, names, paths, and untested limits
   guests        build the checked-in WASM modules in apps/ (--check: compare them with a fresh build)
   counts        compare instruction counts on the command path with the baseline (--accept: record a new baseline)
@@ -38,6 +39,7 @@ usage: cargo xtask TASK
   dependencies  check the licenses, sources and advisories of dependencies with cargo-deny
   alerts        test the Prometheus alert rules with promtool
   kafka         test real Kafka clients against target/debug/seachange, or against the binary in SEACHANGE
+  examples      run the commands of the README and the tutorial against target/debug/seachange
   fuzz          run all or the named fuzz targets for the given number of seconds each, with cargo-fuzz
   mutants       check that the simulator finds all or the named deliberate bugs in crates/sim/mutants
   releases      unpack or build the released binaries for the compatibility tests
@@ -71,6 +73,7 @@ fn run(arguments: &[String]) -> anyhow::Result<()> {
         "clients" => clients::run(&root),
         "alerts" => alerts::run(&root),
         "dependencies" => dependencies::run(&root),
+        "examples" => doc_examples::run(&root),
         "kafka" => kafka::run(&root, rest),
         "fuzz" => fuzz::run(&root, rest),
         "mutants" => mutants::run(&root, rest),

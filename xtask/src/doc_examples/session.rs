@@ -1,0 +1,146 @@
+//! A reader's terminal: a temporary directory, and the nodes that were started from it.
+
+use std::fs::{self, File};
+use std::io::{BufRead, BufReader};
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+
+use anyhow::{Context, ensure};
+
+use super::output::ChangeIds;
+
+const DEFAULT_HTTP: &str = "127.0.0.1:7070";
+const DEFAULT_PEER: &str = "127.0.0.1:7071";
+const ANY_PORT: &str = "127.0.0.1:0";
+
+/// Runs commands on free ports in place of the documented ones. Dropping it kills its nodes and deletes its directory.
+pub struct Session {
+    binaries: PathBuf,
+    home: PathBuf,
+    directory: PathBuf,
+    nodes: Vec<Child>,
+    /// The HTTP and peer addresses of the first node. Until it has started, they cannot be connected to.
+    http: String,
+    peer: String,
+    change_ids: ChangeIds,
+}
+
+impl Session {
+    pub fn new(root: &Path) -> anyhow::Result<Session> {
+        let binaries = root.join("target/debug");
+        ensure!(
+            binaries.join("seachange").exists(),
+            "target/debug/seachange does not exist: run `cargo build` first"
+        );
+        // Outside the repository, so that its Cargo configuration does not apply to the tutorial's project.
+        let home = std::env::temp_dir().join(format!("seachange-examples-{}", std::process::id()));
+        fs::create_dir(&home)?;
+        std::os::unix::fs::symlink(root.join("apps"), home.join("apps"))?;
+        Ok(Session {
+            binaries,
+            directory: home.clone(),
+            home,
+            nodes: Vec::new(),
+            http: ANY_PORT.to_owned(),
+            peer: ANY_PORT.to_owned(),
+            change_ids: ChangeIds::default(),
+        })
+    }
+
+    pub fn directory(&self) -> &Path {
+        &self.directory
+    }
+
+    /// Runs a command, which must succeed and print the `expected` lines, if any are given.
+    pub fn run(&mut self, command: &str, expected: Option<&[String]>) -> anyhow::Result<()> {
+        if let Some(directory) = command.strip_prefix("cd ") {
+            self.directory.push(directory);
+            return Ok(());
+        }
+        let output = if command.starts_with("seachange serve") {
+            self.start_node(command)?
+        } else {
+            self.run_client(command)?
+        };
+        let output = output
+            .replace(&self.http, DEFAULT_HTTP)
+            .replace(&self.peer, DEFAULT_PEER);
+        let lines: Vec<&str> = output.lines().collect();
+        ensure!(
+            expected.is_none_or(|expected| self.change_ids.matches(expected, &lines)),
+            "`{command}` printed different output:\n{output}"
+        );
+        Ok(())
+    }
+
+    fn run_client(&self, command: &str) -> anyhow::Result<String> {
+        let command = self
+            .change_ids
+            .substitute(command)
+            .replace("localhost:7070", &self.http);
+        // curl shows its progress only if the output is not a terminal.
+        let command = command.replacen("curl ", "curl --no-progress-meter --noproxy '*' ", 1);
+        let result = self
+            .shell(&format!("{command} 2>&1"))
+            .env("SEACHANGE_AT", &self.http)
+            .output()?;
+        let output = String::from_utf8_lossy(&result.stdout).into_owned();
+        ensure!(result.status.success(), "`{command}` failed:\n{output}");
+        Ok(output)
+    }
+
+    /// Starts a node, and returns the line that it prints once it serves.
+    fn start_node(&mut self, command: &str) -> anyhow::Result<String> {
+        let words = command.split(' ').map(|word| match word {
+            DEFAULT_PEER => &self.peer,
+            address if address.starts_with("127.0.0.1:") => ANY_PORT,
+            word => word,
+        });
+        let log = self.home.join(format!("node-{}.log", self.nodes.len()));
+        let mut node = self.shell(&words.collect::<Vec<_>>().join(" "));
+        node.env("SEACHANGE_HTTP", ANY_PORT).env("SEACHANGE_PEER", ANY_PORT);
+        let mut node = node.stdout(Stdio::piped()).stderr(File::create(&log)?).spawn()?;
+        let mut line = String::new();
+        let read = node
+            .stdout
+            .as_mut()
+            .map(|stdout| BufReader::new(stdout).read_line(&mut line));
+        self.nodes.push(node);
+        read.transpose()?;
+        let mut addresses = line
+            .split([' ', ',', '\n'])
+            .filter(|word| word.starts_with("127.0.0.1:"));
+        let addresses = addresses.next().zip(addresses.next());
+        let (http, peer) = addresses.with_context(|| {
+            let log = fs::read_to_string(&log).unwrap_or_default();
+            format!("`{command}` printed no addresses:\n{line}{log}")
+        })?;
+        if self.nodes.len() == 1 {
+            (self.http, self.peer) = (http.to_owned(), peer.to_owned());
+        }
+        Ok(line)
+    }
+
+    /// Returns a shell that ignores the user's Seachange configuration, and is replaced by the command.
+    fn shell(&self, command: &str) -> Command {
+        let path = std::env::var("PATH").unwrap_or_default();
+        let mut shell = Command::new("sh");
+        shell
+            .args(["-c", &format!("exec {command}")])
+            .current_dir(&self.directory);
+        shell.env_clear().env("HOME", &self.home).stdin(Stdio::null());
+        shell.env("PATH", format!("{}:{path}", self.binaries.display()));
+        shell
+    }
+}
+
+impl Drop for Session {
+    fn drop(&mut self) {
+        // An error here must not hide the result of the examples.
+        for node in &mut self.nodes {
+            let _ = node.kill();
+            let _ = node.wait();
+        }
+        let _ = fs::remove_dir_all(&self.home);
+    }
+}
