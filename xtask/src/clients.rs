@@ -16,8 +16,11 @@ const REQUIREMENTS: &str = "testing/clients/requirements.txt";
 pub fn run(root: &Path) -> anyhow::Result<()> {
     let work_dir = root.join(WORK_DIR);
     let python = work_dir.join("python");
-    if let Err(why) = pip_install(&root.join(REQUIREMENTS), &work_dir, &python) {
-        return skip("clients", format!("pip cannot install openapi-python-client: {why:#}"));
+    if let Err(reason) = pip_install(&root.join(REQUIREMENTS), &work_dir, &python) {
+        return skip(
+            "clients",
+            format!("pip cannot install openapi-python-client: {reason:#}"),
+        );
     }
     let status = Command::new("python3")
         .arg(root.join("testing/clients/ledger.py"))

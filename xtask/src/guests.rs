@@ -59,7 +59,7 @@ pub fn run(arguments: &[String]) -> anyhow::Result<()> {
     let mut compilers = Compiler::detect()?;
     let matching = compilers.iter().position(|compiler| compiler.record == recorded);
     if check && matching.is_none() {
-        skip("guests", why_skipped(&compilers, &recorded))?;
+        skip("guests", skip_reason(&compilers, &recorded))?;
     } else if compilers.is_empty() {
         bail!("{INSTALL_HINT}");
     }
@@ -94,7 +94,7 @@ fn sources(root: &Path) -> anyhow::Result<String> {
     Ok(format!("{:x}\n", digest.finalize()))
 }
 
-fn why_skipped(compilers: &[Compiler], recorded: &str) -> String {
+fn skip_reason(compilers: &[Compiler], recorded: &str) -> String {
     match compilers {
         [] => INSTALL_HINT.to_owned(),
         [first, ..] => format!(
@@ -393,12 +393,12 @@ mod tests {
 
     #[test]
     fn skip_reason_names_the_required_compiler() {
-        let nothing = why_skipped(&[], "compiler: rustc 1\n");
+        let nothing = skip_reason(&[], "compiler: rustc 1\n");
         assert!(
             nothing.contains("rustup target add wasm32-unknown-unknown"),
             "{nothing}"
         );
-        let other = why_skipped(&[compiler("compiler: rustc 2\n")], "compiler: rustc 1\n");
+        let other = skip_reason(&[compiler("compiler: rustc 2\n")], "compiler: rustc 1\n");
         assert!(other.contains("    compiler: rustc 1\n"), "{other}");
         assert!(other.contains("    compiler: rustc 2\n"), "{other}");
     }

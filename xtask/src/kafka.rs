@@ -12,16 +12,16 @@ const KAFKAJS: &str = "kafkajs@2.2.4";
 /// Installs the available clients and runs the tests, or runs the named script from `testing/kafka`.
 pub fn run(root: &Path, script: &[String]) -> anyhow::Result<()> {
     let (tests, work_dir) = (root.join("testing/kafka"), root.join("target/kafka"));
-    if let Err(why) = pip_install(&tests.join("requirements.txt"), &work_dir, &work_dir.join("python")) {
-        return skip("kafka", format!("pip cannot install the Python clients: {why:#}"));
+    if let Err(reason) = pip_install(&tests.join("requirements.txt"), &work_dir, &work_dir.join("python")) {
+        return skip("kafka", format!("pip cannot install the Python clients: {reason:#}"));
     }
     let mut npm = Command::new("npm");
-    if let Err(why) = run_checked(
+    if let Err(reason) = run_checked(
         npm.args(["install", "--silent", "--no-audit", KAFKAJS, "--prefix"])
             .arg(&work_dir),
         "npm",
     ) {
-        skip("kafka with kafkajs", format!("npm cannot install it: {why:#}"))?;
+        skip("kafka with kafkajs", format!("npm cannot install it: {reason:#}"))?;
     }
     if Command::new("kcat").arg("-V").output().is_err() {
         skip("kafka with kcat", "kcat was not found. Install Debian's package kcat.")?;

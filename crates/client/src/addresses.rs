@@ -8,14 +8,14 @@ use crate::limits;
 /// argument.
 #[derive(Debug)]
 pub(crate) struct Addresses {
-    /// The `given` configured addresses, followed by the discovered ones.
+    /// The `configured_count` configured addresses, followed by the discovered ones.
     known: Vec<String>,
-    given: usize,
+    configured_count: usize,
     /// The most recently reported leader.
     hint: Option<String>,
     failed: BTreeMap<String, Failure>,
     /// The address that last served a request, unless it has failed since.
-    served: Option<String>,
+    last_used: Option<String>,
     /// The index at which the next round-robin search begins.
     cursor: usize,
 }
@@ -28,19 +28,19 @@ struct Failure {
 }
 
 impl Addresses {
-    pub(crate) fn new(given: &[String]) -> Self {
+    pub(crate) fn new(provided: &[String]) -> Self {
         let mut known: Vec<String> = Vec::new();
-        for address in given {
+        for address in provided {
             if !known.contains(address) {
                 known.push(address.clone());
             }
         }
         Addresses {
-            given: known.len(),
+            configured_count: known.len(),
             known,
             hint: None,
             failed: BTreeMap::new(),
-            served: None,
+            last_used: None,
             cursor: 0,
         }
     }
@@ -50,7 +50,7 @@ impl Addresses {
         if members.is_empty() {
             return;
         }
-        self.known.truncate(self.given);
+        self.known.truncate(self.configured_count);
         for member in members {
             if self.known.len() < limits::ADDRESSES_MAX && !self.known.contains(member) {
                 self.known.push(member.clone());
@@ -98,21 +98,21 @@ impl Addresses {
         if self.hint.as_deref() == Some(address) {
             self.hint = None;
         }
-        if self.served.as_deref() == Some(address) {
-            self.served = None;
+        if self.last_used.as_deref() == Some(address) {
+            self.last_used = None;
         }
         self.failed.insert(address.to_owned(), failure);
     }
 
     /// Records that the address served a request.
-    pub(crate) fn served(&mut self, address: &str) {
+    pub(crate) fn record_success(&mut self, address: &str) {
         self.failed.remove(address);
-        self.served = Some(address.to_owned());
+        self.last_used = Some(address.to_owned());
     }
 
     /// Returns whether the address is not known to respond and there is an alternative to it.
     pub(crate) fn is_unconfirmed(&self, address: &str) -> bool {
-        self.known.len() > 1 && self.served.as_deref() != Some(address)
+        self.known.len() > 1 && self.last_used.as_deref() != Some(address)
     }
 
     /// Returns the hinted leader, if any. Otherwise returns the address whose last failure is the oldest, with ties
@@ -162,7 +162,7 @@ mod tests {
     fn last_serving_address_is_trusted_until_failure() {
         let mut addresses = addresses();
         assert!(addresses.is_unconfirmed("a:1"));
-        addresses.served("a:1");
+        addresses.record_success("a:1");
         assert!(!addresses.is_unconfirmed("a:1") && addresses.is_unconfirmed("b:1"));
         addresses.unreachable("a:1", at(1));
         assert!(addresses.is_unconfirmed("a:1"));
@@ -195,8 +195,8 @@ mod tests {
 
     #[test]
     fn address_count_is_bounded() {
-        let given = ["127.0.0.1:1".to_owned()];
-        let mut addresses = Addresses::new(&given);
+        let provided = ["127.0.0.1:1".to_owned()];
+        let mut addresses = Addresses::new(&provided);
         let members: Vec<String> = (2..=limits::ADDRESSES_MAX + 50)
             .map(|port| format!("127.0.0.1:{port}"))
             .collect();
@@ -204,6 +204,6 @@ mod tests {
         assert_eq!(addresses.known.len(), limits::ADDRESSES_MAX);
         addresses.learn(&members);
         assert_eq!(addresses.known.len(), limits::ADDRESSES_MAX);
-        assert_eq!(addresses.known[0], given[0]);
+        assert_eq!(addresses.known[0], provided[0]);
     }
 }

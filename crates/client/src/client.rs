@@ -184,14 +184,14 @@ impl Client {
     /// See [`Client::submit`].
     pub async fn submit_with_key(
         &self,
-        claim: IdempotencyKey,
+        idempotency_key: IdempotencyKey,
         application: &str,
         command: &str,
         version: u16,
         payload: impl Into<Bytes>,
     ) -> Result<KeyedOutcome, Error> {
         let submit = Submit {
-            claim: Some(claim),
+            claim: Some(idempotency_key),
             application: application.to_owned(),
             command: command.to_owned(),
             version,
@@ -310,8 +310,8 @@ impl Client {
         let limiter = inner
             .limiter
             .reserve(1, operation.bytes(), deadline, &inner.environment, &inner.options);
-        let places = match limiter.await {
-            Ok(places) => places,
+        let positions = match limiter.await {
+            Ok(positions) => positions,
             Err(error) => return Done::unsent(error),
         };
         let (responder, done) = oneshot::channel();
@@ -320,7 +320,7 @@ impl Client {
             .send(Call::One(NewRequest {
                 operation,
                 deadline,
-                permits: places,
+                permits: positions,
                 responder,
             }))
             .is_err()
@@ -376,8 +376,8 @@ impl Client {
         let limiter = inner
             .limiter
             .reserve(count, bytes, deadline, &inner.environment, &inner.options);
-        let places = match limiter.await {
-            Ok(places) => places,
+        let positions = match limiter.await {
+            Ok(positions) => positions,
             Err(error) => return (count, Err(error)),
         };
         let (responder, outcomes) = oneshot::channel();
@@ -385,7 +385,7 @@ impl Client {
             application: application.to_owned(),
             commands,
             deadline,
-            permits: places,
+            permits: positions,
             responder,
         };
         match inner.requests.send(Call::Batch(batch)) {

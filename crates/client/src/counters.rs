@@ -115,7 +115,7 @@ mod tests {
 
     #[test]
     fn only_recoveries_after_first_connection_are_reported() {
-        let hello = |epoch, lost_behind| HelloAnswer {
+        let hello = |epoch, lost_after| HelloAnswer {
             version: 1,
             cluster: 1,
             node: 1,
@@ -123,14 +123,20 @@ mod tests {
             leader_http: None,
             members_http: Vec::new(),
             epoch,
-            lost_behind,
+            lost_behind: lost_after,
         };
         let epochs = Epochs::default();
         epochs.observe(&hello(2, 58));
         assert_eq!(epochs.last(), None, "that recovery preceded the first connection");
         epochs.observe(&hello(3, 90));
         epochs.observe(&hello(3, 90));
-        let (epoch, lost_behind) = (3, 90);
-        assert_eq!(epochs.last(), Some(Recovery { epoch, lost_behind }));
+        let (epoch, lost_after) = (3, 90);
+        assert_eq!(
+            epochs.last(),
+            Some(Recovery {
+                epoch,
+                lost_behind: lost_after
+            })
+        );
     }
 }

@@ -57,8 +57,8 @@ fn reason(other: Remote, error: &Error) -> String {
     }
 }
 
-fn describe_certificate_error(why: &CertificateError) -> String {
-    match why {
+fn describe_certificate_error(reason: &CertificateError) -> String {
+    match reason {
         CertificateError::Expired | CertificateError::ExpiredContext { .. } => {
             "it has expired: create a new one (seachange cert), or check this machine's clock".to_owned()
         }
@@ -85,7 +85,7 @@ fn describe_certificate_error(why: &CertificateError) -> String {
                 .to_owned()
         }
         // rustls has no dedicated variant for this error.
-        CertificateError::Other(why) if why.to_string().contains("CaUsedAsEndEntity") => {
+        CertificateError::Other(reason) if reason.to_string().contains("CaUsedAsEndEntity") => {
             "it is self-signed or a CA certificate: use one that was issued by the cluster's certificate \
                  authority (seachange cert)"
                 .to_owned()

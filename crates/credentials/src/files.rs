@@ -183,9 +183,9 @@ pub fn read_text(path: &Path) -> Result<String, Error> {
 
 /// Reads a whole file of at most [`FILE_BYTES_MAX`] bytes. Text is converted to UTF-8.
 pub(crate) fn read(path: &Path) -> Result<Vec<u8>, Error> {
-    let failed = |why: String| Error::File {
+    let failed = |reason: String| Error::File {
         path: path.to_path_buf(),
-        why,
+        why: reason,
     };
     let about = std::fs::metadata(path).map_err(|error| failed(error.to_string()))?;
     if about.len() > FILE_BYTES_MAX {

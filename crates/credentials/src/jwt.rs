@@ -113,7 +113,7 @@ impl Jwts {
             let is_named = key.id.is_none() || head.kid.is_none() || key.id == head.kid;
             is_named && key.key.family() == head.alg.family()
         });
-        let mut why = format!(
+        let mut reason = format!(
             "{} contains no key for a JWT that is signed with {:?} by key {:?}",
             self.rules.keys.display(),
             head.alg,
@@ -122,10 +122,10 @@ impl Jwts {
         for key in candidates {
             match jsonwebtoken::decode::<json::Object>(token, &key.key, &validation) {
                 Ok(read) => return self.holder(&read.claims.0),
-                Err(error) => why = format!("the JWT is invalid: {error}"),
+                Err(error) => reason = format!("the JWT is invalid: {error}"),
             }
         }
-        Err(why)
+        Err(reason)
     }
 
     fn holder(&self, claims: &Map<String, Value>) -> Result<JwtHolder, String> {

@@ -62,11 +62,11 @@ impl Authority {
         let found = files::certificates(certificate, &files::read(certificate)?)?;
         let about = read_all(&found)?;
         if !about.first().is_some_and(|about| about.is_authority) {
-            let why = format!(
+            let reason = format!(
                 "{} is not a CA certificate, so it cannot issue certificates",
                 certificate.display()
             );
-            return Err(Error::Unusable(why));
+            return Err(Error::Unusable(reason));
         }
         let key = files::private_key(key, &files::read(key)?)?;
         let key = KeyPair::try_from(&key).map_err(|error| unusable(&error))?;
@@ -111,8 +111,8 @@ impl Authority {
         let mut parameters = parameters(name, days, self.now_ms)?;
         for name in groups {
             if name == NODES_GROUP {
-                let why = format!("the group {NODES_GROUP} is reserved for nodes, so a client cannot belong to it");
-                return Err(Error::Unusable(why));
+                let reason = format!("the group {NODES_GROUP} is reserved for nodes, so a client cannot belong to it");
+                return Err(Error::Unusable(reason));
             }
             parameters.subject_alt_names.push(group(name)?);
         }

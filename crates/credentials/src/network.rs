@@ -66,9 +66,9 @@ impl SecureNetwork {
     async fn connect_securely(&self, address: &str) -> io::Result<Box<dyn Stream>> {
         let Some(tls) = &self.tls else {
             if self.token.is_some() && !is_loopback(address) {
-                let why = "a token requires TLS unless the node is on this machine: pass the certificate of the node's \
+                let reason = "a token requires TLS unless the node is on this machine: pass the certificate of the node's \
                      certificate authority with --ca";
-                return Err(io::Error::new(io::ErrorKind::PermissionDenied, why));
+                return Err(io::Error::new(io::ErrorKind::PermissionDenied, reason));
             }
             return self.inner.connect(address).await;
         };
@@ -93,7 +93,7 @@ impl SecureNetwork {
     }
 
     async fn accept_peer(&self, stream: Box<dyn Stream>) -> io::Result<Welcomed> {
-        let refused = |why: &str| io::Error::new(io::ErrorKind::PermissionDenied, why);
+        let refused = |reason: &str| io::Error::new(io::ErrorKind::PermissionDenied, reason);
         let Some(tls) = &self.tls else {
             return Ok((stream, None));
         };
@@ -112,7 +112,9 @@ impl SecureNetwork {
             };
         }
         let certificate = certificate.ok_or_else(|| refused("it presented no certificate"))?;
-        tls.peer_names().admit(&certificate).map_err(|why| refused(&why))?;
+        tls.peer_names()
+            .admit(&certificate)
+            .map_err(|reason| refused(&reason))?;
         let (tls, names) = (tls.clone(), certificate.names().cloned().collect());
         Ok((Box::new(PeerStream { stream, tls, proof }), Some(names)))
     }

@@ -38,8 +38,8 @@ impl PeerStream {
     }
 }
 
-fn aborted(why: &str) -> io::Error {
-    io::Error::new(io::ErrorKind::ConnectionAborted, why)
+fn aborted(reason: &str) -> io::Error {
+    io::Error::new(io::ErrorKind::ConnectionAborted, reason)
 }
 
 impl AsyncRead for PeerStream {

@@ -190,8 +190,8 @@ impl TlsReloader {
         let Some(own) = own.filter(|own| own.is_servers) else {
             return Some("it has no server certificate (--certificate)".to_owned());
         };
-        if let Err(why) = self.peer_names.admit(&own) {
-            return Some(why);
+        if let Err(reason) = self.peer_names.admit(&own) {
+            return Some(reason);
         }
         if own.expires_ms <= self.clock.wall_ms() {
             return Some("its certificate has expired: create a new one (seachange cert create-node)".to_owned());
@@ -337,8 +337,8 @@ impl TlsReloader {
     pub async fn connect(&self, stream: Box<dyn Stream>, address: &str) -> io::Result<Box<dyn Stream>> {
         let host = host_of(address);
         let name = ServerName::try_from(host.to_owned()).map_err(|_| {
-            let why = format!("{host:?} is not a valid host name for a certificate");
-            io::Error::new(io::ErrorKind::InvalidInput, why)
+            let reason = format!("{host:?} is not a valid host name for a certificate");
+            io::Error::new(io::ErrorKind::InvalidInput, reason)
         })?;
         let connected = TlsConnector::from(self.configs().outgoing.clone())
             .connect(name, stream)

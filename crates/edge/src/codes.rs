@@ -121,7 +121,7 @@ pub(crate) fn from_read_error(error: &ReadError) -> ApiError {
             Code::UnknownSnapshot,
             format!("{reason}; `POST /v1/snapshots` creates a snapshot and lists its files"),
         ),
-        ReadError::CopyUnderWay(reason) => ApiError::new(
+        ReadError::CopyInProgress(reason) => ApiError::new(
             Code::CopyUnderWay,
             format!("{reason}: wait until that copy has finished, or copy from another member"),
         ),
@@ -138,7 +138,7 @@ pub(crate) fn from_read_error(error: &ReadError) -> ApiError {
             Code::FeedOff,
             format!("{error}: send `PUT` to this path to enable the feed, which then records all later changes"),
         ),
-        ReadError::ChangesGone { .. } => ApiError::new(
+        ReadError::ChangesTrimmed { .. } => ApiError::new(
             Code::ChangesGone,
             format!("{error}: start again without `from` and `cursor` to receive the current rows"),
         ),

@@ -9,7 +9,9 @@ use axum::response::Response;
 use client::wire::{
     Code, MemberList, MemberNoted, MemberRequest, MembersCaution, MembersOutlook, MembersRequest, MembersStep, Planned,
 };
-use machine::{Body, Catalog, MemberNote, MembershipOptions, Newcomer, NodeId, NoteMember, PlanMembers, Way};
+use machine::{
+    Body, Catalog, MemberUpdate, MembershipOptions, Newcomer, NodeId, PlanDirection, PlanMembers, UpdateMember,
+};
 
 use crate::cluster::status;
 use crate::codes::{self, ApiError};
@@ -67,20 +69,17 @@ pub(super) async fn change(State(api): State<Arc<Api>>, request: Request) -> Res
         example = json!({"voters": ["a", "b", "d"]})),
     responses((status = 200, description = "The fault tolerance in each phase of the change.", body = MembersOutlook), ChangeProblems),
 )]
-pub(super) async fn look_ahead(
-    State(api): State<Arc<Api>>,
-    request: Request,
-) -> Result<Json<MembersOutlook>, ApiError> {
+pub(super) async fn dry_run(State(api): State<Arc<Api>>, request: Request) -> Result<Json<MembersOutlook>, ApiError> {
     let (_, plan) = read(&api, request).await?;
-    let outlook = api.cluster.fault_tolerance(Some(plan.clone())).await;
-    let outlook = outlook.map_err(|error| codes::from_submit_error(&error))?;
+    let tolerance = api.cluster.fault_tolerance(Some(plan.clone())).await;
+    let tolerance = tolerance.map_err(|error| codes::from_submit_error(&error))?;
     let mut catalog = Catalog::clone(&api.cluster.catalog());
-    let refused = machine::change::check_members(&catalog, &plan).or_else(|| outlook.degrades(&plan));
+    let refused = machine::change::check_members(&catalog, &plan).or_else(|| tolerance.degrades(&plan));
     // Add the expected nodes to this copy of the catalog, so that their names can be resolved.
-    catalog.expect(&plan.beside.expected);
+    catalog.expect(&plan.options.expected);
     let name = |node: &NodeId| catalog.node_name(*node);
     Ok(Json(MembersOutlook {
-        steps: outlook
+        steps: tolerance
             .steps
             .iter()
             .map(|step| MembersStep {
@@ -93,7 +92,7 @@ pub(super) async fn look_ahead(
                 may_fail: step.may_fail,
             })
             .collect(),
-        cautions: outlook
+        cautions: tolerance
             .cautions
             .iter()
             .map(|caution| MembersCaution {
@@ -115,7 +114,7 @@ pub(super) async fn look_ahead(
     request_body(content = MemberRequest, description = "The requested action.", example = json!({"lead": true})),
     responses((status = 200, description = "The request was recorded.", body = MemberNoted), ChangeProblems),
 )]
-pub(super) async fn note(
+pub(super) async fn update(
     State(api): State<Arc<Api>>,
     UrlPath(member): UrlPath<String>,
     request: Request,
@@ -128,11 +127,11 @@ pub(super) async fn note(
         MemberRequest {
             lead: Some(true),
             drained: None,
-        } => MemberNote::Lead,
+        } => MemberUpdate::Lead,
         MemberRequest {
             lead: None,
             drained: Some(is),
-        } => MemberNote::Drained { is },
+        } => MemberUpdate::Drained { is },
         MemberRequest { .. } => {
             return Err(ApiError::malformed(
                 "specify either \"lead\": true or \"drained\"; the request had no effect",
@@ -144,7 +143,7 @@ pub(super) async fn note(
     let Some(node) = nodes.first().copied() else {
         return Err(ApiError::malformed("specify a member; the request had no effect"));
     };
-    let note = Body::NoteMember(NoteMember { node, what });
+    let note = Body::NoteMember(UpdateMember { node, update: what });
     api.propose_and_respond(request, note, true, |index| MemberNoted { index: index.0 })
         .await
 }
@@ -156,9 +155,9 @@ async fn read(api: &Api, request: Request) -> Result<(Forward, PlanMembers), Api
         .await?;
     let requested: MembersRequest = parse(&request.body, "{\"voters\": [names]}")?;
     let way = match (requested.one_step, requested.join_first) {
-        (false, false) => Way::Joint,
-        (true, false) => Way::OneStep,
-        (false, true) => Way::BeforeData,
+        (false, false) => PlanDirection::Joint,
+        (true, false) => PlanDirection::OneStep,
+        (false, true) => PlanDirection::BeforeData,
         (true, true) => {
             return Err(ApiError::malformed(
                 "one_step and join_first are mutually exclusive; the request had no effect",
@@ -179,10 +178,10 @@ async fn read(api: &Api, request: Request) -> Result<(Forward, PlanMembers), Api
         voters: resolve_names(&catalog, &known)?,
         degrade: requested.allow_degraded,
         reason: requested.reason.unwrap_or_default(),
-        beside: MembershipOptions {
+        options: MembershipOptions {
             demoted: resolve_names(&catalog, &requested.demote)?,
             dropped: resolve_names(&catalog, &requested.remove)?,
-            way,
+            direction: way,
             expected: expected(&new)?,
         },
     };

@@ -125,7 +125,7 @@ fn measure(host: &mut Host, manifest: &Manifest, code: &Code, commands: u64) -> 
     let entries = 100_000 / commands.max(5);
     let mut best = f64::INFINITY;
     for _ in 0..5 {
-        let begun = Instant::now();
+        let started = Instant::now();
         for entry in 0..entries {
             for command in 0..commands {
                 let key = ((entry * 31 + command * 7919) % 1000).to_le_bytes();
@@ -139,7 +139,7 @@ fn measure(host: &mut Host, manifest: &Manifest, code: &Code, commands: u64) -> 
             }
             host.end_entry();
         }
-        best = best.min(begun.elapsed().as_nanos() as f64 / (entries * commands) as f64);
+        best = best.min(started.elapsed().as_nanos() as f64 / (entries * commands) as f64);
     }
     best
 }

@@ -46,20 +46,20 @@ fn oversized_section_count_is_rejected_before_allocation() {
     let mut bytes = b"\0asm\x01\0\0\0".to_vec();
     // An import section of three bytes that declares 999,999 imports.
     bytes.extend_from_slice(&[2, 3, 0xbf, 0x84, 0x3d]);
-    let (answer, peak) = peak_bytes(|| instrument(&bytes));
+    let (reply, peak) = peak_bytes(|| instrument(&bytes));
     assert!(peak < 64 << 10, "{peak}");
-    let error = answer.expect_err("refused").to_string();
+    let error = reply.expect_err("refused").to_string();
     assert!(error.contains("999999"), "{error}");
 }
 
 fn metered(bytes: &[u8]) -> Result<Option<Vec<u8>>, TestCaseError> {
-    let (answer, peak) = peak_bytes(|| instrument(bytes));
+    let (reply, peak) = peak_bytes(|| instrument(bytes));
     prop_assert!(peak <= memory_limit(bytes.len()), "{peak} for {}", bytes.len());
-    if let Err(error) = &answer {
+    if let Err(error) = &reply {
         let defect = matches!(error, crate::ModuleError::Defect { .. });
         prop_assert!(!defect, "a guest caused a defect: {error}");
     }
-    Ok(answer.ok())
+    Ok(reply.ok())
 }
 
 proptest! {

@@ -92,11 +92,11 @@ impl GuestLogger {
                 info!(%application, %version, %index, "{}", printable(line));
             }
         }
-        if let Some(TrapDetails { reason: why, functions }) = &diagnostics.trap
+        if let Some(TrapDetails { reason, functions }) = &diagnostics.trap
             && admit()
         {
-            let (why, functions) = (printable(why), printable(&functions.join(" < ")));
-            warn!(%application, %version, %index, call = %name(call), %functions, "the application trapped: {why}");
+            let (reason, functions) = (printable(reason), printable(&functions.join(" < ")));
+            warn!(%application, %version, %index, call = %name(call), %functions, "the application trapped: {reason}");
         }
     }
 }

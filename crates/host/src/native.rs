@@ -21,7 +21,7 @@ pub struct NativeApplication {
     name: String,
     version: Version,
     code: Arc<dyn sdk::Application>,
-    guarded: bool,
+    catches_panics: bool,
 }
 
 impl NativeApplication {
@@ -32,7 +32,7 @@ impl NativeApplication {
             name: name.into(),
             version,
             code: Arc::new(code),
-            guarded: true,
+            catches_panics: true,
         }
     }
 
@@ -49,7 +49,7 @@ impl NativeApplication {
     #[doc(hidden)]
     #[must_use]
     pub fn unguarded(mut self) -> Self {
-        self.guarded = false;
+        self.catches_panics = false;
         self
     }
 
@@ -90,7 +90,7 @@ impl NativeApplication {
             // This applies even if the application caught the unwind and continued, because a module could not do so.
             (Some(Misuse::Stop(stop)), _) => Err(Trap::Stop(stop)),
             (Some(misuse @ Misuse::Failed(_)), _) => Err(Trap::Misuse(misuse)),
-            (None, Err(panic)) if !self.guarded => resume_unwind(panic),
+            (None, Err(panic)) if !self.catches_panics => resume_unwind(panic),
             (None, Err(panic)) => {
                 // The panic hook has printed the location. The message must not appear in a reply, because it can
                 // differ between binaries.
@@ -269,8 +269,8 @@ mod tests {
                     let before = table.get("k")?.unwrap_or(0);
                     table.put("k", &(before + u64::from(command.version)))?;
                     context.emit("s", "k", &before)?;
-                    let facts = (context.time_ms(), context.index(), context.random());
-                    Reply::json(&facts)
+                    let summary = (context.time_ms(), context.index(), context.random());
+                    Reply::json(&summary)
                 }
                 "refuse" => Err(Refusal::new("no")),
                 "panic" => panic!("as a test asked for"),

@@ -39,18 +39,18 @@ impl Batch {
     pub fn take_within(from: &mut Bytes, budget: Budget<'_>) -> Result<Batch, KafkaError> {
         if record_batch::magic(from).is_some_and(|magic| magic < Header::MAGIC) {
             return Err(Code::UNSUPPORTED_FOR_MESSAGE_FORMAT
-                .because("unsupported record format: use format v2 (Kafka 0.11 or later)"));
+                .with_reason("unsupported record format: use format v2 (Kafka 0.11 or later)"));
         }
         let parsed = Header::parse(from).and_then(|header| Ok((header, header.total_size()?)));
         let Some((header, size)) = parsed.ok().filter(|(_, size)| *size <= from.len()) else {
-            return Err(Code::CORRUPT_MESSAGE.because("the batch is truncated or has an invalid header"));
+            return Err(Code::CORRUPT_MESSAGE.with_reason("the batch is truncated or has an invalid header"));
         };
         let bytes = from.split_to(size);
         if header.verify_checksum(&bytes).is_err() {
-            return Err(Code::CORRUPT_MESSAGE.because("the batch's checksum does not match"));
+            return Err(Code::CORRUPT_MESSAGE.with_reason("the batch's checksum does not match"));
         }
         if header.has_transaction_attributes() {
-            return Err(Code::INVALID_RECORD.because("transactions are not supported: do not set transactional.id"));
+            return Err(Code::INVALID_RECORD.with_reason("transactions are not supported: do not set transactional.id"));
         }
         let codec = (header.attributes & Header::COMPRESSION) as u8;
         let decompressed = decompress(codec, bytes.slice(HEADER_BYTES..), budget)?;
@@ -134,7 +134,8 @@ impl Batch {
         if elements <= ELEMENTS_MAX {
             read.map(|()| records)
         } else {
-            Err(Code::MESSAGE_TOO_LARGE.because(format!("the batch has more than {ELEMENTS_MAX} records and headers")))
+            Err(Code::MESSAGE_TOO_LARGE
+                .with_reason(format!("the batch has more than {ELEMENTS_MAX} records and headers")))
         }
     }
 
@@ -225,7 +226,7 @@ pub fn sealed(mut batch: Vec<u8>) -> Bytes {
 }
 
 fn damaged() -> KafkaError {
-    Code::INVALID_RECORD.because("a record in the batch has an invalid length, count or offset")
+    Code::INVALID_RECORD.with_reason("a record in the batch has an invalid length, count or offset")
 }
 
 #[cfg(test)]

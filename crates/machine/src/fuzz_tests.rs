@@ -36,7 +36,7 @@ fn check<T: Codec + PartialEq + Debug>(bytes: &[u8]) -> Result<(), TestCaseError
 fn entries() -> Vec<Vec<u8>> {
     let request = Request {
         caller: None,
-        claim: Some(IdempotencyKey {
+        idempotency_key: Some(IdempotencyKey {
             session: SessionId(300),
             sequence: Sequence(2),
             settled: Sequence(1),
@@ -49,7 +49,10 @@ fn entries() -> Vec<Vec<u8>> {
     let mut bodies = one_of_each();
     bodies.push(Body::Requests(vec![
         request.clone(),
-        Request { claim: None, ..request },
+        Request {
+            idempotency_key: None,
+            ..request
+        },
     ]));
     let entry = |body| Entry {
         time: TimeMs(1_700_000_000_000),
@@ -95,7 +98,7 @@ fn catalog() -> Catalog {
     let event = ChangeEvent {
         index: Index(300),
         time: TimeMs(5),
-        what: ChangeEventKind::Told { text: "planned".into() },
+        kind: ChangeEventKind::Text { text: "planned".into() },
         reason: String::new(),
     };
     let change = Change {
@@ -122,7 +125,7 @@ fn catalog() -> Catalog {
     };
     let module = Module {
         bytes_total: 100,
-        bytes_here: 50,
+        local_bytes: 50,
         since: TimeMs(1),
     };
     Catalog {
@@ -154,14 +157,14 @@ fn session() -> Vec<u8> {
     let mut sessions = Sessions::default();
     sessions.open(SessionId(7), None, TimeMs(1000));
     for (sequence, outcome) in (1..).zip(outcomes) {
-        let claim = IdempotencyKey {
+        let idempotency_key = IdempotencyKey {
             session: SessionId(7),
             sequence: Sequence(sequence),
             settled: Sequence(1),
         };
         let index = Index(300 + sequence);
         let hash = RequestHash::of("ledger", "open", &[sequence as u8]);
-        sessions.remember(&claim, Some(hash), Reply { index, outcome });
+        sessions.remember(&idempotency_key, Some(hash), Reply { index, outcome });
     }
     let (_, row) = sessions.take_dirty().remove(0);
     row.expect("expected an open session")

@@ -52,9 +52,9 @@ pub use change::level::features::Feature;
 pub use change::{ActiveConfig, ClientStateRow, PlanTakeover, StepTakeover, Takeover, TakeoverStep};
 pub use change::{
     Blocker, BlockerKind, Caution, Change, ChangeEvent, ChangeEventKind, FaultTolerance, FaultTolerancePhase,
-    MemberAttributes, MemberCatalog, MemberNote, MembershipOptions, NamedNode, Newcomer, NextLevel, NoteMember,
-    PlanMembers, Raise, Recover, Recovered, Report, Roster, Stage, Subject, Trigger, UNNAMED, Upgrade, Way, When,
-    may_fail, next_level,
+    MemberAttributes, MemberCatalog, MemberUpdate, MembershipOptions, NamedNode, Newcomer, NextLevel, PlanDirection,
+    PlanMembers, Raise, Recover, Recovered, Report, Roster, Stage, Subject, Trigger, UNNAMED, UpdateMember, Upgrade,
+    When, may_fail, next_level,
 };
 pub use change::{
     ControlMigration, ImportEvents, ImportRows, ImportedEvent, ImportedRow, Migration, MigrationTable, PendingImport,
@@ -64,9 +64,9 @@ pub use change::{PlanSecurity, Security, SecurityChange};
 pub use log::digest::{RowHash, StateDigest};
 pub use log::entry::{
     Body, ChangeStep, Code, CommitConsumer, ENTRY_FORMAT, Entry, Genesis, GoOnWithout, IdempotencyKey, ModuleChunk,
-    NodeReady, PackedRequests, PinConsumer, PlanApplication, PlanGuarded, PurgeApplication, RaiseWithout, Readiness,
-    RegisterNode, RemoveApplication, RemoveConsumer, ReportDigest, Request, RequestView, RequestWithCaller, RequestsBy,
-    RunTimers, Step, TrimStreams, pack,
+    NodeReady, PackedRequests, PinConsumer, PlanApplication, PlanWithSafeguards, PurgeApplication, RaiseWithout,
+    Readiness, RegisterNode, RemoveApplication, RemoveConsumer, ReportDigest, Request, RequestView, RequestWithCaller,
+    RequestsBy, RunTimers, Step, TrimStreams, pack,
 };
 pub use log::history::HistoryId;
 pub use log::ids::{

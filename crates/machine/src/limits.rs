@@ -122,11 +122,11 @@ pub const MIGRATION_ADDRESSES_MAX: usize = 64;
 /// timeout.
 pub const FENCE_MS_MAX: u64 = 8 * 1000;
 /// The maximum number of other clusters that may take over from this one.
-pub const HEIRS_MAX: usize = 64;
+pub const SUCCESSORS_MAX: usize = 64;
 /// The approximate size of one batch of the sessions, consumers and timers that are transferred to another cluster.
-pub const CARRIED_BYTES: usize = 1 << 20;
+pub const CLIENT_STATE_PAGE_BYTES: usize = 1 << 20;
 /// The maximum size of one session's replies that are transferred to another cluster. The oldest replies are omitted.
-pub const CARRIED_REPLY_BYTES_MAX: u64 = 2 << 20;
+pub const CLIENT_STATE_REPLY_BYTES_MAX: u64 = 2 << 20;
 /// The maximum number of rows that one scan returns.
 pub const SCAN_ROWS_MAX: usize = 10_000;
 /// The maximum number of bytes that one scan returns.
@@ -141,7 +141,7 @@ pub const TOPIC_NAME_BYTES_MAX: usize = 249;
 pub const PARTITIONS_MAX: u32 = 10_000;
 /// The number of an idempotent producer's recent batches, per partition, whose retries are detected. It equals the
 /// number of batches that a producer may have in flight.
-pub const PRODUCER_BATCHES_KEPT: usize = 5;
+pub const PRODUCER_BATCHES_RETAINED: usize = 5;
 /// The log time after which an idle producer expires.
 pub const PRODUCER_IDLE_MS_MAX: u64 = 24 * 60 * 60 * 1000;
 /// The maximum number of consumer groups.
@@ -163,9 +163,9 @@ pub const GROUP_IDLE_MS_MAX: u64 = 7 * 24 * 60 * 60 * 1000;
 /// length is written.
 pub const KAFKA_REPLIES_BYTES_MAX: usize = 64 << 20;
 /// The maximum number of finished changes that the catalog retains.
-pub const CHANGES_KEPT_MAX: usize = 1000;
+pub const CHANGES_RETAINED_MAX: usize = 1000;
 /// Most recent versions of an application that stay in the catalog even if nothing needs them. Older ones are archived.
-pub const RECENT_VERSIONS_KEPT: usize = 10;
+pub const RECENT_VERSIONS_RETAINED: usize = 10;
 /// The fuel limit of one call to `apply`, `query` or `migrate`. The meter charges one unit per instruction.
 pub const FUEL_MAX: u64 = 200_000_000;
 /// The maximum call depth of a guest, in units of the meter.

@@ -209,13 +209,13 @@ pub const LOG_PURGE_ENTRIES_MIN: u64 = 64;
 /// Default interval between scrubs of all data on disk.
 pub const SCAN_INTERVAL: Duration = Duration::from_secs(3600);
 /// Number of snapshots retained: the newest, and the previous one for downloads that are still in progress.
-pub const SNAPSHOTS_KEPT: usize = 2;
+pub const SNAPSHOTS_RETAINED: usize = 2;
 /// Maximum number of older snapshots that are retained while they are being downloaded.
 pub const SNAPSHOTS_IN_USE_MAX: usize = 2;
 /// Size of a snapshot or segment chunk, which is sent in one frame.
 pub const SNAPSHOT_CHUNK_BYTES: usize = 1 << 20;
 /// Timeout for a peer to create a snapshot for this node.
-pub const SNAPSHOT_MAKE_TIMEOUT: Duration = Duration::from_secs(300);
+pub const SNAPSHOT_CREATE_TIMEOUT: Duration = Duration::from_secs(300);
 /// Timeout for a peer to send one snapshot chunk.
 pub const SNAPSHOT_CHUNK_TIMEOUT: Duration = Duration::from_secs(20);
 /// Delay before a rebuilding node contacts the other members again.

@@ -28,9 +28,9 @@ struct Emitter;
 
 impl Application for Emitter {
     fn apply(&self, context: &mut Context<'_>, command: Command<'_>) -> Result<Reply, Refusal> {
-        let told: String = command.json()?;
-        context.emit_unkeyed(STREAM, &told)?;
-        Reply::json(&told.len())
+        let reported: String = command.json()?;
+        context.emit_unkeyed(STREAM, &reported)?;
+        Reply::json(&reported.len())
     }
 }
 
@@ -104,7 +104,7 @@ impl World {
             state: Default::default(),
             streams: StreamOptions { segment_bytes: 4 << 10 },
             retention: self.retention,
-            upkeep: MaintenanceOptions {
+            maintenance: MaintenanceOptions {
                 log_keep_entries: 5,
                 snapshot_log_bytes: self.snapshot_log_bytes,
                 disk_reserve_bytes: self.disk_reserve_bytes,
@@ -139,11 +139,11 @@ impl World {
     where
         F: Future<Output = Result<T, SubmitError>>,
     {
-        let answered = timeout(&self.environment, WAIT_TIMEOUT, async {
+        let responded = timeout(&self.environment, WAIT_TIMEOUT, async {
             loop {
                 for member in members {
                     match attempt(member.cluster.clone()).await {
-                        Ok(answer) => return answer,
+                        Ok(reply) => return reply,
                         Err(SubmitError::NotLeader { .. }) => {}
                         Err(error) => panic!("{error}"),
                     }
@@ -151,7 +151,7 @@ impl World {
                 self.environment.sleep(Duration::from_millis(20)).await;
             }
         });
-        answered.await.expect("a leader accepts the request")
+        responded.await.expect("a leader accepts the request")
     }
 
     async fn propose(&self, members: &[&Member], body: Body) -> Decision {
@@ -178,7 +178,7 @@ impl World {
         for number in 0..count {
             let request = Request {
                 caller: None,
-                claim: None,
+                idempotency_key: None,
                 application: "teller".into(),
                 command: "tell".into(),
                 version: 1,
@@ -311,13 +311,13 @@ async fn retention_is_identical_across_nodes_and_leaders() {
         .await;
     world.install(&[&a, &b, &c]).await;
     world.emit(&[&a, &b, &c], 80).await;
-    let kept = |member: &Member| member.cluster.streams()[STREAM].bytes < 10_000 + 5000;
-    world.until("the limit", || kept(&a)).await;
+    let retained = |member: &Member| member.cluster.streams()[STREAM].bytes < 10_000 + 5000;
+    world.until("the limit", || retained(&a)).await;
     // A new leader continues to enforce the limit.
     a.node.prepare_to_stop().await;
     a.stop().await;
     world.emit(&[&b, &c], 80).await;
-    world.until("the limit at both", || kept(&b) && kept(&c)).await;
+    world.until("the limit at both", || retained(&b) && retained(&c)).await;
     let (start, end) = extent(&b);
     assert!(start > 80 && end == 160, "{start} to {end}");
     // Restart the stopped node.
@@ -405,7 +405,7 @@ async fn snapshot_transfers_trimmed_streams_and_consumers() {
     world.emit(&[&a], 60).await;
     assert!(matches!(world.commit(&[&a], 45, None).await, Decision::Done { .. }));
     world.trim(&[&a], 30).await;
-    let whole = a.node.upkeep().make().await.expect("a snapshot");
+    let whole = a.node.maintenance().create().await.expect("a snapshot");
     let first = whole.streams[STREAM].segments[0].base;
     assert!(first > Offset(0), "the snapshot excludes trimmed segments");
     // The node automatically purges the log that a snapshot replaces, so a joining node needs a snapshot.

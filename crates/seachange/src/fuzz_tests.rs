@@ -40,11 +40,11 @@ proptest! {
         let Ok(mut payloads) = Payloads::open(Box::new(Cursor::new(bytes)), &ReadOptions::default()) else {
             return Ok(());
         };
-        let mut place = 0;
+        let mut position = 0;
         while let Ok(Some(payload)) = payloads.next_payload() {
-            prop_assert!(payload.position > place, "{} after {place}", payload.position);
+            prop_assert!(payload.position > position, "{} after {position}", payload.position);
             prop_assert!(payload.content.is_err() || payload.content.is_ok_and(|content| !content.is_empty()));
-            place = payload.position;
+            position = payload.position;
         }
     }
 

@@ -56,16 +56,16 @@ impl BurstClient {
         let response = admin.http().send(&request).await;
         if let Ok(reply) = response.and_then(|response| response.json::<CommandReply>()) {
             let mut history = self.shared.history.lock();
-            history.note_write(reply.index);
+            history.record_write(reply.index);
             history.acknowledge(self.shared.world.now());
         }
     }
 
     async fn read(&self, admin: &Admin) {
         let floor = self.shared.history.lock().written;
-        let answer = admin.get_row("bench", "values", KEY, Consistency::Linearizable).await;
-        if let Some(index) = read_index(&answer) {
-            self.shared.history.lock().note_read(floor, index);
+        let response = admin.get_row("bench", "values", KEY, Consistency::Linearizable).await;
+        if let Some(index) = read_index(&response) {
+            self.shared.history.lock().record_read(floor, index);
         }
     }
 }

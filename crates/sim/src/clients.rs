@@ -162,7 +162,7 @@ impl Sender {
 
     fn outcome(&self, response: Result<CommandReply, Error>) -> Outcome {
         if let Ok(reply) = &response {
-            self.shared.history.lock().note_write(reply.index);
+            self.shared.history.lock().record_write(reply.index);
         }
         match response {
             Ok(reply) => match reply.outcome {
@@ -214,7 +214,7 @@ impl Sender {
             .get_row("bench", "values", &key, Consistency::Linearizable)
             .await;
         if let Some(index) = read_index(&response) {
-            self.shared.history.lock().note_read(floor, index);
+            self.shared.history.lock().record_read(floor, index);
         }
         let seen = match response {
             Ok(response) => Some(String::from_utf8_lossy(&response.row.document).into_owned()),
@@ -239,7 +239,7 @@ impl Sender {
                 return;
             }
         };
-        self.shared.history.lock().note_read(floor, response.index);
+        self.shared.history.lock().record_read(floor, response.index);
         let total: Value = serde_json::from_slice(&response.answer).unwrap_or_default();
         let now = self.now();
         let sum = total["balance"].as_i64().unwrap_or(i64::MIN);

@@ -14,7 +14,7 @@ use node::StartError;
 use parking_lot::Mutex;
 use seachange::server::assemble::{self, Assembled, Binary};
 use seachange::server::config::{Config, Flags};
-use seachange::server::running::{Over, Running};
+use seachange::server::running::{Dependencies, Running};
 use store::log::Log;
 use store::state::Backend;
 
@@ -266,7 +266,7 @@ impl Fleet {
     }
 
     /// Asks a node's process to stop, as with SIGTERM.
-    pub fn ask_to_stop(&self, number: Number) {
+    pub fn request_stop(&self, number: Number) {
         if let Some(machine) = self.machine(number) {
             machine.stop.notify_one();
         }
@@ -387,7 +387,7 @@ impl Machine {
 
     /// Explains why the node is not serving, quoting its last warning and exit reason.
     #[must_use]
-    pub fn why_not_serving(&self) -> String {
+    pub fn reason_not_serving(&self) -> String {
         let state = if self.incarnation.is_some() {
             "it is starting"
         } else {
@@ -461,7 +461,7 @@ async fn process(
         observed.starts += 1;
         observed.error_codes.clear();
     };
-    let over = Over {
+    let over = Dependencies {
         state: Arc::new(state),
         began: Arc::new(began),
     };
@@ -475,7 +475,7 @@ async fn process(
         level_max,
     };
     let started = select_biased! {
-        started = Running::start_over(config, environment, binary, over).fuse() => started,
+        started = Running::start_with(config, environment, binary, over).fuse() => started,
         () = stop.notified().fuse() => {
             observed.lock().ended = Some(Exit::Requested);
             return;

@@ -89,12 +89,12 @@ impl History {
     }
 
     /// Records the log index of an acknowledged command.
-    pub fn note_write(&mut self, index: u64) {
+    pub fn record_write(&mut self, index: u64) {
         self.written = self.written.max(index);
     }
 
     /// Records the index of a linearizable read. `floor` is the value of [`History::written`] when the read began.
-    pub fn note_read(&mut self, floor: u64, index: u64) {
+    pub fn record_read(&mut self, floor: u64, index: u64) {
         if index < floor {
             let what = format!("a read returned index {index}, but entry {floor} was acknowledged before it began");
             self.stale_read.get_or_insert(what);

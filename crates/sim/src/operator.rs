@@ -67,11 +67,11 @@ pub fn package(application: &str, version: u32) -> anyhow::Result<Package> {
 /// # Errors
 /// The module does not compile.
 pub fn keep_compiled(package: &Package) -> anyhow::Result<()> {
-    static KEPT: LazyLock<Registry> = LazyLock::new(|| Registry::new(Vec::new()));
+    static REGISTRY: LazyLock<Registry> = LazyLock::new(|| Registry::new(Vec::new()));
     if let PackagedCode::Module(bytes) = &package.code {
         let code = Code::Wasm {
             module: Digest::of(bytes),
-            meter: KEPT.meter(),
+            meter: REGISTRY.meter(),
         };
         // A module is identified by its digest alone.
         let manifest = machine::Manifest {
@@ -83,7 +83,7 @@ pub fn keep_compiled(package: &Package) -> anyhow::Result<()> {
             tables: Vec::new(),
             streams: Vec::new(),
         };
-        KEPT.prepare(&manifest, &code, Some(bytes))?;
+        REGISTRY.prepare(&manifest, &code, Some(bytes))?;
     }
     Ok(())
 }
@@ -306,7 +306,7 @@ impl Operator {
         }
         let client = Client::connect(self.environment.clone(), self.options.clone())?;
         match client.submit("poison", "drink", 1, "{}").await {
-            Ok(answer) => anyhow::bail!("the poison command was applied: {answer:?}"),
+            Ok(response) => anyhow::bail!("the poison command was applied: {response:?}"),
             Err(error) => Ok(error.code().name()),
         }
     }

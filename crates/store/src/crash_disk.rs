@@ -240,9 +240,9 @@ impl CrashDisk {
         });
     }
 
-    fn wait(&self, what: &str, condition: impl Fn(&State) -> bool) {
+    fn wait(&self, what: &str, lifecycle: impl Fn(&State) -> bool) {
         let mut state = self.inner.state.lock();
-        while !condition(&state) {
+        while !lifecycle(&state) {
             let waited = self.inner.changed.wait_for(&mut state, WAIT_MAX);
             assert!(!waited.timed_out(), "timed out waiting for {what}");
         }

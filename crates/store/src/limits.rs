@@ -36,7 +36,7 @@ pub const STATE_GAP_ROWS_MIN: u64 = 16;
 /// The maximum number of cached gaps per table. Beyond that, the half with the fewest deleted rows is evicted.
 pub const STATE_GAPS_MAX: usize = 1024;
 /// The number of rows after which a scan stops recording gaps. A long scan is slow in any case.
-pub const STATE_SCAN_NOTED_ROWS: usize = 64;
+pub const STATE_SCAN_RECORDED_ROWS: usize = 64;
 /// The duration of one fjall iterator step that indicates that it has passed many deleted rows.
 pub const FJALL_STEP_SLOW: Duration = Duration::from_micros(30);
 /// The number of steps at the start of a scan that are timed.
@@ -67,7 +67,7 @@ pub const SNAPSHOT_BLOCK_BYTES_MAX: usize = 64 << 20;
 pub const SNAPSHOT_SYNC_BYTES: u64 = 8 << 20;
 
 /// The maximum size of the `notes` file.
-pub const NOTES_BYTES_MAX: usize = 64 << 10;
+pub const METADATA_BYTES_MAX: usize = 64 << 10;
 /// The maximum size of the marker file of a copy for replay.
 pub const COPIED_BYTES_MAX: usize = 64 << 10;
 /// The maximum size of the identity file.

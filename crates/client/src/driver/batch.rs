@@ -50,10 +50,10 @@ impl Batch {
     }
 
     /// Returns the request for the command with this ticket, using the given idempotency key.
-    pub(super) fn submit(&self, ticket: Ticket, claim: Option<IdempotencyKey>) -> Option<SubmitRef<'_>> {
+    pub(super) fn submit(&self, ticket: Ticket, idempotency_key: Option<IdempotencyKey>) -> Option<SubmitRef<'_>> {
         let command = self.request.commands.get(self.position(ticket)?)?;
         Some(SubmitRef {
-            claim,
+            claim: idempotency_key,
             application: &self.request.application,
             command: &command.name,
             version: command.version,
@@ -74,11 +74,11 @@ impl Batch {
     /// Releases the batch's permits and wakes the caller.
     pub(super) fn complete(self) {
         let NewBatch {
-            permits: places,
+            permits: positions,
             responder,
             ..
         } = self.request;
-        drop(places);
+        drop(positions);
         // The caller may have dropped its future.
         let _ = responder.send(self.outcomes);
     }

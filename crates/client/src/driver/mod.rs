@@ -468,17 +468,17 @@ impl Driver {
                 let Some(pending) = self.requests.get_mut(&ticket) else {
                     continue;
                 };
-                let claim = pending.slot.map(|slot| self.sessions.claim(slot));
+                let idempotency_key = pending.slot.map(|slot| self.sessions.idempotency_key(slot));
                 let sent = match (pending.frame.as_deref_mut(), &pending.caller) {
                     (Some(frame), _) => {
-                        if let (Some(claim), FromClient::Submit(submit)) = (claim, &mut *frame) {
-                            submit.claim = Some(claim);
+                        if let (Some(idempotency_key), FromClient::Submit(submit)) = (idempotency_key, &mut *frame) {
+                            submit.claim = Some(idempotency_key);
                         }
                         link.send(now, |out| frame.encode(ticket, out))
                     }
                     (None, Some(Caller::Batch(first))) => {
                         let batch = self.batches.get(first);
-                        let Some(submit) = batch.and_then(|batch| batch.submit(ticket, claim)) else {
+                        let Some(submit) = batch.and_then(|batch| batch.submit(ticket, idempotency_key)) else {
                             continue;
                         };
                         link.send(now, |out| submit.encode(ticket, out))

@@ -31,7 +31,7 @@ impl Driver {
                 FromServer::Reply(reply) if is_command => self.handle_reply(id, ticket, reply, now),
                 FromServer::SessionOpened(session) if is_session => self.session_opened(id, ticket, kind, session),
                 FromServer::Row(row) if kind == Kind::Read => {
-                    self.served(id);
+                    self.record_success(id);
                     self.finish(ticket, Ok(Response::Row(row)));
                 }
                 FromServer::Error(error) => {
@@ -53,19 +53,19 @@ impl Driver {
     }
 
     /// Resets the failure state after the current connection has served a request.
-    fn served(&mut self, id: LinkId) {
+    fn record_success(&mut self, id: LinkId) {
         if self.route == Route::Linked(id)
             && let Some(link) = self.links.get(&id)
         {
             self.failures = 0;
             self.hops = 0;
             self.last_error.clear();
-            self.addresses.served(&link.address);
+            self.addresses.record_success(&link.address);
         }
     }
 
     fn handle_reply(&mut self, id: LinkId, ticket: Ticket, reply: Reply, now: Moment) {
-        self.served(id);
+        self.record_success(id);
         match reply.outcome {
             Outcome::SessionExpired => self.handle_expired_session(ticket, reply, now),
             Outcome::Applied(_) | Outcome::Refused(_) | Outcome::Failed(_) => {
@@ -75,7 +75,7 @@ impl Driver {
     }
 
     fn session_opened(&mut self, id: LinkId, ticket: Ticket, kind: Kind, session: u64) {
-        self.served(id);
+        self.record_success(id);
         if kind == Kind::SessionForClient {
             self.counters.sessions.add();
             self.sessions.opened(session);

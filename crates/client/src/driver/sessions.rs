@@ -66,7 +66,7 @@ impl Sessions {
 
     /// Returns the idempotency key for the next attempt. It marks all sequence numbers below the lowest unfinished one
     /// as settled.
-    pub(super) fn claim(&self, slot: Slot) -> IdempotencyKey {
+    pub(super) fn idempotency_key(&self, slot: Slot) -> IdempotencyKey {
         let settled = self.open.get(&slot.session).map_or(slot.sequence, Session::settled);
         IdempotencyKey {
             session: slot.session,
@@ -104,7 +104,7 @@ mod tests {
         assert_eq!(slots.iter().map(|slot| slot.sequence).collect::<Vec<_>>(), [1, 2, 3]);
         sessions.finished(slots[1]);
         assert_eq!(
-            sessions.claim(slots[2]),
+            sessions.idempotency_key(slots[2]),
             IdempotencyKey {
                 session: 5,
                 sequence: 3,
@@ -113,7 +113,7 @@ mod tests {
         );
         sessions.finished(slots[0]);
         assert_eq!(
-            sessions.claim(slots[2]),
+            sessions.idempotency_key(slots[2]),
             IdempotencyKey {
                 session: 5,
                 sequence: 3,
@@ -151,7 +151,7 @@ mod tests {
                 sequence: 1
             }
         );
-        assert_eq!(sessions.claim(slot).settled, 1);
+        assert_eq!(sessions.idempotency_key(slot).settled, 1);
         sessions.finished(slot);
         assert_eq!(sessions.open.len(), 1);
     }

@@ -46,7 +46,7 @@ pub(super) async fn exchange(
         Err(_) => return Err(late(false, "timed out while connecting")),
     };
     let (mut sender, connection) = match http1::handshake::<_, Full<Bytes>>(TokioIo::new(stream)).await {
-        Ok(made) => made,
+        Ok(created) => created,
         Err(error) => return Err(failed(false, error.to_string())),
     };
     let (end, ended) = oneshot::channel();

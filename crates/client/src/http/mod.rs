@@ -39,7 +39,7 @@ pub struct Http {
     /// Whether requests go only to the configured addresses.
     pinned: bool,
     /// Whether the configured cluster must handle requests itself, even if another cluster has taken over from it.
-    here: bool,
+    is_local: bool,
 }
 
 /// A response whose body has been read completely.
@@ -103,7 +103,7 @@ impl Http {
             options,
             addresses,
             pinned: false,
-            here: false,
+            is_local: false,
         })
     }
 
@@ -118,7 +118,7 @@ impl Http {
         };
         Ok(Http {
             pinned: true,
-            here: self.here,
+            is_local: self.is_local,
             ..Http::new(self.environment.clone(), options)?
         })
     }
@@ -127,7 +127,7 @@ impl Http {
     #[must_use]
     pub fn here(&self) -> Http {
         Http {
-            here: true,
+            is_local: true,
             ..self.clone()
         }
     }
@@ -209,7 +209,7 @@ impl Http {
     /// See [`Http::send_to`].
     pub async fn send_to_for_lines(&self, address: &str, request: &HttpRequest) -> Result<ResponseStart, Error> {
         let deadline = self.environment.clock.now() + self.options.deadline;
-        let begun = match self.exchange(address, request, deadline).await {
+        let started = match self.exchange(address, request, deadline).await {
             Ok(response) if response.status().is_success() => {
                 return Ok(ResponseStart::Lines(Lines::new(
                     address.to_owned(),
@@ -219,7 +219,7 @@ impl Http {
             Ok(response) => self.read_whole(address, response, deadline).await,
             Err(failed) => Err(failed),
         };
-        match begun {
+        match started {
             Ok(response) => Ok(ResponseStart::Whole(response)),
             Err(failed) if failed.sent => Err(Error::OutcomeUnknown(failed.reason)),
             Err(failed) => Err(Error::Unavailable(failed.reason)),
@@ -255,7 +255,7 @@ impl Http {
     /// See [`Http::send`]. Returns [`Error::Unavailable`] if the body is interrupted.
     pub async fn send_for_bytes(&self, request: &HttpRequest) -> Result<Bytes, Error> {
         let (address, response) = self.send_for_body(request).await?;
-        let broken = |why: String| Error::Unavailable(format!("{address}: the response was interrupted: {why}"));
+        let broken = |reason: String| Error::Unavailable(format!("{address}: the response was interrupted: {reason}"));
         let mut body = Limited::new(response.into_body(), limits::HTTP_BODY_BYTES_MAX);
         let mut bytes = BytesMut::new();
         loop {
@@ -312,7 +312,7 @@ impl Http {
             let error = match self.attempt(request, whole, deadline, retries).await {
                 Attempt::Done(done) => return Ok(done),
                 Attempt::Final(error) => return Err(error),
-                Attempt::Retryable(Error::Unavailable(why)) => Error::Unavailable(cause.insert(why).clone()),
+                Attempt::Retryable(Error::Unavailable(reason)) => Error::Unavailable(cause.insert(reason).clone()),
                 Attempt::Retryable(error) => error,
                 Attempt::TimedOut(last) => Error::Unavailable(match &cause {
                     Some(cause) => format!("{cause}; then {last}"),
@@ -370,7 +370,7 @@ impl Http {
             Success::Streaming(address.clone(), response)
         };
         let mut addresses = self.addresses.lock();
-        addresses.served(&address);
+        addresses.record_success(&address);
         // Send the next request to the node that served this one.
         addresses.follow(&address, clock.now());
         Attempt::Done(success)
@@ -452,7 +452,7 @@ impl Http {
         until: Moment,
     ) -> Result<hyper::Response<Incoming>, Failed> {
         let exchange = |request| exchange::exchange(&self.environment, &self.options.name, address, request, until);
-        if self.here {
+        if self.is_local {
             exchange(&request.clone().header(HERE_HEADER, "1")).await
         } else {
             exchange(request).await

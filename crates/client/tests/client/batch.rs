@@ -7,7 +7,7 @@ use client::wire::frames::{Claim, Failure, Outcome, Submit};
 use client::{Client, Command, Error, Options, limits};
 use environment::real::environment;
 
-use crate::fake::{Connection, Fake, client_of, client_with, play, unused_address, within};
+use crate::fake::{Connection, Fake, client_of, client_with, drive, unused_address, within};
 
 fn command(payload: impl ToString) -> Command {
     Command {
@@ -57,12 +57,12 @@ async fn outcomes_are_returned_in_command_order() {
         connection.applied(received[0].0, 9, "done").await;
         // All four commands have completed, so their sequence numbers are settled.
         let (correlation, next) = connection.submit().await;
-        let claim = Claim {
+        let idempotency_key = Claim {
             session: 5,
             sequence: 5,
             settled: 5,
         };
-        assert_eq!(next.claim, Some(claim));
+        assert_eq!(next.claim, Some(idempotency_key));
         connection.applied(correlation, 10, "").await;
     };
     let callers = async {
@@ -78,7 +78,7 @@ async fn outcomes_are_returned_in_command_order() {
         );
         client.submit("ledger", "open", 1, "5").await.unwrap();
     };
-    play(&environment, callers, server).await;
+    drive(&environment, callers, server).await;
     let counts = client.counts();
     assert_eq!((counts.requests, counts.attempts, counts.failed), (5, 5, 2));
     assert!(client.submit_all("ledger", Vec::new()).await.is_empty());
@@ -105,7 +105,7 @@ async fn disconnect_resends_only_unanswered_commands() {
             connection.applied(correlation, 10, "").await;
         }
     };
-    let results = play(&environment, client.submit_all("ledger", commands(4)), server).await;
+    let results = drive(&environment, client.submit_all("ledger", commands(4)), server).await;
     let indexes: Vec<u64> = results.into_iter().map(|result| result.unwrap().index).collect();
     assert_eq!(indexes, [10, 9, 10, 10]);
     assert_eq!(client.counts().retries, 4);
@@ -139,7 +139,7 @@ async fn deadline_reports_each_commands_outcome() {
         assert!(matches!(results[2], Err(Error::Unavailable(_))), "{results:?}");
         client.submit("ledger", "open", 1, "next").await.unwrap();
     };
-    play(&environment, callers, server).await;
+    drive(&environment, callers, server).await;
     assert_eq!((client.counts().failed, client.counts().unknown), (2, 1));
 }
 
@@ -155,15 +155,15 @@ async fn session_expiry_retries_unapplied_commands() {
         connection.outcome(received[1].0, Outcome::SessionExpired).await;
         connection.open_session(6).await;
         let (correlation, again) = connection.submit().await;
-        let claim = Claim {
+        let idempotency_key = Claim {
             session: 6,
             sequence: 1,
             settled: 1,
         };
-        assert_eq!((again.claim, &again.payload[..]), (Some(claim), &b"2"[..]));
+        assert_eq!((again.claim, &again.payload[..]), (Some(idempotency_key), &b"2"[..]));
         connection.applied(correlation, 10, "").await;
     };
-    let results = play(&environment, client.submit_all("ledger", commands(2)), server).await;
+    let results = drive(&environment, client.submit_all("ledger", commands(2)), server).await;
     assert!(results.iter().all(Result::is_ok), "{results:?}");
 }
 
@@ -198,7 +198,7 @@ async fn in_flight_permits_are_limited_and_released() {
                 assert!(results.iter().all(Result::is_ok));
             }
         };
-        play(&environment, callers, server).await;
+        drive(&environment, callers, server).await;
     }
 }
 
@@ -221,7 +221,7 @@ async fn oversized_commands_fail_individually() {
         }
     };
     let mixed = vec![large, command("1"), unnamed, command("2")];
-    let results = play(&environment, client.submit_all("ledger", mixed), server).await;
+    let results = drive(&environment, client.submit_all("ledger", mixed), server).await;
     let codes: Vec<Option<Code>> = results
         .iter()
         .map(|result| result.as_ref().err().map(Error::code))

@@ -24,7 +24,7 @@ pub async fn within<T>(environment: &Environment, future: impl Future<Output = T
 }
 
 /// Runs the caller and the server concurrently until both finish, and returns the caller's result.
-pub async fn play<T>(
+pub async fn drive<T>(
     environment: &Environment,
     caller: impl Future<Output = T>,
     server: impl Future<Output = ()>,
@@ -33,7 +33,7 @@ pub async fn play<T>(
 }
 
 /// Runs the caller concurrently with a server that never finishes, and returns the caller's result.
-pub async fn play_until<T>(
+pub async fn drive_until<T>(
     environment: &Environment,
     caller: impl Future<Output = T>,
     server: impl Future<Output = std::convert::Infallible>,

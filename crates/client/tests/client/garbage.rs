@@ -4,7 +4,7 @@ use client::wire::frames::{self, FromServer};
 use environment::real::environment;
 use tokio::io::AsyncWriteExt;
 
-use crate::fake::{Connection, Fake, client_of, play};
+use crate::fake::{Connection, Fake, client_of, drive};
 
 fn garbage() -> Vec<Vec<u8>> {
     let frame = |kind: u8, body: &[u8]| {
@@ -51,7 +51,7 @@ async fn garbage_during_handshake_causes_failover() {
             let _ = connection.stream.shutdown().await;
             serve(&good).await;
         };
-        let reply = play(&environment, client.submit("ledger", "open", 1, "{}"), server).await;
+        let reply = drive(&environment, client.submit("ledger", "open", 1, "{}"), server).await;
         assert!(reply.is_ok(), "{bytes:?}: {reply:?}");
     }
 }
@@ -69,7 +69,7 @@ async fn garbage_reply_causes_failover() {
             let _ = connection.stream.shutdown().await;
             serve(&good).await;
         };
-        let reply = play(&environment, client.submit("ledger", "open", 1, "{}"), server).await;
+        let reply = drive(&environment, client.submit("ledger", "open", 1, "{}"), server).await;
         assert!(reply.is_ok(), "{bytes:?}: {reply:?}");
     }
 }
@@ -86,7 +86,7 @@ async fn wrong_response_type_causes_failover() {
         serve(&good).await;
     };
     assert!(
-        play(&environment, client.submit("ledger", "open", 1, "{}"), server)
+        drive(&environment, client.submit("ledger", "open", 1, "{}"), server)
             .await
             .is_ok()
     );

@@ -5,7 +5,7 @@ use client::wire::{Code, Consistency, PlanRequest, Problem, RowsParameters, Stag
 use client::{Error, HttpRequest};
 use environment::real::environment;
 
-use crate::fake::{play, play_until, unused_address};
+use crate::fake::{drive, drive_until, unused_address};
 use crate::fake_http::{FakeHttp, admin_of};
 
 const PLAN: &str = r#"{"manifest":{"application":"ledger","version":1},"code":{"native":true}}"#;
@@ -83,7 +83,7 @@ async fn requests_match_http_api() {
         );
         admin.upload_module("abc").await.unwrap();
     };
-    play(&environment, callers, node).await;
+    drive(&environment, callers, node).await;
 }
 
 #[tokio::test]
@@ -108,7 +108,7 @@ async fn read_fails_over_to_next_address() {
             .await;
     };
     let callers = async { (admin.apps().await, admin.apps().await) };
-    let (first, second) = play(&environment, callers, node).await;
+    let (first, second) = drive(&environment, callers, node).await;
     assert_eq!((first.unwrap().index, second.unwrap().index), (4, 5));
 }
 
@@ -141,7 +141,10 @@ async fn not_leader_problem_redirects_to_leader() {
     };
     let plan: PlanRequest = serde_json::from_str(PLAN).unwrap();
     assert_eq!(
-        play(&environment, admin.plan_change(&plan), node).await.unwrap().change,
+        drive(&environment, admin.plan_change(&plan), node)
+            .await
+            .unwrap()
+            .change,
         12
     );
 }
@@ -157,7 +160,7 @@ async fn possibly_received_plan_is_not_resent() {
         let again = server.next_request().await;
         panic!("sent again: {}", again.line);
     };
-    let result = play_until(&environment, admin.plan_change(&plan), node).await;
+    let result = drive_until(&environment, admin.plan_change(&plan), node).await;
     assert!(matches!(result, Err(Error::OutcomeUnknown(_))), "{result:?}");
 }
 
@@ -181,7 +184,7 @@ async fn non_idempotent_request_avoids_hung_node() {
         drop(unanswered);
     };
     let callers = async { (admin.plan_change(&plan).await, admin.plan_change(&plan).await) };
-    let (first, second) = play(&environment, callers, node).await;
+    let (first, second) = drive(&environment, callers, node).await;
     assert_eq!((first.unwrap().change, second.unwrap().change), (12, 13));
 }
 
@@ -221,7 +224,7 @@ async fn unexpected_status_becomes_problem() {
         assert!(matches!(admin.apps().await, Err(Error::Problem(problem)) if problem.status == 302));
         assert!(matches!(admin.apps().await, Err(Error::Unreadable { .. })));
     };
-    play(&environment, callers, node).await;
+    drive(&environment, callers, node).await;
 }
 
 #[tokio::test]
@@ -263,7 +266,7 @@ async fn followed_stream_resumes_after_disconnect() {
         // A gap in the offsets is an error.
         assert!(matches!(events.next().await, Err(Error::Unreadable { .. })));
     };
-    play(&environment, callers, node).await;
+    drive(&environment, callers, node).await;
 }
 
 #[tokio::test]
@@ -284,7 +287,7 @@ async fn unfollowed_stream_ends() {
         assert_eq!(&events.next().await.unwrap().unwrap().value[..], b"\xff");
         assert_eq!(events.next().await.unwrap(), None);
     };
-    play(&environment, callers, node).await;
+    drive(&environment, callers, node).await;
 }
 
 /// A batch of three events that starts at offset 5. An independent program generated it from the Kafka protocol
@@ -311,8 +314,8 @@ async fn stream_cut_mid_batch_resumes_on_another_node() {
         let heartbeat = client::wire::heartbeat();
         // The HTTP chunk boundaries do not align with the batch boundaries.
         let sent = [&heartbeat[..], BATCH, &heartbeat, &BATCH[..70]].concat();
-        for piece in sent.chunks(50) {
-            pending.chunk_of(piece).await;
+        for chunk in sent.chunks(50) {
+            pending.chunk_of(chunk).await;
         }
         drop(pending);
         drop(one);
@@ -331,7 +334,7 @@ async fn stream_cut_mid_batch_resumes_on_another_node() {
         // A corrupt batch is an error.
         assert!(matches!(events.next().await, Err(Error::Unreadable { .. })));
     };
-    play(&environment, callers, node).await;
+    drive(&environment, callers, node).await;
 }
 
 #[tokio::test]
@@ -357,7 +360,7 @@ async fn read_from_start_accepts_any_first_offset() {
             "later offsets must have no gaps"
         );
     };
-    play(&environment, callers, node).await;
+    drive(&environment, callers, node).await;
 }
 
 #[tokio::test]
@@ -400,7 +403,7 @@ async fn change_watch_survives_reconnects() {
         }
         stages
     };
-    let stages = play(&environment, callers, node).await;
+    let stages = drive(&environment, callers, node).await;
     assert_eq!(stages, [Stage::Preparing, Stage::Ready, Stage::Finalized]);
 }
 
@@ -418,7 +421,7 @@ async fn watching_unknown_change_fails() {
             .await;
     };
     let mut watch = admin.watch_change(3);
-    let error = play(&environment, watch.next(), node).await.unwrap_err();
+    let error = drive(&environment, watch.next(), node).await.unwrap_err();
     assert_eq!(error.code(), Code::UnknownChange);
 }
 
@@ -434,15 +437,15 @@ async fn oversized_response_is_rejected() {
             let head = format!("HTTP/1.1 200 OK\r\ncontent-length: {bytes}\r\nconnection: close\r\n\r\n");
             pending.write(&head).await;
             // The client may close the connection before the body is complete.
-            let piece = "x".repeat(1 << 20);
+            let chunk = "x".repeat(1 << 20);
             let mut left = bytes;
-            while left > 0 && pending.try_write(&piece[..left.min(piece.len())]).await {
-                left -= left.min(piece.len());
+            while left > 0 && pending.try_write(&chunk[..left.min(chunk.len())]).await {
+                left -= left.min(chunk.len());
             }
         };
-        let answer = play(&environment, http.send(&request), node).await;
-        match answer {
-            Ok(answer) => assert!(fits && answer.body.len() == bytes),
+        let response = drive(&environment, http.send(&request), node).await;
+        match response {
+            Ok(response) => assert!(fits && response.body.len() == bytes),
             Err(error) => assert!(!fits && error.is_outcome_unknown(), "{error}"),
         }
     }
@@ -457,10 +460,10 @@ async fn oversized_line_is_rejected() {
         let node = async {
             let mut pending = server.next_request().await;
             pending.begin().await;
-            let piece = "x".repeat(1 << 20);
+            let chunk = "x".repeat(1 << 20);
             let mut whole = true;
             for _ in 0..bytes >> 20 {
-                whole = whole && pending.try_write(&format!("{:x}\r\n{piece}\r\n", piece.len())).await;
+                whole = whole && pending.try_write(&format!("{:x}\r\n{chunk}\r\n", chunk.len())).await;
             }
             if whole {
                 pending.chunk("\n").await;
@@ -471,7 +474,7 @@ async fn oversized_line_is_rejected() {
             let mut lines = http.lines("/v1/anything").await.unwrap();
             lines.next().await
         };
-        match play(&environment, caller, node).await {
+        match drive(&environment, caller, node).await {
             Ok(line) => assert!(fits && line.is_some_and(|line| line.len() == bytes)),
             Err(error) => assert!(!fits && matches!(error, Error::Unreadable { .. }), "{error}"),
         }

@@ -7,7 +7,7 @@ use client::wire::Code;
 use client::{Client, Error, Options};
 use environment::real::environment;
 
-use crate::fake::{Fake, client_of, client_with, play, unused_address, within};
+use crate::fake::{Fake, client_of, client_with, drive, unused_address, within};
 
 #[tokio::test]
 async fn follows_not_leader_redirect() {
@@ -27,11 +27,18 @@ async fn follows_not_leader_redirect() {
             ("ledger", "open", 3)
         );
         assert_eq!(&submit.payload[..], b"{}");
-        let claim = submit.claim.unwrap();
-        assert_eq!((claim.session, claim.sequence, claim.settled), (5, 1, 1));
+        let idempotency_key = submit.claim.unwrap();
+        assert_eq!(
+            (
+                idempotency_key.session,
+                idempotency_key.sequence,
+                idempotency_key.settled
+            ),
+            (5, 1, 1)
+        );
         connection.applied(correlation, 40, "done").await;
     };
-    let traced = play(&environment, client.submit_traced("ledger", "open", 3, "{}"), server).await;
+    let traced = drive(&environment, client.submit_traced("ledger", "open", 3, "{}"), server).await;
     let reply = traced.result.unwrap();
     assert_eq!((reply.index, &reply.reply[..], traced.attempts), (40, &b"done"[..], 1));
     let counts = client.counts();
@@ -55,7 +62,7 @@ async fn follows_handshake_leader_hint_before_sending() {
         let (correlation, _) = connection.submit().await;
         connection.applied(correlation, 40, "done").await;
     };
-    let traced = play(&environment, client.submit_traced("ledger", "open", 1, "{}"), server).await;
+    let traced = drive(&environment, client.submit_traced("ledger", "open", 1, "{}"), server).await;
     assert_eq!((traced.result.is_ok(), traced.attempts), (true, 1));
 }
 
@@ -75,7 +82,7 @@ async fn disconnect_retries_with_same_idempotency_key() {
         assert_eq!(again, before);
         connection.applied(correlation, 40, "done").await;
     };
-    let traced = play(&environment, client.submit_traced("ledger", "open", 1, "{}"), server).await;
+    let traced = drive(&environment, client.submit_traced("ledger", "open", 1, "{}"), server).await;
     assert_eq!((traced.result.is_ok(), traced.attempts), (true, 2));
     let counts = client.counts();
     assert_eq!(
@@ -105,7 +112,7 @@ async fn former_leader_can_complete_pending_requests() {
         client.submit_traced("ledger", "open", 1, "1"),
         client.submit_traced("ledger", "open", 1, "2"),
     );
-    let (one, two) = play(&environment, callers, server).await;
+    let (one, two) = drive(&environment, callers, server).await;
     assert_eq!((one.result.unwrap().index, one.attempts), (40, 1));
     assert_eq!((two.result.unwrap().index, two.attempts), (41, 2));
 }
@@ -123,7 +130,7 @@ async fn overloaded_leader_is_retried_after_delay() {
         assert_eq!(again, before);
         connection.applied(correlation, 40, "done").await;
     };
-    let traced = play(&environment, client.submit_traced("ledger", "open", 1, "{}"), server).await;
+    let traced = drive(&environment, client.submit_traced("ledger", "open", 1, "{}"), server).await;
     assert_eq!((traced.result.is_ok(), traced.attempts), (true, 2));
 }
 
@@ -142,7 +149,7 @@ async fn unreachable_leader_hint_does_not_loop() {
         connection.applied(correlation, 40, "done").await;
     };
     assert!(
-        play(&environment, client.submit("ledger", "open", 1, "{}"), server)
+        drive(&environment, client.submit("ledger", "open", 1, "{}"), server)
             .await
             .is_ok()
     );
@@ -162,7 +169,7 @@ async fn unresponsive_leader_causes_failover() {
         other.applied(correlation, 40, "done").await;
     };
     assert!(
-        play(&environment, client.submit("ledger", "open", 1, "{}"), server)
+        drive(&environment, client.submit("ledger", "open", 1, "{}"), server)
             .await
             .is_ok()
     );
@@ -185,7 +192,7 @@ async fn node_of_other_cluster_is_rejected() {
         connection.applied(correlation, 40, "done").await;
     };
     assert!(
-        play(&environment, client.submit("ledger", "open", 1, "{}"), server)
+        drive(&environment, client.submit("ledger", "open", 1, "{}"), server)
             .await
             .is_ok()
     );
@@ -229,8 +236,8 @@ async fn redirect_cycle_is_bounded() {
     let client = client_of(&environment, &[&one]);
     let server = async {
         for hop in 0..HOPS_MAX {
-            let asked = if hop.is_multiple_of(2) { &one } else { &two };
-            asked.accept().await.closed().await;
+            let requested = if hop.is_multiple_of(2) { &one } else { &two };
+            requested.accept().await.closed().await;
         }
         // After `HOPS_MAX` redirects, the client ignores the leader hint and uses the node that it reached.
         let reached = if HOPS_MAX.is_multiple_of(2) { &one } else { &two };
@@ -238,6 +245,6 @@ async fn redirect_cycle_is_bounded() {
         let (correlation, _) = connection.submit().await;
         connection.applied(correlation, 40, "done").await;
     };
-    let traced = play(&environment, client.submit_traced("ledger", "open", 1, "{}"), server).await;
+    let traced = drive(&environment, client.submit_traced("ledger", "open", 1, "{}"), server).await;
     assert!(traced.result.is_ok(), "{traced:?}");
 }

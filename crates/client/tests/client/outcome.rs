@@ -7,7 +7,7 @@ use client::wire::{Code, CommandOutcome};
 use client::{Client, Error, Options};
 use environment::real::environment;
 
-use crate::fake::{Fake, client_of, client_with, play, unused_address, within};
+use crate::fake::{Fake, client_of, client_with, drive, unused_address, within};
 
 #[tokio::test]
 async fn unanswered_command_has_unknown_outcome() {
@@ -27,7 +27,7 @@ async fn unanswered_command_has_unknown_outcome() {
         assert!(matches!(first, Err(Error::OutcomeUnknown(_))), "{first:?}");
         client.submit("ledger", "open", 1, "2").await.unwrap();
     };
-    play(&environment, callers, server).await;
+    drive(&environment, callers, server).await;
     let counts = client.counts();
     assert_eq!((counts.failed, counts.unknown), (1, 1));
 }
@@ -43,7 +43,7 @@ async fn disconnect_without_recovery_has_unknown_outcome() {
         drop(connection);
         drop(leader);
     };
-    let result = play(&environment, client.submit("ledger", "open", 1, "1"), server).await;
+    let result = drive(&environment, client.submit("ledger", "open", 1, "1"), server).await;
     assert!(matches!(result, Err(Error::OutcomeUnknown(_))), "{result:?}");
 }
 
@@ -59,7 +59,7 @@ async fn denied_retry_leaves_outcome_unknown() {
             connection.error(correlation, code, None).await;
         }
     };
-    let result = play(&environment, client.submit("ledger", "open", 1, "1"), server).await;
+    let result = drive(&environment, client.submit("ledger", "open", 1, "1"), server).await;
     assert!(matches!(result, Err(Error::OutcomeUnknown(_))), "{result:?}");
 }
 
@@ -94,7 +94,7 @@ async fn rejected_attempts_return_unavailable() {
             }
         }
     };
-    let result = play(&environment, client.submit("ledger", "open", 1, "{}"), server).await;
+    let result = drive(&environment, client.submit("ledger", "open", 1, "{}"), server).await;
     assert!(matches!(result, Err(Error::Unavailable(_))), "{result:?}");
     assert!(client.counts().retries > 1);
 }
@@ -113,7 +113,7 @@ async fn unknown_outcome_retries_with_same_idempotency_key() {
         connection.applied(correlation, 40, "done").await;
     };
     assert_eq!(
-        play(&environment, client.submit("ledger", "open", 1, "{}"), server)
+        drive(&environment, client.submit("ledger", "open", 1, "{}"), server)
             .await
             .unwrap()
             .index,
@@ -156,7 +156,7 @@ async fn refusals_are_replies_and_failures_are_problems() {
             Code::Malformed
         );
     };
-    play(&environment, callers, server).await;
+    drive(&environment, callers, server).await;
     assert_eq!((client.counts().failed, client.counts().unknown), (2, 0));
 }
 
@@ -182,7 +182,7 @@ async fn session_open_failure_reaches_waiting_callers() {
         let (correlation, _) = connection.receive().await.unwrap();
         connection.error(correlation, Code::ChangeRefused, None).await;
     };
-    let error = play(&environment, client.submit("ledger", "open", 1, "{}"), server)
+    let error = drive(&environment, client.submit("ledger", "open", 1, "{}"), server)
         .await
         .unwrap_err();
     assert_eq!(error.code(), Code::ChangeRefused);

@@ -5,7 +5,7 @@ use client::wire::{Code, Consistency};
 use client::{Client, Error};
 use environment::real::environment;
 
-use crate::fake::{Connection, Fake, client_of, play};
+use crate::fake::{Connection, Fake, client_of, drive};
 
 async fn receive_get(connection: &mut Connection) -> (u64, Get) {
     match connection.receive().await {
@@ -44,7 +44,7 @@ async fn read_returns_row_without_session() {
         let stale = client.get("ledger", "accounts", "eve", Consistency::Stale).await;
         assert_eq!(stale, Ok((7, None)));
     };
-    play(&environment, caller, server).await;
+    drive(&environment, caller, server).await;
     assert_eq!(client.counts().sessions, 0);
 }
 
@@ -66,7 +66,7 @@ async fn unanswered_read_is_retried() {
         send_row(&mut connection, correlation, Some("document")).await;
     };
     assert_eq!(
-        play(&environment, ada(&client), server).await,
+        drive(&environment, ada(&client), server).await,
         Ok((7, Some("document".into())))
     );
     assert_eq!(client.counts().unknown, 0);
@@ -82,7 +82,7 @@ async fn non_retryable_read_error_is_returned() {
         let (correlation, _) = receive_get(&mut connection).await;
         connection.error(correlation, Code::UnknownTable, None).await;
     };
-    match play(&environment, ada(&client), server).await {
+    match drive(&environment, ada(&client), server).await {
         Err(Error::Problem(problem)) => assert_eq!(problem.code, Code::UnknownTable),
         other => panic!("{other:?}"),
     }

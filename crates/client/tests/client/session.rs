@@ -9,7 +9,7 @@ use client::{Claimed, Client, Error, Options, limits};
 use environment::real::environment;
 use futures::future::{join, join_all};
 
-use crate::fake::{Fake, client_of, play, play_until, within};
+use crate::fake::{Fake, client_of, drive, drive_until, within};
 
 #[tokio::test]
 async fn replies_may_arrive_in_any_order() {
@@ -51,7 +51,7 @@ async fn replies_may_arrive_in_any_order() {
         }
         client.submit("ledger", "open", 1, "last").await
     };
-    assert!(play(&environment, callers, server).await.is_ok());
+    assert!(drive(&environment, callers, server).await.is_ok());
 }
 
 #[tokio::test]
@@ -80,7 +80,7 @@ async fn settled_is_lowest_unanswered_sequence() {
         client.submit("ledger", "open", 1, "2").await.unwrap();
         client.submit("ledger", "open", 1, "3").await.unwrap();
     });
-    play(&environment, callers, server).await.0.unwrap();
+    drive(&environment, callers, server).await.0.unwrap();
 }
 
 #[tokio::test]
@@ -108,7 +108,7 @@ async fn in_flight_requests_are_limited() {
             connection.applied(correlation, 9, "").await;
         }
     };
-    let replies = play(
+    let replies = drive(
         &environment,
         join_all((0..20).map(|_| client.submit("l", "o", 1, ""))),
         server,
@@ -144,7 +144,7 @@ async fn in_flight_bytes_are_limited() {
     };
     let payload = bytes::Bytes::from(vec![b' '; COMMAND_BYTES_MAX]);
     let one_by_one = join_all((0..count).map(|_| client.submit("l", "o", 1, payload.clone())));
-    assert!(play(&environment, one_by_one, server).await.iter().all(Result::is_ok));
+    assert!(drive(&environment, one_by_one, server).await.iter().all(Result::is_ok));
 }
 
 #[tokio::test]
@@ -152,7 +152,7 @@ async fn caller_key_is_preserved_and_expiry_reports_doubt() {
     let environment = environment();
     let leader = Fake::start(&environment).await;
     let client = client_of(&environment, &[&leader]);
-    let claim = Claim {
+    let idempotency_key = Claim {
         session: 3,
         sequence: 8,
         settled: 2,
@@ -160,20 +160,23 @@ async fn caller_key_is_preserved_and_expiry_reports_doubt() {
     let server = async {
         let mut connection = leader.accept().await;
         let (correlation, first) = connection.submit().await;
-        assert_eq!(first.claim, Some(claim));
+        assert_eq!(first.claim, Some(idempotency_key));
         connection.outcome(correlation, Outcome::SessionExpired).await;
         let _ = connection.submit().await;
         drop(connection);
         let mut connection = leader.accept().await;
         let (correlation, again) = connection.submit().await;
-        assert_eq!(again.claim, Some(claim));
+        assert_eq!(again.claim, Some(idempotency_key));
         connection.outcome(correlation, Outcome::SessionExpired).await;
     };
     let callers = async {
-        let first = client.submit_with_key(claim, "ledger", "open", 1, "{}").await;
-        (first, client.submit_with_key(claim, "ledger", "open", 1, "{}").await)
+        let first = client.submit_with_key(idempotency_key, "ledger", "open", 1, "{}").await;
+        (
+            first,
+            client.submit_with_key(idempotency_key, "ledger", "open", 1, "{}").await,
+        )
     };
-    let (first, second) = play(&environment, callers, server).await;
+    let (first, second) = drive(&environment, callers, server).await;
     assert_eq!(first, Ok(Claimed::SessionExpired { in_doubt: false }));
     assert_eq!(second, Ok(Claimed::SessionExpired { in_doubt: true }));
 }
@@ -203,7 +206,7 @@ async fn stuck_request_bounds_sequence_spread() {
             client.submit("l", "o", 1, "").await.unwrap();
         }
     });
-    play(&environment, callers, server).await.0.unwrap();
+    drive(&environment, callers, server).await.0.unwrap();
 }
 
 #[tokio::test]
@@ -228,7 +231,7 @@ async fn expired_session_is_renewed_if_not_applied() {
         connection.applied(correlation, 40, "done").await;
     };
     assert!(
-        play(&environment, client.submit("ledger", "open", 1, "{}"), server)
+        drive(&environment, client.submit("ledger", "open", 1, "{}"), server)
             .await
             .is_ok()
     );
@@ -265,7 +268,7 @@ async fn expiry_after_lost_reply_is_unknown_outcome() {
         assert!(matches!(first, Err(Error::OutcomeUnknown(_))), "{first:?}");
         client.submit("ledger", "open", 1, "2").await
     };
-    assert!(play(&environment, callers, server).await.is_ok());
+    assert!(drive(&environment, callers, server).await.is_ok());
     assert_eq!(client.counts().unknown, 1);
 }
 
@@ -294,7 +297,7 @@ async fn request_without_idempotency_key_is_not_resent() {
             assert_eq!(sent, None, "the request was sent again");
         }
     };
-    let result = play_until(&environment, client.forward(submit.clone()), server).await;
+    let result = drive_until(&environment, client.forward(submit.clone()), server).await;
     assert!(matches!(result, Err(Error::OutcomeUnknown(_))), "{result:?}");
 }
 
@@ -303,13 +306,13 @@ async fn forward_preserves_key_and_returns_expiry() {
     let environment = environment();
     let leader = Fake::start(&environment).await;
     let client = client_of(&environment, &[&leader]);
-    let claim = Some(Claim {
+    let idempotency_key = Some(Claim {
         session: 3,
         sequence: 8,
         settled: 2,
     });
     let submit = Submit {
-        claim,
+        claim: idempotency_key,
         application: "ledger".into(),
         command: "open".into(),
         version: 1,
@@ -325,7 +328,7 @@ async fn forward_preserves_key_and_returns_expiry() {
         assert_eq!(again, submit);
         connection.outcome(correlation, Outcome::SessionExpired).await;
     };
-    let reply = play(&environment, client.forward(submit.clone()), server)
+    let reply = drive(&environment, client.forward(submit.clone()), server)
         .await
         .unwrap();
     assert_eq!(reply.outcome, Outcome::SessionExpired);

@@ -41,9 +41,9 @@ impl Fixture {
         self.directory.path().join(file)
     }
 
-    fn write(&self, name: &str, made: Made) {
-        std::fs::write(self.path(&format!("{name}.crt")), made.certificate).unwrap();
-        std::fs::write(self.path(&format!("{name}.key")), made.key).unwrap();
+    fn write(&self, name: &str, created: Made) {
+        std::fs::write(self.path(&format!("{name}.crt")), created.certificate).unwrap();
+        std::fs::write(self.path(&format!("{name}.key")), created.key).unwrap();
     }
 
     fn authority(&self) -> Authority {
@@ -82,9 +82,9 @@ async fn connect(
         let mut stream = client.connect(Box::new(client_end), address).await?;
         stream.write_all(b"word").await?;
         stream.flush().await?;
-        let mut answer = [0; 4];
-        stream.read_exact(&mut answer).await?;
-        Ok::<_, std::io::Error>(answer)
+        let mut response = [0; 4];
+        stream.read_exact(&mut response).await?;
+        Ok::<_, std::io::Error>(response)
     };
     let server_side = async {
         let Accepted {
@@ -101,8 +101,8 @@ async fn connect(
         Ok::<_, std::io::Error>(certificate)
     };
     match tokio::join!(client_side, server_side) {
-        (Ok(answer), Ok(certificate)) => {
-            assert_eq!(&answer, b"word");
+        (Ok(response), Ok(certificate)) => {
+            assert_eq!(&response, b"word");
             Ok(certificate)
         }
         (client_side, server_side) => {
@@ -145,7 +145,7 @@ async fn rejected_handshakes_report_the_cause() {
     fixture.node("a", 365);
     fixture.write("ada", fixture.authority().client("ada", &[], 10).unwrap());
     let a = fixture.open("a");
-    let why = |refused: Result<_, (String, String)>| {
+    let reason = |refused: Result<_, (String, String)>| {
         let (client, server) = refused.unwrap_err();
         format!("{client}\n{server}")
     };
@@ -155,30 +155,32 @@ async fn rejected_handshakes_report_the_cause() {
     elsewhere.write("eve", elsewhere.authority().client("eve", &[], 10).unwrap());
     elsewhere.write("own", Authority::make("own", 10, START_MS).unwrap());
     std::fs::copy(fixture.path("ca.crt"), elsewhere.path("ca.crt")).unwrap();
-    let foreign = why(connect(&elsewhere.open("eve"), "127.0.0.1:1", &a, Purpose::Clients).await);
+    let foreign = reason(connect(&elsewhere.open("eve"), "127.0.0.1:1", &a, Purpose::Clients).await);
     assert!(foreign.contains("not issued by a trusted"), "{foreign}");
-    let self_signed = why(connect(&elsewhere.open("own"), "127.0.0.1:1", &a, Purpose::Clients).await);
+    let self_signed = reason(connect(&elsewhere.open("own"), "127.0.0.1:1", &a, Purpose::Clients).await);
     assert!(self_signed.contains("it is self-signed"), "{self_signed}");
-    let impostor = why(connect(
-        &fixture.open("ada"),
-        "127.0.0.1:1",
-        &elsewhere.open("a"),
-        Purpose::Clients,
-    )
-    .await);
+    let impostor = reason(
+        connect(
+            &fixture.open("ada"),
+            "127.0.0.1:1",
+            &elsewhere.open("a"),
+            Purpose::Clients,
+        )
+        .await,
+    );
     assert!(
         impostor.contains("the server's certificate was rejected: it was not issued by a trusted"),
         "{impostor}"
     );
 
-    let host = why(connect(&fixture.open("ada"), "10.1.2.3:1", &a, Purpose::Clients).await);
+    let host = reason(connect(&fixture.open("ada"), "10.1.2.3:1", &a, Purpose::Clients).await);
     assert!(host.contains("it is valid for a, 127.0.0.1"), "{host}");
-    let none = why(connect(&fixture.anonymous(), "127.0.0.1:1", &a, Purpose::Nodes).await);
+    let none = reason(connect(&fixture.anonymous(), "127.0.0.1:1", &a, Purpose::Nodes).await);
     assert!(none.contains("the client presented no certificate"), "{none}");
 
     let ada = fixture.open("ada");
     fixture.clock.0.store(11 * DAY_MS, Ordering::Relaxed);
-    let expired = why(connect(&ada, "127.0.0.1:1", &a, Purpose::Clients).await);
+    let expired = reason(connect(&ada, "127.0.0.1:1", &a, Purpose::Clients).await);
     assert!(
         expired.contains("the client's certificate was rejected: it has expired"),
         "{expired}"
@@ -192,7 +194,7 @@ async fn rejected_handshakes_report_the_cause() {
         std::fs::copy(fixture.path(file), early.path(file)).unwrap();
     }
     early.write("ada", early.authority().client("ada", &[], 10).unwrap());
-    let early = why(connect(&early.open("ada"), "127.0.0.1:1", &a, Purpose::Clients).await);
+    let early = reason(connect(&early.open("ada"), "127.0.0.1:1", &a, Purpose::Clients).await);
     assert!(early.contains("it is not valid yet"), "{early}");
 }
 
@@ -253,10 +255,10 @@ async fn common_file_formats_are_accepted() {
 #[test]
 fn only_a_ca_can_issue_certificates() {
     let directory = tempfile::tempdir().unwrap();
-    let write = |name: &str, made: &Made| {
+    let write = |name: &str, created: &Made| {
         let path = |end: &str| -> PathBuf { Path::join(directory.path(), format!("{name}.{end}")) };
-        std::fs::write(path("crt"), &made.certificate).unwrap();
-        std::fs::write(path("key"), &made.key).unwrap();
+        std::fs::write(path("crt"), &created.certificate).unwrap();
+        std::fs::write(path("key"), &created.key).unwrap();
         (path("crt"), path("key"))
     };
     let (certificate, key) = write("ca", &Authority::make("sea", 10, START_MS).unwrap());

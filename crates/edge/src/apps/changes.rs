@@ -94,7 +94,7 @@ pub(crate) async fn list_all(State(api): State<Arc<Api>>, headers: HeaderMap) ->
 }
 
 fn confirm_by(catalog: &Catalog, id: ChangeId, now: Now) -> Option<u64> {
-    let deadline = catalog.guarded.get(&id)?.deadline?;
+    let deadline = catalog.safeguard_states.get(&id)?.deadline?;
     Some(now.to_wall_clock(deadline))
 }
 
@@ -272,7 +272,7 @@ pub(crate) fn record(
     to: Option<&Caller>,
 ) -> ChangeRecord {
     let blockers = machine::change::report(catalog, id, now.log).blockers;
-    let guarded = catalog.guarded.get(&id);
+    let guarded = catalog.safeguard_states.get(&id);
     let refusals_max = guarded.and_then(|guarded| guarded.safeguards.refusals_max);
     let shows_data = redact::may_see_data(catalog, change, to);
     let mut record = ChangeRecord {
@@ -292,7 +292,7 @@ pub(crate) fn record(
         confirm_by_ms: confirm_by(catalog, id, now),
         reverted: guarded.and_then(|guarded| guarded.reverted).map(|at| wire::RevertedAt {
             index: at.index.0,
-            command: at.place,
+            command: at.position,
             cause: guarded.and_then(|guarded| guarded.cause.as_ref()).map(show_cause),
         }),
         rehearsal: rehearsal::record(catalog, id),
@@ -311,7 +311,7 @@ fn show_history(change: &Change, shows_data: bool) -> Vec<wire::ChangeEvent> {
     let show = |event: &ChangeEvent| wire::ChangeEvent {
         index: event.index.0,
         time_ms: event.time.0,
-        code: event.what.code().to_owned(),
+        code: event.kind.code().to_owned(),
         what: if shows_data {
             event.message()
         } else {
@@ -327,8 +327,8 @@ pub(crate) fn show_blockers(catalog: &Catalog, blockers: Vec<Blocker>, now: Now)
         node: blocker.node.map(|node| node.0),
         name: blocker.node.map(|node| catalog.node_name(node)),
         since_ms: now.to_wall_clock(blocker.since),
-        code: blocker.what.code().to_owned(),
-        what: blocker.what.to_string(),
+        code: blocker.kind.code().to_owned(),
+        what: blocker.kind.to_string(),
     };
     blockers.into_iter().map(show).collect()
 }

@@ -35,7 +35,7 @@ problems!(Problems: READ, &[Code::Malformed, Code::TooLarge, Code::UnsupportedMe
     })),
     responses((status = 200, description = "The results of the checks, and the predicted steps.", body = DryRun), Problems),
 )]
-pub(crate) async fn look(State(api): State<Arc<Api>>, request: Request) -> Result<Json<DryRun>, ApiError> {
+pub(crate) async fn run(State(api): State<Arc<Api>>, request: Request) -> Result<Json<DryRun>, ApiError> {
     body::check_media(request.headers(), Media::Json)?;
     let request = api.buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a plan").await?;
     let principal = request.principal();

@@ -142,7 +142,10 @@ pub(super) fn info(catalog: &Catalog, name: &str, application: &Application) -> 
             reason: removed.reason.clone(),
         }),
         conversions: conversion::records(catalog, name),
-        kept_tables: catalog.kept_tables(name).map(|(table, _)| table.to_owned()).collect(),
+        kept_tables: catalog
+            .retained_tables(name)
+            .map(|(table, _)| table.to_owned())
+            .collect(),
         indexes: indexes::records(catalog, name),
         moves: moves::records(catalog, name),
     }

@@ -35,7 +35,7 @@ problems!(Problems: READ, CALL, &[Code::UnknownQuery, Code::TooLarge, Code::Unsu
         content_type = "application/json", example = json!({})),
     responses((status = 200, description = "The query's result, or the application's refusal.", body = QueryReply), Problems),
 )]
-pub(crate) async fn ask(
+pub(crate) async fn run(
     State(api): State<Arc<Api>>,
     UrlPath((application, query)): UrlPath<(String, String)>,
     UrlQuery(parameters): UrlQuery<ConsistencyParameter>,
@@ -88,7 +88,7 @@ async fn run_locally(
     };
     let result = api.read(read, consistency(parameters.consistency)).await?;
     let (outcome, bytes) = match result.value {
-        ReadValue::Answer(bytes) => (QueryOutcome::Answered, bytes),
+        ReadValue::Reply(bytes) => (QueryOutcome::Answered, bytes),
         ReadValue::Refused(bytes) => (QueryOutcome::Refused, bytes),
         ReadValue::Document(_) | ReadValue::Pairs { .. } | ReadValue::Usage(_) => return Err(codes::wrong_value()),
     };

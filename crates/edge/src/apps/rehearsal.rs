@@ -26,9 +26,9 @@ pub(crate) fn record(catalog: &Catalog, id: ChangeId) -> Option<RehearsalRecord>
     let found = &rehearsal.found;
     let samples = found.samples.iter().map(|sample| DifferenceRecord {
         index: sample.index.0,
-        place: sample.place,
+        place: sample.position,
         command: sample.command.clone(),
-        what: machine::translate(&sample.what),
+        what: machine::translate(&sample.description),
     });
     Some(RehearsalRecord {
         asked: RehearsalRequest {

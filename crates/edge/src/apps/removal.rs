@@ -105,7 +105,7 @@ pub(crate) async fn purge_table(
         table: table.clone(),
     });
     api.propose_and_respond(request, body, false, |index| {
-        let gone = api.cluster.catalog().kept_table(&application, &table).is_none();
+        let gone = api.cluster.catalog().retained_table(&application, &table).is_none();
         TablePurged {
             application,
             table,

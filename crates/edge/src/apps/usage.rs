@@ -60,7 +60,7 @@ async fn read(api: &Api, application: &str, consistency: Consistency) -> Result<
     let result = api.read(Read::Usage { application }, consistency).await?;
     match result.value {
         ReadValue::Usage(used) => Ok((result.index, used)),
-        ReadValue::Document(_) | ReadValue::Pairs { .. } | ReadValue::Answer(_) | ReadValue::Refused(_) => {
+        ReadValue::Document(_) | ReadValue::Pairs { .. } | ReadValue::Reply(_) | ReadValue::Refused(_) => {
             Err(codes::wrong_value())
         }
     }

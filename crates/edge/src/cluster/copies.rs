@@ -121,8 +121,8 @@ pub(crate) async fn end(State(api): State<Arc<Api>>, UrlPath(copy): UrlPath<Stri
     Ok(StatusCode::NO_CONTENT)
 }
 
-fn bytes(given: Result<Bytes, ReadError>) -> Result<Response, ApiError> {
-    let bytes = given.map_err(|error| codes::from_read_error(&error))?;
+fn bytes(provided: Result<Bytes, ReadError>) -> Result<Response, ApiError> {
+    let bytes = provided.map_err(|error| codes::from_read_error(&error))?;
     Ok(([(header::CONTENT_TYPE, "application/octet-stream")], bytes).into_response())
 }
 

@@ -96,7 +96,7 @@ pub(crate) async fn raise(State(api): State<Arc<Api>>, request: Request) -> Resu
         let reasons: Vec<String> = next
             .blockers
             .into_iter()
-            .map(|blocker| blocker.what.to_string())
+            .map(|blocker| blocker.kind.to_string())
             .collect();
         return Err(refused(reasons.join("; ")));
     }

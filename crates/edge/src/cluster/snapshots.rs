@@ -20,8 +20,8 @@ impl Parameters for ChunkParameters {
     const NUMBERS: &'static [&'static str] = Self::NAMES;
 }
 
-problems!(MakeProblems: ANY, &[Code::ReadUnconfirmed, Code::DiskDamaged, Code::Unavailable]);
-problems!(PieceProblems: ANY, &[Code::UnknownSnapshot, Code::Unavailable]);
+problems!(CreateProblems: ANY, &[Code::ReadUnconfirmed, Code::DiskDamaged, Code::Unavailable]);
+problems!(ChunkProblems: ANY, &[Code::UnknownSnapshot, Code::Unavailable]);
 problems!(VerifyProblems: ANY, &[Code::DiskDamaged, Code::Unavailable]);
 
 /// Create a snapshot
@@ -31,9 +31,9 @@ problems!(VerifyProblems: ANY, &[Code::DiskDamaged, Code::Unavailable]);
 /// reused if it is recent enough. This can take a long time.
 #[utoipa::path(
     post, path = "/v1/snapshots", tag = "cluster", operation_id = "make_snapshot",
-    responses((status = 200, description = "The snapshot's files.", body = SnapshotRecord), MakeProblems),
+    responses((status = 200, description = "The snapshot's files.", body = SnapshotRecord), CreateProblems),
 )]
-pub(crate) async fn make(State(api): State<Arc<Api>>) -> Result<Json<SnapshotRecord>, ApiError> {
+pub(crate) async fn create(State(api): State<Arc<Api>>) -> Result<Json<SnapshotRecord>, ApiError> {
     let listing = api
         .cluster
         .snapshot()
@@ -63,7 +63,7 @@ pub(crate) async fn make(State(api): State<Arc<Api>>) -> Result<Json<SnapshotRec
     ),
     responses(
         (status = 200, description = "A chunk of the file.", body = Vec<u8>, content_type = "application/octet-stream"),
-        PieceProblems,
+        ChunkProblems,
     ),
 )]
 pub(crate) async fn chunk(

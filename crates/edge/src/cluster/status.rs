@@ -127,7 +127,12 @@ pub(crate) fn of_node(api: &Api) -> wire::Status {
         level_faults: catalog.faults().map(str::to_owned).collect(),
         members: members.collect(),
         epoch: catalog.epoch(),
-        lost_behind: catalog.cluster.members.recoveries.last().map(|last| last.how.held.0),
+        lost_behind: catalog
+            .cluster
+            .members
+            .recoveries
+            .last()
+            .map(|last| last.request.held.0),
         parked: status.parked,
         troubles: status.problems,
         served_at: catalog
@@ -172,7 +177,7 @@ pub(crate) enum NoQuorum {
 pub(crate) async fn not_ready(api: &Api, confirmed: Result<Index, NoQuorum>) -> Option<(HealthCode, String)> {
     let other = |reason: &str| Some((HealthCode::MemberNotReady, reason.to_owned()));
     let status = api.cluster.status();
-    if api.leaving.is_triggered() || api.stopping.is_triggered() {
+    if api.draining.is_triggered() || api.stopping.is_triggered() {
         return other("the node is stopping");
     }
     if let Some(parked) = status.parked {

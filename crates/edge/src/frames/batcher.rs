@@ -78,7 +78,7 @@ impl CommandBatcher {
         let full = requests.len() == ATOMIC_BATCH_COMMANDS_MAX || self.bytes + bytes > ATOMIC_BATCH_BYTES_MAX;
         // Do not mix commands with and without an idempotency key, because only those with a key can be retried.
         let first = requests.first();
-        let other = first.is_some_and(|first| first.claim.is_some() != request.claim.is_some());
+        let other = first.is_some_and(|first| first.idempotency_key.is_some() != request.idempotency_key.is_some());
         let before = if full || other { self.flush() } else { None };
         self.bytes += bytes;
         self.commands.correlations.push(correlation);
@@ -97,10 +97,10 @@ impl CommandBatcher {
 fn request_of(submit: Submit, caller: Option<Arc<Caller>>) -> Request {
     Request {
         caller,
-        claim: submit.claim.map(|claim| IdempotencyKey {
-            session: SessionId(claim.session),
-            sequence: Sequence(claim.sequence),
-            settled: Sequence(claim.settled),
+        idempotency_key: submit.claim.map(|idempotency_key| IdempotencyKey {
+            session: SessionId(idempotency_key.session),
+            sequence: Sequence(idempotency_key.sequence),
+            settled: Sequence(idempotency_key.settled),
         }),
         application: submit.application,
         command: submit.command,
@@ -133,13 +133,13 @@ mod tests {
 
     /// Returns the sizes of the jobs that a sequence of requests produces.
     fn job_sizes(requests: impl IntoIterator<Item = FromClient>) -> Vec<usize> {
-        let mut together = CommandBatcher::default();
-        let mut given = Vec::new();
+        let mut batch = CommandBatcher::default();
+        let mut provided = Vec::new();
         for (correlation, request) in (1..).zip(requests) {
-            given.extend(together.add(correlation, request));
+            provided.extend(batch.add(correlation, request));
         }
-        given.extend(together.flush());
-        given.iter().map(Job::response_count).collect()
+        provided.extend(batch.flush());
+        provided.iter().map(Job::response_count).collect()
     }
 
     #[test]
@@ -156,31 +156,31 @@ mod tests {
 
     #[test]
     fn caller_counts_towards_batch_size() {
-        let mut together = CommandBatcher::of(Some(Arc::new(Caller::named("ada"))));
+        let mut batch = CommandBatcher::of(Some(Arc::new(Caller::named("ada"))));
         let half = || submit(true, ATOMIC_BATCH_BYTES_MAX / 2 - 66);
-        let given = (0..4).flat_map(|correlation| together.add(correlation, half()));
-        assert_eq!(given.map(|job| job.response_count()).collect::<Vec<_>>(), [1, 1, 1]);
+        let provided = (0..4).flat_map(|correlation| batch.add(correlation, half()));
+        assert_eq!(provided.map(|job| job.response_count()).collect::<Vec<_>>(), [1, 1, 1]);
     }
 
     #[test]
     fn batches_are_homogeneous_and_ordered() {
         let mixed = [true, true, false, false, true].map(|claimed| submit(claimed, 0));
         assert_eq!(job_sizes(mixed), [2, 2, 1]);
-        let mut together = CommandBatcher::default();
-        assert_eq!(together.add(1, submit(true, 0)).count(), 0);
-        let given: Vec<Job> = together.add(2, FromClient::OpenSession).collect();
-        assert!(matches!(&given[0], Job::Batch(commands) if commands.correlations == [1]));
-        assert!(matches!(given[1], Job::OpenSession(2)));
+        let mut batch = CommandBatcher::default();
+        assert_eq!(batch.add(1, submit(true, 0)).count(), 0);
+        let provided: Vec<Job> = batch.add(2, FromClient::OpenSession).collect();
+        assert!(matches!(&provided[0], Job::Batch(commands) if commands.correlations == [1]));
+        assert!(matches!(provided[1], Job::OpenSession(2)));
     }
 
     #[test]
     fn oversized_command_does_not_split_batch() {
-        let mut together = CommandBatcher::default();
-        assert_eq!(together.add(1, submit(true, 0)).count(), 0);
-        let given: Vec<Job> = together.add(2, submit(true, COMMAND_BYTES_MAX + 1)).collect();
-        assert!(matches!(given[..], [Job::TooLarge(2, _)]));
-        assert_eq!(together.add(3, submit(true, 0)).count(), 0);
-        let rest = together.flush();
+        let mut batch = CommandBatcher::default();
+        assert_eq!(batch.add(1, submit(true, 0)).count(), 0);
+        let provided: Vec<Job> = batch.add(2, submit(true, COMMAND_BYTES_MAX + 1)).collect();
+        assert!(matches!(provided[..], [Job::TooLarge(2, _)]));
+        assert_eq!(batch.add(3, submit(true, 0)).count(), 0);
+        let rest = batch.flush();
         assert!(matches!(rest, Some(Job::Batch(commands)) if commands.correlations == [1, 3]));
     }
 }

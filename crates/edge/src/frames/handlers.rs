@@ -53,22 +53,22 @@ impl Frames {
     fn authorize_commands(&self, mut commands: Commands, client: &AuthenticatedClient) -> (Commands, Responses) {
         let (mut refused, mut is_allowed) = (Responses::new(), Vec::with_capacity(commands.requests.len()));
         let (catalog, caller) = (self.cluster.catalog(), client.principal.caller.as_ref());
-        for alike in commands.requests.chunk_by(Request::needs_same_permission) {
-            let names = (alike[0].application.as_str(), alike[0].command.as_str());
-            let permission = catalog.permission_to_send(caller, names, &alike[0].payload);
+        for equal in commands.requests.chunk_by(Request::needs_same_permission) {
+            let names = (equal[0].application.as_str(), equal[0].command.as_str());
+            let permission = catalog.permission_to_send(caller, names, &equal[0].payload);
             let verdict = self.authenticator.require(client, &permission.action());
             if let Err(refusal) = &verdict {
                 tracing::debug!(
-                    commands = alike.len(),
+                    commands = equal.len(),
                     code = refusal.code().name(),
                     "commands were denied"
                 );
-                let correlations = &commands.correlations[is_allowed.len()..][..alike.len()];
+                let correlations = &commands.correlations[is_allowed.len()..][..equal.len()];
                 refused.extend(correlations.iter().map(|each| (*each, error_frame(refusal))));
                 self.submits
-                    .record_batch(alike.len() as u64, refusal.0.status, Duration::ZERO);
+                    .record_batch(equal.len() as u64, refusal.0.status, Duration::ZERO);
             }
-            is_allowed.extend(std::iter::repeat_n(verdict.is_ok(), alike.len()));
+            is_allowed.extend(std::iter::repeat_n(verdict.is_ok(), equal.len()));
         }
         if !refused.is_empty() {
             let all = commands.correlations.into_iter().zip(commands.requests).zip(is_allowed);
@@ -106,7 +106,7 @@ impl Frames {
                 (200, correlations.into_iter().zip(replied).collect())
             }
             Err(error) => {
-                let claimed = requests.iter().all(|request| request.claim.is_some());
+                let claimed = requests.iter().all(|request| request.idempotency_key.is_some());
                 let bytes = requests.iter().map(Request::encoded_bytes_max).sum();
                 let refusal = Box::pin(self.redirect(error, claimed, bytes)).await;
                 let refused = correlations.into_iter().map(|each| (each, error_frame(&refusal)));
@@ -153,7 +153,7 @@ impl Frames {
                 decision @ (Decision::Done { .. }
                 | Decision::Planned(_)
                 | Decision::Registered(_)
-                | Decision::Answered(_)),
+                | Decision::Completed(_)),
             ) => Err(codes::unexpected(&decision)),
             // Retrying is safe, because an unused session expires automatically.
             Err(error) => Err(Box::pin(self.redirect(error, true, 0)).await),
@@ -190,24 +190,24 @@ impl Frames {
                     self.cluster.decided().await;
                 }
                 let fences = catalog().cluster.service.fences;
-                let answer = self.cluster.read(read.clone(), consistency).await;
+                let response = self.cluster.read(read.clone(), consistency).await;
                 let service = &catalog().cluster.service;
-                if answer.is_err() || service.is_latest(fences) || service.successor().is_some() {
-                    return answer;
+                if response.is_err() || service.is_latest(fences) || service.successor().is_some() {
+                    return response;
                 }
             }
         };
-        let answer = timeout(&self.server.environment, limit, job).await;
+        let response = timeout(&self.server.environment, limit, job).await;
         self.authenticator.recheck(client, &permission)?;
-        match answer {
+        match response {
             // The read may have started after another cluster took over, but before this node learned of the takeover.
             Ok(Ok(_)) if catalog().cluster.service.successor().is_some() => Err(handed_over()),
-            Ok(Ok(answer)) => match answer.value {
+            Ok(Ok(response)) => match response.value {
                 ReadValue::Document(document) => Ok(FromServer::Row(Row {
-                    index: answer.index.0,
+                    index: response.index.0,
                     document,
                 })),
-                ReadValue::Pairs { .. } | ReadValue::Usage(_) | ReadValue::Answer(_) | ReadValue::Refused(_) => {
+                ReadValue::Pairs { .. } | ReadValue::Usage(_) | ReadValue::Reply(_) | ReadValue::Refused(_) => {
                     Err(codes::wrong_value())
                 }
             },

@@ -169,7 +169,7 @@ impl Frames {
             leader_http: leader,
             members_http: members.into_iter().take(HELLO_ADDRESSES_MAX).collect(),
             epoch: catalog.epoch(),
-            lost_behind: recoveries.last().map_or(0, |last| last.how.held.0),
+            lost_behind: recoveries.last().map_or(0, |last| last.request.held.0),
         })
     }
 }

@@ -14,7 +14,7 @@ use tokio::io::{AsyncReadExt, AsyncWrite};
 use crate::limits;
 
 /// The output buffer capacity that is retained after a flush, in bytes.
-const OUTPUT_BYTES_KEPT: usize = 256 << 10;
+const OUTPUT_BYTES_RETAINED: usize = 256 << 10;
 
 /// The minimum free space in the input buffer for a read. With less, more is allocated.
 const INPUT_BYTES_LEFT_MIN: usize = 4 << 10;
@@ -125,7 +125,7 @@ impl Pipe {
         }
         if self.written > 0 {
             self.output.clear();
-            self.output.shrink_to(OUTPUT_BYTES_KEPT);
+            self.output.shrink_to(OUTPUT_BYTES_RETAINED);
             self.written = 0;
         }
         Pin::new(&mut self.stream).poll_flush(context)

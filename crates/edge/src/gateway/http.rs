@@ -95,7 +95,7 @@ async fn forward(State(gateway): State<Arc<Gateway>>, request: Request) -> Resul
 
 /// Returns the reason why the gateway is not ready, if any.
 fn not_ready(gateway: &Gateway, is_responding: bool) -> Option<&'static str> {
-    if gateway.server.leaving.is_triggered() || gateway.server.stopping.is_triggered() {
+    if gateway.server.draining.is_triggered() || gateway.server.stopping.is_triggered() {
         return Some("the gateway is stopping");
     }
     (!is_responding).then_some("no cluster is responding to the gateway")

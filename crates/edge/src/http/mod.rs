@@ -63,7 +63,7 @@ pub(crate) struct Api {
     pub(crate) uploads: Semaphore,
     pub(crate) blobs: Semaphore,
     /// Signals that the node is about to stop, although it still serves requests.
-    pub(crate) leaving: Stop,
+    pub(crate) draining: Stop,
     pub(crate) stopping: Stop,
     pub(crate) binary: String,
     pub(crate) meter: MeterNumber,
@@ -92,7 +92,7 @@ impl Api {
             documents: options.documents.clone(),
             uploads: Semaphore::new(limits::MODULE_UPLOADS_MAX),
             blobs: Semaphore::new(limits::BLOB_UPLOADS_MAX),
-            leaving: server.leaving.clone(),
+            draining: server.draining.clone(),
             stopping: server.stopping.clone(),
             binary: options.binary.clone(),
             meter: options.meter,

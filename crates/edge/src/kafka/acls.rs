@@ -90,7 +90,7 @@ impl Connection {
 
     async fn allow(&self, acl: &Acl) -> Result<(), KafkaError> {
         self.require(&Action::to(Right::Administer), Code::CLUSTER_AUTHORIZATION_FAILED)?;
-        let (to, grants) = grants_of(acl).map_err(|reason| Code::INVALID_REQUEST.because(reason))?;
+        let (to, grants) = grants_of(acl).map_err(|reason| Code::INVALID_REQUEST.with_reason(reason))?;
         for grant in grants {
             self.control(Body::ChangeAccess(ChangeAccess::Allow { to: to.clone(), grant }))
                 .await?;
@@ -112,7 +112,7 @@ impl Connection {
                     self.control(Body::ChangeAccess(ChangeAccess::Disallow { to, grant }))
                         .await
                 } else {
-                    Err(Code::POLICY_VIOLATION.because(format!(
+                    Err(Code::POLICY_VIOLATION.with_reason(format!(
                         "the grant belongs to a role; to revoke that role, run: seachange role revoke {role} {to}"
                     )))
                 };
@@ -180,11 +180,11 @@ fn grants_of(Acl { resource, entry }: &Acl) -> Result<(Holder, Vec<Grant>), &'st
 }
 
 fn all_granted_acls(access: &Access) -> Vec<GrantedAcl> {
-    let given = access
-        .given
+    let provided = access
+        .assignments
         .iter()
         .flat_map(|(to, roles)| roles.iter().map(move |role| (to, role)));
-    let granted = given.flat_map(|(to, role)| {
+    let granted = provided.flat_map(|(to, role)| {
         access
             .role(role)
             .cloned()

@@ -23,7 +23,7 @@ pub(super) struct Batcher {
 
 pub(super) struct Waiting {
     request: Request,
-    answer: oneshot::Sender<OperationResult>,
+    response: oneshot::Sender<OperationResult>,
     bytes: OwnedSemaphorePermit,
 }
 
@@ -56,7 +56,7 @@ impl Batcher {
                 "the operation needs {bytes} bytes in the log, but the limit is {BATCH_BYTES_MAX}: send smaller \
                      batches"
             );
-            return Err(Code::MESSAGE_TOO_LARGE.because(reason));
+            return Err(Code::MESSAGE_TOO_LARGE.with_reason(reason));
         }
         let bytes = self
             .capacity
@@ -65,7 +65,13 @@ impl Batcher {
             .await
             .map_err(stopping)?;
         let (answer, receiver) = oneshot::channel();
-        self.queue.send(Waiting { request, answer, bytes }).map_err(stopping)?;
+        self.queue
+            .send(Waiting {
+                request,
+                response: answer,
+                bytes,
+            })
+            .map_err(stopping)?;
         Ok(receiver)
     }
 
@@ -80,7 +86,7 @@ pub(super) async fn await_result(queued: Queued) -> OperationResult {
 }
 
 fn stopping<E>(_: E) -> KafkaError {
-    Code::NOT_LEADER_OR_FOLLOWER.because("the node is stopping")
+    Code::NOT_LEADER_OR_FOLLOWER.with_reason("the node is stopping")
 }
 
 pub(super) async fn run(broker: Arc<Broker>, mut waiting: mpsc::UnboundedReceiver<Waiting>) {
@@ -90,17 +96,17 @@ pub(super) async fn run(broker: Arc<Broker>, mut waiting: mpsc::UnboundedReceive
             bytes += one.bytes.num_permits();
             work += work_of(&one.request.operation);
             requests.push(one.request);
-            clients.push(one.answer);
+            clients.push(one.response);
             if bytes < BATCH_TARGET_BYTES && work < ENTRY_COMMANDS_MAX {
                 next = waiting.try_recv().ok();
             }
         }
-        let answers = propose(&broker, requests)
+        let responses = propose(&broker, requests)
             .await
             .unwrap_or_else(|refusal| vec![Err(refusal); clients.len()]);
-        for (client, answer) in clients.into_iter().zip(answers) {
+        for (client, response) in clients.into_iter().zip(responses) {
             // The client may have disconnected.
-            let _ = client.send(answer);
+            let _ = client.send(response);
         }
     }
 }
@@ -122,7 +128,7 @@ async fn propose(broker: &Broker, requests: Vec<Request>) -> Result<Vec<Operatio
         .propose(Body::Kafka(requests), leader.ok_or(Code::NOT_LEADER_OR_FOLLOWER)?)
         .await?
     {
-        Decision::Answered(answers) => Ok(answers),
+        Decision::Completed(responses) => Ok(responses),
         // The entry was skipped. The error must not be retryable, because a retry would halt the nodes again.
         other => Err(super::topics::refusal(other)),
     }

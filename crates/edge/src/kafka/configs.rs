@@ -77,7 +77,7 @@ impl Connection {
         for (resource, requested) in resources {
             let done = async {
                 if resource.kind != TOPIC {
-                    return Err(Code::INVALID_REQUEST.because(
+                    return Err(Code::INVALID_REQUEST.with_reason(
                         "only topics can be configured through the Kafka protocol: use seachange settings for \
                              the cluster",
                     ));
@@ -119,7 +119,7 @@ fn changed(
             words.extend(named.iter().filter(|_| operation == APPEND));
             Ok((name, Some(words.join(","))))
         }
-        _ => Err(Code::INVALID_CONFIG.because(format!("{name:?} is not a list: use the set or delete operation"))),
+        _ => Err(Code::INVALID_CONFIG.with_reason(format!("{name:?} is not a list: use the set or delete operation"))),
     }
 }
 
@@ -164,6 +164,6 @@ fn configs_of(catalog: &Catalog, resource: &Resource) -> Result<Vec<DescribedCon
                 fixed("num.partitions", &partitions.max(1)),
             ])
         }
-        _ => Err(Code::INVALID_REQUEST.because("only topics and cluster members have configs")),
+        _ => Err(Code::INVALID_REQUEST.with_reason("only topics and cluster members have configs")),
     }
 }

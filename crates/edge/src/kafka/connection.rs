@@ -235,7 +235,7 @@ impl Connection {
         self.broker
             .authenticator
             .require(&self.client, permission)
-            .map_err(|refusal| otherwise.because(refusal.0.detail))
+            .map_err(|refusal| otherwise.with_reason(refusal.0.detail))
     }
 
     /// Returns a request to perform `operation` on behalf of the client.

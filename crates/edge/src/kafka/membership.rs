@@ -79,13 +79,13 @@ impl Connection {
         };
         loop {
             let generation = self.step(&request.group, join.clone()).await?;
-            let has_begun = |group: &Group| {
+            let has_started = |group: &Group| {
                 group.member(id, &request.instance)?;
-                let has_begun = u64::from(group.generation) >= generation;
-                Ok(has_begun.then(|| (!group.is_joining()).then(|| joined(group, id))))
+                let has_started = u64::from(group.generation) >= generation;
+                Ok(has_started.then(|| (!group.is_joining()).then(|| joined(group, id))))
             };
             // `None` means that the next rebalance has already started, so the loop joins that one.
-            if let Some(response) = self.broker.watch(&request.group, id, has_begun).await? {
+            if let Some(response) = self.broker.watch(&request.group, id, has_started).await? {
                 return Ok(response);
             }
         }

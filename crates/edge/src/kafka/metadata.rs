@@ -18,7 +18,7 @@ use crate::limits::{CATCH_UP_TIME_MAX, REROUTE_PAUSE};
 /// Returns the members that have a Kafka port, voters first.
 pub(super) fn members(catalog: &Catalog) -> impl Iterator<Item = (NodeId, &MemberAttributes)> {
     let members = catalog.voters.iter().chain(&catalog.learners);
-    let described = members.filter_map(|node| Some((*node, catalog.cluster.members.notes.get(node)?)));
+    let described = members.filter_map(|node| Some((*node, catalog.cluster.members.attributes.get(node)?)));
     described.filter(|(_, attributes)| !attributes.kafka.is_empty())
 }
 
@@ -84,7 +84,7 @@ impl Connection {
         let nodes = distinct(members(&catalog).map(|(node, _)| node).chain([broker.node]).collect());
         let (offline, up): (Vec<NodeId>, Vec<NodeId>) = nodes.iter().partition(|node| silent.contains(node));
         let ids = |nodes: &[NodeId]| nodes.iter().map(|node| id_of(Some(*node))).collect();
-        let alike = PartitionMetadata {
+        let equal = PartitionMetadata {
             code: leader.map_or(Code::LEADER_NOT_AVAILABLE, |_| Code::NONE),
             partition: 0,
             leader: id_of(leader),
@@ -107,7 +107,7 @@ impl Connection {
             let partitions = (0..count)
                 .map(|partition| PartitionMetadata {
                     partition,
-                    ..alike.clone()
+                    ..equal.clone()
                 })
                 .collect();
             TopicMetadata {

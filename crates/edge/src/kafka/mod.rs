@@ -159,18 +159,18 @@ impl Broker {
                 SubmitError::TooLarge(_) => Code::MESSAGE_TOO_LARGE,
                 SubmitError::DiskFull(_) => Code::KAFKA_STORAGE_ERROR,
             };
-            code.because(error.to_string())
+            code.with_reason(error.to_string())
         })
     }
 }
 
 /// Maps each partition of each topic, preserving the order.
-fn map_partitions<A, B>(topics: ByTopic<A>, mut answer: impl FnMut(&str, A) -> B) -> ByTopic<B> {
-    let answered = topics.into_iter().map(|(topic, partitions)| {
-        let answers = partitions.into_iter().map(|items| answer(&topic, items)).collect();
-        (topic, answers)
+fn map_partitions<A, B>(topics: ByTopic<A>, mut response: impl FnMut(&str, A) -> B) -> ByTopic<B> {
+    let responded = topics.into_iter().map(|(topic, partitions)| {
+        let responses = partitions.into_iter().map(|items| response(&topic, items)).collect();
+        (topic, responses)
     });
-    answered.collect()
+    responded.collect()
 }
 
 /// Adds a partition to a response.

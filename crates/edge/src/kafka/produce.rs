@@ -28,7 +28,7 @@ impl Connection {
     pub(super) fn no_transactions(&self) -> KafkaError {
         let reason = "transactions are not supported: remove transactional.id; idempotent producers are supported";
         self.broker.log_rejected(self.transport.peer, reason);
-        Code::TRANSACTIONAL_ID_AUTHORIZATION_FAILED.because(reason)
+        Code::TRANSACTIONAL_ID_AUTHORIZATION_FAILED.with_reason(reason)
     }
 
     /// Queues the request's batches. The response waits until they are committed and applied, even with `acks=1`.
@@ -97,7 +97,7 @@ impl Connection {
             Source::Commands { application } => (&Topic::default(), Action::with(Right::Send, application), true),
             Source::Stream { .. } => {
                 let reason = format!("only its application can write to {name}: send commands to APP.commands.in");
-                return Err(Code::INVALID_TOPIC_EXCEPTION.because(reason));
+                return Err(Code::INVALID_TOPIC_EXCEPTION.with_reason(reason));
             }
         };
         self.require(&permission, Code::TOPIC_AUTHORIZATION_FAILED)?;
@@ -119,7 +119,7 @@ impl Connection {
         if let (Source::Commands { application }, ProducePayload::Records { records }) = (source, &load) {
             if records.len() > COMMANDS_MAX {
                 return Err(
-                    Code::MESSAGE_TOO_LARGE.because(format!("a batch can contain at most {COMMANDS_MAX} commands"))
+                    Code::MESSAGE_TOO_LARGE.with_reason(format!("a batch can contain at most {COMMANDS_MAX} commands"))
                 );
             }
             let caller = self.client.principal.caller.as_ref();
@@ -136,7 +136,7 @@ impl Connection {
                 .quotas
                 .acquire(&self.client, records.len() - 1, 0, &catalog)
                 .await;
-            permit.map_err(|refusal| Code::REQUEST_TIMED_OUT.because(refusal.0.detail))?;
+            permit.map_err(|refusal| Code::REQUEST_TIMED_OUT.with_reason(refusal.0.detail))?;
         }
         produced.start = broker.topics.extent(&stream).start.0 as i64;
         produced.append_time_ms = if is_append_time { now.0 as i64 } else { -1 };
@@ -181,7 +181,7 @@ impl Connection {
             .propose(Body::Kafka(vec![self.request(Operation::NewProducer)]), leader)
             .await?
         {
-            Decision::Answered(mut answers) if answers.len() == 1 => answers.remove(0),
+            Decision::Completed(mut responses) if responses.len() == 1 => responses.remove(0),
             _ => Err(Code::COORDINATOR_NOT_AVAILABLE.into()),
         }
     }
@@ -222,11 +222,11 @@ fn check(
             "the batch has {} bytes, and the topic's max.message.bytes is {limit}",
             bytes.len()
         );
-        return Err(Code::MESSAGE_TOO_LARGE.because(reason));
+        return Err(Code::MESSAGE_TOO_LARGE.with_reason(reason));
     }
     let batch = Batch::take_within(&mut bytes, budget)?;
     if !bytes.is_empty() {
-        return Err(Code::INVALID_RECORD.because("a request must contain exactly one batch per partition"));
+        return Err(Code::INVALID_RECORD.with_reason("a request must contain exactly one batch per partition"));
     }
     // Assign a timestamp to records that have none. Otherwise retention would treat them as expired.
     let created = batch
@@ -239,7 +239,7 @@ fn check(
             "a timestamp is {ahead_ms} ms ahead of the node's clock, but {} is {limit}",
             Config::AHEAD_MS.name
         );
-        return Err(Code::INVALID_TIMESTAMP.because(reason));
+        return Err(Code::INVALID_TIMESTAMP.with_reason(reason));
     }
     let stamped = |(_, record): (_, Record)| Record {
         time: if is_append_time { now } else { record.time },

@@ -38,13 +38,13 @@ impl Connection {
         // Catch up so that a newly created token is known, because clients do not retry authentication. Without a
         // leader, fall back to the local state.
         let _ = self.broker.fresh().await;
-        let answer = self.sasl_step(&request.bytes);
-        self.is_refused = answer.is_err();
+        let response = self.sasl_step(&request.bytes);
+        self.is_refused = response.is_err();
         let now_ms = self.broker.environment.clock.wall_ms();
         let expires = self.client.expires.filter(|_| self.sasl.is_none());
         SaslAuthenticateResponse {
-            bytes: answer.clone().unwrap_or_default().into(),
-            outcome: answer.into(),
+            bytes: response.clone().unwrap_or_default().into(),
+            outcome: response.into(),
             lifetime_ms: expires.map_or(0, |expires| {
                 expires.0.saturating_sub(now_ms).clamp(1, LIFETIME_MS_MAX) as i64
             }),
@@ -54,7 +54,8 @@ impl Connection {
     fn sasl_step(&mut self, message: &[u8]) -> Result<String, KafkaError> {
         let expected = self.sasl.take().ok_or(Code::ILLEGAL_SASL_STATE)?;
         let step = self.broker.authenticator.sasl(&self.transport, expected, message);
-        let (step, answer) = step.map_err(|refusal| Code::SASL_AUTHENTICATION_FAILED.because(refusal.0.detail))?;
+        let (step, response) =
+            step.map_err(|refusal| Code::SASL_AUTHENTICATION_FAILED.with_reason(refusal.0.detail))?;
         match step {
             SaslStep::Next(next) => self.sasl = Some(next),
             // Reset the connection permit, so that the connection counts against the new principal's quota.
@@ -63,6 +64,6 @@ impl Connection {
                 (self.client, self.transport.quota_permit) = (client, Default::default());
             }
         }
-        Ok(answer)
+        Ok(response)
     }
 }

@@ -16,7 +16,7 @@ use super::{add, flat};
 /// Converts the rejection of a control entry to a Kafka error.
 pub(super) fn refusal(decision: Decision) -> KafkaError {
     let Decision::Refused { code, reason } = decision else {
-        return Code::INVALID_REQUEST.because(crate::codes::unexpected(&decision).0.detail);
+        return Code::INVALID_REQUEST.with_reason(crate::codes::unexpected(&decision).0.detail);
     };
     let code = match code {
         "topic_exists" => Code::TOPIC_ALREADY_EXISTS,
@@ -28,7 +28,7 @@ pub(super) fn refusal(decision: Decision) -> KafkaError {
         "permission_denied" => Code::CLUSTER_AUTHORIZATION_FAILED,
         _ => Code::POLICY_VIOLATION,
     };
-    code.because(reason)
+    code.with_reason(reason)
 }
 
 impl Connection {

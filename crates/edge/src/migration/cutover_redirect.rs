@@ -38,7 +38,7 @@ pub(crate) async fn route_to_serving_cluster(
             next.run(request).await
         };
     }
-    let allows_stale = !reads_data(request.uri().path()) || asks_for_stale(request.uri().query());
+    let allows_stale = !reads_data(request.uri().path()) || requests_stale_read(request.uri().query());
     loop {
         if !allows_stale && let Err(refusal) = up_to_date(&api).await {
             return refusal.into_response();
@@ -96,7 +96,7 @@ fn reads_data(target: &str) -> bool {
 }
 
 /// Returns whether the client accepts a stale read.
-fn asks_for_stale(query: Option<&str>) -> bool {
+fn requests_stale_read(query: Option<&str>) -> bool {
     query.is_some_and(|query| query.split('&').any(|part| part == "consistency=stale"))
 }
 

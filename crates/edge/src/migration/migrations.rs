@@ -25,7 +25,7 @@ use crate::service::{Call, RequestContext, Written};
 
 problems!(ListProblems: ANY, &[Code::Unavailable]);
 problems!(PlanProblems: WRITE, &[Code::ChangeRefused, Code::UnknownApplication, Code::UnknownTable]);
-problems!(SteerProblems: WRITE, &[Code::UnknownChange, Code::ChangeRefused]);
+problems!(ControlProblems: WRITE, &[Code::UnknownChange, Code::ChangeRefused]);
 
 /// List the retained migrations
 #[utoipa::path(
@@ -84,9 +84,9 @@ pub(crate) async fn plan(
     request_body(content = MigrationRows, description = "The next rows of a table.", example = json!({
         "table": "accounts", "rows": [{"key": "ada", "document": "{\"balance\": 1}"}], "all": true
     })),
-    responses((status = 200, description = "The number of rows accepted, and any error.", body = MigrationRowsTaken), SteerProblems),
+    responses((status = 200, description = "The number of rows accepted, and any error.", body = MigrationRowsTaken), ControlProblems),
 )]
-pub(crate) async fn take(
+pub(crate) async fn send_rows(
     State(api): State<Arc<Api>>,
     UrlPath(id): UrlPath<u64>,
     request: Request,
@@ -106,9 +106,9 @@ pub(crate) async fn take(
     post, path = "/v1/migrations/{migration}", tag = "migrations", operation_id = "steer_migration",
     params(("migration" = u64, Path, description = "The migration's id.", example = 12)),
     request_body(content = MigrationStep, description = "The settings to change.", example = json!({"paused": false})),
-    responses((status = 200, description = "The index of the log entry that applied the request.", body = MigrationSteered), SteerProblems),
+    responses((status = 200, description = "The index of the log entry that applied the request.", body = MigrationSteered), ControlProblems),
 )]
-pub(crate) async fn steer(
+pub(crate) async fn control(
     State(api): State<Arc<Api>>,
     UrlPath(id): UrlPath<u64>,
     request: Request,
@@ -154,7 +154,7 @@ fn record(id: ChangeId, change: &Change, migration: &Migration) -> MigrationReco
         streams: streams
             .map(|(name, progress)| MigrationStreamRecord {
                 name: name.clone(),
-                taken: progress.taken,
+                taken: progress.imported,
             })
             .collect(),
         ended: last.map(|event| event.index.0),

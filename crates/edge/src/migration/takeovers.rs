@@ -41,7 +41,7 @@ pub(crate) async fn list(State(api): State<Arc<Api>>) -> Result<Json<TakeoverLis
             cluster: takeover.plan.cluster.name(),
             from: takeover.plan.from.clone(),
             switch_index: change.switch_index.map(|index| index.0),
-            left_behind: takeover.plan.left_behind.clone(),
+            left_behind: takeover.plan.excluded.clone(),
             last: change
                 .history
                 .last()

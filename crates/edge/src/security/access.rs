@@ -155,7 +155,7 @@ pub(crate) async fn recover(State(api): State<Arc<Api>>, request: Request) -> Re
     let request = api
         .buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "this body")
         .await?;
-    let answer = |index: machine::Index| {
+    let response = |index: machine::Index| {
         let catalog = api.cluster.catalog();
         let access = &catalog.cluster.access;
         AccessRecovery {
@@ -165,13 +165,13 @@ pub(crate) async fn recover(State(api): State<Arc<Api>>, request: Request) -> Re
             recovered: access.reclaimed,
         }
     };
-    api.propose_and_respond(request, Body::ChangeAccess(ChangeAccess::Recover), true, answer)
+    api.propose_and_respond(request, Body::ChangeAccess(ChangeAccess::Recover), true, response)
         .await
 }
 
 /// Proposes a change to tokens, roles or the authentication requirement.
 pub(crate) async fn change(api: &Api, request: Forward, requested: ChangeAccess) -> Result<Response, ApiError> {
-    let answer = |index: machine::Index| AccessChanged { index: index.0 };
-    api.propose_and_respond(request, Body::ChangeAccess(requested), true, answer)
+    let response = |index: machine::Index| AccessChanged { index: index.0 };
+    api.propose_and_respond(request, Body::ChangeAccess(requested), true, response)
         .await
 }

@@ -19,11 +19,11 @@ pub(crate) fn may_see_data(catalog: &Catalog, change: &Change, to: Option<&Calle
 /// Returns a history event with its quoted data removed.
 pub(crate) fn redacted_event(event: &ChangeEvent) -> ChangeEvent {
     let mut event = event.clone();
-    if let ChangeEventKind::CameOutOtherwise { sample } = &mut event.what {
+    if let ChangeEventKind::CameOutOtherwise { sample } = &mut event.kind {
         *sample = None;
-    } else if let ChangeEventKind::TakenBack { cause, .. } = &mut event.what {
+    } else if let ChangeEventKind::AutomaticallyReverted { cause, .. } = &mut event.kind {
         *cause = None;
-    } else if let ChangeEventKind::RowsVerified { tally, .. } = &mut event.what {
+    } else if let ChangeEventKind::RowsVerified { tally, .. } = &mut event.kind {
         tally.first = None;
     }
     event
@@ -32,7 +32,7 @@ pub(crate) fn redacted_event(event: &ChangeEvent) -> ChangeEvent {
 /// Returns the blockers, and removes their quoted data unless `shows_data` is true.
 pub(crate) fn blockers(mut blockers: Vec<Blocker>, shows_data: bool) -> Vec<Blocker> {
     for blocker in blockers.iter_mut().filter(|_| !shows_data) {
-        if let BlockerKind::ApprovalOfRows { tally, .. } = &mut blocker.what {
+        if let BlockerKind::ApprovalOfRows { tally, .. } = &mut blocker.kind {
             tally.first = None;
         }
     }
@@ -59,7 +59,7 @@ mod tests {
     fn unconverted_row_is_redacted() {
         let first = Some(Unconverted {
             key: "ada".into(),
-            why: "a secret".into(),
+            reason: "a secret".into(),
         });
         let (node, tally) = (
             NamedNode {
@@ -80,12 +80,12 @@ mod tests {
         let blocker = Blocker {
             node: None,
             since: TimeMs(0),
-            what,
+            kind: what,
         };
         for shows_data in [true, false] {
             assert_eq!(
                 blockers(vec![blocker.clone()], shows_data)[0]
-                    .what
+                    .kind
                     .to_string()
                     .contains("a secret"),
                 shows_data
@@ -94,7 +94,7 @@ mod tests {
         let event = ChangeEvent {
             index: Index(1),
             time: TimeMs(0),
-            what: ChangeEventKind::RowsVerified { node, tally },
+            kind: ChangeEventKind::RowsVerified { node, tally },
             reason: String::new(),
         };
         assert!(event.to_string().contains("a secret") && !redacted_event(&event).to_string().contains("a secret"));

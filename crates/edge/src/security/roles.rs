@@ -39,7 +39,7 @@ pub(crate) async fn list(State(api): State<Arc<Api>>) -> Result<Json<RoleList>, 
 
 fn show(access: &Access, name: &str) -> RoleRecord {
     let grants = access.role(name).cloned().unwrap_or_default();
-    let holders = access.given.iter().filter(|(_, roles)| roles.contains(name));
+    let holders = access.assignments.iter().filter(|(_, roles)| roles.contains(name));
     RoleRecord {
         name: name.to_owned(),
         built_in: BUILT_IN.contains(&name),
@@ -109,7 +109,7 @@ pub(crate) async fn remove(
     ),
     responses((status = 200, description = "The index of the log entry that applied the change.", body = AccessChanged), ChangeProblems),
 )]
-pub(crate) async fn give(
+pub(crate) async fn grant(
     State(api): State<Arc<Api>>,
     UrlPath((role, holder)): UrlPath<(String, String)>,
     request: Request,
@@ -130,7 +130,7 @@ pub(crate) async fn give(
     ),
     responses((status = 200, description = "The index of the log entry that applied the change.", body = AccessChanged), ChangeProblems),
 )]
-pub(crate) async fn take(
+pub(crate) async fn revoke(
     State(api): State<Arc<Api>>,
     UrlPath((role, holder)): UrlPath<(String, String)>,
     request: Request,

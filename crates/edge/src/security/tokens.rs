@@ -33,7 +33,7 @@ pub(crate) async fn list(State(api): State<Arc<Api>>) -> Result<Json<TokenList>,
     let tokens = catalog.cluster.access.tokens.iter().map(|(id, token)| TokenRecord {
         id: id.to_string(),
         principal: token.principal.clone(),
-        made_ms: token.made.0,
+        made_ms: token.created.0,
         expires_at_ms: token.expires.map(|expires| expires.0),
     });
     let mut tokens: Vec<TokenRecord> = tokens.collect();
@@ -49,7 +49,7 @@ pub(crate) async fn list(State(api): State<Arc<Api>>) -> Result<Json<TokenList>,
     request_body(content = TokenRequest, description = "The token's principal, roles and expiry time.", example = json!({"principal": "ada", "roles": ["client"]})),
     responses((status = 200, description = "The token.", body = TokenMade), ChangeProblems),
 )]
-pub(crate) async fn make(State(api): State<Arc<Api>>, request: Request) -> Result<Response, ApiError> {
+pub(crate) async fn create(State(api): State<Arc<Api>>, request: Request) -> Result<Response, ApiError> {
     body::check_media(request.headers(), Media::Json)?;
     let request = api
         .buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "this body")

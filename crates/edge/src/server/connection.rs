@@ -344,7 +344,7 @@ impl HttpService {
     fn respond(&self, mut request: Request) -> BoxFuture<'static, Result<Response, Infallible>> {
         request.extensions_mut().insert(self.transport.clone());
         // HTTP/1.0 closes the connection unless the client asks otherwise, and hyper does not announce that.
-        let is_last = self.server.leaving.is_triggered()
+        let is_last = self.server.draining.is_triggered()
             || (request.version() == Version::HTTP_10 && !request.headers().contains_key(header::CONNECTION));
         let (request, unread) = (self.unread.track(request), self.unread.clone());
         let finish = move |response| {

@@ -28,7 +28,7 @@ pub(crate) struct Server {
     pub security: Arc<TransportSecurity>,
     slots: Arc<ConnectionSlots>,
     /// Signals that the server is about to stop, although it still serves requests.
-    pub leaving: Stop,
+    pub draining: Stop,
     /// Signals that the server accepts no further connections or requests.
     pub stopping: Stop,
     /// Signals that the drain has timed out, and closes the remaining connections.
@@ -47,7 +47,7 @@ impl Server {
             binary,
             metrics: Arc::default(),
             slots: Arc::new(ConnectionSlots::new(slots)),
-            leaving: Stop::default(),
+            draining: Stop::default(),
             stopping: Stop::default(),
             closing: Stop::default(),
         })
@@ -59,7 +59,7 @@ impl Server {
             environment: self.environment.clone(),
             address,
             slots: self.slots.clone(),
-            leaving: self.leaving.clone(),
+            draining: self.draining.clone(),
             stopping: self.stopping.clone(),
             closing: self.closing.clone(),
         }
@@ -71,7 +71,7 @@ pub struct EdgeHandle {
     environment: Environment,
     address: SocketAddr,
     slots: Arc<ConnectionSlots>,
-    leaving: Stop,
+    draining: Stop,
     stopping: Stop,
     closing: Stop,
 }
@@ -103,8 +103,8 @@ impl EdgeHandle {
 
     /// Continues to serve, but fails readiness checks and closes each HTTP connection after its next response. Load
     /// balancers and clients can then move to other nodes before this one stops.
-    pub fn leave(&self) {
-        self.leaving.trigger();
+    pub fn start_draining(&self) {
+        self.draining.trigger();
     }
 
     /// Stops accepting connections, waits up to `limit` for in-flight requests, ends followed streams, and closes every

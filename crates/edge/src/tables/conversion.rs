@@ -28,7 +28,7 @@ problems!(Problems: WRITE, &[Code::ChangeRefused]);
     request_body(content = ConversionRequest, description = "The settings to change.", example = json!({"paused": true})),
     responses((status = 200, description = "The index of the log entry that applied the request.", body = ConversionSteered), Problems),
 )]
-pub(crate) async fn steer(
+pub(crate) async fn control(
     State(api): State<Arc<Api>>,
     UrlPath(application): UrlPath<String>,
     request: Request,
@@ -76,7 +76,7 @@ pub(crate) fn verified(catalog: &Catalog, change: ChangeId) -> Vec<VerifiedRecor
 fn sample(sample: &Unconverted) -> UnconvertedRow {
     UnconvertedRow {
         key: String::from_utf8_lossy(&sample.key).into_owned(),
-        why: machine::translate(&sample.why),
+        why: machine::translate(&sample.reason),
     }
 }
 

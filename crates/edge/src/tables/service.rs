@@ -73,7 +73,7 @@ pub(crate) async fn scan(
             rows: pairs.into_iter().map(|(key, document)| Row { key, document }).collect(),
             more,
         }),
-        ReadValue::Document(_) | ReadValue::Usage(_) | ReadValue::Answer(_) | ReadValue::Refused(_) => {
+        ReadValue::Document(_) | ReadValue::Usage(_) | ReadValue::Reply(_) | ReadValue::Refused(_) => {
             Err(codes::wrong_value())
         }
     }
@@ -162,10 +162,10 @@ fn encode_filter(parameters: &IndexRowsParameters) -> String {
         ("start", parameters.start.as_ref().map(value)),
         ("end", parameters.end.as_ref().map(value)),
     ];
-    let given = members
+    let provided = members
         .into_iter()
         .filter_map(|(name, value)| Some(format!("\"{name}\":{}", value?)));
-    format!("{{{}}}", given.collect::<Vec<_>>().join(","))
+    format!("{{{}}}", provided.collect::<Vec<_>>().join(","))
 }
 
 /// Rejects a table name that contains `/`. Such names denote indexes internally, and indexes have their own route.
@@ -202,12 +202,12 @@ mod tests {
 
     #[test]
     fn non_json_values_become_strings() {
-        let given = |text: &str| Some(text.to_owned());
+        let provided = |text: &str| Some(text.to_owned());
         let parameters = IndexRowsParameters {
-            equals: given(r#"["Ada", 1.50]"#),
-            prefix: given("12"),
-            start: given("12345678901234567890123"),
-            end: given("say \"no\""),
+            equals: provided(r#"["Ada", 1.50]"#),
+            prefix: provided("12"),
+            start: provided("12345678901234567890123"),
+            end: provided("say \"no\""),
             ..IndexRowsParameters::default()
         };
         let expected = r#"{"equals":["Ada", 1.50],"prefix":"12","start":12345678901234567890123,"end":"say \"no\""}"#;

@@ -78,7 +78,7 @@ pub(crate) async fn follow(
             let cursor = cursor.parse::<FeedCursor>();
             let cursor = cursor.map_err(|error| ApiError::malformed(error.to_string()))?;
             if cursor.is_foreign(api.cluster.catalog().history()) {
-                return Err(codes::from_read_error(&ReadError::ChangesGone { table }));
+                return Err(codes::from_read_error(&ReadError::ChangesTrimmed { table }));
             }
             cursor.position
         }
@@ -265,7 +265,7 @@ impl TableFeed {
             FeedPosition::Begin | FeedPosition::Entry(_) => return Ok(()),
         };
         match events::ends_before(&self.span.api, &self.span.stream, next).await {
-            Some(_) => Err(codes::from_read_error(&ReadError::ChangesGone {
+            Some(_) => Err(codes::from_read_error(&ReadError::ChangesTrimmed {
                 table: self.table.clone(),
             })),
             None => Ok(()),
@@ -395,7 +395,7 @@ impl TableFeed {
             self.is_cursor_sent = false;
             if change.key.starts_with(&self.prefix) {
                 let by = ChangedBy {
-                    place: change.place,
+                    place: change.position,
                     command: change.command,
                     time_ms: change.time.0,
                 };

@@ -105,7 +105,7 @@ async fn require_own_session(
 ) -> Result<(), ApiError> {
     let probe = machine::Request {
         caller: request.caller(&api.cluster.catalog()),
-        claim: Some(IdempotencyKey {
+        idempotency_key: Some(IdempotencyKey {
             sequence: Sequence(0),
             ..key
         }),

@@ -25,9 +25,9 @@ pub struct Endpoint {
 
 /// The error returned when an [`Endpoint`] cannot be parsed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{given:?} is not a supported OTLP endpoint: {reason}")]
+#[error("{configured:?} is not a supported OTLP endpoint: {reason}")]
 pub struct InvalidEndpoint {
-    given: String,
+    configured: String,
     reason: &'static str,
 }
 
@@ -36,7 +36,7 @@ impl FromStr for Endpoint {
 
     fn from_str(text: &str) -> Result<Endpoint, InvalidEndpoint> {
         let invalid = |reason| InvalidEndpoint {
-            given: text.to_owned(),
+            configured: text.to_owned(),
             reason,
         };
         if text.starts_with("https://") {

@@ -133,7 +133,7 @@ mod tests {
     #[test]
     fn partial_success_is_parsed() {
         let check = |response: &str, expected: Option<(u64, &str)>| {
-            let expected = expected.map(|(count, why)| (count, why.to_owned()));
+            let expected = expected.map(|(count, reason)| (count, reason.to_owned()));
             assert_eq!(parse_partial_success(response.as_bytes()), expected, "{response}");
         };
         check("", None);

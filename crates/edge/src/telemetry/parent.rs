@@ -17,10 +17,10 @@ pub(crate) struct SpanContext {
 
 impl SpanContext {
     /// Continues the caller's trace, or starts a new one if the caller sent no valid parent.
-    pub fn of(given: Option<Parent>, rng: &dyn Chance) -> SpanContext {
+    pub fn of(provided: Option<Parent>, rng: &dyn Chance) -> SpanContext {
         // An all-zero id is invalid in this format.
         let number = || rng.next_u64().max(1);
-        match given {
+        match provided {
             Some(parent) => SpanContext {
                 trace: parent.trace,
                 parent: Some(parent.span),
@@ -58,8 +58,8 @@ pub(crate) struct Parent {
 impl Parent {
     /// Returns `None` if the header is missing, repeated or invalid. The standard then requires a new trace.
     pub fn of(headers: &HeaderMap) -> Option<Parent> {
-        let mut given = headers.get_all(TRACEPARENT_HEADER).iter();
-        let (only, more) = (given.next()?, given.next());
+        let mut provided = headers.get_all(TRACEPARENT_HEADER).iter();
+        let (only, more) = (provided.next()?, provided.next());
         match more {
             None => Parent::parse(only.to_str().ok()?.trim()),
             Some(_) => None,

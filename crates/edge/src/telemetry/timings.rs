@@ -11,13 +11,13 @@ use super::parent::{Parent, SpanContext};
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct EntryTimes {
     /// The time at which the commands were batched and the entry was proposed.
-    pub packed: Option<Moment>,
+    pub batched: Option<Moment>,
     /// The time at which the entry became durable in the leader's own log.
     pub appended: Option<Moment>,
     /// The time at which the leader learned that the entry was committed.
     pub committed: Option<Moment>,
     /// The time at which apply started.
-    pub apply_begun: Option<Moment>,
+    pub apply_started: Option<Moment>,
     /// The time at which apply finished.
     pub applied: Option<Moment>,
 }
@@ -51,10 +51,10 @@ pub(super) struct Wait {
 }
 
 impl RequestTimings {
-    pub fn new(received: Moment, given: Option<Parent>, trace_requested: bool) -> RequestTimings {
+    pub fn new(received: Moment, provided: Option<Parent>, trace_requested: bool) -> RequestTimings {
         RequestTimings {
             received,
-            parent: given,
+            parent: provided,
             trace_requested,
             span_context: OnceLock::new(),
             recorded: Mutex::default(),
@@ -98,16 +98,16 @@ impl RequestTimings {
                 });
             }
         };
-        stage(StageName::Queued, Some(0), times.packed);
-        stage(StageName::Appended, times.packed, times.appended);
-        stage(StageName::Committed, times.packed, times.committed);
+        stage(StageName::Queued, Some(0), times.batched);
+        stage(StageName::Appended, times.batched, times.appended);
+        stage(StageName::Committed, times.batched, times.committed);
         stage(
             StageName::Waited,
             times.appended.max(times.committed),
-            times.apply_begun,
+            times.apply_started,
         );
-        stage(StageName::Applied, times.apply_begun, times.applied);
-        stage(StageName::Answered, times.applied, Some(times.answered));
+        stage(StageName::Applied, times.apply_started, times.applied);
+        stage(StageName::Answered, times.applied, Some(times.responded));
         let trace = Trace {
             trace_id: String::new(),
             span_id: String::new(),
@@ -120,7 +120,7 @@ impl RequestTimings {
             index: None,
             repeated: times.repeated,
             received_ms: 0,
-            total_us: times.answered,
+            total_us: times.responded,
             stages,
         };
         self.update(|recorded| recorded.leader = Some(trace));
@@ -176,7 +176,7 @@ impl Timeline<'_> {
             stage(wait.stage, wait.from, wait.to);
         }
         let entry = &self.entry;
-        if let (Some(submitted), Some(packed)) = (self.recorded.submitted, entry.packed)
+        if let (Some(submitted), Some(packed)) = (self.recorded.submitted, entry.batched)
             && packed >= submitted
         {
             stage(StageName::Queued, submitted, packed);
@@ -190,9 +190,9 @@ impl Timeline<'_> {
                     ready = ready.max(end);
                 }
             }
-            if let (Some(begun), Some(applied)) = (entry.apply_begun, entry.applied) {
-                stage(StageName::Waited, ready, begun);
-                stage(StageName::Applied, begun, applied);
+            if let (Some(started), Some(applied)) = (entry.apply_started, entry.applied) {
+                stage(StageName::Waited, ready, started);
+                stage(StageName::Applied, started, applied);
                 stage(StageName::Answered, applied, self.completed);
             }
         }
@@ -235,7 +235,7 @@ mod tests {
         Moment(Duration::from_micros(microseconds))
     }
 
-    fn shown(stages: &[TraceStage]) -> Vec<String> {
+    fn format_stages(stages: &[TraceStage]) -> Vec<String> {
         let show = |stage: &TraceStage| {
             let node = stage.node.map_or(String::new(), |node| format!(" at {node}"));
             format!("{}{node} {}+{}", stage.stage.name(), stage.at_us, stage.us)
@@ -245,10 +245,10 @@ mod tests {
 
     fn entry() -> EntryTimes {
         EntryTimes {
-            packed: Some(at(1300)),
+            batched: Some(at(1300)),
             appended: Some(at(1900)),
             committed: Some(at(2400)),
-            apply_begun: Some(at(2500)),
+            apply_started: Some(at(2500)),
             applied: Some(at(2600)),
         }
     }
@@ -275,7 +275,7 @@ mod tests {
             "applied 1500+100",
             "answered 1600+100",
         ];
-        assert_eq!(shown(&timeline.stages()), expected);
+        assert_eq!(format_stages(&timeline.stages()), expected);
     }
 
     #[test]
@@ -291,7 +291,7 @@ mod tests {
             completed: at(5900),
         };
         assert!(timeline.is_repeat());
-        assert_eq!(shown(&timeline.stages()), ["routed 0+100"]);
+        assert_eq!(format_stages(&timeline.stages()), ["routed 0+100"]);
     }
 
     #[test]
@@ -330,6 +330,6 @@ mod tests {
             completed: at(1200),
         };
         let expected = ["routed 0+20", "held 20+100", "forwarded 130+1000", "queued at 2 280+60"];
-        assert_eq!(shown(&timeline.stages()), expected);
+        assert_eq!(format_stages(&timeline.stages()), expected);
     }
 }

@@ -21,7 +21,7 @@ async fn readable(connections_max: u32) -> TestEdge {
         (cluster.level, cluster.access.required) = (Level(2), true);
         cluster
             .access
-            .given
+            .assignments
             .insert(Holder::from(ANONYMOUS), ["reader".to_owned()].into());
     });
     let limits = Limits {
@@ -42,7 +42,7 @@ async fn readable(connections_max: u32) -> TestEdge {
 fn lag(served: &TestEdge) {
     served.fake.change_with(|state| {
         let mut later = state.catalog.clone();
-        later.cluster.access.given.clear();
+        later.cluster.access.assignments.clear();
         state.caught_up = Some(later);
     });
 }
@@ -64,10 +64,10 @@ async fn read_uses_permissions_after_catching_up() {
         stale: false,
     };
     for request in [FromClient::Get(get), FromClient::OpenSession] {
-        let answer = framer.request(1, request).await;
+        let response = framer.request(1, request).await;
         assert!(
-            matches!(&answer, FromServer::Error(error) if error.code == Code::Unauthenticated),
-            "{answer:?}"
+            matches!(&response, FromServer::Error(error) if error.code == Code::Unauthenticated),
+            "{response:?}"
         );
     }
     assert!(served.fake.state.lock().bodies.is_empty());
@@ -80,7 +80,7 @@ fn with_bob(mut catalog: Catalog, token: &TokenText, roles: &[&str]) -> Catalog 
         principal: "bob".into(),
         hash,
         expires: None,
-        made: TimeMs(0),
+        created: TimeMs(0),
         scram: ScramKeys {
             stored: hash,
             server: hash,
@@ -88,7 +88,7 @@ fn with_bob(mut catalog: Catalog, token: &TokenText, roles: &[&str]) -> Catalog 
     };
     access.tokens.insert(TokenId::of(&hash), known);
     let roles = roles.iter().map(ToString::to_string);
-    access.given.insert(Holder::from("bob"), roles.collect());
+    access.assignments.insert(Holder::from("bob"), roles.collect());
     catalog
 }
 
@@ -96,7 +96,7 @@ fn with_bob(mut catalog: Catalog, token: &TokenText, roles: &[&str]) -> Catalog 
 async fn refusal(served: &TestEdge, token: &TokenText, is_framed: bool) -> Option<Code> {
     if is_framed {
         let token = Some(Secret(token.reveal()));
-        return match FrameClient::greet(&served.http, Hello { token, ..hello() }).await.1 {
+        return match FrameClient::handshake(&served.http, Hello { token, ..hello() }).await.1 {
             FromServer::Error(error) => Some(error.code),
             _ => None,
         };
@@ -105,8 +105,8 @@ async fn refusal(served: &TestEdge, token: &TokenText, is_framed: bool) -> Optio
         "/v1/apps/ledger/tables/accounts/rows/ada",
         format!("Bearer {}", token.reveal()),
     );
-    let answer = served.http.call("GET", row, &[("authorization", &bearer)], b"").await;
-    (answer.status != 200).then(|| serde_json::from_value(answer.json()["code"].clone()).unwrap())
+    let response = served.http.call("GET", row, &[("authorization", &bearer)], b"").await;
+    (response.status != 200).then(|| serde_json::from_value(response.json()["code"].clone()).unwrap())
 }
 
 #[tokio::test]

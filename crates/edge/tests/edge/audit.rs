@@ -21,7 +21,7 @@ async fn restricted() -> TestEdge {
         let cluster = &mut state.catalog.cluster;
         (cluster.level, cluster.access.required) = (LEVEL_MAX, true);
         let roles = ["gateway".to_owned()].into();
-        cluster.access.given.insert(Holder::from(ANONYMOUS), roles);
+        cluster.access.assignments.insert(Holder::from(ANONYMOUS), roles);
     });
     serve(fake).await
 }

@@ -15,7 +15,7 @@ const LINES: (&str, &str) = ("Content-Type", "application/x-ndjson");
 const SESSION: (&str, &str) = ("Seachange-Session", "7");
 
 fn lines(commands: &[&str]) -> String {
-    let line = |(place, command): (usize, &&str)| format!("{{\"command\":\"{command}\",\"payload\":{place}}}\n");
+    let line = |(position, command): (usize, &&str)| format!("{{\"command\":\"{command}\",\"payload\":{position}}}\n");
     commands.iter().enumerate().map(line).collect()
 }
 
@@ -25,9 +25,9 @@ async fn send(served: &TestEdge, headers: &[(&str, &str)], body: &str) -> TestRe
 }
 
 /// Returns the line number, the outcome, and the error code or reply of each result in the response.
-fn outcomes(answer: &TestResponse) -> Vec<(u64, String, String)> {
-    assert_eq!(answer.status, 200, "{}", answer.text());
-    let text = answer.text();
+fn outcomes(response: &TestResponse) -> Vec<(u64, String, String)> {
+    assert_eq!(response.status, 200, "{}", response.text());
+    let text = response.text();
     let read = |line: &str| {
         let json: Value = serde_json::from_str(line).unwrap();
         let what = match json["code"].as_str() {
@@ -43,8 +43,8 @@ fn outcomes(answer: &TestResponse) -> Vec<(u64, String, String)> {
     text.lines().map(read).collect()
 }
 
-fn expect(answers: &[(&str, &str)]) -> Vec<(u64, String, String)> {
-    let numbered = answers.iter().zip(1..);
+fn expect(responses: &[(&str, &str)]) -> Vec<(u64, String, String)> {
+    let numbered = responses.iter().zip(1..);
     numbered
         .map(|((outcome, what), line)| (line, (*outcome).to_owned(), (*what).to_owned()))
         .collect()
@@ -54,10 +54,10 @@ fn expect(answers: &[(&str, &str)]) -> Vec<(u64, String, String)> {
 async fn batch_returns_ordered_outcome_per_command() {
     let served = serve(Fake::leading()).await;
     let body = lines(&["transfer", "refuse", "trap", "nothing", "transfer", "expired"]);
-    let answer = send(&served, &[], &body).await;
-    assert_eq!(answer.headers["content-type"], "application/x-ndjson");
+    let response = send(&served, &[], &body).await;
+    assert_eq!(response.headers["content-type"], "application/x-ndjson");
     assert_eq!(
-        outcomes(&answer),
+        outcomes(&response),
         expect(&[
             ("applied", "0"),
             ("refused", "{\"why\":\"poor\"}"),
@@ -67,13 +67,13 @@ async fn batch_returns_ordered_outcome_per_command() {
             ("unknown", "session_expired"),
         ])
     );
-    let first: Value = serde_json::from_str(answer.text().lines().next().unwrap()).unwrap();
+    let first: Value = serde_json::from_str(response.text().lines().next().unwrap()).unwrap();
     assert_eq!(first, json!({"line": 1, "outcome": "applied", "index": 11, "reply": 0}));
     let requests = served.fake.state.lock().requests.clone();
     assert!(
         requests
             .iter()
-            .all(|request| request.claim.is_none() && request.version == 1)
+            .all(|request| request.idempotency_key.is_none() && request.version == 1)
     );
 }
 
@@ -82,10 +82,13 @@ async fn commands_get_consecutive_sequence_numbers() {
     let served = serve(Fake::leading()).await;
     let body =
         "{\"command\":\"transfer\",\"version\":3,\"payload\":{}}\r\n{\"payload\":[1, 2],\"command\":\"transfer\"}";
-    let answer = send(&served, &[SESSION, ("Seachange-Sequence", "5")], body).await;
-    assert_eq!(outcomes(&answer), expect(&[("applied", "{}"), ("applied", "[1,2]")]));
+    let response = send(&served, &[SESSION, ("Seachange-Sequence", "5")], body).await;
+    assert_eq!(outcomes(&response), expect(&[("applied", "{}"), ("applied", "[1,2]")]));
     let requests = served.fake.state.lock().requests.clone();
-    let sequences: Vec<Sequence> = requests.iter().map(|request| request.claim.unwrap().sequence).collect();
+    let sequences: Vec<Sequence> = requests
+        .iter()
+        .map(|request| request.idempotency_key.unwrap().sequence)
+        .collect();
     assert_eq!(sequences, [Sequence(5), Sequence(6)]);
     assert_eq!((requests[0].version, &requests[1].payload[..]), (3, &b"[1, 2]"[..]));
 }
@@ -111,7 +114,7 @@ async fn batch_runs_concurrently_and_streams_results() {
 async fn malformed_line_rejects_whole_batch() {
     let served = serve(Fake::leading()).await;
     let good = "{\"command\":\"transfer\",\"payload\":{}}";
-    for (body, says) in [
+    for (body, message) in [
         (String::new(), "empty"),
         ("\n".into(), "empty"),
         (format!("{good}\n{{"), "line 2"),
@@ -133,9 +136,9 @@ async fn malformed_line_rejects_whole_batch() {
             "1048576",
         ),
     ] {
-        let answer = send(&served, &[], &body).await;
-        assert_eq!(answer.problem(), (400, "malformed".into()), "{body:.60}");
-        assert!(answer.text().contains(says), "{}", answer.text());
+        let response = send(&served, &[], &body).await;
+        assert_eq!(response.problem(), (400, "malformed".into()), "{body:.60}");
+        assert!(response.text().contains(message), "{}", response.text());
     }
     for headers in [
         &[SESSION][..],
@@ -143,31 +146,31 @@ async fn malformed_line_rejects_whole_batch() {
         &[SESSION, ("Seachange-Sequence", "18446744073709551615")],
         &[("Idempotency-Key", "x")],
     ] {
-        let answer = send(&served, headers, &lines(&["transfer", "transfer"])).await;
-        assert_eq!(answer.problem(), (400, "malformed".into()), "{headers:?}");
+        let response = send(&served, headers, &lines(&["transfer", "transfer"])).await;
+        assert_eq!(response.problem(), (400, "malformed".into()), "{headers:?}");
     }
-    let answer = served
+    let response = served
         .http
         .call("POST", "/v1/apps/No!/commands", &[LINES], good.as_bytes())
         .await;
-    assert_eq!(answer.problem(), (404, "unknown_application".into()));
+    assert_eq!(response.problem(), (404, "unknown_application".into()));
     assert!(served.fake.state.lock().requests.is_empty());
 }
 
 #[tokio::test]
 async fn oversized_batch_is_rejected() {
     let served = serve(Fake::leading()).await;
-    let answer = send(&served, &[], &lines(&["transfer"; BATCH_COMMANDS_MAX])).await;
-    let outcomes = outcomes(&answer);
+    let response = send(&served, &[], &lines(&["transfer"; BATCH_COMMANDS_MAX])).await;
+    let outcomes = outcomes(&response);
     assert_eq!(
         (outcomes.len(), outcomes[BATCH_COMMANDS_MAX - 1].0),
         (BATCH_COMMANDS_MAX, BATCH_COMMANDS_MAX as u64)
     );
-    let answer = send(&served, &[], &lines(&["transfer"; BATCH_COMMANDS_MAX + 1])).await;
-    assert_eq!(answer.problem(), (413, "too_large".into()));
+    let response = send(&served, &[], &lines(&["transfer"; BATCH_COMMANDS_MAX + 1])).await;
+    assert_eq!(response.problem(), (413, "too_large".into()));
     let long = lines(&["transfer"]) + &" ".repeat(BATCH_BYTES_MAX);
-    let answer = send(&served, &[], &long).await;
-    assert_eq!(answer.problem(), (413, "too_large".into()));
+    let response = send(&served, &[], &long).await;
+    assert_eq!(response.problem(), (413, "too_large".into()));
     assert_eq!(served.fake.state.lock().requests.len(), BATCH_COMMANDS_MAX);
 }
 
@@ -188,8 +191,8 @@ async fn unsupported_content_type_is_rejected() {
             "{kind}"
         );
     }
-    let answer = served.http.post(BATCH, &body).await;
-    assert_eq!(answer.problem(), (415, "unsupported_media_type".into()));
+    let response = served.http.post(BATCH, &body).await;
+    assert_eq!(response.problem(), (415, "unsupported_media_type".into()));
     assert_eq!(call(BATCH, "Application/X-NDJSON; charset=utf-8").await.status, 200);
     let command = "/v1/apps/ledger/commands/transfer";
     // A payload may be arbitrary bytes if the content type declares that.
@@ -228,13 +231,13 @@ async fn unsupported_content_type_is_rejected() {
 async fn follower_forwards_batch_to_leader() {
     let (follower, leader) = pair().await;
     let body = lines(&["transfer", "trap", "transfer"]);
-    let answer = send(&follower, &[SESSION, ("Seachange-Sequence", "3")], &body).await;
+    let response = send(&follower, &[SESSION, ("Seachange-Sequence", "3")], &body).await;
     assert_eq!(
-        outcomes(&answer),
+        outcomes(&response),
         expect(&[("applied", "0"), ("failed", "application_trapped"), ("applied", "2")])
     );
     let requests = leader.fake.state.lock().requests.clone();
-    assert_eq!(requests[2].claim.unwrap().sequence, Sequence(5));
+    assert_eq!(requests[2].idempotency_key.unwrap().sequence, Sequence(5));
     assert!(
         !follower
             .fake
@@ -259,8 +262,8 @@ async fn follower_streams_leader_results_immediately() {
 #[tokio::test]
 async fn leaderless_batch_is_held_then_rejected() {
     let served = serve(Fake::following(None)).await;
-    let answer = send(&served, &[], &lines(&["transfer", "transfer"])).await;
-    assert_eq!(answer.problem(), (503, "no_leader".into()));
+    let response = send(&served, &[], &lines(&["transfer", "transfer"])).await;
+    assert_eq!(response.problem(), (503, "no_leader".into()));
 
     let served = serve_with(Fake::following(None), long_hold_options()).await;
     let held = lines(&["transfer", "transfer"]);
@@ -269,8 +272,8 @@ async fn leaderless_batch_is_held_then_rejected() {
         served.fake.seen(1).await;
         served.fake.change_with(|state| state.leader = Some(ME));
     };
-    let (answer, ()) = futures::future::join(held, elected).await;
-    assert_eq!(outcomes(&answer), expect(&[("applied", "0"), ("applied", "1")]));
+    let (response, ()) = futures::future::join(held, elected).await;
+    assert_eq!(outcomes(&response), expect(&[("applied", "0"), ("applied", "1")]));
 }
 
 #[tokio::test]
@@ -284,9 +287,9 @@ async fn batch_resumes_at_first_unexecuted_command() {
         }),
         Err(SubmitError::NotLeader { leader: None }),
     ]);
-    let answer = send(&served, &[], &lines(&["transfer", "transfer", "transfer"])).await;
+    let response = send(&served, &[], &lines(&["transfer", "transfer", "transfer"])).await;
     assert_eq!(
-        outcomes(&answer),
+        outcomes(&response),
         expect(&[("applied", "1"), ("applied", "1"), ("applied", "2")])
     );
     let payloads: Vec<_> = served
@@ -308,9 +311,9 @@ async fn unknown_outcome_is_retried_only_with_session() {
 
     let served = serve(Fake::leading()).await;
     served.fake.state.lock().submits.extend(script());
-    let answer = send(&served, &[], &body).await;
+    let response = send(&served, &[], &body).await;
     assert_eq!(
-        outcomes(&answer),
+        outcomes(&response),
         expect(&[
             ("unknown", "outcome_unknown"),
             ("unknown", "outcome_unknown"),
@@ -322,15 +325,15 @@ async fn unknown_outcome_is_retried_only_with_session() {
 
     let served = serve(Fake::leading()).await;
     served.fake.state.lock().submits.extend(script());
-    let answer = send(&served, &[SESSION, ("Seachange-Sequence", "1")], &body).await;
+    let response = send(&served, &[SESSION, ("Seachange-Sequence", "1")], &body).await;
     assert_eq!(
-        outcomes(&answer),
+        outcomes(&response),
         expect(&[("applied", "0"), ("applied", "1"), ("applied", "2")])
     );
     let requests = served.fake.state.lock().requests.clone();
     let sequences: Vec<u64> = requests
         .iter()
-        .map(|request| request.claim.unwrap().sequence.0)
+        .map(|request| request.idempotency_key.unwrap().sequence.0)
         .collect();
     assert_eq!(sequences, [1, 2, 3, 1, 2, 3]);
 }
@@ -344,15 +347,15 @@ async fn overloaded_node_accepts_only_batch_prefix() {
         outcome: machine::Outcome::Applied("1".into()),
     };
     served.fake.state.lock().submits.extend([Ok(reply), full()]);
-    let answer = send(&served, &[], &lines(&["transfer", "transfer", "transfer"])).await;
+    let response = send(&served, &[], &lines(&["transfer", "transfer", "transfer"])).await;
     assert_eq!(
-        outcomes(&answer),
+        outcomes(&response),
         expect(&[("applied", "1"), ("failed", "overloaded"), ("failed", "overloaded")])
     );
     served.fake.state.lock().submits.push_back(full());
-    let answer = send(&served, &[], &lines(&["transfer", "transfer"])).await;
-    assert_eq!(answer.problem(), (503, "overloaded".into()));
-    assert!(answer.headers.contains_key("retry-after"));
+    let response = send(&served, &[], &lines(&["transfer", "transfer"])).await;
+    assert_eq!(response.problem(), (503, "overloaded".into()));
+    assert!(response.headers.contains_key("retry-after"));
 }
 
 #[tokio::test]
@@ -384,6 +387,6 @@ async fn conflicting_leader_views_do_not_loop_batch() {
         let address = other.edge.address().to_string();
         fake.change_with(|state| state.catalog.cluster.nodes.insert(OTHER, node("two", address)));
     }
-    let answer = send(&one, &[], &lines(&["transfer"])).await;
-    assert_eq!(answer.problem(), (503, "no_leader".into()));
+    let response = send(&one, &[], &lines(&["transfer"])).await;
+    assert_eq!(response.problem(), (503, "no_leader".into()));
 }

@@ -50,7 +50,7 @@ async fn connect(fake: &Arc<Fake>, groups: impl Fn() -> State + Send + Sync + 's
     let address = listener.local_addr().to_string();
     fake.change_with(|state| {
         state.catalog.cluster.level = LEVEL_MAX;
-        state.catalog.cluster.members.notes.entry(ME).or_default().kafka = address.clone();
+        state.catalog.cluster.members.attributes.entry(ME).or_default().kafka = address.clone();
     });
     let port = KafkaPort {
         listener,

@@ -3,8 +3,8 @@ use std::sync::Arc;
 use edge::EdgeOptions;
 use machine::{
     AutomaticRevert, Body, Catalog, Change, ChangeId, Code, Contract, Decision, Digest, Failure, FailureCode, Index,
-    Level, MeterNumber, NodeId, PlanGuarded, Raise, ReadError, Readiness, RevertCause, SafeguardState, Safeguards,
-    Stage, Step, Stop, Subject, TimeMs, TransformError,
+    Level, MeterNumber, NodeId, PlanWithSafeguards, Raise, ReadError, Readiness, RevertCause, SafeguardState,
+    Safeguards, Stage, Step, Stop, Subject, TimeMs, TransformError,
 };
 use serde_json::{Value, json};
 
@@ -19,14 +19,14 @@ fn plan(code: Value) -> Value {
 async fn plan_is_logged_and_listed() {
     let served = serve(Fake::leading()).await;
     let digest = Digest::of(b"module");
-    let answer = served
+    let response = served
         .http
         .post("/v1/changes", &plan(json!({"module": digest.to_string()})).to_string())
         .await;
-    assert_eq!(answer.json(), json!({"change": 11}));
+    assert_eq!(response.json(), json!({"change": 11}));
     let bodies = served.fake.state.lock().bodies.clone();
     let [
-        Body::PlanGuarded(PlanGuarded {
+        Body::PlanGuarded(PlanWithSafeguards {
             plan: planned,
             safeguards,
         }),
@@ -61,10 +61,10 @@ async fn plan_is_logged_and_listed() {
     assert_eq!(shown["blockers"][0]["name"], "one");
     let list = served.http.get("/v1/changes").await.json();
     assert_eq!((&list["index"], &list["changes"][0]["id"]), (&json!(11), &json!(11)));
-    let answer = served.http.get("/v1/changes/12").await;
-    assert_eq!(answer.problem(), (404, "unknown_change".into()));
-    let answer = served.http.get("/v1/changes/x").await;
-    assert_eq!(answer.problem(), (400, "malformed".into()));
+    let response = served.http.get("/v1/changes/12").await;
+    assert_eq!(response.problem(), (404, "unknown_change".into()));
+    let response = served.http.get("/v1/changes/x").await;
+    assert_eq!(response.problem(), (400, "malformed".into()));
 }
 
 #[tokio::test]
@@ -84,8 +84,8 @@ async fn all_endpoint_lists_every_change_kind() {
     });
     let all = served.http.get("/v1/changes/all").await.json();
     let shown: Vec<_> = (0..2)
-        .map(|place| {
-            let change = &all["changes"][place];
+        .map(|position| {
+            let change = &all["changes"][position];
             (change["id"].clone(), change["kind"].clone(), change["subject"].clone())
         })
         .collect();
@@ -132,8 +132,8 @@ async fn dry_run_reports_checks_without_writing() {
         .json();
     let checks = found["checks"].as_array().unwrap();
     let usage = checks.iter().find(|check| check["name"] == "usage");
-    let said = usage.unwrap()["what"].as_str().unwrap();
-    assert!(said.contains("command transfer 7 times"), "{found}");
+    let message = usage.unwrap()["what"].as_str().unwrap();
+    assert!(message.contains("command transfer 7 times"), "{found}");
     let mut unnamed = plan.clone();
     unnamed["manifest"]["application"] = json!("No Name");
     let found = served
@@ -142,14 +142,14 @@ async fn dry_run_reports_checks_without_writing() {
         .await
         .json();
     assert_eq!(found["forecast"], "blocked");
-    let answer = served.http.post("/v1/changes/dry-run", "{}").await;
-    assert_eq!(answer.problem(), (400, "malformed".into()));
+    let response = served.http.post("/v1/changes/dry-run", "{}").await;
+    assert_eq!(response.problem(), (400, "malformed".into()));
     // Arrays are rejected, because serde would fill the fields by position.
     let mut positional = plan.clone();
     positional["rehearse"] = json!([]);
     for body in [positional.to_string(), "[]".to_owned()] {
-        let answer = served.http.post("/v1/changes/dry-run", &body).await;
-        assert_eq!(answer.problem(), (400, "malformed".into()), "{body}");
+        let response = served.http.post("/v1/changes/dry-run", &body).await;
+        assert_eq!(response.problem(), (400, "malformed".into()), "{body}");
     }
 }
 
@@ -183,11 +183,11 @@ async fn plan_with_uncompilable_program_is_rejected() {
         let program = checks.iter().find(|check| check["name"] == "program").unwrap();
         assert_eq!(program["verdict"], verdict, "{found}");
         assert_eq!(found["forecast"] == "blocked", written == 0, "{found}");
-        let answer = served.http.post("/v1/changes", &plan.to_string()).await;
+        let response = served.http.post("/v1/changes", &plan.to_string()).await;
         if written == 0 {
-            assert_eq!(answer.problem(), (422, "manifest_invalid".into()));
-            let why = program["what"].as_str().unwrap();
-            assert!(answer.json()["detail"].as_str().unwrap().starts_with(why));
+            assert_eq!(response.problem(), (422, "manifest_invalid".into()));
+            let reason = program["what"].as_str().unwrap();
+            assert!(response.json()["detail"].as_str().unwrap().starts_with(reason));
         }
         assert_eq!(served.fake.state.lock().bodies.len(), written);
     }
@@ -230,9 +230,11 @@ async fn plan_options_map_to_safeguards() {
             Some(safeguards(None, true)),
         ),
     ];
-    for (asked, expected) in cases {
+    for (requested, expected) in cases {
         let mut plan = plan(json!({"native": true}));
-        plan.as_object_mut().unwrap().extend(asked.as_object().unwrap().clone());
+        plan.as_object_mut()
+            .unwrap()
+            .extend(requested.as_object().unwrap().clone());
         assert_eq!(served.http.post("/v1/changes", &plan.to_string()).await.status, 200);
         let body = served.fake.state.lock().bodies.pop();
         let found = match &body {
@@ -240,7 +242,7 @@ async fn plan_options_map_to_safeguards() {
             Some(Body::PlanApplication(_)) => None,
             other => panic!("{other:?}"),
         };
-        assert_eq!(found, expected, "{asked}");
+        assert_eq!(found, expected, "{requested}");
     }
 }
 
@@ -261,7 +263,7 @@ async fn change_record_shows_safeguards_and_revert() {
         deadline: Some(TimeMs(1005)),
         reverted: Some(AutomaticRevert {
             index: Index(8),
-            place: 3,
+            position: 3,
         }),
         refusals: 2,
         cause: Some(RevertCause::Failed(
@@ -272,7 +274,7 @@ async fn change_record_shows_safeguards_and_revert() {
     served.fake.change_with(|state| {
         state.catalog.changes.insert(ChangeId(9), change(Stage::Switched));
         state.catalog.changes.insert(ChangeId(10), change(Stage::Switched));
-        state.catalog.guarded.insert(ChangeId(9), guarded.clone())
+        state.catalog.safeguard_states.insert(ChangeId(9), guarded.clone())
     });
     let shown = served.http.get("/v1/changes/9").await.json();
     assert_eq!(shown["reverts_on_trap"], true);
@@ -309,30 +311,30 @@ async fn invalid_plan_is_rejected_before_logging() {
             "malformed",
         ),
     ] {
-        let answer = served.http.post("/v1/changes", &body).await;
-        assert_eq!(answer.problem(), (status, code.into()), "{body}");
+        let response = served.http.post("/v1/changes", &body).await;
+        assert_eq!(response.problem(), (status, code.into()), "{body}");
     }
     assert!(served.fake.state.lock().bodies.is_empty());
     served.fake.state.lock().decisions.push_back(Ok(Decision::Refused {
         code: "version_not_newer",
         reason: "ledger is at version 2".into(),
     }));
-    let answer = served
+    let response = served
         .http
         .post("/v1/changes", &plan(json!({"native": true})).to_string())
         .await;
-    assert_eq!(answer.problem(), (409, "change_refused".into()));
-    assert!(answer.text().contains("version_not_newer"));
+    assert_eq!(response.problem(), (409, "change_refused".into()));
+    assert!(response.text().contains("version_not_newer"));
 }
 
 #[tokio::test]
 async fn steps_are_proposed_with_their_reason() {
     let served = serve(Fake::leading()).await;
-    let answer = served
+    let response = served
         .http
         .post("/v1/changes/9/revert", r#"{"reason":"too slow"}"#)
         .await;
-    assert_eq!(answer.json(), json!({"change": 9, "index": 11}));
+    assert_eq!(response.json(), json!({"change": 9, "index": 11}));
     assert_eq!(served.http.post("/v1/changes/9/finalize", "").await.status, 200);
     assert_eq!(served.http.post("/v1/changes/9/abort", "{}").await.status, 200);
     assert_eq!(served.http.post("/v1/changes/9/confirm", "").await.status, 200);
@@ -359,8 +361,8 @@ async fn steps_are_proposed_with_their_reason() {
             (Step::Approve, none())
         ]
     );
-    let answer = served.http.post("/v1/changes/9/revert", r#"{"raeson":"x"}"#).await;
-    assert_eq!(answer.problem(), (400, "malformed".into()));
+    let response = served.http.post("/v1/changes/9/revert", r#"{"raeson":"x"}"#).await;
+    assert_eq!(response.problem(), (400, "malformed".into()));
 }
 
 #[tokio::test]
@@ -422,11 +424,15 @@ async fn watch_streams_updates_until_change_ends() {
     assert_eq!(next().await, None);
 
     let headers = [("Accept", "text/event-stream")];
-    let answer = served.http.call("GET", "/v1/changes/9/watch", &headers, b"").await;
-    assert!(answer.text().starts_with("id: 9\ndata: {\"id\":9"), "{}", answer.text());
+    let response = served.http.call("GET", "/v1/changes/9/watch", &headers, b"").await;
+    assert!(
+        response.text().starts_with("id: 9\ndata: {\"id\":9"),
+        "{}",
+        response.text()
+    );
     let headers = [headers[0], ("Last-Event-ID", "9")];
-    let answer = served.http.call("GET", "/v1/changes/9/watch", &headers, b"").await;
-    assert_eq!(answer.status, 204, "a reconnecting browser should get 204");
-    let answer = served.http.get("/v1/changes/8/watch").await;
-    assert_eq!(answer.problem(), (404, "unknown_change".into()));
+    let response = served.http.call("GET", "/v1/changes/9/watch", &headers, b"").await;
+    assert_eq!(response.status, 204, "a reconnecting browser should get 204");
+    let response = served.http.get("/v1/changes/8/watch").await;
+    assert_eq!(response.problem(), (404, "unknown_change".into()));
 }

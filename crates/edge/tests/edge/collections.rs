@@ -21,7 +21,7 @@ async fn initializing_cluster_returns_503() {
         ..EdgeOptions::default()
     };
     let served = serve_with(fake, options).await;
-    let answer = served.http.call("PUT", "/v1/collections/books", &[], b"{}").await;
-    assert_eq!(answer.status, 503, "{}", answer.text());
-    assert!(answer.text().contains("still initializing"), "{}", answer.text());
+    let response = served.http.call("PUT", "/v1/collections/books", &[], b"{}").await;
+    assert_eq!(response.status, 503, "{}", response.text());
+    assert!(response.text().contains("still initializing"), "{}", response.text());
 }

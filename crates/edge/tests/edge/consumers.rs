@@ -15,15 +15,15 @@ async fn with_events(count: usize) -> TestEdge {
 }
 
 async fn put(served: &TestEdge, body: Value) -> (u16, Value) {
-    let answer = served.http.call("PUT", AUDIT, &[], body.to_string().as_bytes()).await;
-    (answer.status, answer.json())
+    let response = served.http.call("PUT", AUDIT, &[], body.to_string().as_bytes()).await;
+    (response.status, response.json())
 }
 
 #[tokio::test]
 async fn consumer_is_committed_listed_and_removed() {
     let served = with_events(10).await;
-    let answer = served.http.get(AUDIT).await;
-    assert_eq!(answer.problem(), (404, "unknown_consumer".into()));
+    let response = served.http.get(AUDIT).await;
+    assert_eq!(response.problem(), (404, "unknown_consumer".into()));
     let committed = put(&served, json!({"offset": 4})).await;
     assert_eq!(
         committed,
@@ -74,8 +74,8 @@ async fn commit_options_reach_the_log() {
         json!({"offset": 1, "ofset": 2}),
         json!(7),
     ] {
-        let answer = served.http.call("PUT", AUDIT, &[], body.to_string().as_bytes()).await;
-        assert_eq!(answer.problem(), (400, "malformed".into()), "{body}");
+        let response = served.http.call("PUT", AUDIT, &[], body.to_string().as_bytes()).await;
+        assert_eq!(response.problem(), (400, "malformed".into()), "{body}");
     }
 }
 
@@ -96,8 +96,8 @@ async fn state_machine_error_codes_are_preserved() {
             reason: "because of that".into(),
         };
         served.fake.state.lock().decisions.push_back(Ok(refused));
-        let answer = served.http.call("PUT", AUDIT, &[], br#"{"offset":1}"#).await;
-        assert_eq!(answer.problem(), (status, code.to_owned()));
+        let response = served.http.call("PUT", AUDIT, &[], br#"{"offset":1}"#).await;
+        assert_eq!(response.problem(), (status, code.to_owned()));
     }
 }
 
@@ -114,15 +114,15 @@ async fn stream_read_starts_at_consumer_offset() {
     assert_eq!(offsets(text), [7, 8, 9]);
     // A server-sent events client that lost its connection resumes after the last event that it received.
     let resumed = [("Last-Event-ID", "8")];
-    let answer = served
+    let response = served
         .http
         .call("GET", &format!("{stream}?consumer=audit"), &resumed, b"")
         .await;
-    assert_eq!(offsets(answer.text()), [9]);
-    let answer = served.http.get(&format!("{stream}?consumer=other")).await;
-    assert_eq!(answer.problem(), (404, "unknown_consumer".into()));
-    let answer = served.http.get("/v1/streams/no.such?consumer=audit").await;
-    assert_eq!(answer.problem(), (404, "unknown_stream".into()));
+    assert_eq!(offsets(response.text()), [9]);
+    let response = served.http.get(&format!("{stream}?consumer=other")).await;
+    assert_eq!(response.problem(), (404, "unknown_consumer".into()));
+    let response = served.http.get("/v1/streams/no.such?consumer=audit").await;
+    assert_eq!(response.problem(), (404, "unknown_stream".into()));
     let from = served.http.get(&format!("{stream}?consumer=audit&from=8")).await;
     assert_eq!(offsets(from.text()), [8, 9], "`from` should take precedence");
 }
@@ -138,8 +138,8 @@ async fn consumer_offset_requires_confirmed_read() {
     for _ in 0..1000 {
         served.fake.state.lock().confirmations.push_back(unconfirmed());
     }
-    let answer = served.http.get(AUDIT).await;
-    assert_eq!(answer.problem(), (503, "read_unconfirmed".into()));
+    let response = served.http.get(AUDIT).await;
+    assert_eq!(response.problem(), (503, "read_unconfirmed".into()));
     let stale = served.http.get(&format!("{AUDIT}?consistency=stale")).await;
     assert_eq!(stale.json()["offset"], 7);
 }

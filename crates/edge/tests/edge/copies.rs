@@ -6,13 +6,13 @@ use crate::serve;
 #[tokio::test]
 async fn copy_is_started_read_and_ended() {
     let served = serve(Fake::leading()).await;
-    let begun = served.http.post("/v1/copies", "").await.json();
+    let started = served.http.post("/v1/copies", "").await.json();
     assert_eq!(
-        (&begun["copy"], &begun["first"]),
+        (&started["copy"], &started["first"]),
         (&json!("00000000000000c0"), &json!(1))
     );
-    assert_eq!((&begun["last"], &begun["applied"]), (&json!(10), &json!(10)));
-    assert_eq!(begun["snapshots"][0]["bytes"], 8);
+    assert_eq!((&started["last"], &started["applied"]), (&json!(10), &json!(10)));
+    assert_eq!(started["snapshots"][0]["bytes"], 8);
     let second = served.http.post("/v1/copies", "").await;
     assert_eq!(second.problem(), (503, "copy_under_way".into()));
 
@@ -20,15 +20,15 @@ async fn copy_is_started_read_and_ended() {
     let mut whole = Vec::new();
     loop {
         let path = format!("{copy}/snapshots/10?from={}", whole.len());
-        let piece = served.http.get(&path).await;
+        let chunk = served.http.get(&path).await;
         assert_eq!(
-            (piece.status, piece.headers["content-type"].as_str()),
+            (chunk.status, chunk.headers["content-type"].as_str()),
             (200, "application/octet-stream")
         );
-        if piece.body.is_empty() {
+        if chunk.body.is_empty() {
             break;
         }
-        whole.extend_from_slice(&piece.body);
+        whole.extend_from_slice(&chunk.body);
     }
     assert_eq!(whole, b"all of i");
     let entries = served.http.get(&format!("{copy}/log?from=7")).await;

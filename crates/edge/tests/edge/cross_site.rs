@@ -20,26 +20,26 @@ async fn cross_site_write_is_rejected() {
             (vec![page, ("Content-Type", "text/plain;charset=UTF-8")], "{}"),
             (vec![("Sec-Fetch-Site", "cross-site")], "{}"),
         ] {
-            let answer = served.http.call("POST", path, &headers, body.as_bytes()).await;
-            assert_eq!(answer.problem(), (403, "foreign_site".into()), "{path} {headers:?}");
+            let response = served.http.call("POST", path, &headers, body.as_bytes()).await;
+            assert_eq!(response.problem(), (403, "foreign_site".into()), "{path} {headers:?}");
         }
     }
     let form = [
         ("Sec-Fetch-Site", "same-origin"),
         ("Content-Type", "application/x-www-form-urlencoded"),
     ];
-    let answer = served.http.call("POST", paths[0], &form, b"{}").await;
-    assert_eq!(answer.problem(), (415, "unsupported_media_type".into()));
+    let response = served.http.call("POST", paths[0], &form, b"{}").await;
+    assert_eq!(response.problem(), (415, "unsupported_media_type".into()));
     assert!(served.fake.state.lock().requests.is_empty());
-    let answer = served.http.call("POST", paths[0], &form[1..], b"{}").await;
-    assert_eq!(answer.status, 200, "curl -d");
+    let response = served.http.call("POST", paths[0], &form[1..], b"{}").await;
+    assert_eq!(response.status, 200, "curl -d");
 }
 
 #[tokio::test]
 async fn dns_rebinding_host_is_rejected() {
     let served = serve(Fake::leading()).await;
-    let answer = served.http.get_with_host("page.example:7070", "/v1/status").await;
-    assert_eq!(answer.problem(), (403, "unknown_host".into()));
+    let response = served.http.get_with_host("page.example:7070", "/v1/status").await;
+    assert_eq!(response.problem(), (403, "unknown_host".into()));
     let address = served.http.address.to_string();
     for host in [address.as_str(), "localhost:1"] {
         assert_eq!(

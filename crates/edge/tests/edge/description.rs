@@ -42,19 +42,19 @@ fn matches(template: &str, path: &str) -> bool {
 }
 
 /// Asserts that a problem response is documented for its operation. It is called for the responses of all tests.
-pub fn check_documented(method: &str, target: &str, answer: &TestResponse) {
+pub fn check_documented(method: &str, target: &str, response: &TestResponse) {
     // A 405 is returned before any operation is selected.
-    if answer.status == 405 {
+    if response.status == 405 {
         return;
     }
-    let is_problem = answer
+    let is_problem = response
         .headers
         .get("content-type")
         .is_some_and(|kind| kind == "application/problem+json");
     if !is_problem {
         return;
     }
-    let json = answer.json();
+    let json = response.json();
     assert_eq!(json["type"], format!("/v1/errors/{}", json["code"].as_str().unwrap()));
     let path = target.split('?').next().unwrap();
     // The router selects the template with the fewest parameters.
@@ -66,7 +66,7 @@ pub fn check_documented(method: &str, target: &str, answer: &TestResponse) {
         assert_eq!(code, "not_found", "{method} {target}");
         return;
     };
-    let named = (answer.status.to_string(), json["code"].as_str().unwrap().to_owned());
+    let named = (response.status.to_string(), json["code"].as_str().unwrap().to_owned());
     assert!(
         codes(operation).contains(&named),
         "{method} {template} does not document {named:?}"
@@ -187,10 +187,10 @@ async fn only_documented_methods_are_routed() {
             .join("/");
         for method in ["get", "put", "post", "delete", "patch"] {
             // Read only the head, because a feed never ends.
-            let answer = served.http.open(&method.to_uppercase(), &target, &[], b"").await;
-            assert_ne!((method, answer.status), ("get", 500), "{path}");
+            let response = served.http.open(&method.to_uppercase(), &target, &[], b"").await;
+            assert_ne!((method, response.status), ("get", 500), "{path}");
             assert_eq!(
-                answer.status != 405,
+                response.status != 405,
                 operations.get(method).is_some(),
                 "{method} {path}"
             );
@@ -213,11 +213,11 @@ async fn documented_examples_are_accepted() {
     let batch = body("/v1/apps/{app}/commands");
     let lines = [("Content-Type", "application/x-ndjson")];
     let batch = batch.as_str().unwrap().as_bytes();
-    let answer = served
+    let response = served
         .http
         .call("POST", "/v1/apps/ledger/commands", &lines, batch)
         .await;
-    assert_eq!((answer.status, answer.text().lines().count()), (200, 3));
+    assert_eq!((response.status, response.text().lines().count()), (200, 3));
     let plan = body("/v1/changes").to_string();
     assert_eq!(
         served.http.post("/v1/changes", &plan).await.json(),
@@ -228,10 +228,10 @@ async fn documented_examples_are_accepted() {
 #[tokio::test]
 async fn docs_are_served_without_external_resources() {
     let served = serve(Fake::leading()).await;
-    let answer = served.http.get("/v1/openapi.json").await;
-    assert_eq!(answer.headers["content-type"], "application/json");
-    assert_eq!(answer.json(), *DOCUMENT);
-    assert!(answer.json()["openapi"].as_str().unwrap().starts_with("3.1"));
+    let response = served.http.get("/v1/openapi.json").await;
+    assert_eq!(response.headers["content-type"], "application/json");
+    assert_eq!(response.json(), *DOCUMENT);
+    assert!(response.json()["openapi"].as_str().unwrap().starts_with("3.1"));
 
     let start = served.http.get("/").await;
     assert_eq!((start.status, start.headers["location"].as_str()), (307, "/v1/docs"));
@@ -245,9 +245,9 @@ async fn docs_are_served_without_external_resources() {
     let mut files = vec![page.text()];
     for file in ["page.js", "page.css"] {
         assert!(page.text().contains(&format!("/v1/docs/{file}")));
-        let answer = served.http.get(&format!("/v1/docs/{file}")).await;
-        assert_eq!(answer.status, 200);
-        files.push(answer.text());
+        let response = served.http.get(&format!("/v1/docs/{file}")).await;
+        assert_eq!(response.status, 200);
+        files.push(response.text());
     }
     for text in files {
         assert!(
@@ -255,8 +255,8 @@ async fn docs_are_served_without_external_resources() {
             "the page refers to an external resource"
         );
     }
-    let answer = served.http.get("/v1/docs/other.js").await;
-    assert_eq!(answer.problem(), (404, "not_found".into()));
+    let response = served.http.get("/v1/docs/other.js").await;
+    assert_eq!(response.problem(), (404, "not_found".into()));
 }
 
 #[tokio::test]
@@ -272,6 +272,6 @@ async fn error_type_urls_explain_each_error() {
             assert!(error[text].as_str().unwrap().len() > 10, "{error}");
         }
     }
-    let answer = served.http.get("/v1/errors/nothing").await;
-    assert_eq!(answer.problem(), (404, "not_found".into()));
+    let response = served.http.get("/v1/errors/nothing").await;
+    assert_eq!(response.problem(), (404, "not_found".into()));
 }

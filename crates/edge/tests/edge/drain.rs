@@ -27,14 +27,16 @@ async fn drain_finishes_requests_and_rejects_new_ones() {
         let during = async {
             assert_eq!(stream.record().await, None, "a followed stream should end");
             framer.send(&[(2, FromClient::Submit(submit("transfer", "{}")))]).await;
-            let (correlation, answer) = framer.next().await.unwrap();
+            let (correlation, response) = framer.next().await.unwrap();
             assert_eq!(correlation, 2);
-            assert!(matches!(answer, FromServer::Error(error) if error.code == Code::Unavailable));
+            assert!(matches!(response, FromServer::Error(error) if error.code == Code::Unavailable));
             served.fake.gate.add_permits(2);
-            let (correlation, answer) = framer.next().await.unwrap();
-            assert!(correlation == 1 && matches!(answer, FromServer::Reply(_)));
-            let (correlation, answer) = framer.next().await.unwrap();
-            assert!(correlation == 0 && matches!(answer, FromServer::Error(error) if error.code == Code::Unavailable));
+            let (correlation, response) = framer.next().await.unwrap();
+            assert!(correlation == 1 && matches!(response, FromServer::Reply(_)));
+            let (correlation, response) = framer.next().await.unwrap();
+            assert!(
+                correlation == 0 && matches!(response, FromServer::Error(error) if error.code == Code::Unavailable)
+            );
             assert_eq!(framer.next().await, None);
             drop(framer);
         };

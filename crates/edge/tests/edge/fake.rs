@@ -144,7 +144,7 @@ pub fn change(stage: Stage) -> Change {
         history: vec![ChangeEvent {
             index: Index(9),
             time: TimeMs(1_700_000_000_000),
-            what: ChangeEventKind::Told { text: "planned".into() },
+            kind: ChangeEventKind::Text { text: "planned".into() },
             reason: String::new(),
         }],
     }
@@ -312,11 +312,11 @@ impl Fake {
                 Body::ModuleChunk(chunk) => {
                     let module = state.catalog.modules.entry(chunk.module).or_insert(Module {
                         bytes_total: chunk.bytes_total,
-                        bytes_here: 0,
+                        local_bytes: 0,
                         since: TimeMs(1),
                     });
-                    assert!(chunk.at <= module.bytes_here, "chunks must arrive in order");
-                    module.bytes_here = module.bytes_here.max(chunk.at + chunk.bytes.len() as u64);
+                    assert!(chunk.at <= module.local_bytes, "chunks must arrive in order");
+                    module.local_bytes = module.local_bytes.max(chunk.at + chunk.bytes.len() as u64);
                     Decision::Done { index }
                 }
                 Body::CommitConsumer(commit) => {
@@ -357,7 +357,7 @@ impl Fake {
             Read::Get { application, table, .. } | Read::Scan { application, table, .. } => (application, Some(table)),
             Read::Usage { application }
             | Read::Query { application, .. }
-            | Read::QueryWithKeptTable { application, .. } => (application, None),
+            | Read::QueryWithRetainedTable { application, .. } => (application, None),
         };
         if application != "ledger" {
             return Err(ReadError::UnknownApplication(application.clone()));
@@ -399,9 +399,9 @@ impl Fake {
                 count: 7,
                 last: TimeMs(5),
             }]),
-            Read::Query { query, payload, .. } if query == "total" => ReadValue::Answer(payload),
+            Read::Query { query, payload, .. } if query == "total" => ReadValue::Reply(payload),
             Read::Query { query, payload, .. } if query == "decline" => ReadValue::Refused(payload),
-            Read::Query { application, query, .. } | Read::QueryWithKeptTable { application, query, .. } => {
+            Read::Query { application, query, .. } | Read::QueryWithRetainedTable { application, query, .. } => {
                 return Err(ReadError::UnknownQuery { application, query });
             }
         };
@@ -425,32 +425,32 @@ impl Commands for Fake {
     }
 
     fn submit_batch<'a>(&'a self, requests: &'a [Request]) -> Pending<'a, Result<Vec<Reply>, SubmitError>> {
-        let answers = requests.iter().map(|request| self.submit(request.clone()));
-        let answers = futures::future::join_all(answers);
-        Box::pin(async move { answers.await.into_iter().collect() })
+        let responses = requests.iter().map(|request| self.submit(request.clone()));
+        let responses = futures::future::join_all(responses);
+        Box::pin(async move { responses.await.into_iter().collect() })
     }
 
     fn submit_in_order(&self, requests: Vec<Request>) -> Vec<Pending<'_, Result<Reply, SubmitError>>> {
         let mut refused = None;
-        let mut answer = |request: Request| -> Pending<'_, Result<Reply, SubmitError>> {
+        let mut response = |request: Request| -> Pending<'_, Result<Reply, SubmitError>> {
             let waits = request.command == "wait";
-            let answer = match &refused {
+            let response = match &refused {
                 Some(error) => Err(SubmitError::clone(error)),
                 None => self.execute(request),
             };
-            match &answer {
+            match &response {
                 Ok(_) | Err(SubmitError::OutcomeUnknown(_)) => {}
                 Err(error) => refused = Some(error.clone()),
             }
             Box::pin(async move {
                 // The command has been applied, but its reply is delayed.
-                if waits && answer.is_ok() {
+                if waits && response.is_ok() {
                     self.gate.acquire().await.unwrap().forget();
                 }
-                answer
+                response
             })
         };
-        requests.into_iter().map(&mut answer).collect()
+        requests.into_iter().map(&mut response).collect()
     }
 
     fn propose(&self, body: Body) -> Pending<'_, Result<Decision, SubmitError>> {
@@ -474,12 +474,12 @@ impl Forwarding for Fake {
         request: &'a Request,
     ) -> Pending<'a, Result<TimedReply, SubmitError>> {
         let times = StageTimes {
-            packed: Some(100),
+            batched: Some(100),
             appended: Some(300),
             committed: Some(400),
-            apply_begun: Some(410),
+            apply_started: Some(410),
             applied: Some(450),
-            answered: 460,
+            responded: 460,
             repeated: false,
         };
         let reply = self.submit_to(leader, request);
@@ -497,7 +497,7 @@ impl Forwarding for Fake {
         requests: Vec<Request>,
     ) -> Vec<Pending<'_, Result<Reply, SubmitError>>> {
         let other = self.connected.lock().clone();
-        let answer = |request: Request| -> Pending<'_, Result<Reply, SubmitError>> {
+        let response = |request: Request| -> Pending<'_, Result<Reply, SubmitError>> {
             let other = other.clone();
             Box::pin(async move {
                 match other {
@@ -506,7 +506,7 @@ impl Forwarding for Fake {
                 }
             })
         };
-        requests.into_iter().map(answer).collect()
+        requests.into_iter().map(response).collect()
     }
 
     fn propose_to<'a>(&'a self, leader: NodeId, body: &'a Body) -> Pending<'a, Result<Decision, SubmitError>> {
@@ -761,7 +761,7 @@ impl Copies for Fake {
         Box::pin(async move {
             let mut state = self.state.lock();
             if state.copying {
-                return Err(ReadError::CopyUnderWay("somebody else copies".into()));
+                return Err(ReadError::CopyInProgress("somebody else copies".into()));
             }
             state.copying = true;
             Ok(CopyListing {
@@ -794,7 +794,7 @@ impl Copies for Fake {
             self.copying(copy)?;
             match from {
                 Index(0 | 1) => Err(ReadError::EntriesPurged {
-                    wanted: from,
+                    requested: from,
                     first: Index(2),
                 }),
                 from => Ok(format!("entries from {from}").into()),

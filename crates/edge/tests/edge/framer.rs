@@ -35,7 +35,7 @@ pub fn submit(command: &str, payload: impl Into<Bytes>) -> Submit {
     }
 }
 
-pub fn claimed(command: &str, sequence: u64) -> Submit {
+pub fn keyed_submit(command: &str, sequence: u64) -> Submit {
     Submit {
         claim: Some(Claim {
             session: 7,
@@ -48,7 +48,7 @@ pub fn claimed(command: &str, sequence: u64) -> Submit {
 
 impl FrameClient {
     /// Sends the magic number and a `Hello`, and returns the server's first frame.
-    pub async fn greet(browser: &HttpClient, hello: Hello) -> (FrameClient, FromServer) {
+    pub async fn handshake(browser: &HttpClient, hello: Hello) -> (FrameClient, FromServer) {
         let mut framer = FrameClient {
             stream: browser.connect().await,
             input: BytesMut::new(),
@@ -61,8 +61,8 @@ impl FrameClient {
     }
 
     pub async fn connect(browser: &HttpClient) -> (FrameClient, HelloAnswer) {
-        match FrameClient::greet(browser, hello()).await {
-            (framer, FromServer::HelloAnswer(answer)) => (framer, answer),
+        match FrameClient::handshake(browser, hello()).await {
+            (framer, FromServer::HelloAnswer(response)) => (framer, response),
             (_, other) => panic!("{other:?}"),
         }
     }
@@ -90,21 +90,21 @@ impl FrameClient {
 
     pub async fn request(&mut self, correlation: u64, frame: FromClient) -> FromServer {
         self.send(&[(correlation, frame)]).await;
-        let (answered, answer) = self.next().await.unwrap();
-        assert_eq!(answered, correlation);
-        answer
+        let (responded, response) = self.next().await.unwrap();
+        assert_eq!(responded, correlation);
+        response
     }
 
     /// Reads `count` responses, and returns them by correlation id.
     pub async fn collect(&mut self, count: usize) -> BTreeMap<u64, FromServer> {
-        let mut answers = BTreeMap::new();
-        while answers.len() < count {
-            let (correlation, answer) = self.next().await.unwrap();
+        let mut responses = BTreeMap::new();
+        while responses.len() < count {
+            let (correlation, response) = self.next().await.unwrap();
             assert!(
-                answers.insert(correlation, answer).is_none(),
+                responses.insert(correlation, response).is_none(),
                 "{correlation} received two responses"
             );
         }
-        answers
+        responses
     }
 }

@@ -9,18 +9,18 @@ use machine::{Consistency, ReadError, SubmitError};
 use tokio::io::AsyncWriteExt;
 
 use crate::fake::{Fake, OTHER, node};
-use crate::framer::{FrameClient, claimed, hello, submit};
+use crate::framer::{FrameClient, hello, keyed_submit, submit};
 use crate::{limits, serve, serve_with};
 
-fn code_of(answer: &FromServer) -> Code {
-    match answer {
+fn code_of(response: &FromServer) -> Code {
+    match response {
         FromServer::Error(error) => error.code,
         other => panic!("{other:?}"),
     }
 }
 
-fn error_of(answer: FromServer) -> ErrorAnswer {
-    match answer {
+fn error_of(response: FromServer) -> ErrorAnswer {
+    match response {
         FromServer::Error(error) => error,
         other => panic!("{other:?}"),
     }
@@ -29,11 +29,11 @@ fn error_of(answer: FromServer) -> ErrorAnswer {
 #[tokio::test]
 async fn handshake_checks_version_and_cluster() {
     let served = serve(Fake::leading()).await;
-    let (_framer, answer) = FrameClient::connect(&served.http).await;
-    assert_eq!((answer.version, answer.cluster, answer.node), (1, 0xc1, 1));
-    assert_eq!(answer.binary, "0.1.0");
-    assert_eq!(answer.leader_http, Some(served.edge.address().to_string()));
-    assert_eq!(answer.members_http, [served.edge.address().to_string()]);
+    let (_framer, response) = FrameClient::connect(&served.http).await;
+    assert_eq!((response.version, response.cluster, response.node), (1, 0xc1, 1));
+    assert_eq!(response.binary, "0.1.0");
+    assert_eq!(response.leader_http, Some(served.edge.address().to_string()));
+    assert_eq!(response.members_http, [served.edge.address().to_string()]);
 
     let with = |change: fn(&mut Hello)| {
         let mut hello = hello();
@@ -47,16 +47,16 @@ async fn handshake_checks_version_and_cluster() {
         ),
         (with(|hello| hello.cluster = Some(5)), Code::WrongCluster),
     ] {
-        let (mut framer, answer) = FrameClient::greet(&served.http, hello).await;
-        assert_eq!(code_of(&answer), code);
+        let (mut framer, response) = FrameClient::handshake(&served.http, hello).await;
+        assert_eq!(code_of(&response), code);
         assert_eq!(framer.next().await, None, "the connection should be closed");
     }
     served.fake.state.lock().catalog.cluster.id.0 = 0;
-    let (_framer, answer) = FrameClient::greet(&served.http, hello()).await;
-    assert_eq!(code_of(&answer), Code::Unavailable);
+    let (_framer, response) = FrameClient::handshake(&served.http, hello()).await;
+    assert_eq!(code_of(&response), Code::Unavailable);
     served.fake.state.lock().catalog.cluster.id.0 = 0xc1;
-    let (_framer, answer) = FrameClient::greet(&served.http, with(|hello| hello.cluster = Some(0xc1))).await;
-    assert!(matches!(answer, FromServer::HelloAnswer(_)));
+    let (_framer, response) = FrameClient::handshake(&served.http, with(|hello| hello.cluster = Some(0xc1))).await;
+    assert!(matches!(response, FromServer::HelloAnswer(_)));
 }
 
 #[tokio::test]
@@ -86,9 +86,24 @@ async fn command_outcomes_are_passed_through() {
     }
     let opened = framer.request(5, FromClient::OpenSession).await;
     assert_eq!(opened, FromServer::SessionOpened(15));
-    framer.request(6, FromClient::Submit(claimed("transfer", 3))).await;
-    let claim = served.fake.state.lock().requests.last().unwrap().claim.unwrap();
-    assert_eq!((claim.session.0, claim.sequence.0, claim.settled.0), (7, 3, 3));
+    framer.request(6, FromClient::Submit(keyed_submit("transfer", 3))).await;
+    let idempotency_key = served
+        .fake
+        .state
+        .lock()
+        .requests
+        .last()
+        .unwrap()
+        .idempotency_key
+        .unwrap();
+    assert_eq!(
+        (
+            idempotency_key.session.0,
+            idempotency_key.sequence.0,
+            idempotency_key.settled.0
+        ),
+        (7, 3, 3)
+    );
 }
 
 #[tokio::test]
@@ -136,9 +151,9 @@ async fn pipelined_requests_complete_out_of_order() {
     let first = framer.request(9999, FromClient::Submit(submit("transfer", "{}"))).await;
     assert!(matches!(first, FromServer::Reply(_)));
     served.fake.gate.add_permits(count as usize);
-    let answers = framer.collect(count as usize).await;
-    for (id, answer) in answers {
-        match answer {
+    let responses = framer.collect(count as usize).await;
+    for (id, response) in responses {
+        match response {
             FromServer::Reply(reply) => assert_eq!(reply.outcome, Outcome::Applied(id.to_string().into())),
             other => panic!("{other:?}"),
         }
@@ -270,8 +285,8 @@ async fn held_bytes_are_limited() {
     let (mut other, _) = FrameClient::connect(&served.http).await;
     let (_, third) = request(3);
     assert_eq!(code_of(&other.request(3, third).await), Code::Overloaded);
-    let answers = framer.collect(2).await;
-    let codes: Vec<Code> = answers.values().map(code_of).collect();
+    let responses = framer.collect(2).await;
+    let codes: Vec<Code> = responses.values().map(code_of).collect();
     assert_eq!(codes, [Code::NoLeader, Code::NoLeader]);
 }
 
@@ -281,7 +296,7 @@ async fn unknown_outcome_names_leader_only_if_retryable() {
     let (mut framer, _) = FrameClient::connect(&served.http).await;
     let lost = || Err(SubmitError::OutcomeUnknown("leadership was lost".into()));
     served.fake.state.lock().submits.extend([lost(), lost()]);
-    let error = error_of(framer.request(1, FromClient::Submit(claimed("transfer", 1))).await);
+    let error = error_of(framer.request(1, FromClient::Submit(keyed_submit("transfer", 1))).await);
     assert_eq!(
         (error.code, error.leader_http),
         (Code::OutcomeUnknown, Some(served.edge.address().to_string()))
@@ -303,8 +318,8 @@ async fn malformed_frame_closes_connection_after_replies() {
         served.fake.gate.add_permits(1);
         let (first, _) = framer.next().await.unwrap();
         assert_eq!(first, 1, "the earlier request should get its reply");
-        let (correlation, answer) = framer.next().await.unwrap();
-        assert_eq!((correlation, code_of(&answer)), (0, Code::Malformed), "{garbage:?}");
+        let (correlation, response) = framer.next().await.unwrap();
+        assert_eq!((correlation, code_of(&response)), (0, Code::Malformed), "{garbage:?}");
         assert_eq!(framer.next().await, None);
     }
     // A second `Hello` is rejected, but does not close the connection.
@@ -332,7 +347,7 @@ async fn incomplete_frame_times_out() {
     let served = serve_with(Fake::leading(), options).await;
     let (mut framer, _) = FrameClient::connect(&served.http).await;
     framer.stream.write_all(&[20, 0, 0, 0, 3]).await.unwrap();
-    let (correlation, answer) = framer.next().await.unwrap();
-    assert_eq!((correlation, code_of(&answer)), (0, Code::Malformed));
+    let (correlation, response) = framer.next().await.unwrap();
+    assert_eq!((correlation, code_of(&response)), (0, Code::Malformed));
     assert_eq!(framer.next().await, None);
 }

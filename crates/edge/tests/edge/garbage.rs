@@ -10,10 +10,10 @@ use crate::{TestEdge, limits, serve, serve_with};
 async fn send_raw(served: &TestEdge, bytes: &[u8]) -> String {
     let mut stream = served.http.connect().await;
     stream.write_all(bytes).await.unwrap();
-    let mut answer = Vec::new();
+    let mut response = Vec::new();
     // After the response, unread request bytes may cause a connection reset.
-    let _ = stream.read_to_end(&mut answer).await;
-    String::from_utf8_lossy(&answer).into_owned()
+    let _ = stream.read_to_end(&mut response).await;
+    String::from_utf8_lossy(&response).into_owned()
 }
 
 #[tokio::test]
@@ -26,18 +26,18 @@ async fn unknown_protocol_receives_400() {
         (b"{\"a\":1}\n", "does not begin with"),
         (b"\xff", "does not begin with"),
     ] {
-        let answer = send_raw(&served, garbage).await;
-        assert!(answer.starts_with("HTTP/1.1 400 "), "{answer}");
+        let response = send_raw(&served, garbage).await;
+        assert!(response.starts_with("HTTP/1.1 400 "), "{response}");
         assert!(
-            answer.contains(reason) && answer.contains("application/problem+json"),
-            "{answer}"
+            response.contains(reason) && response.contains("application/problem+json"),
+            "{response}"
         );
     }
-    let answer = send_raw(&served, b"GET /v1/status NONSENSE\r\n\r\n").await;
-    assert!(answer.starts_with("HTTP/1.1 400 "), "{answer}");
+    let response = send_raw(&served, b"GET /v1/status NONSENSE\r\n\r\n").await;
+    assert!(response.starts_with("HTTP/1.1 400 "), "{response}");
     let long = format!("GET /{} HTTP/1.1\r\n\r\n", "x".repeat(200_000));
-    let answer = send_raw(&served, long.as_bytes()).await;
-    assert!(answer.starts_with("HTTP/1.1 4"), "{answer}");
+    let response = send_raw(&served, long.as_bytes()).await;
+    assert!(response.starts_with("HTTP/1.1 4"), "{response}");
     assert_eq!(served.http.get("/healthz").await.status, 200);
 }
 
@@ -53,15 +53,15 @@ async fn incomplete_request_times_out() {
         ..EdgeOptions::default()
     };
     let served = serve_with(Fake::leading(), options).await;
-    let answer = send_raw(&served, b"GE").await;
-    assert!(answer.contains(r#""code":"malformed""#), "{answer}");
+    let response = send_raw(&served, b"GE").await;
+    assert!(response.contains(r#""code":"malformed""#), "{response}");
     send_raw(&served, b"GET /v1/status HTTP/1.1\r\nhost:").await;
     assert_eq!(send_raw(&served, MAGIC).await, "");
     let head = b"POST /v1/apps/ledger/commands/transfer HTTP/1.1\r\ncontent-length: 9\r\n\r\n{";
-    let answer = send_raw(&served, head).await;
+    let response = send_raw(&served, head).await;
     assert!(
-        answer.starts_with("HTTP/1.1 400 ") && answer.contains("did not arrive"),
-        "{answer}"
+        response.starts_with("HTTP/1.1 400 ") && response.contains("did not arrive"),
+        "{response}"
     );
     assert!(served.fake.state.lock().requests.is_empty());
 }
@@ -71,6 +71,6 @@ async fn oversized_expect_continue_is_rejected_early() {
     let served = serve(Fake::leading()).await;
     let head = b"PUT /v1/modules/0000000000000000000000000000000000000000000000000000000000000000 HTTP/1.1\r\n\
         expect: 100-continue\r\ncontent-length: 999999999\r\n\r\n";
-    let answer = send_raw(&served, head).await;
-    assert!(answer.starts_with("HTTP/1.1 413 "), "{answer}");
+    let response = send_raw(&served, head).await;
+    assert!(response.starts_with("HTTP/1.1 413 "), "{response}");
 }

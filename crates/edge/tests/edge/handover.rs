@@ -30,7 +30,7 @@ fn set(fake: &Arc<Fake>, serving: Serving) {
 }
 
 /// Returns an old cluster, and the new one to which it has handed over.
-async fn both() -> (TestEdge, TestEdge) {
+async fn both_edges() -> (TestEdge, TestEdge) {
     let (old, new) = (serve(Fake::leading()).await, serve(Fake::leading()).await);
     new.fake.put_row("accounts", "ada", "1");
     let index = Index(10);
@@ -41,7 +41,7 @@ async fn both() -> (TestEdge, TestEdge) {
 
 #[tokio::test]
 async fn requests_are_forwarded_to_successor() {
-    let (old, new) = both().await;
+    let (old, new) = both_edges().await;
     let row = "/v1/apps/ledger/tables/accounts/rows/ada";
     assert_eq!(old.http.get(row).await.json()["document"], 1);
     let sent = old.http.post("/v1/apps/ledger/commands/transfer", "{}").await;
@@ -62,8 +62,8 @@ async fn requests_are_forwarded_to_successor() {
     set(&new.fake, Serving::HandedOver { fence, index });
     for passed in [0, CLUSTER_HOPS_MAX] {
         let passed = passed.to_string();
-        let answer = old.http.call("GET", row, &[("seachange-passed", &passed)], b"").await;
-        assert_eq!(answer.problem(), (503, "unavailable".into()), "{passed}");
+        let response = old.http.call("GET", row, &[("seachange-passed", &passed)], b"").await;
+        assert_eq!(response.problem(), (503, "unavailable".into()), "{passed}");
     }
 }
 
@@ -89,8 +89,8 @@ async fn held_request_goes_to_serving_cluster() {
             );
         };
         let held = old.http.post("/v1/apps/ledger/commands/transfer", "{}");
-        let (answer, ()) = tokio::join!(held, decided);
-        assert_eq!(answer.json()["outcome"], "applied");
+        let (response, ()) = tokio::join!(held, decided);
+        assert_eq!(response.json()["outcome"], "applied");
     }
     assert_eq!(new.fake.state.lock().requests.len(), 1);
 }
@@ -122,7 +122,7 @@ async fn client_follows_handover_to_new_cluster() {
 #[tokio::test]
 async fn reverted_handover_does_not_forward_connection() {
     for is_reverted in [false, true] {
-        let (old, new) = both().await;
+        let (old, new) = both_edges().await;
         let (mut framer, _) = FrameClient::connect(&old.http).await;
         if is_reverted {
             old.fake.change_with(|state| {
@@ -143,7 +143,7 @@ const GREEN: ClusterId = ClusterId(2);
 
 /// Blue has handed over to green under change 7 at fence 9.
 async fn blue_and_green() -> (TestEdge, TestEdge) {
-    let (blue, green) = both().await;
+    let (blue, green) = both_edges().await;
     green.fake.change_with(|state| state.catalog.cluster.id = GREEN);
     (blue, green)
 }
@@ -153,14 +153,14 @@ fn takeover(from: ClusterId, stage: Stage, before: Serving) -> Change {
         from: Vec::new(),
         cluster: from,
         hold_ms: 1,
-        left_behind: Vec::new(),
+        excluded: Vec::new(),
     };
     Change {
         subject: Subject::Takeover(Takeover {
             plan,
             fence: None,
             last: Default::default(),
-            carried: false,
+            has_client_state: false,
             giving_up: None,
             decided: false,
             cleared: false,

@@ -46,9 +46,9 @@ async fn foreign_patch_formats_are_rejected() {
             _ => &[],
         };
         for media in types {
-            let answer = call(&served, method, path, ("content-type", media)).await;
-            assert_eq!(answer.status, 415, "{method} {path} {media}");
-            let accepted = answer.headers.get("accept-patch").map(String::as_str);
+            let response = call(&served, method, path, ("content-type", media)).await;
+            assert_eq!(response.status, 415, "{method} {path} {media}");
+            let accepted = response.headers.get("accept-patch").map(String::as_str);
             assert_eq!(accepted, (method == "patch").then_some(MERGE_PATCH));
         }
     }
@@ -92,8 +92,8 @@ async fn equivalent_media_types_are_accepted() {
         ),
     ] {
         for media in plain.into_iter().chain([own]) {
-            let answer = call(&served, method, path, ("content-type", media)).await;
-            assert_eq!(answer.status, 200, "{path} {media}: {}", answer.text());
+            let response = call(&served, method, path, ("content-type", media)).await;
+            assert_eq!(response.status, 200, "{path} {media}: {}", response.text());
         }
     }
     let blob = call(&served, "post", "/v1/apps/ledger/blobs", ("content-type", JSON_PATCH)).await;
@@ -113,9 +113,13 @@ async fn unsupported_conditions_are_rejected() {
             (("content-range", "bytes 0-1/9"), is_write),
         ] {
             if is_rejected {
-                let answer = call(&served, method, path, header).await;
-                let names_header = answer.text().contains(header.0);
-                assert_eq!((answer.status, names_header), (400, true), "{method} {path} {header:?}");
+                let response = call(&served, method, path, header).await;
+                let names_header = response.text().contains(header.0);
+                assert_eq!(
+                    (response.status, names_header),
+                    (400, true),
+                    "{method} {path} {header:?}"
+                );
             }
         }
     }
@@ -133,12 +137,12 @@ async fn cache_revalidation_gets_a_full_response() {
 #[tokio::test]
 async fn writes_ignore_if_modified_since() {
     let served = serve(Fake::leading()).await;
-    let answer = call(
+    let response = call(
         &served,
         "post",
         "/v1/apps/ledger/commands/transfer",
         ("if-modified-since", "0"),
     )
     .await;
-    assert_eq!(answer.status, 200, "{}", answer.text());
+    assert_eq!(response.status, 200, "{}", response.text());
 }

@@ -68,9 +68,9 @@ impl HttpClient {
     }
 
     pub async fn call(&self, method: &str, target: &str, headers: &[(&str, &str)], body: &[u8]) -> TestResponse {
-        let answer = self.open(method, target, headers, body).await.read_to_end().await;
-        crate::description::check_documented(method, target, &answer);
-        answer
+        let response = self.open(method, target, headers, body).await.read_to_end().await;
+        crate::description::check_documented(method, target, &response);
+        response
     }
 
     /// Sends a `GET` with the given `Host` header.

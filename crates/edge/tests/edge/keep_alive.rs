@@ -48,9 +48,9 @@ async fn last_response_announces_the_close() {
     ] {
         let mut stream = served.http.connect().await;
         stream.write_all(request.as_bytes()).await.unwrap();
-        let answer = StreamingResponse::read(stream).await;
-        let connection = answer.headers.get("connection").map(String::as_str);
-        assert_eq!((answer.status, connection), (status, Some("close")), "{request}");
+        let response = StreamingResponse::read(stream).await;
+        let connection = response.headers.get("connection").map(String::as_str);
+        assert_eq!((response.status, connection), (status, Some("close")), "{request}");
     }
 }
 

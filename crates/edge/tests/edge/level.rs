@@ -22,24 +22,27 @@ async fn serve_with_peer_level(other: u16) -> TestEdge {
     served
 }
 
-async fn raise(served: &TestEdge, asked: serde_json::Value) -> TestResponse {
-    served.http.post("/v1/level/raise", &asked.to_string()).await
+async fn raise(served: &TestEdge, requested: serde_json::Value) -> TestResponse {
+    served.http.post("/v1/level/raise", &requested.to_string()).await
 }
 
 #[tokio::test]
 async fn dry_run_validates_raise_without_writing() {
     for dry_run in [true, false] {
         let served = serve_with_peer_level(1).await;
-        for (without, why) in [(vec![], "level raise --without b"), (vec!["b"], "no quorum")] {
-            let answer = raise(&served, json!({"without": without, "dry_run": dry_run})).await;
-            assert_eq!(answer.problem(), (409, "change_refused".into()));
-            assert!(answer.text().contains(why), "{}", answer.text());
+        for (without, reason) in [(vec![], "level raise --without b"), (vec!["b"], "no quorum")] {
+            let response = raise(&served, json!({"without": without, "dry_run": dry_run})).await;
+            assert_eq!(response.problem(), (409, "change_refused".into()));
+            assert!(response.text().contains(reason), "{}", response.text());
         }
         assert_eq!(served.fake.state.lock().bodies, []);
     }
     let served = serve_with_peer_level(2).await;
-    let answer = raise(&served, json!({"dry_run": true})).await;
-    assert_eq!((answer.status, answer.json()), (200, json!({"index": 10, "level": 2})));
+    let response = raise(&served, json!({"dry_run": true})).await;
+    assert_eq!(
+        (response.status, response.json()),
+        (200, json!({"index": 10, "level": 2}))
+    );
     assert_eq!(served.fake.state.lock().bodies, []);
     assert_eq!(raise(&served, json!({})).await.status, 200);
     assert_eq!(served.fake.state.lock().bodies, [Body::RaiseLevel(Level(2))]);
@@ -54,7 +57,7 @@ async fn hold_fails_if_any_member_fails() {
     };
     let decisions = [Ok(Decision::Done { index: Index(11) }), Ok(refused)];
     served.fake.state.lock().decisions.extend(decisions);
-    let answer = served.http.post("/v1/level/hold", "").await;
-    assert_eq!(answer.problem(), (409, "change_refused".into()));
-    assert!(answer.text().contains("its name is too long"), "{}", answer.text());
+    let response = served.http.post("/v1/level/hold", "").await;
+    assert_eq!(response.problem(), (409, "change_refused".into()));
+    assert!(response.text().contains("its name is too long"), "{}", response.text());
 }

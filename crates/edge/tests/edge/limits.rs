@@ -45,13 +45,13 @@ async fn body_size_is_limited() {
     let served = serve(Fake::leading()).await;
     let plan = r#"{"manifest":{"application":"ledger","version":2},"code":{"native":true}}"#;
     let padded = |bytes: usize| format!("{plan}{}", " ".repeat(bytes - plan.len()));
-    let answer = served.http.post("/v1/changes", &padded(DOCUMENT_BODY_BYTES_MAX)).await;
-    assert_eq!(answer.status, 200, "{}", answer.text());
-    let answer = served
+    let response = served.http.post("/v1/changes", &padded(DOCUMENT_BODY_BYTES_MAX)).await;
+    assert_eq!(response.status, 200, "{}", response.text());
+    let response = served
         .http
         .post("/v1/changes", &padded(DOCUMENT_BODY_BYTES_MAX + 1))
         .await;
-    assert_eq!(answer.problem(), (413, "too_large".into()));
+    assert_eq!(response.problem(), (413, "too_large".into()));
 }
 
 #[tokio::test]
@@ -95,11 +95,11 @@ async fn connection_over_limit_waits_for_slot() {
     let request = b"GET /v1/apps/ledger/tables HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n";
     third.write_all(request).await.unwrap();
     for correlation in 1..20 {
-        let answer = first
+        let response = first
             .request(correlation, FromClient::Submit(submit("transfer", "{}")))
             .await;
         assert!(
-            matches!(answer, FromServer::Reply(_)),
+            matches!(response, FromServer::Reply(_)),
             "admitted connections should be served"
         );
     }
@@ -124,9 +124,9 @@ async fn operator_requests_bypass_connection_limit() {
         idle.push(served.http.connect().await);
     }
     for path in ["/healthz", "/readyz", "/v1/status"] {
-        let answer = served.http.get(path).await;
+        let response = served.http.get(path).await;
         assert_eq!(
-            (answer.status, answer.headers["connection"].as_str()),
+            (response.status, response.headers["connection"].as_str()),
             (200, "close"),
             "{path}"
         );
@@ -137,13 +137,13 @@ async fn operator_requests_bypass_connection_limit() {
         .find_map(|line| line.strip_prefix("seachange_connections_late_total "));
     assert!(late.unwrap().parse::<u32>().unwrap() > WAITING_MAX, "{page}");
     // All other requests are rejected as overloaded.
-    let answer = served.http.get("/v1/apps/ledger/tables").await;
-    assert_eq!(answer.problem(), (503, "overloaded".into()));
+    let response = served.http.get("/v1/apps/ledger/tables").await;
+    assert_eq!(response.problem(), (503, "overloaded".into()));
     let mut framer = served.http.connect().await;
-    let mut answer = Vec::new();
+    let mut response = Vec::new();
     framer.write_all(MAGIC).await.unwrap();
-    framer.read_to_end(&mut answer).await.unwrap();
-    let frame = decode(&mut answer.as_slice().into()).unwrap().unwrap();
+    framer.read_to_end(&mut response).await.unwrap();
+    let frame = decode(&mut response.as_slice().into()).unwrap().unwrap();
     match FromServer::decode(&frame).unwrap() {
         FromServer::Error(error) => assert_eq!(error.code, wire::Code::Overloaded),
         other => panic!("{other:?}"),
@@ -165,8 +165,8 @@ async fn stalled_client_is_disconnected() {
     let mut stream = served.http.connect().await;
     let request = b"GET /v1/streams/ledger.transfers HTTP/1.1\r\nhost: localhost\r\n\r\n";
     stream.write_all(request).await.unwrap();
-    let answer = StreamingResponse::read(stream).await;
-    assert_eq!(answer.status, 200);
+    let response = StreamingResponse::read(stream).await;
+    assert_eq!(response.status, 200);
     let all_gone = served.edge.drain(Duration::from_secs(60)).await;
     assert_eq!(
         all_gone,
@@ -183,8 +183,8 @@ async fn request_timeout_returns_504() {
     })
     .await;
     // The command is never released, so its outcome is unknown.
-    let answer = served.http.post("/v1/apps/ledger/commands/wait", "{}").await;
-    assert_eq!(answer.status, 504, "{}", answer.text());
+    let response = served.http.post("/v1/apps/ledger/commands/wait", "{}").await;
+    assert_eq!(response.status, 504, "{}", response.text());
 }
 
 #[tokio::test]
@@ -196,10 +196,10 @@ async fn idle_connection_times_out() {
     })
     .await;
     let (mut framer, _) = FrameClient::connect(&served.http).await;
-    let (correlation, answer) = framer.next().await.unwrap();
+    let (correlation, response) = framer.next().await.unwrap();
     assert!(
-        correlation == 0 && matches!(&answer, FromServer::Error(error) if error.detail.contains("idle")),
-        "{answer:?}"
+        correlation == 0 && matches!(&response, FromServer::Error(error) if error.detail.contains("idle")),
+        "{response:?}"
     );
     assert_eq!(framer.next().await, None);
 }

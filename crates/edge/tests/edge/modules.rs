@@ -26,16 +26,16 @@ fn chunks(fake: &Fake) -> Vec<(u64, usize)> {
 async fn repeated_upload_resends_only_last_chunk() {
     let served = serve(Fake::leading()).await;
     let (bytes, target) = module();
-    let answer = served.http.call("PUT", &target, &[], &bytes).await;
+    let response = served.http.call("PUT", &target, &[], &bytes).await;
     assert_eq!(
-        answer.json(),
+        response.json(),
         json!({"module": Digest::of(&bytes).to_string(), "bytes": bytes.len()})
     );
     let chunk = MODULE_CHUNK_BYTES;
     let all = [(0, chunk), (chunk as u64, chunk), (2 * chunk as u64, 100)];
     assert_eq!(chunks(&served.fake), all);
-    let answer = served.http.call("PUT", &target, &[], &bytes).await;
-    assert_eq!(answer.status, 200);
+    let response = served.http.call("PUT", &target, &[], &bytes).await;
+    assert_eq!(response.status, 200);
     let again = [&all[..], &all[2..]].concat();
     assert_eq!(
         chunks(&served.fake),
@@ -48,9 +48,9 @@ async fn repeated_upload_resends_only_last_chunk() {
 async fn partial_module_upload_resumes() {
     let served = serve(Fake::leading()).await;
     let (bytes, target) = module();
-    let begun = Module {
+    let started = Module {
         bytes_total: bytes.len() as u64,
-        bytes_here: MODULE_CHUNK_BYTES as u64,
+        local_bytes: MODULE_CHUNK_BYTES as u64,
         since: TimeMs(1),
     };
     served
@@ -59,7 +59,7 @@ async fn partial_module_upload_resumes() {
         .lock()
         .catalog
         .modules
-        .insert(Digest::of(&bytes), begun);
+        .insert(Digest::of(&bytes), started);
     assert_eq!(served.http.call("PUT", &target, &[], &bytes).await.status, 200);
     assert_eq!(chunks(&served.fake).len(), 2);
 }
@@ -90,14 +90,14 @@ async fn invalid_module_is_rejected() {
         ("/v1/modules/abc", &bytes[..], 400, "malformed"),
         (target.as_str(), &vec![0; MODULE_BYTES_MAX + 1][..], 413, "too_large"),
     ] {
-        let answer = served.http.call("PUT", target, &[], bytes).await;
-        assert_eq!(answer.problem(), (status, code.into()), "{target}");
+        let response = served.http.call("PUT", target, &[], bytes).await;
+        assert_eq!(response.problem(), (status, code.into()), "{target}");
     }
     assert!(chunks(&served.fake).is_empty());
     let good = b"\0asm\x01\0\0\0";
-    let answer = served
+    let response = served
         .http
         .call("PUT", &format!("/v1/modules/{}", Digest::of(good)), &[], good)
         .await;
-    assert_eq!(answer.status, 200);
+    assert_eq!(response.status, 200);
 }

@@ -29,10 +29,10 @@ fn options(environment: &Environment) -> EdgeOptions {
         Index(_) => {
             let now = Some(clock.now());
             EntryTimes {
-                packed: now,
+                batched: now,
                 appended: now,
                 committed: now,
-                apply_begun: now,
+                apply_started: now,
                 applied: now,
             }
         }
@@ -57,8 +57,8 @@ async fn leader(change: impl FnOnce(&mut EdgeOptions)) -> TestEdge {
     serve_in(environment, Fake::leading(), options).await
 }
 
-fn trace_of(answer: &TestResponse) -> Option<Trace> {
-    let text = answer.headers.get("seachange-trace")?;
+fn trace_of(response: &TestResponse) -> Option<Trace> {
+    let text = response.headers.get("seachange-trace")?;
     Some(serde_json::from_str(text).unwrap())
 }
 
@@ -69,8 +69,8 @@ fn names(trace: &Trace) -> Vec<StageName> {
 #[tokio::test]
 async fn trace_is_returned_only_on_request() {
     let served = leader(|_| {}).await;
-    let answer = served.http.call("POST", TRANSFER, &[TRACE_HEADER], b"{}").await;
-    let trace = trace_of(&answer).unwrap();
+    let response = served.http.call("POST", TRANSFER, &[TRACE_HEADER], b"{}").await;
+    let trace = trace_of(&response).unwrap();
     assert_eq!((trace.index, trace.node, trace.status), (Some(11), 1, 200));
     assert_eq!(
         (trace.application.as_str(), trace.command.as_str()),
@@ -105,16 +105,16 @@ async fn trace_is_returned_only_on_request() {
 #[tokio::test]
 async fn caller_trace_is_continued() {
     let served = leader(|_| {}).await;
-    let answer = served
+    let response = served
         .http
         .call("POST", TRANSFER, &[("traceparent", PARENT)], b"{}")
         .await;
-    let trace = trace_of(&answer).unwrap();
+    let trace = trace_of(&response).unwrap();
     assert_eq!(trace.trace_id, "4bf92f3577b34da6a3ce929d0e0e4736");
     assert_eq!(trace.parent_span_id.as_deref(), Some("00f067aa0ba902b7"));
     let broken = ("traceparent", "00-0-0-01");
-    let answer = served.http.call("POST", TRANSFER, &[broken, TRACE_HEADER], b"{}").await;
-    let trace = trace_of(&answer).unwrap();
+    let response = served.http.call("POST", TRANSFER, &[broken, TRACE_HEADER], b"{}").await;
+    let trace = trace_of(&response).unwrap();
     assert_eq!((trace.trace_id.len(), trace.parent_span_id), (32, None));
 }
 
@@ -128,11 +128,11 @@ async fn forwarded_command_includes_leader_stages() {
     follower.fake.change_with(|state| {
         state.catalog.cluster.nodes.insert(OTHER, node("two", address));
     });
-    let answer = follower
+    let response = follower
         .http
         .call("POST", TRANSFER, &[TRACE_HEADER, ("traceparent", PARENT)], b"{}")
         .await;
-    let trace = trace_of(&answer).unwrap();
+    let trace = trace_of(&response).unwrap();
     let of = |here: bool| {
         let stages = trace.stages.iter().filter(move |stage| stage.node.is_none() == here);
         stages.map(|stage| stage.stage).collect::<Vec<_>>()
@@ -148,8 +148,8 @@ async fn forwarded_command_includes_leader_stages() {
     assert_eq!(there["recent"][0]["trace_id"], trace.trace_id.as_str(), "{there}");
     assert_eq!(there["recent"][0]["parent_span_id"], trace.span_id.as_str(), "{there}");
 
-    let answer = follower.http.call("POST", TRANSFER, &[TRACE_HEADER], b"{}").await;
-    let trace = trace_of(&answer).unwrap();
+    let response = follower.http.call("POST", TRANSFER, &[TRACE_HEADER], b"{}").await;
+    let trace = trace_of(&response).unwrap();
     let there = leader.http.get("/v1/traces").await.json();
     assert_eq!(
         there["recent"][0]["trace_id"],
@@ -204,13 +204,13 @@ async fn requests_connections_and_bytes_are_counted() {
     served.http.get("/nowhere").await;
     let (mut framer, _) = FrameClient::connect(&served.http).await;
     framer.request(1, FromClient::Submit(submit("transfer", "{}"))).await;
-    let answer = served.http.get("/metrics").await;
+    let response = served.http.get("/metrics").await;
     assert_eq!(
-        answer.headers["content-type"],
+        response.headers["content-type"],
         "text/plain; version=0.0.4; charset=utf-8"
     );
-    assert!(answer.headers["date"].ends_with(" GMT"));
-    let page = answer.text();
+    assert!(response.headers["date"].ends_with(" GMT"));
+    let page = response.text();
     let route = "/v1/apps/{app}/commands/{command}";
     for line in [
         format!("seachange_requests_total{{route=\"{route}\",status=\"200\"}} 1"),
@@ -265,8 +265,8 @@ impl Collector {
         }
         let mut body = vec![0; length];
         stream.read_exact(&mut body).await.unwrap();
-        let answer = format!("HTTP/1.1 {status}\r\ncontent-length: 2\r\nconnection: close\r\n\r\n{{}}");
-        stream.write_all(answer.as_bytes()).await.unwrap();
+        let response = format!("HTTP/1.1 {status}\r\ncontent-length: 2\r\nconnection: close\r\n\r\n{{}}");
+        stream.write_all(response.as_bytes()).await.unwrap();
         let path = first.split(' ').nth(1).unwrap().to_owned();
         (path, serde_json::from_slice(&body).unwrap())
     }

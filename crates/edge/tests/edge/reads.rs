@@ -14,14 +14,14 @@ async fn rows_are_read_by_key_and_range() {
     served.fake.put_row("accounts", "b2", "3");
     let rows = "/v1/apps/ledger/tables/accounts/rows";
 
-    let answer = served.http.get(&format!("{rows}/a%2F1%20%C3%BC")).await;
+    let response = served.http.get(&format!("{rows}/a%2F1%20%C3%BC")).await;
     assert_eq!(
-        answer.json(),
+        response.json(),
         json!({"index": 10, "key": "a/1 ü", "document": {"balance": 1}})
     );
-    let answer = served.http.get(&format!("{rows}/missing")).await;
-    assert_eq!(answer.problem(), (404, "row_not_found".into()));
-    assert_eq!(answer.json()["index"], 10);
+    let response = served.http.get(&format!("{rows}/missing")).await;
+    assert_eq!(response.problem(), (404, "row_not_found".into()));
+    assert_eq!(response.json()["index"], 10);
 
     for (parameters, keys, more) in [
         ("", vec!["a/1 ü", "b1", "b2"], false),
@@ -56,34 +56,34 @@ async fn rows_are_read_by_key_and_range() {
         "?consistency=sometimes",
         "?limti=4",
     ] {
-        let answer = served.http.get(&format!("{rows}{parameters}")).await;
-        assert_eq!(answer.problem(), (400, "malformed".into()), "{parameters}");
+        let response = served.http.get(&format!("{rows}{parameters}")).await;
+        assert_eq!(response.problem(), (400, "malformed".into()), "{parameters}");
     }
-    let answer = served.http.get("/v1/apps/ledger/tables/nothing/rows").await;
-    assert_eq!(answer.problem(), (404, "unknown_table".into()));
-    let answer = served.http.get("/v1/apps/nothing/tables/accounts/rows/x").await;
-    assert_eq!(answer.problem(), (404, "unknown_application".into()));
+    let response = served.http.get("/v1/apps/ledger/tables/nothing/rows").await;
+    assert_eq!(response.problem(), (404, "unknown_table".into()));
+    let response = served.http.get("/v1/apps/nothing/tables/accounts/rows/x").await;
+    assert_eq!(response.problem(), (404, "unknown_application".into()));
 }
 
 #[tokio::test]
 async fn query_returns_result_or_refusal() {
     let served = serve(Fake::leading()).await;
-    let answer = served.http.post("/v1/apps/ledger/queries/total", "[1]").await;
+    let response = served.http.post("/v1/apps/ledger/queries/total", "[1]").await;
     assert_eq!(
-        answer.json(),
+        response.json(),
         json!({"index": 10, "outcome": "answered", "answer": [1]})
     );
-    let answer = served.http.post("/v1/apps/ledger/queries/total", "").await;
-    assert_eq!(answer.json(), json!({"index": 10, "outcome": "answered"}));
-    let answer = served
+    let response = served.http.post("/v1/apps/ledger/queries/total", "").await;
+    assert_eq!(response.json(), json!({"index": 10, "outcome": "answered"}));
+    let response = served
         .http
         .post("/v1/apps/ledger/queries/decline?consistency=stale", "1")
         .await;
-    assert_eq!(answer.json(), json!({"index": 10, "outcome": "refused", "answer": 1}));
-    let answer = served.http.post("/v1/apps/ledger/queries/total", "{").await;
-    assert_eq!(answer.problem(), (400, "malformed".into()));
-    let answer = served.http.post("/v1/apps/ledger/queries/nothing", "").await;
-    assert_eq!(answer.problem(), (404, "unknown_query".into()));
+    assert_eq!(response.json(), json!({"index": 10, "outcome": "refused", "answer": 1}));
+    let response = served.http.post("/v1/apps/ledger/queries/total", "{").await;
+    assert_eq!(response.problem(), (400, "malformed".into()));
+    let response = served.http.post("/v1/apps/ledger/queries/nothing", "").await;
+    assert_eq!(response.problem(), (404, "unknown_query".into()));
 }
 
 #[tokio::test]
@@ -95,8 +95,8 @@ async fn read_errors_map_to_codes() {
         (ReadError::Unavailable("parked".into()), 503, "unavailable"),
     ] {
         served.fake.state.lock().reads.push_back(Err(error));
-        let answer = served.http.post("/v1/apps/ledger/queries/total", "").await;
-        assert_eq!(answer.problem(), (status, code.into()));
+        let response = served.http.post("/v1/apps/ledger/queries/total", "").await;
+        assert_eq!(response.problem(), (status, code.into()));
     }
 }
 
@@ -105,22 +105,22 @@ async fn unconfirmed_read_is_retried_until_deadline() {
     let served = serve(Fake::leading()).await;
     let unconfirmed = || Err(ReadError::Unconfirmed("no quorum".into()));
     served.fake.state.lock().reads.push_back(unconfirmed());
-    let answer = served.http.get("/v1/apps/ledger/tables/accounts/rows").await;
-    assert_eq!(answer.status, 200);
+    let response = served.http.get("/v1/apps/ledger/tables/accounts/rows").await;
+    assert_eq!(response.status, 200);
 
     served.fake.state.lock().reads.extend((0..1000).map(|_| unconfirmed()));
-    let answer = served.http.get("/v1/apps/ledger/tables/accounts/rows").await;
-    assert_eq!(answer.problem(), (503, "read_unconfirmed".into()));
+    let response = served.http.get("/v1/apps/ledger/tables/accounts/rows").await;
+    assert_eq!(response.problem(), (503, "read_unconfirmed".into()));
 }
 
 #[tokio::test]
 async fn applications_are_shown() {
     let served = serve(Fake::leading()).await;
-    let answer = served.http.get("/v1/apps").await.json();
-    assert_eq!(answer["index"], 10);
-    assert_eq!(answer["apps"][0]["name"], "ledger");
+    let response = served.http.get("/v1/apps").await.json();
+    assert_eq!(response["index"], 10);
+    assert_eq!(response["apps"][0]["name"], "ledger");
     let app = served.http.get("/v1/apps/ledger").await.json();
-    assert_eq!(app, answer["apps"][0]);
+    assert_eq!(app, response["apps"][0]);
     assert_eq!(app["in_force"], 1);
     assert_eq!(app["history"], json!([{"index": 5, "version": 1}]));
     let version = &app["versions"][0];
@@ -135,10 +135,10 @@ async fn applications_are_shown() {
         usage["commands"],
         json!([{"command": "transfer", "version": 1, "count": 7, "last_ms": 5}])
     );
-    let answer = served.http.get("/v1/apps/nothing/usage").await;
-    assert_eq!(answer.problem(), (404, "unknown_application".into()));
-    let answer = served.http.get("/v1/apps/nothing").await;
-    assert_eq!(answer.problem(), (404, "unknown_application".into()));
+    let response = served.http.get("/v1/apps/nothing/usage").await;
+    assert_eq!(response.problem(), (404, "unknown_application".into()));
+    let response = served.http.get("/v1/apps/nothing").await;
+    assert_eq!(response.problem(), (404, "unknown_application".into()));
 }
 
 #[tokio::test]
@@ -170,12 +170,12 @@ async fn readyz_reports_reason_when_not_ready() {
     assert_eq!(served.http.get("/healthz").await.json(), json!({"ok": true}));
     assert_eq!(served.http.get("/readyz").await.json(), json!({"ok": true}));
     let check = async |reason: &str| {
-        let answer = served.http.get("/readyz").await;
-        assert_eq!(answer.status, 503);
+        let response = served.http.get("/readyz").await;
+        assert_eq!(response.status, 503);
         assert!(
-            answer.json()["reason"].as_str().unwrap().contains(reason),
+            response.json()["reason"].as_str().unwrap().contains(reason),
             "{}",
-            answer.text()
+            response.text()
         );
         assert_eq!(served.http.get("/healthz").await.status, 200);
     };
@@ -210,17 +210,20 @@ async fn readyz_reports_reason_when_not_ready() {
 async fn leaving_node_is_unready_but_still_serves() {
     let served = serve(Fake::leading()).await;
     // Use a keep-alive request. The test client sends `connection: close`, which any server would echo.
-    let kept = async || {
+    let retained = async || {
         let mut stream = served.http.connect().await;
         let request = b"GET /v1/status HTTP/1.1\r\nhost: localhost\r\n\r\n";
         stream.write_all(request).await.unwrap();
         StreamingResponse::read(stream).await.read_to_end().await
     };
-    assert_eq!(kept().await.headers.get("connection"), None);
-    served.edge.leave();
+    assert_eq!(retained().await.headers.get("connection"), None);
+    served.edge.start_draining();
     assert_eq!(served.http.get("/readyz").await.status, 503);
-    let answer = kept().await;
-    assert_eq!((answer.status, answer.headers["connection"].as_str()), (200, "close"));
+    let response = retained().await;
+    assert_eq!(
+        (response.status, response.headers["connection"].as_str()),
+        (200, "close")
+    );
 }
 
 #[tokio::test]
@@ -282,8 +285,8 @@ async fn pagination_has_no_gaps_or_duplicates() {
         "?cursor=f61&reverse=true",
         "?cursor=f61&prefix=b",
     ] {
-        let answer = served.http.get(&format!("{target}{parameters}")).await;
-        assert_eq!(answer.problem(), (400, "malformed".into()), "{parameters}");
+        let response = served.http.get(&format!("{target}{parameters}")).await;
+        assert_eq!(response.problem(), (400, "malformed".into()), "{parameters}");
     }
     // Each of the keys can also be read individually.
     for (escaped, key) in [("%00", "AA=="), ("a%FF", "Yf8="), ("%FF%FF", "//8=")] {

@@ -34,7 +34,7 @@ async fn client_follows_leader_and_reuses_idempotency_key() {
         .lock()
         .requests
         .iter()
-        .map(|request| request.claim.unwrap().sequence.0)
+        .map(|request| request.idempotency_key.unwrap().sequence.0)
         .collect();
     sequences.sort_unstable();
     assert_eq!(sequences, (1..=500).collect::<Vec<_>>());
@@ -46,8 +46,8 @@ async fn client_follows_leader_and_reuses_idempotency_key() {
     assert!(traced.result.is_ok() && traced.attempts == 2, "{traced:?}");
     let requests = leader.fake.state.lock().requests.clone();
     assert_eq!(
-        requests[500].claim.unwrap().sequence,
-        requests[501].claim.unwrap().sequence
+        requests[500].idempotency_key.unwrap().sequence,
+        requests[501].idempotency_key.unwrap().sequence
     );
 
     // Leadership moves to the node that the client first connected to.

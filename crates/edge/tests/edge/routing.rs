@@ -42,26 +42,29 @@ fn set_leader(follower: &Arc<Fake>, leader: &TestEdge) {
 async fn follower_forwards_writes_to_leader() {
     let (follower, leader) = pair().await;
     follower.fake.change_with(|state| state.applied = Index(100));
-    let answer = follower
+    let response = follower
         .http
         .call("POST", &format!("{TRANSFER}?version=4"), &SESSION_HEADERS, b"[1]")
         .await;
-    assert_eq!(answer.json(), json!({"index": 11, "outcome": "applied", "reply": [1]}));
+    assert_eq!(
+        response.json(),
+        json!({"index": 11, "outcome": "applied", "reply": [1]})
+    );
     let request = leader.fake.state.lock().requests[0].clone();
     assert_eq!((request.version, &request.payload[..]), (4, &b"[1]"[..]));
-    assert_eq!(request.claim.unwrap().session.0, 7);
+    assert_eq!(request.idempotency_key.unwrap().session.0, 7);
 
-    let answer = follower.http.post("/v1/apps/ledger/commands/trap", "{}").await;
-    assert_eq!(answer.problem(), (422, "application_trapped".into()));
+    let response = follower.http.post("/v1/apps/ledger/commands/trap", "{}").await;
+    assert_eq!(response.problem(), (422, "application_trapped".into()));
     assert_eq!(
         follower.http.post("/v1/sessions", "").await.json(),
         json!({"session": 13})
     );
-    let answer = follower.http.post("/v1/changes/9/revert", "{\"reason\":\"x\"}").await;
-    assert_eq!(answer.json(), json!({"change": 9, "index": 14}));
-    let answer = follower.http.get("/v1/changes/8").await;
+    let response = follower.http.post("/v1/changes/9/revert", "{\"reason\":\"x\"}").await;
+    assert_eq!(response.json(), json!({"change": 9, "index": 14}));
+    let response = follower.http.get("/v1/changes/8").await;
     assert_eq!(
-        answer.problem(),
+        response.problem(),
         (404, "unknown_change".into()),
         "reads should not be forwarded"
     );
@@ -87,8 +90,11 @@ async fn level_2_forwards_over_peer_connection() {
         state.committed = Index(100);
     });
     *follower.fake.connected.lock() = Some(leader.clone());
-    let answer = follower.http.call("POST", TRANSFER, &SESSION_HEADERS, b"[1]").await;
-    assert_eq!(answer.json(), json!({"index": 11, "outcome": "applied", "reply": [1]}));
+    let response = follower.http.call("POST", TRANSFER, &SESSION_HEADERS, b"[1]").await;
+    assert_eq!(
+        response.json(),
+        json!({"index": 11, "outcome": "applied", "reply": [1]})
+    );
     let session = follower.http.post("/v1/sessions", "").await;
     assert_eq!(session.json(), json!({"session": 12}));
     // The leader also reports its stage times over the peer connection.
@@ -107,17 +113,17 @@ async fn level_2_forwards_over_peer_connection() {
     let lines = ("Content-Type", "application/x-ndjson");
     let batch = b"{\"command\":\"transfer\",\"payload\":7}\n{\"command\":\"trap\",\"payload\":8}\n";
     let target = "/v1/apps/ledger/commands";
-    let answers = follower.http.call("POST", target, &[lines], batch).await.text();
-    let answers: Vec<Value> = answers
+    let responses = follower.http.call("POST", target, &[lines], batch).await.text();
+    let responses: Vec<Value> = responses
         .lines()
         .map(|line| serde_json::from_str(line).unwrap())
         .collect();
     assert_eq!(
-        answers[0],
+        responses[0],
         json!({"line": 1, "outcome": "applied", "index": 14, "reply": 7})
     );
     assert_eq!(
-        (&answers[1]["line"], &answers[1]["outcome"]),
+        (&responses[1]["line"], &responses[1]["outcome"]),
         (&json!(2), &json!("failed"))
     );
     let refusal = Decision::Refused {
@@ -132,7 +138,7 @@ async fn level_2_forwards_over_peer_connection() {
     let digest = machine::Digest::of(&bytes);
     let shown = Module {
         bytes_total: bytes.len() as u64,
-        bytes_here: bytes.len() as u64,
+        local_bytes: bytes.len() as u64,
         since: TimeMs(1),
     };
     follower
@@ -143,7 +149,7 @@ async fn level_2_forwards_over_peer_connection() {
         .call("PUT", &format!("/v1/modules/{digest}"), &[], &bytes)
         .await;
     assert_eq!(stored.status, 200, "{}", stored.text());
-    let here = leader.state.lock().catalog.modules[&digest].bytes_here;
+    let here = leader.state.lock().catalog.modules[&digest].local_bytes;
     assert_eq!(here, bytes.len() as u64);
     // A parked node cannot report the result of a decision, so it forwards the whole HTTP request to the leader.
     follower
@@ -178,8 +184,8 @@ async fn write_is_held_until_leader_exists() {
         follower.fake.seen(1).await;
         set_leader(&follower.fake, &leader);
     };
-    let (answer, ()) = futures::future::join(held, elected).await;
-    assert_eq!(answer.status, 200, "{}", answer.text());
+    let (response, ()) = futures::future::join(held, elected).await;
+    assert_eq!(response.status, 200, "{}", response.text());
     assert_eq!(leader.fake.state.lock().requests.len(), 1);
 
     let alone = serve(Fake::following(None)).await;
@@ -188,20 +194,20 @@ async fn write_is_held_until_leader_exists() {
         alone.fake.seen(1).await;
         alone.fake.change_with(|state| state.leader = Some(ME));
     };
-    let (answer, ()) = futures::future::join(held, elected).await;
+    let (response, ()) = futures::future::join(held, elected).await;
     assert_eq!(
-        answer.status,
+        response.status,
         200,
         "this node itself became the leader: {}",
-        answer.text()
+        response.text()
     );
 }
 
 #[tokio::test]
 async fn held_write_times_out() {
     let served = serve(Fake::following(None)).await;
-    let answer = served.http.post(TRANSFER, "{}").await;
-    assert_eq!(answer.problem(), (503, "no_leader".into()));
+    let response = served.http.post(TRANSFER, "{}").await;
+    assert_eq!(response.problem(), (503, "no_leader".into()));
 }
 
 #[tokio::test]
@@ -214,8 +220,8 @@ async fn held_bytes_are_limited() {
         ..EdgeOptions::default()
     };
     let served = serve_with(Fake::following(None), options).await;
-    let answer = served.http.post(TRANSFER, &format!("[{}1]", "1,".repeat(100))).await;
-    assert_eq!(answer.problem(), (503, "overloaded".into()));
+    let response = served.http.post(TRANSFER, &format!("[{}1]", "1,".repeat(100))).await;
+    assert_eq!(response.problem(), (503, "overloaded".into()));
 }
 
 #[tokio::test]
@@ -227,12 +233,12 @@ async fn write_is_retried_when_leader_is_unreachable() {
         follower.fake.seen(2).await;
         follower.fake.change_with(|state| state.leader = Some(ME));
     };
-    let (answer, ()) = futures::future::join(held, elected).await;
+    let (response, ()) = futures::future::join(held, elected).await;
     assert_eq!(
-        answer.status,
+        response.status,
         200,
         "an unsent write should be retried: {}",
-        answer.text()
+        response.text()
     );
 }
 
@@ -242,8 +248,8 @@ async fn conflicting_leader_views_do_not_loop() {
     let two = serve(Fake::following(Some(OTHER))).await;
     set_leader(&one.fake, &two);
     set_leader(&two.fake, &one);
-    let answer = one.http.post(TRANSFER, "{}").await;
-    assert_eq!(answer.problem(), (503, "no_leader".into()));
+    let response = one.http.post(TRANSFER, "{}").await;
+    assert_eq!(response.problem(), (503, "no_leader".into()));
     let (asked_one, asked_two) = (
         one.fake.state.lock().requests.len(),
         two.fake.state.lock().requests.len(),
@@ -256,13 +262,13 @@ async fn unknown_outcome_is_retried_only_with_session() {
     let served = serve(Fake::leading()).await;
     let lost = || Err(SubmitError::OutcomeUnknown("leadership was lost".into()));
     served.fake.state.lock().submits.push_back(lost());
-    let answer = served.http.call("POST", TRANSFER, &SESSION_HEADERS, b"{}").await;
-    assert_eq!(answer.status, 200, "{}", answer.text());
+    let response = served.http.call("POST", TRANSFER, &SESSION_HEADERS, b"{}").await;
+    assert_eq!(response.status, 200, "{}", response.text());
     assert_eq!(served.fake.state.lock().requests.len(), 2);
 
     served.fake.state.lock().submits.push_back(lost());
-    let answer = served.http.post(TRANSFER, "{}").await;
-    assert_eq!(answer.problem(), (504, "outcome_unknown".into()));
+    let response = served.http.post(TRANSFER, "{}").await;
+    assert_eq!(response.problem(), (504, "outcome_unknown".into()));
     assert_eq!(served.fake.state.lock().requests.len(), 3);
 }
 
@@ -273,8 +279,8 @@ async fn later_rejection_keeps_outcome_unknown() {
         Err(SubmitError::OutcomeUnknown("leadership was lost".into())),
         Err(SubmitError::Overloaded("full".into())),
     ]);
-    let answer = served.http.call("POST", TRANSFER, &SESSION_HEADERS, b"{}").await;
-    assert_eq!(answer.problem(), (504, "outcome_unknown".into()));
+    let response = served.http.call("POST", TRANSFER, &SESSION_HEADERS, b"{}").await;
+    assert_eq!(response.problem(), (504, "outcome_unknown".into()));
 }
 
 #[tokio::test]
@@ -282,35 +288,35 @@ async fn forwarded_unknown_outcome_retries_only_with_session() {
     let (follower, leader) = pair().await;
     let lost = || Err(SubmitError::OutcomeUnknown("leadership was lost".into()));
     leader.fake.state.lock().submits.push_back(lost());
-    let answer = follower.http.post(TRANSFER, "{}").await;
-    assert_eq!(answer.problem(), (504, "outcome_unknown".into()));
+    let response = follower.http.post(TRANSFER, "{}").await;
+    assert_eq!(response.problem(), (504, "outcome_unknown".into()));
     assert_eq!(leader.fake.state.lock().requests.len(), 1);
 
     leader.fake.state.lock().submits.push_back(lost());
-    let answer = follower.http.call("POST", TRANSFER, &SESSION_HEADERS, b"{}").await;
-    assert_eq!(answer.status, 200, "{}", answer.text());
+    let response = follower.http.call("POST", TRANSFER, &SESSION_HEADERS, b"{}").await;
+    assert_eq!(response.status, 200, "{}", response.text());
 }
 
 /// A suspended or partitioned leader keeps its connection open, but never responds.
 #[tokio::test]
 async fn hung_leader_is_abandoned_after_election() {
-    for (claim, status, code) in [(&SESSION_HEADERS[..], 200, None), (&[], 504, Some("outcome_unknown"))] {
+    for (idempotency_key, status, code) in [(&SESSION_HEADERS[..], 200, None), (&[], 504, Some("outcome_unknown"))] {
         let (follower, leader) = pair().await;
         let waits = "/v1/apps/ledger/commands/wait";
-        let asked = follower.http.call("POST", waits, claim, b"{}");
+        let requested = follower.http.call("POST", waits, idempotency_key, b"{}");
         let elected = async {
             leader.fake.seen(1).await;
             follower.fake.gate.add_permits(1);
             follower.fake.change_with(|state| state.leader = Some(ME));
         };
-        let (answer, ()) = futures::future::join(asked, elected).await;
-        assert_eq!(answer.status, status, "{}", answer.text());
+        let (response, ()) = futures::future::join(requested, elected).await;
+        assert_eq!(response.status, status, "{}", response.text());
         if let Some(code) = code {
-            assert_eq!(answer.problem().1, code);
+            assert_eq!(response.problem().1, code);
             assert!(
-                answer.text().contains("another node is now the leader"),
+                response.text().contains("another node is now the leader"),
                 "{}",
-                answer.text()
+                response.text()
             );
         }
     }
@@ -318,20 +324,20 @@ async fn hung_leader_is_abandoned_after_election() {
 
 #[tokio::test]
 async fn leader_failure_retries_or_reports_unknown() {
-    for (claim, status, code) in [(&SESSION_HEADERS[..], 200, None), (&[], 504, Some("outcome_unknown"))] {
+    for (idempotency_key, status, code) in [(&SESSION_HEADERS[..], 200, None), (&[], 504, Some("outcome_unknown"))] {
         let (follower, leader) = pair().await;
         let waits = "/v1/apps/ledger/commands/wait";
-        let asked = follower.http.call("POST", waits, claim, b"{}");
+        let requested = follower.http.call("POST", waits, idempotency_key, b"{}");
         let dies = async {
             leader.fake.seen(1).await;
             follower.fake.change_with(|state| state.leader = Some(ME));
             follower.fake.gate.add_permits(1);
             leader.edge.drain(Duration::ZERO).await;
         };
-        let (answer, ()) = futures::future::join(asked, dies).await;
-        assert_eq!(answer.status, status, "{}", answer.text());
+        let (response, ()) = futures::future::join(requested, dies).await;
+        assert_eq!(response.status, status, "{}", response.text());
         if let Some(code) = code {
-            assert_eq!(answer.problem().1, code);
+            assert_eq!(response.problem().1, code);
         }
     }
 }

@@ -22,9 +22,9 @@ async fn events_are_read_by_offset_and_limit() {
     for _ in 2..10 {
         served.fake.emit("ledger.transfers", b"3");
     }
-    let answer = served.http.get(&format!("{STREAM}?limit=2")).await;
-    assert_eq!(answer.headers["content-type"], "application/x-ndjson");
-    let text = answer.text();
+    let response = served.http.get(&format!("{STREAM}?limit=2")).await;
+    assert_eq!(response.headers["content-type"], "application/x-ndjson");
+    let text = response.text();
     let lines: Vec<Value> = text.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     assert_eq!(
         lines[0],
@@ -40,11 +40,11 @@ async fn events_are_read_by_offset_and_limit() {
     assert_eq!(offsets(&served.http.get(STREAM).await.text()).len(), 10);
     assert_eq!(served.http.get(&format!("{STREAM}?from=10")).await.text(), "");
     assert_eq!(served.http.get(&format!("{STREAM}?limit=0")).await.text(), "");
-    let answer = served.http.get("/v1/streams/nothing.here").await;
-    assert_eq!(answer.problem(), (404, "unknown_stream".into()));
+    let response = served.http.get("/v1/streams/nothing.here").await;
+    assert_eq!(response.problem(), (404, "unknown_stream".into()));
     for parameters in ["?from=-1", "?from=x", "?follow=1", "?form=3"] {
-        let answer = served.http.get(&format!("{STREAM}{parameters}")).await;
-        assert_eq!(answer.problem(), (400, "malformed".into()), "{parameters}");
+        let response = served.http.get(&format!("{STREAM}{parameters}")).await;
+        assert_eq!(response.problem(), (400, "malformed".into()), "{parameters}");
     }
 }
 
@@ -103,8 +103,8 @@ async fn server_sent_events_resume_and_send_heartbeats() {
             line => break assert_eq!(line, "id: 3"),
         }
     }
-    let answer = served.http.call("GET", STREAM, &[("Last-Event-ID", "x")], b"").await;
-    assert_eq!(answer.problem(), (400, "malformed".into()));
+    let response = served.http.call("GET", STREAM, &[("Last-Event-ID", "x")], b"").await;
+    assert_eq!(response.problem(), (400, "malformed".into()));
 }
 
 #[tokio::test]
@@ -113,8 +113,8 @@ async fn offset_past_end_fails_unless_node_lags() {
     served.fake.emit("ledger.transfers", b"0");
     let beyond = format!("{STREAM}?from=3");
     for headers in [&[][..], &[BATCHES], &[("Accept", "text/event-stream")]] {
-        let answer = served.http.call("GET", &beyond, headers, b"").await;
-        assert_eq!(answer.problem(), (422, "offset_past_end".into()));
+        let response = served.http.call("GET", &beyond, headers, b"").await;
+        assert_eq!(response.problem(), (422, "offset_past_end".into()));
     }
     let lags = |times: usize| {
         served.fake.change_with(|state| {
@@ -153,8 +153,8 @@ async fn reconnect_after_end_returns_204() {
     let again = async |parameters: &str, last: &str| {
         let headers = [sse, ("Last-Event-ID", last)];
         let target = format!("{STREAM}{parameters}");
-        let answer = served.http.call("GET", &target, &headers, b"").await;
-        (answer.status, answer.text().matches("id: ").count())
+        let response = served.http.call("GET", &target, &headers, b"").await;
+        (response.status, response.text().matches("id: ").count())
     };
     assert_eq!(again("", "2").await, (200, 2));
     assert_eq!(again("", "4").await, (204, 0));
@@ -167,11 +167,11 @@ async fn reconnect_after_end_returns_204() {
     assert_eq!(again("?from=1&limit=3&follow=true", "2").await, (200, 1));
     assert_eq!(again("?from=1&limit=3&follow=true", "3").await, (204, 0));
     // Other clients use `Last-Event-ID` to page through a stream.
-    let answer = served
+    let response = served
         .http
         .call("GET", &format!("{STREAM}?limit=2"), &[("Last-Event-ID", "1")], b"")
         .await;
-    assert_eq!(offsets(&answer.text()), [2, 3]);
+    assert_eq!(offsets(&response.text()), [2, 3]);
 }
 
 const BATCHES: (&str, &str) = ("Accept", "application/vnd.seachange.record-batches");
@@ -205,25 +205,25 @@ async fn record_batches_are_returned_on_request() {
         ("?from=4", 0..0),
     ] {
         let target = format!("{STREAM}{parameters}");
-        let answer = served.http.call("GET", &target, &[BATCHES], b"").await;
-        assert_eq!(answer.headers["content-type"], BATCHES.1);
-        assert_eq!(answer.headers["seachange-stream-end"], "4");
+        let response = served.http.call("GET", &target, &[BATCHES], b"").await;
+        assert_eq!(response.headers["content-type"], BATCHES.1);
+        assert_eq!(response.headers["seachange-stream-end"], "4");
         assert_eq!(
-            decode_batches(answer.body.into()),
+            decode_batches(response.body.into()),
             (all[expected].to_vec(), 0),
             "{parameters}"
         );
     }
-    let answer = served
+    let response = served
         .http
         .call("GET", &format!("{STREAM}?from=3"), &[BATCHES], b"")
         .await;
-    assert_eq!(answer.headers["seachange-stream-from"], "3");
-    let answer = served
+    assert_eq!(response.headers["seachange-stream-from"], "3");
+    let response = served
         .http
         .call("GET", "/v1/streams/nothing.here", &[BATCHES], b"")
         .await;
-    assert_eq!(answer.problem(), (404, "unknown_stream".into()));
+    assert_eq!(response.problem(), (404, "unknown_stream".into()));
 }
 
 #[tokio::test]
@@ -259,9 +259,9 @@ async fn trimmed_stream_reports_its_start() {
     for _ in 0..10 {
         served.fake.emit("ledger.transfers", b"0");
     }
-    let answer = served.http.post(&format!("{STREAM}/trim"), r#"{"before":6}"#).await;
+    let response = served.http.post(&format!("{STREAM}/trim"), r#"{"before":6}"#).await;
     assert_eq!(
-        answer.json(),
+        response.json(),
         json!({"stream": "ledger.transfers", "before": 6, "index": 11})
     );
     let trim = TrimStreams {
@@ -269,18 +269,18 @@ async fn trimmed_stream_reports_its_start() {
     };
     assert_eq!(served.fake.state.lock().bodies, [Body::TrimStreams(trim)]);
     for body in ["", "{}", r#"{"before":-1}"#, r#"{"before":6,"force":true}"#] {
-        let answer = served.http.post(&format!("{STREAM}/trim"), body).await;
-        assert_eq!(answer.problem(), (400, "malformed".into()), "{body}");
+        let response = served.http.post(&format!("{STREAM}/trim"), body).await;
+        assert_eq!(response.problem(), (400, "malformed".into()), "{body}");
     }
     served.fake.state.lock().start = Offset(6);
-    let answer = served.http.get(&format!("{STREAM}?from=5")).await;
-    assert_eq!(answer.problem(), (410, "events_trimmed".into()));
-    assert_eq!(answer.json()["first_offset"], 6);
+    let response = served.http.get(&format!("{STREAM}?from=5")).await;
+    assert_eq!(response.problem(), (410, "events_trimmed".into()));
+    assert_eq!(response.json()["first_offset"], 6);
     // Without an offset, the read starts at the first available event.
-    let answer = served.http.get(STREAM).await;
-    assert_eq!(offsets(&answer.text()), [6, 7, 8, 9]);
-    assert_eq!(answer.headers["seachange-stream-start"], "6");
-    assert_eq!(answer.headers["seachange-stream-end"], "10");
+    let response = served.http.get(STREAM).await;
+    assert_eq!(offsets(&response.text()), [6, 7, 8, 9]);
+    assert_eq!(response.headers["seachange-stream-start"], "6");
+    assert_eq!(response.headers["seachange-stream-end"], "10");
     let streams = served.http.get("/v1/streams").await.json();
     assert_eq!(
         (&streams["streams"][0]["start"], &streams["streams"][0]["end"]),
@@ -299,9 +299,9 @@ async fn trimmed_consumer_gets_missed_count_and_advice() {
     served.fake.state.lock().start = Offset(6);
     let record = served.http.get(&audit).await.json();
     assert_eq!((&record["lag"], &record["missed"]), (&json!(4), &json!(4)));
-    let answer = served.http.get(&format!("{STREAM}?consumer=audit")).await;
-    assert_eq!(answer.problem(), (410, "events_trimmed".into()));
-    let detail = answer.json()["detail"].to_string();
+    let response = served.http.get(&format!("{STREAM}?consumer=audit")).await;
+    assert_eq!(response.problem(), (410, "events_trimmed".into()));
+    let detail = response.json()["detail"].to_string();
     assert!(
         detail.contains("4 events") && detail.contains("consumer reset ledger.transfers audit"),
         "{detail}"
@@ -334,8 +334,8 @@ async fn reader_overtaken_by_trim_is_disconnected() {
         }
     };
     assert_eq!(rest, None, "no event may be skipped silently");
-    let answer = served.http.get(&format!("{STREAM}?from=1&follow=true")).await;
-    assert_eq!(answer.problem(), (410, "events_trimmed".into()));
+    let response = served.http.get(&format!("{STREAM}?from=1&follow=true")).await;
+    assert_eq!(response.problem(), (410, "events_trimmed".into()));
 }
 
 #[tokio::test]
@@ -381,21 +381,21 @@ async fn events_use_requested_or_pinned_version() {
     );
     // Record batches are sent as stored, so they cannot be downcast.
     let accept = [("accept", "application/vnd.seachange.record-batches")];
-    let answer = served
+    let response = served
         .http
         .call("GET", &format!("{STREAM}?consumer=audit"), &accept, b"")
         .await;
-    assert_eq!(answer.problem(), (400, "malformed".into()));
+    assert_eq!(response.problem(), (400, "malformed".into()));
     for (path, body) in [
         (&pin, "{}"),
         (&pin, "{\"event_version\":-1}"),
         (&audit, "{\"event_version\":1}"),
     ] {
-        let answer = served.http.call("PUT", path, &[], body.as_bytes()).await;
-        assert_eq!(answer.problem(), (400, "malformed".into()), "{path} {body}");
+        let response = served.http.call("PUT", path, &[], body.as_bytes()).await;
+        assert_eq!(response.problem(), (400, "malformed".into()), "{path} {body}");
     }
-    let answer = served.http.get(&format!("{STREAM}?event_version=0")).await;
-    assert_eq!(answer.problem(), (400, "malformed".into()));
+    let response = served.http.get(&format!("{STREAM}?event_version=0")).await;
+    assert_eq!(response.problem(), (400, "malformed".into()));
     served.http.call("PUT", &pin, &[], b"{\"event_version\":null}").await;
     assert_eq!(values("?consumer=audit").await, emitted);
 }

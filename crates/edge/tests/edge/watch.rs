@@ -35,9 +35,9 @@ async fn watch_sends_current_state_then_updates() {
         (&application["kind"], &application["application"]["name"]),
         (&json!("application"), &json!("ledger"))
     );
-    let begun = record(&mut open).await;
+    let started = record(&mut open).await;
     assert_eq!(
-        (&begun["kind"], &begun["change"]["id"]),
+        (&started["kind"], &started["change"]["id"]),
         (&json!("change"), &json!(9)),
         "a change that has ended should be omitted"
     );
@@ -119,8 +119,8 @@ async fn watch_filters_by_kind() {
         ("/v1/watch?kind=status", &[]),
         ("/v1/watch", &[("Last-Event-ID", "x")]),
     ] {
-        let answer = served.http.call("GET", target, headers, b"").await;
-        assert_eq!(answer.problem(), (400, "malformed".into()), "{target}");
+        let response = served.http.call("GET", target, headers, b"").await;
+        assert_eq!(response.problem(), (400, "malformed".into()), "{target}");
     }
 }
 
@@ -162,7 +162,7 @@ async fn members_streams_and_tables_are_listed() {
             "tables": [{"name": "accounts", "shape": 1, "converts": []}]
         })
     );
-    let answer = served.http.get("/v1/apps/nothing/tables").await;
-    assert_eq!(answer.problem(), (404, "unknown_application".into()));
+    let response = served.http.get("/v1/apps/nothing/tables").await;
+    assert_eq!(response.problem(), (404, "unknown_application".into()));
     served.fake.change_with(|state| state.leader = Some(ME));
 }

@@ -83,11 +83,11 @@ async fn http_decompression_has_a_time_limit() {
 async fn excess_gzip_members_and_encodings_are_rejected() {
     let served = serve(Fake::leading()).await;
     let body = [gzip(b"{}"), gzip(b"").repeat(GZIP_MEMBERS_MAX)].concat();
-    let answer = served.http.call("POST", TRANSFER, &[], &body).await;
-    assert_eq!(answer.problem(), (413, "too_large".into()));
+    let response = served.http.call("POST", TRANSFER, &[], &body).await;
+    assert_eq!(response.problem(), (413, "too_large".into()));
     let twice = [("content-encoding", "gzip"); 2];
-    let answer = served.http.call("POST", TRANSFER, &twice, &gzip(&gzip(b"{}"))).await;
-    assert_eq!(answer.problem(), (415, "unsupported_media_type".into()));
+    let response = served.http.call("POST", TRANSFER, &twice, &gzip(&gzip(b"{}"))).await;
+    assert_eq!(response.problem(), (415, "unsupported_media_type".into()));
 }
 
 fn gzip_batch() -> Bytes {
@@ -114,8 +114,8 @@ async fn batches_of_a_produce_share_the_time_limit() {
         };
         state.catalog.topics.insert("t".into(), topic);
         state.catalog.cluster.level = LEVEL_MAX;
-        state.catalog.cluster.members.notes.entry(ME).or_default().kafka = address.clone();
-        state.decisions.push_back(Ok(Decision::Answered(vec![Ok(0)])));
+        state.catalog.cluster.members.attributes.entry(ME).or_default().kafka = address.clone();
+        state.decisions.push_back(Ok(Decision::Completed(vec![Ok(0)])));
     });
     let port = KafkaPort {
         listener,

@@ -27,7 +27,7 @@ pub(super) enum Verdict {
     /// The results differ unexpectedly.
     Different {
         /// A description of the differences.
-        what: String,
+        description: String,
         /// Whether the new version fails where the active version does not.
         fails: bool,
     },
@@ -82,13 +82,13 @@ pub(super) fn compare(trial: &Trial<'_>, expected: &[Expected], judge: &mut Judg
         let location = Location::of(Aspect::WayBack, &lossy.table, &key);
         match &lossy.reads {
             Ok(reads) => differences.documents(location, Some(&lossy.wrote), Some(reads)),
-            Err(failure) => differences.fail(failure, &format!("wrote {}", shown(&lossy.wrote))),
+            Err(failure) => differences.fail(failure, &format!("wrote {}", abbreviate(&lossy.wrote))),
         }
     }
     match (differences.reported.is_empty(), differences.as_expected) {
         (false, _) => Verdict::Different {
             fails: differences.failures > 0,
-            what: differences.text(),
+            description: differences.text(),
         },
         (true, 0) => Verdict::Equal,
         (true, _) => Verdict::AsExpected,
@@ -181,7 +181,7 @@ impl Differences<'_, '_> {
             }
             for ((old_key, old), (new_key, new)) in old.iter().zip(&new) {
                 if old_key != new_key {
-                    let key = |key: &Option<Bytes>| format!("key {}", key.as_deref().map_or("none".into(), shown));
+                    let key = |key: &Option<Bytes>| format!("key {}", key.as_deref().map_or("none".into(), abbreviate));
                     let keyed =
                         |key: &Option<Bytes>| Some(serde_json::json!({"key": key.as_deref().map(lossy_string)}));
                     let mut location = Location::of(Aspect::Events, stream, "");
@@ -203,7 +203,7 @@ impl Differences<'_, '_> {
                 }
                 (old, new) => {
                     let what = |row: Option<&Option<Bytes>>| match row {
-                        Some(row) => row.as_deref().map_or("removed".into(), shown),
+                        Some(row) => row.as_deref().map_or("removed".into(), abbreviate),
                         None => "not written".into(),
                     };
                     let value = |row: Option<&Option<Bytes>>| row?.as_deref().map(value_of);
@@ -251,7 +251,7 @@ impl Differences<'_, '_> {
             location.both = (Some(old.clone()), Some(new.clone()));
             self.values(&mut location, &mut String::new(), &old, &new);
         } else {
-            let what = |document: Option<&Bytes>| document.map_or("none".into(), |document| shown(document));
+            let what = |document: Option<&Bytes>| document.map_or("none".into(), |document| abbreviate(document));
             let value = |document: Option<&Bytes>| document.map(|document| value_of(document));
             location.both = (value(old), value(new));
             self.add(&mut location, "", &what(old), &what(new));
@@ -309,11 +309,11 @@ impl Differences<'_, '_> {
             self.more += 1;
             return;
         }
-        let (code, why) = (
+        let (code, reason) = (
             failure.code().name(),
             truncate_middle(&failure.to_string(), CAUSE_BYTES),
         );
-        let what = format!("{}:{code}: {instead} → {why}", Sample::FAILURE);
+        let what = format!("{}:{code}: {instead} → {reason}", Sample::FAILURE);
         self.reported.insert(self.failures, what);
         self.failures += 1;
         if self.reported.len() > REPORTED_MAX {
@@ -345,9 +345,9 @@ impl Differences<'_, '_> {
                         return false;
                     }
                     let input = location.condition_input(self.trial.command, &declared.at.pointer);
-                    (self.judge)(&declared.when, &input).unwrap_or_else(|why| {
+                    (self.judge)(&declared.when, &input).unwrap_or_else(|reason| {
                         let at = &declared.at;
-                        self.condition_error = Some(format!("the condition of the expected difference {at}: {why}"));
+                        self.condition_error = Some(format!("the condition of the expected difference {at}: {reason}"));
                         false
                     })
                 });
@@ -360,8 +360,9 @@ impl Differences<'_, '_> {
     }
 
     fn text(mut self) -> String {
-        if let Some(why) = &self.condition_error {
-            self.reported.insert(self.failures, clipped(why, CONDITION_ERROR_BYTES));
+        if let Some(reason) = &self.condition_error {
+            self.reported
+                .insert(self.failures, clipped(reason, CONDITION_ERROR_BYTES));
         }
         let mut text = self.reported.join("; ");
         if self.more > 0 {
@@ -402,8 +403,8 @@ fn lossy_string(bytes: &[u8]) -> String {
 
 fn describe_outcome(outcome: &Outcome) -> String {
     match outcome {
-        Outcome::Applied(reply) => format!("applied {}", shown(reply)),
-        Outcome::Refused(reply) => format!("refused {}", shown(reply)),
+        Outcome::Applied(reply) => format!("applied {}", abbreviate(reply)),
+        Outcome::Refused(reply) => format!("refused {}", abbreviate(reply)),
         Outcome::Failed(failure) => format!("failed ({failure})"),
         Outcome::SessionExpired => "session expired".into(),
     }
@@ -413,7 +414,7 @@ fn text(value: &Value) -> String {
     clipped(&value.to_string(), SHOWN_BYTES)
 }
 
-pub(super) fn shown(bytes: &[u8]) -> String {
+pub(super) fn abbreviate(bytes: &[u8]) -> String {
     clipped(&String::from_utf8_lossy(bytes), SHOWN_BYTES)
 }
 
@@ -466,7 +467,7 @@ mod tests {
             wordless: false,
             change: machine::ChangeId(5),
             index: Index(1),
-            place: 0,
+            position: 0,
             command: "put",
             real,
             new,
@@ -478,7 +479,10 @@ mod tests {
         match compare(&trial, &expected, &mut |_, _| Ok(false)) {
             Verdict::Equal => "equal".into(),
             Verdict::AsExpected => "as expected".into(),
-            Verdict::Different { what, fails } => {
+            Verdict::Different {
+                description: what,
+                fails,
+            } => {
                 assert_eq!(fails, what.starts_with(Sample::FAILURE), "{what}");
                 what
             }

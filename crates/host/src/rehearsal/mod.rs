@@ -104,14 +104,14 @@ impl Rehearser for RehearsalHost {
         }
     }
 
-    fn wants(&mut self, change: ChangeId, window: Index, index: Index, place: usize) -> bool {
+    fn wants(&mut self, change: ChangeId, window: Index, index: Index, position: usize) -> bool {
         self.open.get(&change).is_some_and(|open| {
             open.window == window
                 && !open.has_gap
                 // The choice depends only on the count and the position, so that all nodes of the window rehearse the
                 // same commands.
                 && open.findings.commands < limits::REHEARSED_IN_WINDOW_MAX
-                && is_sampled(index, place, open.plan.one_in)
+                && is_sampled(index, position, open.plan.one_in)
         })
     }
 
@@ -133,14 +133,17 @@ impl Rehearser for RehearsalHost {
         match verdict {
             Verdict::Equal => {}
             Verdict::AsExpected => findings.expected += 1,
-            Verdict::Different { what, fails } => {
+            Verdict::Different {
+                description: what,
+                fails,
+            } => {
                 findings.differed += 1;
                 findings.trapped += u64::from(fails);
                 findings.samples.push(Sample {
                     index: trial.index,
-                    place: trial.place as u64,
+                    position: trial.position as u64,
                     command: trial.command.to_owned(),
-                    what,
+                    description: what,
                 });
                 findings.samples = Sample::most_informative(std::mem::take(&mut findings.samples));
             }
@@ -204,7 +207,7 @@ fn judge_trial(trial: &Trial<'_>, expected: &[Expected], conditions: &mut Host) 
             return Err("all the conditions of one command have used up their fuel".to_owned());
         }
         evaluate_condition(trial.transform, conditions, condition, input).map_err(|error| match error {
-            TransformError::Failed(why) => why.to_string(),
+            TransformError::Failed(reason) => reason.to_string(),
             TransformError::Stop(stop) => stopped.insert(stop).reason().to_owned(),
         })
     };
@@ -224,13 +227,13 @@ fn evaluate_condition(
     input: &Value,
 ) -> Result<bool, TransformError> {
     let transform = transform.ok_or_else(|| TransformError::message("there is nothing that runs it"))?;
-    let answer = machine::transform(transform, applications, condition, input.to_string().as_bytes())?;
-    match &answer[..] {
+    let reply = machine::transform(transform, applications, condition, input.to_string().as_bytes())?;
+    match &reply[..] {
         b"true" => Ok(true),
         b"false" => Ok(false),
         other => Err(TransformError::message(format!(
             "it comes to {}, and not to true or false",
-            compare::shown(other)
+            compare::abbreviate(other)
         ))),
     }
 }
@@ -239,7 +242,7 @@ fn evaluate_condition(
 fn encode_effects(trial: &Trial<'_>) -> Vec<u8> {
     let mut bytes = Vec::new();
     trial.index.encode(&mut bytes);
-    (trial.place as u64).encode(&mut bytes);
+    (trial.position as u64).encode(&mut bytes);
     let TrialResult {
         outcome,
         events,
@@ -265,8 +268,8 @@ fn encode_effects(trial: &Trial<'_>) -> Vec<u8> {
         put_bytes(key, &mut bytes);
         timer.encode(&mut bytes);
     }
-    for (place, at) in &schedule.expiries {
-        place.encode(&mut bytes);
+    for (position, at) in &schedule.expiries {
+        position.encode(&mut bytes);
         at.encode(&mut bytes);
     }
     bytes
@@ -274,11 +277,14 @@ fn encode_effects(trial: &Trial<'_>) -> Vec<u8> {
 
 /// Returns whether the command at this index and position is in a sample of one in `one_in`. Uses SplitMix64's
 /// finalizer as the hash.
-fn is_sampled(index: Index, place: usize, one_in: u64) -> bool {
+fn is_sampled(index: Index, position: usize, one_in: u64) -> bool {
     if one_in <= 1 {
         return true;
     }
-    let mut value = index.0.wrapping_mul(0x9e37_79b9_7f4a_7c15).wrapping_add(place as u64);
+    let mut value = index
+        .0
+        .wrapping_mul(0x9e37_79b9_7f4a_7c15)
+        .wrapping_add(position as u64);
     value = (value ^ (value >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     value = (value ^ (value >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
     (value ^ (value >> 31)).is_multiple_of(one_in)
@@ -318,7 +324,7 @@ mod tests {
             wordless: false,
             change: ChangeId(5),
             index: Index(9),
-            place,
+            position: place,
             command: "put",
             real: end("1"),
             new: end(new),
@@ -354,12 +360,12 @@ mod tests {
             (reports.len(), reports[0].window, findings.commands, findings.differed),
             (1, Index(7), 2, 1)
         );
-        assert_eq!(findings.samples[0].what, "reply:put: 1 → 2");
+        assert_eq!(findings.samples[0].description, "reply:put: 1 → 2");
         assert!(!host.is_open(), "this node does not rehearse in the next window");
         // The digest depends on both the result and the position.
-        let digest = |place, new| {
+        let digest = |position, new| {
             let mut host = rehearsing(1);
-            host.tried(trial(place, new));
+            host.tried(trial(position, new));
             next_window(&mut host)[0].findings.digest
         };
         assert_ne!(digest(0, "1"), digest(0, "2"));
@@ -370,8 +376,8 @@ mod tests {
     #[test]
     fn new_version_failure_is_counted_and_sampled_first() {
         let mut host = rehearsing(1);
-        for place in 0..limits::REHEARSAL_SAMPLES_MAX + 1 {
-            host.tried(trial(place, "2"));
+        for position in 0..limits::REHEARSAL_SAMPLES_MAX + 1 {
+            host.tried(trial(position, "2"));
         }
         let unreadable = Failure::new(
             FailureCode::MigrationFailed,
@@ -389,7 +395,7 @@ mod tests {
         assert_eq!((found.commands, found.differed, found.trapped), (18, 18, 1));
         assert_eq!(found.samples.len(), limits::REHEARSAL_SAMPLES_MAX);
         assert_eq!(
-            found.samples[0].what,
+            found.samples[0].description,
             "failure:migration_failed: wrote 5 → row \"ada\" could not be brought to shape 2"
         );
     }
@@ -427,7 +433,7 @@ mod tests {
         let check = |at: &str, when: &str, message: &str| {
             let (old, new) = replies();
             let found = declared(at, when, old, new);
-            let reported = found.samples.first().map_or("", |sample| &sample.what);
+            let reported = found.samples.first().map_or("", |sample| &sample.description);
             assert_eq!((found.commands, reported), (1, message), "{at} {when}");
             assert_eq!(found.expected, u64::from(message.is_empty()), "{at} {when}");
         };
@@ -451,16 +457,16 @@ mod tests {
             "the condition of the expected difference reply:put: it comes to 4, and not to true or false; reply:put/fee: 0 \
              → 1; reply:put/sum: 5 → 4",
         );
-        for (when, why) in [("def f: f; f", "fuel"), (".old | error", "5"), ("(", "compile")] {
+        for (when, reason) in [("def f: f; f", "fuel"), (".old | error", "5"), ("(", "compile")] {
             let (old, new) = replies();
             let found = declared("reply:put", when, old, new);
             assert_eq!((found.differed, found.expected), (1, 0), "{when}");
-            let reported = &found.samples[0].what;
+            let reported = &found.samples[0].description;
             assert!(
                 reported.starts_with("the condition of the expected difference reply:put: "),
                 "{reported}"
             );
-            assert!(reported.contains(why), "{when}: {reported}");
+            assert!(reported.contains(reason), "{when}: {reported}");
         }
     }
 
@@ -476,8 +482,8 @@ mod tests {
         let wrote = |document: Option<&'static str>| {
             let mut end = end("1");
             if let Some(document) = document {
-                let place = ("accounts".to_owned(), Bytes::from_static(b"ada"));
-                end.rows.insert(place, Some(Bytes::from_static(document.as_bytes())));
+                let position = ("accounts".to_owned(), Bytes::from_static(b"ada"));
+                end.rows.insert(position, Some(Bytes::from_static(document.as_bytes())));
             }
             end
         };
@@ -552,13 +558,13 @@ mod tests {
     fn sampling_rate_and_window_limit_apply() {
         let mut host = rehearsing(10);
         let drawn = (0..10_000)
-            .filter(|place| host.wants(ChangeId(5), Index(7), Index(9), *place))
+            .filter(|position| host.wants(ChangeId(5), Index(7), Index(9), *position))
             .count();
         assert!((800..1_200).contains(&drawn), "{drawn}");
         let mut host = rehearsing(1);
-        for place in 0..limits::REHEARSED_IN_WINDOW_MAX as usize {
-            assert!(host.wants(ChangeId(5), Index(7), Index(9), place));
-            host.tried(trial(place, "2"));
+        for position in 0..limits::REHEARSED_IN_WINDOW_MAX as usize {
+            assert!(host.wants(ChangeId(5), Index(7), Index(9), position));
+            host.tried(trial(position, "2"));
         }
         assert!(!host.wants(ChangeId(5), Index(7), Index(9), 0));
         assert_eq!(

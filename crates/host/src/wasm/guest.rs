@@ -75,12 +75,12 @@ pub(super) fn slice_mut(
 /// Returns the UTF-8 name at `pointer` and `length`.
 pub(super) fn name(memory: &[u8], pointer: u32, length: u32, what: HostArgument) -> Result<&str, Misuse> {
     let bytes = slice(memory, pointer, length, what)?;
-    std::str::from_utf8(bytes).map_err(|_| misdeed(InvalidHostCall::NotUtf8 { what }))
+    std::str::from_utf8(bytes).map_err(|_| misdeed(InvalidHostCall::NotUtf8 { argument: what }))
 }
 
 fn outside(memory: usize, pointer: u32, length: usize, what: HostArgument) -> Misuse {
     misdeed(InvalidHostCall::OutOfBounds {
-        what,
+        argument: what,
         pointer,
         length: length as u64,
         memory: memory as u64,

@@ -374,8 +374,8 @@ fn not_instantiated(error: wasmtime::Error) -> CallAbort {
 }
 
 /// Copies a reply if it is within the size limit.
-fn bounded(answer: &[u8]) -> Result<Bytes, CallAbort> {
-    crate::reply::bounded(answer)
+fn bounded(reply: &[u8]) -> Result<Bytes, CallAbort> {
+    crate::reply::bounded(reply)
         .map(Bytes::copy_from_slice)
         .map_err(CallAbort::Trap)
 }
@@ -383,7 +383,7 @@ fn bounded(answer: &[u8]) -> Result<Bytes, CallAbort> {
 fn describe(trap: &Trap) -> String {
     match trap {
         Trap::Guest => "it panicked or reached outside its memory".into(),
-        Trap::Panic(why) => why.clone(),
+        Trap::Panic(reason) => reason.clone(),
         Trap::Fuel => format!("it used up its fuel of {} units", limits::FUEL_MAX),
         Trap::Depth => "its calls went too deep".into(),
         Trap::Misuse(Misuse::Failed(failure)) => failure.to_string(),

@@ -78,7 +78,7 @@ impl From<Error> for KafkaError {
             Error::Expired => (Code::REQUEST_TIMED_OUT, "; retry with fewer or smaller batches"),
             Error::TooManyMembers | Error::Corrupt(_) => (Code::INVALID_RECORD, ""),
         };
-        code.because(format!("the batch cannot be decompressed: {error}{advice}"))
+        code.with_reason(format!("the batch cannot be decompressed: {error}{advice}"))
     }
 }
 
@@ -428,8 +428,8 @@ mod tests {
         let zstd = [&[0x28, 0xb5, 0x2f, 0xfd, 0, 0][..], &[0; 3].repeat(blocks), &[1, 0, 0]];
         for (codec, input) in [(1, Bytes::from(gzip.concat())), (4, zstd.concat().into())] {
             assert_eq!(unpack(codec, input.clone()), Ok(Bytes::new()), "{codec}");
-            let has_begun = Cell::new(false);
-            let stopped = super::decompress(codec, input, Budget::for_client(&|| has_begun.replace(true)));
+            let has_started = Cell::new(false);
+            let stopped = super::decompress(codec, input, Budget::for_client(&|| has_started.replace(true)));
             assert_eq!(Code::of(&stopped), Code::REQUEST_TIMED_OUT, "{codec}");
         }
     }

@@ -25,33 +25,33 @@ impl Machine {
             Body::Genesis(genesis) => self.apply_genesis(index, genesis),
             Body::OpenSession => self.open_session(index, None),
             Body::ModuleChunk(chunk) => self.apply_module_chunk(index, chunk, world)?,
-            Body::LetGo(asked) => gc::retire(self.catalog_mut(), index, asked),
-            Body::DropModule(asked) => match gc::may_drop(&self.catalog, time, &asked) {
+            Body::LetGo(requested) => gc::retire(self.catalog_mut(), index, requested),
+            Body::DropModule(requested) => match gc::may_drop(&self.catalog, time, &requested) {
                 Ok(()) => self
-                    .drop_module(asked.module, world)
+                    .drop_module(requested.module, world)
                     .and(Ok(Decision::Done { index }))?,
                 Err(refusal) => refusal,
             },
             Body::PlanApplication(plan) => change::plan_application(self.catalog_mut(), index, time, plan),
-            Body::PlanGuarded(planned) => change::plan_guarded(self.catalog_mut(), index, time, planned),
+            Body::PlanGuarded(planned) => change::plan_with_safeguards(self.catalog_mut(), index, time, planned),
             Body::NodeReady(report) => change::node_ready(self.catalog_mut(), index, time, report),
             Body::ChangeStep(step) => self.apply_step(index, &step, world)?,
-            Body::GoOnWithout(asked) => change::go_on_without(self.catalog_mut(), index, time, asked),
+            Body::GoOnWithout(requested) => change::go_on_without(self.catalog_mut(), index, time, requested),
             Body::PlanSecurity(plan) => crate::security::tls::plan(self.catalog_mut(), (index, time), plan),
-            Body::ChangeSetting(asked) => settings::change(self.catalog_mut(), index, &asked),
+            Body::ChangeSetting(requested) => settings::change(self.catalog_mut(), index, &requested),
             Body::RegisterNode(node) => crate::members::register(self.catalog_mut(), node),
             Body::Tick => Decision::Done { index },
             Body::RaiseLevel(level) => change::raise(self.catalog_mut(), index, time, with_all_members(level)),
             Body::PlanMembers(plan) => crate::members::plan(self.catalog_mut(), (index, time), plan),
-            Body::NoteMember(asked) => crate::members::note(self.catalog_mut(), index, asked),
+            Body::NoteMember(requested) => crate::members::update_member(self.catalog_mut(), index, requested),
             Body::Recover(how) => crate::members::recover(self.catalog_mut(), index, time, how),
-            Body::RaiseWithout(asked) => change::raise(self.catalog_mut(), index, time, asked),
+            Body::RaiseWithout(requested) => change::raise(self.catalog_mut(), index, time, requested),
             Body::CommitConsumer(commit) => self.commit_consumer(index, &commit),
             Body::RemoveConsumer(remove) => self.remove_consumer(index, &remove),
             Body::PinConsumer(pin) => self.pin_consumer(index, &pin),
             Body::TrimStreams(trim) => self.trim_streams(index, trim, world)?,
             Body::Kafka(requests) => self.apply_kafka(index, requests, world)?,
-            Body::ChangeTopic(asked) => self.change_topic(index, &asked, world)?,
+            Body::ChangeTopic(requested) => self.change_topic(index, &requested, world)?,
             Body::CleanTopics(step) => self.clean_topics(index, &step, world)?,
             Body::MarkDigest => self.mark_digest(index),
             Body::ReportDigest(report) => self.report_digest(index, &report),
@@ -60,10 +60,10 @@ impl Machine {
             Body::ConvertRows(convert) => self.convert_rows(index, &convert, world)?,
             Body::FillIndex(fill) => self.fill_index(index, &fill, world)?,
             Body::FillTable(fill) => self.fill_table(index, &fill, world)?,
-            Body::RunTimers(asked) => self.run_timers(index, &asked, world)?,
+            Body::RunTimers(requested) => self.run_timers(index, &requested, world)?,
             Body::ResolveTimers(request) => self.resolve_timers(index, &request, world)?,
-            Body::SwitchFeed(asked) => self.switch_feed(index, &asked),
-            Body::DropIndex(asked) => self.drop_index(index, &asked, world)?,
+            Body::SwitchFeed(requested) => self.switch_feed(index, &requested),
+            Body::DropIndex(requested) => self.drop_index(index, &requested, world)?,
             Body::AssignVerification(assign) => change::assign(self.catalog_mut(), index, time, assign),
             Body::Verified(said) => change::record_verification(self.catalog_mut(), index, time, said),
             Body::SkipEntry(skip) => self.skip_decided(index, &skip)?,
@@ -157,7 +157,7 @@ impl Machine {
         }
         let fresh = Module {
             bytes_total: chunk.bytes_total,
-            bytes_here: 0,
+            local_bytes: 0,
             since: time,
         };
         let module = self.catalog.modules.get(&chunk.module).cloned().unwrap_or(fresh);
@@ -168,16 +168,16 @@ impl Machine {
                 "the chunk does not match the declared size of the module",
             ));
         }
-        if end <= module.bytes_here {
+        if end <= module.local_bytes {
             // A repeated upload means that a plan will follow, so refresh the time to delay garbage collection.
             let again = Module { since: time, ..module };
             self.catalog_mut().modules.insert(chunk.module, again);
             return Ok(Decision::Done { index });
         }
-        if chunk.at != module.bytes_here {
+        if chunk.at != module.local_bytes {
             let reason = format!(
                 "the chunk starts at offset {}, but {} bytes have been received: upload the chunks in order",
-                chunk.at, module.bytes_here
+                chunk.at, module.local_bytes
             );
             return Ok(refused("module_chunk_out_of_order", reason));
         }
@@ -192,7 +192,7 @@ impl Machine {
             self.catalog_mut().modules.insert(
                 chunk.module,
                 Module {
-                    bytes_here: end,
+                    local_bytes: end,
                     since: time,
                     ..module
                 },

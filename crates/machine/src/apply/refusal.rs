@@ -123,7 +123,7 @@ mod tests {
             },
             Decision::Planned(ChangeId(9)),
             Decision::Registered(NodeId(2)),
-            Decision::Answered(vec![Ok(7), Err(crate::kafka::Code::INVALID_RECORD.because("no"))]),
+            Decision::Completed(vec![Ok(7), Err(crate::kafka::Code::INVALID_RECORD.with_reason("no"))]),
             refused("unknown_change", "there is no change 5"),
         ];
         for decision in decisions {

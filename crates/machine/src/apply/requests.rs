@@ -119,12 +119,12 @@ impl Machine {
 
     /// Checks that all code that a command of this application can call is available on this node.
     pub(crate) fn require_code_of(&self, name: &str, world: &mut World<'_>) -> Result<(), Stop> {
-        let to_come = self
+        let remaining = self
             .catalog
             .filled_for(name)
             .into_iter()
             .chain(self.catalog.moved_by(name));
-        for version in self.catalog.retained_versions(name).chain(to_come) {
+        for version in self.catalog.retained_versions(name).chain(remaining) {
             world
                 .applications
                 .ready(&version.manifest, &version.code)
@@ -157,18 +157,18 @@ impl Machine {
         request: &RequestView<'_>,
         run: impl FnOnce(&mut Machine) -> Result<Outcome, Stop>,
     ) -> Result<Reply, Stop> {
-        let Some(claim) = &request.claim else {
+        let Some(idempotency_key) = &request.idempotency_key else {
             let outcome = run(self)?.into_stored(&self.catalog);
             return Ok(Reply { index, outcome });
         };
         let hash = self.catalog.has(Feature::RequestHashes);
         let hash = hash.then(|| RequestHash::of(request.application, request.command, request.payload));
         let caller = request.caller.as_ref().map(|caller| caller.name.as_str());
-        let outcome = match self.sessions.look_up(claim, caller, hash, self.position.time) {
+        let outcome = match self.sessions.look_up(idempotency_key, caller, hash, self.position.time) {
             SessionLookup::New => run(self)?.into_stored(&self.catalog),
             SessionLookup::Repeat(reply) => return Ok(reply),
             SessionLookup::SequenceReused => {
-                let outcome = Outcome::Failed(Cause::sequence_reused(claim));
+                let outcome = Outcome::Failed(Cause::sequence_reused(idempotency_key));
                 return Ok(Reply { index, outcome });
             }
             SessionLookup::WrongOwner => {
@@ -181,7 +181,7 @@ impl Machine {
             }
         };
         let reply = Reply { index, outcome };
-        self.sessions.remember(claim, hash, reply.clone());
+        self.sessions.remember(idempotency_key, hash, reply.clone());
         Ok(reply)
     }
 
@@ -260,7 +260,7 @@ impl Machine {
         world: &mut World<'_>,
         keep: Keep,
     ) -> Result<Outcome, Stop> {
-        let CommandPosition { index, position: place } = at;
+        let CommandPosition { index, position } = at;
         let manifest = &tables.version.manifest;
         let converted = if upcasts.is_empty() {
             None
@@ -279,7 +279,7 @@ impl Machine {
             version,
             payload,
         };
-        let seed = (index.0, place as u64);
+        let seed = (index.0, position as u64);
         let read = &*world.txn;
         let mut context = CommandContext::writing(tables, read, world.converter, self.position.time, index, seed)
             .expiring_at(self.expired_until())
@@ -304,7 +304,7 @@ impl Machine {
                 let command = request.command;
                 let author = WriteOrigin {
                     index,
-                    position: place,
+                    position,
                     command,
                 };
                 self.commit_effects(&mut effects, indexing, tables, &author, world.txn)?;
@@ -332,7 +332,7 @@ impl Machine {
         let (until, tables_now) = &self.recently_written;
         let is_known = self.position.time < *until && effects.writes.are_in(tables_now);
         if !is_known && self.catalog.has(Feature::TableUse) {
-            self.note_written(&effects.writes);
+            self.record_written(&effects.writes);
         }
         let digest = &mut self.position.digest;
         effects
@@ -362,7 +362,7 @@ impl Machine {
     /// Records the hour of each table's last write in the catalog. `recently_written` only caches which tables are
     /// already recorded for this hour.
     #[cold]
-    fn note_written(&mut self, writes: &Writes) {
+    fn record_written(&mut self, writes: &Writes) {
         let hour = TimeMs(self.position.time.0 / HOUR_MS * HOUR_MS);
         if self.position.time >= self.recently_written.0 {
             self.recently_written = (TimeMs(hour.0 + HOUR_MS), Vec::new());
@@ -452,7 +452,7 @@ pub(crate) fn required_upcasts<'a>(tables: &Tables<'a>, request: &RequestView<'_
             application: manifest.application.clone(),
             version: manifest.version,
             command: request.command.to_owned(),
-            taken: manifest.commands.iter().map(|command| command.name.clone()).collect(),
+            accepted: manifest.commands.iter().map(|command| command.name.clone()).collect(),
         };
         return Err(unknown.into());
     };
@@ -468,7 +468,7 @@ pub(crate) fn required_upcasts<'a>(tables: &Tables<'a>, request: &RequestView<'_
             version: manifest.version,
             command: command.name.clone(),
             requested: request.version,
-            taken: command.versions.clone(),
+            accepted: command.versions.clone(),
         };
         unknown.into()
     })
@@ -500,17 +500,17 @@ pub(crate) fn upcast_payload(
         match done {
             Ok(document) => converted = Some((*to, document)),
             Err(TransformError::Stop(stop)) => return Err(stop),
-            Err(TransformError::Failed(why)) => {
+            Err(TransformError::Failed(reason)) => {
                 let failed = FailedUpcast {
                     command: command.clone(),
                     from: *from,
                     to: *to,
                     payload: excerpt(document),
-                    why: match why {
+                    reason: match reason {
                         TransformFailure::Message { text } => TransformFailure::Message {
                             text: excerpt(text.as_bytes()),
                         },
-                        why => why,
+                        reason => reason,
                     },
                     program: excerpt(program.as_bytes()),
                 };
@@ -538,8 +538,8 @@ const EXCERPT_CHARACTERS: usize = 200;
 /// `include_panic_message` is set.
 pub(crate) fn trap_failure(trap: Trap, include_panic_message: bool) -> Result<Failure, Stop> {
     match trap {
-        Trap::Panic(why) if include_panic_message => Ok(Cause::Trapped { why: Some(why) }.into()),
-        Trap::Guest | Trap::Panic(_) => Ok(Cause::Trapped { why: None }.into()),
+        Trap::Panic(reason) if include_panic_message => Ok(Cause::Trapped { reason: Some(reason) }.into()),
+        Trap::Guest | Trap::Panic(_) => Ok(Cause::Trapped { reason: None }.into()),
         Trap::Fuel => Ok(Cause::OutOfFuel.into()),
         Trap::Depth => Ok(Cause::TooDeep.into()),
         Trap::Misuse(Misuse::Failed(failure)) => Ok(failure),

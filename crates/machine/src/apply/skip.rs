@@ -191,7 +191,7 @@ mod tests {
     fn entry(claims: &[Option<u64>]) -> Vec<u8> {
         let request = |sequence: &Option<u64>| Request {
             caller: None,
-            claim: sequence.map(|sequence| IdempotencyKey {
+            idempotency_key: sequence.map(|sequence| IdempotencyKey {
                 session: SessionId(3),
                 sequence: Sequence(sequence),
                 settled: Sequence(1),
@@ -240,9 +240,9 @@ mod tests {
             matches!(&known, SessionLookup::Repeat(reply) if reply.index == Index(7) && is_skipped(&reply.outcome)),
             "{known:?}"
         );
-        let kept = &machine.catalog().skipped[&Index(7)];
-        assert_eq!((kept.by, kept.commands), (Index(9), Some(2)));
-        assert_eq!(kept.digest, Digest::of(&payload));
+        let retained = &machine.catalog().skipped[&Index(7)];
+        assert_eq!((retained.by, retained.commands), (Index(9), Some(2)));
+        assert_eq!(retained.digest, Digest::of(&payload));
     }
 
     #[test]

@@ -67,7 +67,7 @@ pub(crate) fn go_on_without(catalog: &mut Catalog, index: Index, time: TimeMs, r
         let reason = format!("change {id} would have no quorum without those voters: start one of them");
         return refused("step_refused", reason);
     }
-    let what = ChangeEventKind::GoesOnWithout {
+    let what = ChangeEventKind::ProceededWithout {
         nodes: nodes.iter().map(|node| catalog.named(*node)).collect(),
     };
     catalog.absent.entry(id).or_default().extend(nodes);

@@ -124,7 +124,7 @@ impl Catalog {
     /// Returns the versions of an application that are not recent, and that no command or event reader can need.
     fn archivable(&self, name: &str) -> Vec<Version> {
         let application = self.applications.get(name);
-        let Some(application) = application.filter(|it| it.versions.len() > limits::RECENT_VERSIONS_KEPT) else {
+        let Some(application) = application.filter(|it| it.versions.len() > limits::RECENT_VERSIONS_RETAINED) else {
             return Vec::new();
         };
         if self.awaits_documents_upgrade(name) {
@@ -140,7 +140,7 @@ impl Catalog {
             // Event readers use the newest version that has a suitable downcast.
             if !downcasts.is_empty() && !downcasts_kept.contains(&downcasts) {
                 downcasts_kept.push(downcasts);
-            } else if age >= limits::RECENT_VERSIONS_KEPT && self.can_retire(version, &callable) {
+            } else if age >= limits::RECENT_VERSIONS_RETAINED && self.can_retire(version, &callable) {
                 found.push(number);
             }
         }
@@ -182,7 +182,7 @@ impl Catalog {
         let active = self.applications.get(name).into_iter().flat_map(|it| it.tables.keys());
         let tables = active
             .map(String::as_str)
-            .chain(self.kept_tables(name).map(|(table, _)| table));
+            .chain(self.retained_tables(name).map(|(table, _)| table));
         let names = tables.flat_map(|table| std::iter::once(table).chain(self.old_name(name, table)));
         let names: BTreeSet<String> = names.map(str::to_owned).collect();
         if let Some(summary) = self.archived.get_mut(name) {

@@ -15,9 +15,13 @@ impl Machine {
         if self.deadline.is_none_or(|deadline| deadline > self.position.time) {
             return;
         }
-        let at = AutomaticRevert { index, place: 0 };
+        let at = AutomaticRevert { index, position: 0 };
         for id in change::overdue(&self.catalog, self.position.time) {
-            let safeguards = self.catalog.guarded.get(&id).map(|guarded| &guarded.safeguards);
+            let safeguards = self
+                .catalog
+                .safeguard_states
+                .get(&id)
+                .map(|safeguard_state| &safeguard_state.safeguards);
             let within = safeguards
                 .and_then(|safeguards| safeguards.confirm_within_ms)
                 .unwrap_or_default();
@@ -41,7 +45,7 @@ impl Machine {
         let Some(before) = PreviousVersion::of(&catalog, request) else {
             return Ok(None);
         };
-        if !before.guarded.safeguards.revert_on_trap {
+        if !before.safeguard_state.safeguards.revert_on_trap {
             return Ok(None);
         }
         let command = CommandPosition { index, position: place };
@@ -61,7 +65,7 @@ impl Machine {
         };
         let place = place as u64;
         let cause = RevertCause::failed(request.command, failure.clone().into_stored(&catalog));
-        self.revert_automatically(id, AutomaticRevert { index, place }, trigger, cause);
+        self.revert_automatically(id, AutomaticRevert { index, position: place }, trigger, cause);
         Ok(Some(outcome))
     }
 
@@ -79,10 +83,10 @@ impl Machine {
         let Some(before) = PreviousVersion::of(&catalog, request) else {
             return Ok(None);
         };
-        let Some(max) = before.guarded.safeguards.refusals_max else {
+        let Some(max) = before.safeguard_state.safeguards.refusals_max else {
             return Ok(None);
         };
-        let is_last = before.guarded.refusals >= max;
+        let is_last = before.safeguard_state.refusals >= max;
         let keep = if is_last { Keep::Effects } else { Keep::Nothing };
         let command = CommandPosition { index, position: place };
         let outcome = match before.call(self, command, request, world, keep)? {
@@ -90,9 +94,9 @@ impl Machine {
             outcome @ Outcome::Applied(_) => outcome,
         };
         let id = before.change;
-        let refusals = before.guarded.refusals + 1;
-        if let Some(guarded) = self.catalog_mut().guarded.get_mut(&id) {
-            guarded.refusals = refusals;
+        let refusals = before.safeguard_state.refusals + 1;
+        if let Some(safeguard_state) = self.catalog_mut().safeguard_states.get_mut(&id) {
+            safeguard_state.refusals = refusals;
         }
         // Include the count in the digest that the nodes compare.
         id.encode(&mut self.trail);
@@ -110,15 +114,16 @@ impl Machine {
         };
         let place = place as u64;
         let cause = RevertCause::refused(request.command, reply);
-        self.revert_automatically(id, AutomaticRevert { index, place }, trigger, cause);
+        self.revert_automatically(id, AutomaticRevert { index, position: place }, trigger, cause);
         Ok(Some(outcome))
     }
 
     fn revert_automatically(&mut self, id: ChangeId, at: AutomaticRevert, trigger: Trigger, cause: RevertCause) {
         let time = self.position.time;
-        let guarded = self.catalog.guarded.get(&id);
+        let safeguard_state = self.catalog.safeguard_states.get(&id);
         // Older binaries do not record the cause. To produce the same history, record it only for `thorough` plans.
-        let cause = Some(cause).filter(|_| guarded.is_some_and(|guarded| guarded.safeguards.thorough));
+        let cause =
+            Some(cause).filter(|_| safeguard_state.is_some_and(|safeguard_state| safeguard_state.safeguards.thorough));
         change::revert_on_trigger(self.catalog_mut(), id, at, time, trigger, cause);
         self.deadline = self.catalog.deadline();
         // Include the revert in the digest that the nodes compare.
@@ -130,7 +135,7 @@ impl Machine {
 /// The revertible change of an application, and the version that a revert would restore.
 struct PreviousVersion<'c> {
     change: ChangeId,
-    guarded: &'c SafeguardState,
+    safeguard_state: &'c SafeguardState,
     tables: Tables<'c>,
     /// The upcasts that the command needs for this version.
     upcasts: Vec<&'c Upcast>,
@@ -145,7 +150,7 @@ impl<'c> PreviousVersion<'c> {
         let upcasts = required_upcasts(&tables, request).ok()?;
         Some(PreviousVersion {
             change,
-            guarded,
+            safeguard_state: guarded,
             tables,
             upcasts,
         })

@@ -31,7 +31,7 @@ pub(crate) fn force(
         // The module was never uploaded through this log. The caller supplies its bytes.
         let here = Module {
             bytes_total: 0,
-            bytes_here: 0,
+            local_bytes: 0,
             since: TimeMs(0),
         };
         catalog.modules.entry(*module).or_insert(here);

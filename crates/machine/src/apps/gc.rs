@@ -69,13 +69,16 @@ impl Catalog {
         from: Shape,
         to: Shape,
     ) -> Option<&'a ApplicationVersion> {
-        let kept = self.retained_versions(&reader.manifest.application).rev();
-        std::iter::once(reader).chain(candidate).chain(kept).find(|version| {
-            version.manifest.table(table).is_some_and(|spec| {
-                (spec.shape == from && spec.converts.contains(&to))
-                    || (spec.shape == to && spec.converts.contains(&from))
+        let retained = self.retained_versions(&reader.manifest.application).rev();
+        std::iter::once(reader)
+            .chain(candidate)
+            .chain(retained)
+            .find(|version| {
+                version.manifest.table(table).is_some_and(|spec| {
+                    (spec.shape == from && spec.converts.contains(&to))
+                        || (spec.shape == to && spec.converts.contains(&from))
+                })
             })
-        })
     }
 
     /// Returns the application's callable versions: the active one, both ends of a running change, and the versions
@@ -142,8 +145,8 @@ impl Catalog {
         let is_transform = |name: &str| name == TRANSFORM;
         let (first, others): (Vec<_>, Vec<_>) = self.applications.iter().partition(|(name, _)| is_transform(name));
         first.into_iter().chain(others).flat_map(move |(name, application)| {
-            let to_come = self.running_change(name).map(|(_, _, upgrade)| upgrade.to);
-            let is_needed = move |number: Version| to_come == Some(number) || !self.is_retired(name, number);
+            let remaining = self.running_change(name).map(|(_, _, upgrade)| upgrade.to);
+            let is_needed = move |number: Version| remaining == Some(number) || !self.is_retired(name, number);
             let versions = application.versions.iter();
             let needed = versions.filter(move |(number, _)| is_needed(**number));
             needed.map(|(_, version)| version)
@@ -179,11 +182,11 @@ impl Catalog {
         candidate: Option<&ApplicationVersion>,
     ) -> BTreeSet<Shape> {
         let shape_of = |manifest: &Manifest| self.spec_in(manifest, table).map(|spec| spec.shape);
-        let to_come = candidate.and_then(|version| shape_of(&version.manifest));
+        let remaining = candidate.and_then(|version| shape_of(&version.manifest));
         let conversion = self.conversions.get(name).and_then(|tables| tables.get(table));
         // A finished conversion left every row in its target shape, and only the active version has written since.
         let whole = conversion.filter(|conversion| conversion.done.is_some() && conversion.failed == 0);
-        let mut shapes: BTreeSet<Shape> = to_come.into_iter().collect();
+        let mut shapes: BTreeSet<Shape> = remaining.into_iter().collect();
         match whole {
             Some(conversion) => {
                 shapes.insert(conversion.to);
@@ -213,14 +216,14 @@ impl Module {
 /// Retires a version, or rejects the request.
 pub(crate) fn retire(catalog: &mut Catalog, index: Index, request: RetireVersion) -> Decision {
     let RetireVersion { application, version } = request;
-    let kept = catalog
+    let retained = catalog
         .retained_versions(&application)
-        .find(|kept| kept.manifest.version == version);
-    let Some(kept) = kept else {
+        .find(|retained| retained.manifest.version == version);
+    let Some(retained) = retained else {
         let reason = format!("version {version} of {application} was never active, or is already retired");
         return refused("nothing_to_let_go", reason);
     };
-    if !catalog.can_retire(kept, &catalog.callable(&application)) {
+    if !catalog.can_retire(retained, &catalog.callable(&application)) {
         let reason = format!("version {version} of {application} is still in use");
         return refused("version_needed", reason);
     }

@@ -25,7 +25,7 @@ pub(crate) use absent::go_on_without;
 pub use absent::next_without;
 pub use breaks::{Break, dropped, tables_dropped};
 pub(crate) use force::force;
-pub(crate) use plan::{plan_application, plan_guarded};
+pub(crate) use plan::{plan_application, plan_with_safeguards};
 pub(crate) use preconditions::change_running;
 pub use preview::{Check, Preview, PreviewStep, Verdict, preview};
 pub use rehearsal::Tally;

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use super::{breaks, preconditions};
 use crate::change::lifecycle;
 use crate::{
-    Application, ApplicationVersion, Catalog, ChangeEventKind, Contract, Decision, Index, PlanApplication, PlanGuarded,
-    SafeguardState, Safeguards, Subject, TRANSFORM, TimeMs, Upgrade, Version,
+    Application, ApplicationVersion, Catalog, ChangeEventKind, Contract, Decision, Index, PlanApplication,
+    PlanWithSafeguards, SafeguardState, Safeguards, Subject, TRANSFORM, TimeMs, Upgrade, Version,
 };
 
 /// Plans an upgrade without safeguards, or rejects it.
@@ -65,8 +65,13 @@ fn plan_with(
 }
 
 /// Plans an upgrade with safeguards, or rejects it.
-pub(crate) fn plan_guarded(catalog: &mut Catalog, index: Index, time: TimeMs, planned: PlanGuarded) -> Decision {
-    let PlanGuarded { plan, mut safeguards } = planned;
+pub(crate) fn plan_with_safeguards(
+    catalog: &mut Catalog,
+    index: Index,
+    time: TimeMs,
+    planned: PlanWithSafeguards,
+) -> Decision {
+    let PlanWithSafeguards { plan, mut safeguards } = planned;
     if let Err(refusal) = preconditions::check_safeguards(catalog, &plan, &safeguards) {
         return refusal;
     }
@@ -76,11 +81,11 @@ pub(crate) fn plan_guarded(catalog: &mut Catalog, index: Index, time: TimeMs, pl
         if let Some(contract) = safeguards.contract.take() {
             store_contract(catalog, &name, version, *contract);
         }
-        let guarded = SafeguardState {
+        let safeguard_state = SafeguardState {
             safeguards,
             ..SafeguardState::default()
         };
-        catalog.guarded.insert(id, guarded);
+        catalog.safeguard_states.insert(id, safeguard_state);
     }
     decision
 }

@@ -270,9 +270,9 @@ fn check_number(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safeguar
     let Some(application) = catalog.applications.get(name) else {
         return Ok(());
     };
-    let kept = application.versions.get(&manifest.version);
+    let retained = application.versions.get(&manifest.version);
     let archived = catalog.archived.get(name).map(|summary| summary.newest);
-    if let Some(newest) = archived.filter(|newest| kept.is_none() && manifest.version <= *newest) {
+    if let Some(newest) = archived.filter(|newest| retained.is_none() && manifest.version <= *newest) {
         let reason = format!(
             "version {} of {name} cannot be installed, because the versions up to {newest} are archived. Use a higher number",
             manifest.version
@@ -293,10 +293,12 @@ fn check_number(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safeguar
         normalized
     };
     let before = normalized(catalog.contract(name, manifest.version));
-    let same = |kept: &ApplicationVersion| {
-        kept.code == plan.code && kept.manifest == *manifest && before == normalized(safeguards.contract.as_deref())
+    let same = |retained: &ApplicationVersion| {
+        retained.code == plan.code
+            && retained.manifest == *manifest
+            && before == normalized(safeguards.contract.as_deref())
     };
-    if !was_in_force || kept.is_none_or(same) {
+    if !was_in_force || retained.is_none_or(same) {
         return Ok(());
     }
     let reason = format!(
@@ -432,12 +434,12 @@ fn check_code(catalog: &Catalog, plan: &PlanApplication, _: &Safeguards) -> Resu
         return Err(refused("meter_unknown", reason));
     }
     match catalog.modules.get(module) {
-        Some(here) if here.bytes_here == here.bytes_total => Ok(()),
+        Some(here) if here.local_bytes == here.bytes_total => Ok(()),
         Some(here) => Err(refused(
             "module_incomplete",
             format!(
                 "only {} of {} bytes of module {module} have been uploaded: upload the rest first",
-                here.bytes_here, here.bytes_total
+                here.local_bytes, here.bytes_total
             ),
         )),
         None => Err(refused(
@@ -461,8 +463,8 @@ fn check_shapes(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safeguar
     };
     let moved = moves::planned(catalog, plan, safeguards);
     for table in &manifest.tables {
-        let is_kept = catalog.kept_table(&manifest.application, &table.name).is_some();
-        if !is_kept && !application.tables.contains_key(&table.name) {
+        let is_retained = catalog.retained_table(&manifest.application, &table.name).is_some();
+        if !is_retained && !application.tables.contains_key(&table.name) {
             continue;
         }
         // The target of a move is a new table, whose rows are written in this version's shape.

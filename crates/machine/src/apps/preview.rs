@@ -78,8 +78,8 @@ pub fn preview(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safeguard
         contradictions,
     ));
     let before = active_manifest(catalog, plan);
-    if let Some(why) = &safeguards.allow_breaking {
-        report_breaking(catalog, plan, safeguards, why, &mut checks);
+    if let Some(reason) = &safeguards.allow_breaking {
+        report_breaking(catalog, plan, safeguards, reason, &mut checks);
     }
     if let Some(before) = before {
         warn(before, plan, safeguards, &mut checks);
@@ -129,12 +129,12 @@ fn warning(name: &'static str, what: String) -> Check {
     }
 }
 
-/// Adds a warning for each breaking change that the plan allows. `why` is the operator's reason.
+/// Adds a warning for each breaking change that the plan allows. `reason` is the operator's reason.
 fn report_breaking(
     catalog: &Catalog,
     plan: &PlanApplication,
     safeguards: &Safeguards,
-    why: &str,
+    reason: &str,
     checks: &mut Vec<Check>,
 ) {
     let dropped = dropped_commands(catalog, plan, safeguards);
@@ -174,7 +174,7 @@ fn report_breaking(
         });
     }
     let warnings = broken.into_iter();
-    checks.extend(warnings.map(|what| warning("breaking", format!("{what} (allowed: {why})"))));
+    checks.extend(warnings.map(|what| warning("breaking", format!("{what} (allowed: {reason})"))));
 }
 
 /// Adds warnings for effects that are allowed but easy to overlook.
@@ -241,11 +241,11 @@ fn report_dropped_tables(catalog: &Catalog, plan: &PlanApplication, safeguards: 
 fn report_redeclared_tables(catalog: &Catalog, after: &Manifest, checks: &mut Vec<Check>) {
     let name = &after.application;
     let now = catalog.applications.get(name).map(|application| &application.tables);
-    let to_come = after.tables.iter().map(|table| &table.name);
-    let unnamed = to_come.filter(|table| now.is_some_and(|now| !now.contains_key(*table)));
+    let remaining = after.tables.iter().map(|table| &table.name);
+    let unnamed = remaining.filter(|table| now.is_some_and(|now| !now.contains_key(*table)));
     checks.extend(unnamed.filter_map(|table| {
         let last = catalog.last_with_table(name, table)?;
-        let what = match catalog.kept_table(name, table) {
+        let what = match catalog.retained_table(name, table) {
             Some(_) => format!(
                 "table {table} still contains the rows that version {last} wrote. To start with an empty table, first \
                  run `seachange app purge {name} --table {table} --permanent`"
@@ -402,12 +402,12 @@ fn steps(
         before.version
     );
     steps.push(step("switch", what, &undo));
-    if let Some(kept) = describe_safeguards(before, plan, safeguards) {
+    if let Some(retained) = describe_safeguards(before, plan, safeguards) {
         let undo = match safeguards.confirm_within_ms {
             Some(_) => "confirm the change to cancel the deadline, or finalize it to make it permanent",
             None => "finalize the change to make it permanent",
         };
-        steps.push(step("keep", kept, undo));
+        steps.push(step("keep", retained, undo));
     }
     steps.push(step(
         "finalize",
@@ -473,7 +473,7 @@ fn describe_backfill(catalog: &Catalog, plan: &PlanApplication, safeguards: &Saf
     let application = catalog.applications.get(name)?;
     let is_new = |index: &&TableIndex| {
         let rows_of = application.tables.get(&index.table).copied();
-        let rows_of = rows_of.or_else(|| catalog.kept_table(name, &index.table));
+        let rows_of = rows_of.or_else(|| catalog.retained_table(name, &index.table));
         let shape = plan.manifest.table(&index.table).map(|table| table.shape);
         let existing = |table, shape| catalog.indexes.get(name)?.find(index, table, shape);
         rows_of

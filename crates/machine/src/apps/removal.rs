@@ -159,7 +159,7 @@ impl Machine {
         catalog.contracts.remove(name);
         catalog.retired.remove(name);
         catalog.archived.remove(name);
-        catalog.kept_tables.remove(name);
+        catalog.retained_tables.remove(name);
         catalog.indexes.remove(name);
         catalog.moves.remove(name);
         catalog.feeds.remove(name);
@@ -182,11 +182,11 @@ fn transform_needed(catalog: &Catalog) -> Option<String> {
     };
     let application = catalog.applications.get(name);
     let has_answered = |(version, _): &(Version, String)| application.is_some_and(|it| it.was_ever_active(*version));
-    let to_come = catalog
+    let remaining = catalog
         .running_change(name)
         .filter(|_| !programs.iter().any(has_answered));
     let purge = format!("seachange app purge {name} --permanent");
-    let remedy = match (to_come, catalog.removed.get(name)) {
+    let remedy = match (remaining, catalog.removed.get(name)) {
         (Some((change, ..)), _) => format!("change {change} would install them: abort it first"),
         (None, Some(removed)) => format!(
             "{name} was removed by entry {}, but its programs are retained with its events until it is purged: {purge}",

@@ -37,7 +37,7 @@ pub fn report(catalog: &Catalog, id: ChangeId, now: TimeMs) -> Report {
         blockers.extend(moves.chain(indexes::blockers(catalog, id)).map(|what| Blocker {
             node: None,
             since,
-            what,
+            kind: what,
         }));
     }
     // A rehearsal cannot start before every voter is ready, so its blockers are reported only when there are no others.
@@ -49,7 +49,7 @@ pub fn report(catalog: &Catalog, id: ChangeId, now: TimeMs) -> Report {
         blockers.extend(rehearsal.chain(data).map(|(node, what)| Blocker {
             node,
             since: since.unwrap_or(now),
-            what,
+            kind: what,
         }));
     }
     let due = blockers.is_empty().then_some(Step::Switch);
@@ -64,7 +64,7 @@ fn blockers(catalog: &Catalog, id: ChangeId, change: &Change, upgrade: &Upgrade,
         blockers.push(Blocker {
             node,
             since: planned,
-            what,
+            kind: what,
         })
     };
     if catalog.voters.is_empty() {
@@ -75,7 +75,7 @@ fn blockers(catalog: &Catalog, id: ChangeId, change: &Change, upgrade: &Upgrade,
         let (node, version) = (catalog.named(*voter), upgrade.to);
         let what = match change.readiness.get(voter) {
             Some(Readiness::Ready { .. }) => continue,
-            Some(Readiness::Failed { reason }) => BlockerKind::Mending {
+            Some(Readiness::Failed { reason }) => BlockerKind::NodeFailure {
                 node,
                 version,
                 reason: reason.clone(),
@@ -93,7 +93,7 @@ fn blockers(catalog: &Catalog, id: ChangeId, change: &Change, upgrade: &Upgrade,
         blockers.push(Blocker {
             node: None,
             since: planned,
-            what: BlockerKind::SameModule,
+            kind: BlockerKind::SameModule,
         });
     }
     blockers

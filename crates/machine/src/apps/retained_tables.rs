@@ -28,20 +28,20 @@ record!(PurgeTable { application, table });
 impl Catalog {
     /// Returns the application's retained tables, which hold rows of earlier versions and are not declared by the
     /// active one.
-    pub fn kept_tables(&self, application: &str) -> impl Iterator<Item = (&str, TableId)> {
-        let kept = self.kept_tables.get(application).into_iter().flatten();
-        kept.map(|(name, id)| (name.as_str(), *id))
+    pub fn retained_tables(&self, application: &str) -> impl Iterator<Item = (&str, TableId)> {
+        let retained = self.retained_tables.get(application).into_iter().flatten();
+        retained.map(|(name, id)| (name.as_str(), *id))
     }
 
     /// Returns the id of a retained table.
     #[must_use]
-    pub fn kept_table(&self, application: &str, table: &str) -> Option<TableId> {
-        self.kept_tables.get(application)?.get(table).copied()
+    pub fn retained_table(&self, application: &str, table: &str) -> Option<TableId> {
+        self.retained_tables.get(application)?.get(table).copied()
     }
 
     /// If `read` needs a retained table, returns a copy of the catalog in which the active version declares that table.
-    pub(crate) fn with_kept_table(&self, read: &Read) -> Option<Catalog> {
-        let Read::QueryWithKeptTable {
+    pub(crate) fn with_retained_table(&self, read: &Read) -> Option<Catalog> {
+        let Read::QueryWithRetainedTable {
             application,
             table,
             shape,
@@ -50,7 +50,7 @@ impl Catalog {
         else {
             return None;
         };
-        let id = self.kept_table(application, table)?;
+        let id = self.retained_table(application, table)?;
         let mut catalog = self.clone();
         let application = catalog.applications.get_mut(application)?;
         application.tables.insert(table.clone(), id);
@@ -86,11 +86,11 @@ impl Catalog {
             .get(application)
             .map(|application| &application.tables);
         let is_named = |name: &String| now.is_some_and(|now| now.contains_key(name));
-        let mut kept = self.kept_tables.remove(application).unwrap_or_default();
-        kept.extend(before.iter().map(|(name, id)| (name.clone(), *id)));
-        kept.retain(|name, _| !is_named(name));
-        if !kept.is_empty() {
-            self.kept_tables.insert(application.to_owned(), kept);
+        let mut retained = self.retained_tables.remove(application).unwrap_or_default();
+        retained.extend(before.iter().map(|(name, id)| (name.clone(), *id)));
+        retained.retain(|name, _| !is_named(name));
+        if !retained.is_empty() {
+            self.retained_tables.insert(application.to_owned(), retained);
         }
     }
 
@@ -98,22 +98,22 @@ impl Catalog {
     ///
     /// At level 1, several tables could use the same name in succession. The latest table gets the name. Each earlier
     /// one is retained as `NAME-ID`, and a version that declares that name gets its rows.
-    pub(crate) fn find_kept_tables(&mut self) {
+    pub(crate) fn find_retained_tables(&mut self) {
         let names: Vec<String> = self.applications.keys().cloned().collect();
         for name in names {
-            let mut kept = TableIds::new();
+            let mut retained = TableIds::new();
             for (id, table) in self.tables_left(&name).into_iter().rev() {
                 let now = &self.applications[&name].tables;
-                let is_taken = now.contains_key(&table) || kept.contains_key(&table);
+                let is_taken = now.contains_key(&table) || retained.contains_key(&table);
                 let found_as = if is_taken {
                     format!("{table}{}", id_suffix(id))
                 } else {
                     table
                 };
-                kept.insert(found_as, id);
+                retained.insert(found_as, id);
             }
-            if !kept.is_empty() {
-                self.kept_tables.insert(name, kept);
+            if !retained.is_empty() {
+                self.retained_tables.insert(name, retained);
             }
         }
     }
@@ -151,7 +151,7 @@ impl Catalog {
             return None;
         }
         let in_use = || self.applications.get(application)?.tables.get(table).copied();
-        let id = self.kept_table(application, table).or_else(in_use)?;
+        let id = self.retained_table(application, table).or_else(in_use)?;
         table.strip_suffix(&id_suffix(id))
     }
 }
@@ -170,18 +170,18 @@ impl Machine {
         world: &mut World<'_>,
     ) -> Result<Decision, Stop> {
         let PurgeTable { application, table } = purge;
-        let Some(id) = self.catalog.kept_table(application, table) else {
-            return Ok(refused("table_not_kept", not_kept(&self.catalog, purge)));
+        let Some(id) = self.catalog.retained_table(application, table) else {
+            return Ok(refused("table_not_kept", not_retained(&self.catalog, purge)));
         };
         if let Some((id, running, upgrade)) = self.catalog.running_change(application) {
             return Ok(change::change_running(id, running, upgrade));
         }
         if self.delete_rows(id, limits::PURGE_ROWS_MAX, world)? < limits::PURGE_ROWS_MAX {
             let catalog = self.catalog_mut();
-            if let Some(kept) = catalog.kept_tables.get_mut(application) {
-                kept.remove(table);
+            if let Some(retained) = catalog.retained_tables.get_mut(application) {
+                retained.remove(table);
             }
-            catalog.kept_tables.retain(|_, kept| !kept.is_empty());
+            catalog.retained_tables.retain(|_, retained| !retained.is_empty());
             // A later table with the same name is a different table, so the feed must not continue.
             self.close_feed(application, table);
         }
@@ -190,10 +190,10 @@ impl Machine {
 }
 
 /// Returns the message that explains why a table cannot be purged.
-fn not_kept(catalog: &Catalog, purge: &PurgeTable) -> String {
+fn not_retained(catalog: &Catalog, purge: &PurgeTable) -> String {
     let PurgeTable { application, table } = purge;
     let active = catalog.active_version(application).map(|version| &version.manifest);
-    let others: Vec<&str> = catalog.kept_tables(application).map(|(name, _)| name).collect();
+    let others: Vec<&str> = catalog.retained_tables(application).map(|(name, _)| name).collect();
     match active {
         Some(manifest) if manifest.table(table).is_some() => format!(
             "version {} of {application} uses table {table}: a table can be purged only if the active version does \

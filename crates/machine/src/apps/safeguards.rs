@@ -92,9 +92,9 @@ impl Codec for Safeguards {
             put_varint(3, out);
             put_varint(*max, out);
         }
-        if let Some(why) = allow_breaking {
+        if let Some(reason) = allow_breaking {
             put_varint(4, out);
-            why.encode(out);
+            reason.encode(out);
         }
         if let Some(plan) = rehearse {
             put_varint(5, out);
@@ -239,9 +239,9 @@ pub struct AutomaticRevert {
     pub index: Index,
     /// The zero-based position of the first command in that entry that the old version ran again. It is 0 if the
     /// confirmation deadline passed.
-    pub place: u64,
+    pub position: u64,
 }
-record!(AutomaticRevert { index, place });
+record!(AutomaticRevert { index, position });
 
 /// The cause of an automatic revert. Like replies, the application's messages in it are identical on every node.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -410,15 +410,18 @@ mod tests {
         ];
         let before = SafeguardState::default();
         for cause in causes {
-            let mut guarded = SafeguardState {
+            let mut safeguard_state = SafeguardState {
                 cause: Some(cause),
                 ..SafeguardState::default()
             };
-            assert_eq!(guarded.to_bytes(), before.to_bytes());
-            assert_eq!(guarded.to_bytes(), [0; 4]);
-            guarded.safeguards.thorough = true;
-            assert!(guarded.to_bytes().len() < limits::CAUSE_BYTES_MAX + 100);
-            assert_eq!(SafeguardState::from_bytes(&guarded.to_bytes()), Ok(guarded));
+            assert_eq!(safeguard_state.to_bytes(), before.to_bytes());
+            assert_eq!(safeguard_state.to_bytes(), [0; 4]);
+            safeguard_state.safeguards.thorough = true;
+            assert!(safeguard_state.to_bytes().len() < limits::CAUSE_BYTES_MAX + 100);
+            assert_eq!(
+                SafeguardState::from_bytes(&safeguard_state.to_bytes()),
+                Ok(safeguard_state)
+            );
         }
         assert!(matches!(
             RevertCause::from_bytes(&[4]),

@@ -42,7 +42,7 @@ fn switch(catalog: &mut Catalog, index: Index, time: TimeMs, id: ChangeId) -> Re
     if let Some(blocker) = blockers.first() {
         return Err(refused(
             "change_blocked",
-            format!("change {id} cannot switch: {}", blocker.what),
+            format!("change {id} cannot switch: {}", blocker.kind),
         ));
     }
     let missing = || {
@@ -73,9 +73,9 @@ fn switch(catalog: &mut Catalog, index: Index, time: TimeMs, id: ChangeId) -> Re
     application.reversible = (!ends_here).then_some(id);
     catalog.removed.remove(name);
     gc::unretire(catalog, name, *to);
-    if let Some(guarded) = catalog.guarded.get_mut(&id).filter(|_| !ends_here) {
-        let within = guarded.safeguards.confirm_within_ms;
-        guarded.deadline = within.map(|within| TimeMs(time.0.saturating_add(within)));
+    if let Some(safeguard_state) = catalog.safeguard_states.get_mut(&id).filter(|_| !ends_here) {
+        let within = safeguard_state.safeguards.confirm_within_ms;
+        safeguard_state.deadline = within.map(|within| TimeMs(time.0.saturating_add(within)));
     }
     rehearsal::end_rehearsal(catalog, id);
     catalog.absent.remove(&id);
@@ -104,10 +104,10 @@ pub(super) fn activate(
     let application = catalog.applications.get_mut(name)?;
     let manifest = &application.versions.get(&to)?.manifest;
     let before = std::mem::take(&mut application.tables);
-    let kept = catalog.kept_tables.get(name);
+    let retained = catalog.retained_tables.get(name);
     for table in &manifest.tables {
         let moved = moved.iter().find(|(name, _)| *name == table.name).map(|(_, id)| *id);
-        let known = before.get(&table.name).or_else(|| kept?.get(&table.name)).copied();
+        let known = before.get(&table.name).or_else(|| retained?.get(&table.name)).copied();
         let known = moved.or(known);
         let table_id = known.unwrap_or(catalog.table_next);
         if known.is_none() {
@@ -179,7 +179,7 @@ pub(super) fn finalize(catalog: &mut Catalog, time: TimeMs, id: ChangeId) -> Res
 fn revert(catalog: &mut Catalog, index: Index, time: TimeMs, id: ChangeId) -> Result<ChangeEventKind, Decision> {
     if let Some(problem) = partial::describe(catalog, id) {
         let text = format!("warning: the revert restores partial documents: {problem}");
-        catalog.record_event(id, (index, time), ChangeEventKind::Told { text });
+        catalog.record_event(id, (index, time), ChangeEventKind::Text { text });
     }
     lifecycle::end(catalog, id, Stage::Reverted);
     let Upgrade {
@@ -249,23 +249,23 @@ pub(crate) fn revert_on_trigger(
 ) {
     // A version that is activated at an entry runs from the next one. If the old version runs this whole entry, it was
     // therefore activated at the previous entry.
-    let took_over = match at.place {
+    let took_over = match at.position {
         0 => Index(at.index.0.saturating_sub(1)),
         _ => at.index,
     };
     let Ok(ChangeEventKind::Reverted { to, from_index }) = revert(catalog, took_over, time, id) else {
         return;
     };
-    let what = ChangeEventKind::TakenBack {
+    let what = ChangeEventKind::AutomaticallyReverted {
         trigger,
         cause: cause.clone(),
         to,
         from_index,
-        place: at.place,
+        position: at.position,
     };
     catalog.record_event(id, (at.index, time), what);
-    if let Some(guarded) = catalog.guarded.get_mut(&id) {
-        guarded.reverted = Some(at);
-        guarded.cause = cause;
+    if let Some(safeguard_state) = catalog.safeguard_states.get_mut(&id) {
+        safeguard_state.reverted = Some(at);
+        safeguard_state.cause = cause;
     }
 }

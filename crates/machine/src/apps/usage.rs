@@ -89,8 +89,8 @@ impl UsageStore {
             .get(self.at)
             .is_some_and(|last| last.is(application, command, version));
         if !found {
-            let place = self.recent.iter().position(|one| one.is(application, command, version));
-            self.at = place.unwrap_or_else(|| {
+            let position = self.recent.iter().position(|one| one.is(application, command, version));
+            self.at = position.unwrap_or_else(|| {
                 if self.recent.len() == RECENT {
                     self.flush_recent();
                 }
@@ -116,7 +116,7 @@ impl UsageStore {
             let key = one.key();
             self.dirty.insert(key.clone());
             match self.totals.get_mut(&key) {
-                Some(kept) => add(kept, &one),
+                Some(retained) => add(retained, &one),
                 None => drop(self.totals.insert(key, one)),
             }
         }
@@ -129,7 +129,7 @@ impl UsageStore {
         all.retain(|_, one| one.application == application);
         for one in self.recent.iter().filter(|one| one.application == application) {
             match all.get_mut(&one.key()) {
-                Some(kept) => add(kept, one),
+                Some(retained) => add(retained, one),
                 None => drop(all.insert(one.key(), one.clone())),
             }
         }
@@ -165,16 +165,16 @@ impl UsageStore {
     }
 }
 
-fn add(kept: &mut Usage, more: &Usage) {
-    kept.count = kept.count.saturating_add(more.count);
-    kept.last = kept.last.max(more.last);
+fn add(retained: &mut Usage, more: &Usage) {
+    retained.count = retained.count.saturating_add(more.count);
+    retained.last = retained.last.max(more.last);
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn shown(usage: &UsageStore, application: &str) -> Vec<String> {
+    fn describe(usage: &UsageStore, application: &str) -> Vec<String> {
         let all = usage.of(application).into_iter();
         all.map(|one| format!("{}@{} {} last {}", one.command, one.version, one.count, one.last.0))
             .collect()
@@ -190,22 +190,22 @@ mod tests {
         }
         usage.count("notes", "drop", 1, TimeMs(5));
         usage.count("note", "put", 1, TimeMs(6));
-        assert_eq!(shown(&usage, "note"), ["put@1 1 last 6"]);
-        let all = shown(&usage, "notes");
+        assert_eq!(describe(&usage, "note"), ["put@1 1 last 6"]);
+        let all = describe(&usage, "notes");
         assert_eq!(all.len(), RECENT + 4);
         assert_eq!(all[0], "drop@1 1 last 5");
         assert!(all.contains(&"put@7 3 last 207".to_owned()), "{all:?}");
         // Saving does not change the reported counts, and returns each dirty row only once.
         assert_eq!(usage.take_dirty().len(), RECENT + 5);
-        assert_eq!(shown(&usage, "notes"), all);
+        assert_eq!(describe(&usage, "notes"), all);
         assert!(usage.take_dirty().is_empty());
         usage.count("notes", "put", 7, TimeMs(900));
-        assert!(shown(&usage, "notes").contains(&"put@7 4 last 900".to_owned()));
+        assert!(describe(&usage, "notes").contains(&"put@7 4 last 900".to_owned()));
         assert_eq!(usage.take_dirty().len(), 1);
         usage.forget("notes");
-        assert!(shown(&usage, "notes").is_empty());
+        assert!(describe(&usage, "notes").is_empty());
         let gone = usage.take_dirty();
         assert!(gone.len() == RECENT + 4 && gone.iter().all(|(_, row)| row.is_none()));
-        assert_eq!(shown(&usage, "note").len(), 1);
+        assert_eq!(describe(&usage, "note").len(), 1);
     }
 }

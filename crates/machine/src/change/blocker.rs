@@ -17,7 +17,7 @@ pub struct Blocker {
     /// The log time since which the change has been waiting.
     pub since: TimeMs,
     /// The kind of blocker, with its details.
-    pub what: BlockerKind,
+    pub kind: BlockerKind,
 }
 
 /// The conditions that can block a change.
@@ -26,7 +26,7 @@ pub enum BlockerKind {
     /// The cluster has no voters yet.
     Voters,
     /// A node cannot run the version, and must be fixed.
-    Mending {
+    NodeFailure {
         node: NamedNode,
         version: Version,
         /// The reason that the node reported.
@@ -78,17 +78,17 @@ pub enum BlockerKind {
     /// An index is still being backfilled, or has rows that it cannot accept.
     Index {
         /// The backfill's progress.
-        ahead: PendingIndex,
+        pending: PendingIndex,
     },
     /// A move has not finished, or has rows that it cannot move.
     Moved {
         /// The move's progress.
-        ahead: PendingMove,
+        pending: PendingMove,
     },
     /// A table has not received all rows from the source cluster.
     Arrival {
         /// The copy's progress.
-        ahead: PendingImport,
+        pending: PendingImport,
     },
     /// The source cluster of a takeover has not handed over.
     OtherCluster {
@@ -123,7 +123,7 @@ impl BlockerKind {
     pub fn code(&self) -> &'static str {
         match self {
             BlockerKind::Voters => "voters",
-            BlockerKind::Mending { .. } => "mending",
+            BlockerKind::NodeFailure { .. } => "mending",
             BlockerKind::Report { .. } => "report",
             BlockerKind::SameModule => "same_module",
             BlockerKind::Determinism { .. } => "determinism",
@@ -132,11 +132,11 @@ impl BlockerKind {
             BlockerKind::RowsToBegin => "rows_to_begin",
             BlockerKind::Rows { .. } => "rows",
             BlockerKind::ApprovalOfRows { .. } => "approval_of_rows",
-            BlockerKind::Index { ahead } if ahead.has_violations() => "unfit_rows",
+            BlockerKind::Index { pending: ahead } if ahead.has_violations() => "unfit_rows",
             BlockerKind::Index { .. } => "filled_index",
-            BlockerKind::Moved { ahead } if ahead.has_violations() => "unfit_rows",
+            BlockerKind::Moved { pending: ahead } if ahead.has_violations() => "unfit_rows",
             BlockerKind::Moved { .. } => "moved_rows",
-            BlockerKind::Arrival { ahead } if ahead.stuck.is_some() => "unfit_rows",
+            BlockerKind::Arrival { pending: ahead } if ahead.stuck.is_some() => "unfit_rows",
             BlockerKind::Arrival { .. } => "arriving_rows",
             BlockerKind::OtherCluster { .. } => "other_cluster",
             BlockerKind::Secured { .. } => "secured",
@@ -148,7 +148,7 @@ impl BlockerKind {
     }
 }
 
-fn seen(commands: Option<(u64, u64)>, seconds: Option<(u64, u64)>) -> String {
+fn describe_progress(commands: Option<(u64, u64)>, seconds: Option<(u64, u64)>) -> String {
     let commands = commands.map(|(seen, whole)| format!("{seen} of {whole} commands"));
     let seconds = seconds.map(|(lasted, whole)| format!("{lasted} of {whole} s"));
     let parts: Vec<String> = commands.into_iter().chain(seconds).collect();
@@ -202,7 +202,7 @@ impl fmt::Display for BlockerKind {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             BlockerKind::Voters => formatter.write_str("the cluster has no voters yet"),
-            BlockerKind::Mending { node, version, reason } => write!(
+            BlockerKind::NodeFailure { node, version, reason } => write!(
                 formatter,
                 "{node} cannot run version {version}: {reason}; fix that node, or abort the change"
             ),
@@ -234,7 +234,11 @@ impl fmt::Display for BlockerKind {
                 seconds,
                 nodes,
             } => {
-                write!(formatter, "rehearsed so far: {}, ", seen(*commands, *seconds))?;
+                write!(
+                    formatter,
+                    "rehearsed so far: {}, ",
+                    describe_progress(*commands, *seconds)
+                )?;
                 formatter.write_str(&rehearsed_on(nodes))
             }
             BlockerKind::CaughtUp { node } => write!(
@@ -252,9 +256,9 @@ impl fmt::Display for BlockerKind {
                  `seachange change approve {change}`",
                 translate(&tally.to_string())
             ),
-            BlockerKind::Index { ahead } => ahead.fmt(formatter),
-            BlockerKind::Moved { ahead } => ahead.fmt(formatter),
-            BlockerKind::Arrival { ahead } => ahead.fmt(formatter),
+            BlockerKind::Index { pending: ahead } => ahead.fmt(formatter),
+            BlockerKind::Moved { pending: ahead } => ahead.fmt(formatter),
+            BlockerKind::Arrival { pending: ahead } => ahead.fmt(formatter),
             BlockerKind::OtherCluster { cluster, is_fenced } => handing_over(formatter, *cluster, *is_fenced),
             BlockerKind::Secured { node, reason } => unsecured(formatter, node, reason),
             BlockerKind::Release { node } => write!(

@@ -19,14 +19,14 @@ pub struct ChangeEvent {
     /// The log time of that entry.
     pub time: TimeMs,
     /// The kind of event, with its details.
-    pub what: ChangeEventKind,
+    pub kind: ChangeEventKind,
     /// The reason that the requester gave, or an empty string.
     pub reason: String,
 }
 record!(ChangeEvent {
     index,
     time,
-    what,
+    kind,
     reason
 });
 
@@ -34,7 +34,7 @@ impl ChangeEvent {
     /// Returns the description for display.
     #[must_use]
     pub fn message(&self) -> String {
-        let what = translate(&self.what.to_string());
+        let what = translate(&self.kind.to_string());
         match self.reason.as_str() {
             "" => what,
             reason => format!("{what} ({reason})"),
@@ -44,7 +44,7 @@ impl ChangeEvent {
 
 impl fmt::Display for ChangeEvent {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.what.fmt(formatter)?;
+        self.kind.fmt(formatter)?;
         match self.reason.as_str() {
             "" => Ok(()),
             reason => write!(formatter, " ({reason})"),
@@ -56,7 +56,7 @@ impl fmt::Display for ChangeEvent {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ChangeEventKind {
     /// An event that is stored only as text, as all events are at level 1.
-    Told {
+    Text {
         /// The human-readable description.
         text: String,
     },
@@ -92,7 +92,7 @@ pub enum ChangeEventKind {
     /// A voter that is not ready has joined.
     VoterJoined,
     /// The change proceeds without unreachable nodes.
-    GoesOnWithout {
+    ProceededWithout {
         /// The excluded nodes.
         nodes: Vec<NamedNode>,
     },
@@ -148,7 +148,7 @@ pub enum ChangeEventKind {
         from_index: Index,
     },
     /// The change was reverted automatically.
-    TakenBack {
+    AutomaticallyReverted {
         /// The safeguard that was triggered.
         trigger: Trigger,
         /// The detailed cause, if the plan records it.
@@ -159,7 +159,7 @@ pub enum ChangeEventKind {
         from_index: Index,
         /// The position of the first command in the current entry that the restored version ran. It is 0 if that
         /// version ran the whole entry.
-        place: u64,
+        position: u64,
     },
     /// The change was aborted before its switch.
     Aborted,
@@ -204,7 +204,7 @@ pub enum ChangeEventKind {
         /// The source cluster.
         cluster: ClusterId,
         /// The data that the takeover excludes.
-        left_behind: Vec<String>,
+        excluded: Vec<String>,
     },
     /// The source cluster was fenced.
     OtherFenced {
@@ -219,7 +219,7 @@ pub enum ChangeEventKind {
         forced: bool,
     },
     /// An operator aborted the takeover. This has no effect if the source cluster has already handed over.
-    TakeoverGivenUp,
+    TakeoverAbandoned,
     /// The takeover failed, and the source cluster continues to serve.
     TakeoverFailed { reason: String },
     /// The takeover was finalized, so writes are no longer replicated back.
@@ -235,7 +235,7 @@ pub enum ChangeEventKind {
     /// A change of connection security was planned.
     SecurityPlanned {
         /// A human-readable description of the connections that nodes will accept.
-        what: String,
+        description: String,
     },
     /// A node is no longer ready, because a client or peer has appeared that could not connect under the planned
     /// settings.
@@ -253,13 +253,13 @@ pub enum ChangeEventKind {
     SecurityFinalized,
 }
 variants!(ChangeEventKind {
-    1 Told { text },
+    1 Text { text },
     2 Planned { application, from, to, breaks, allowed },
     3 NodeReady { node, instrumented },
     4 NodeFailed { node, reason },
     5 EveryVoterReady { others },
     6 VoterJoined {},
-    7 GoesOnWithout { nodes },
+    7 ProceededWithout { nodes },
     8 RehearsedUnlike { window },
     9 CameOutOtherwise { sample },
     10 Rehearsed { tally },
@@ -269,7 +269,7 @@ variants!(ChangeEventKind {
     14 Confirmed {},
     15 Finalized { to },
     16 Reverted { to, from_index },
-    17 TakenBack { trigger, cause, to, from_index, place },
+    17 AutomaticallyReverted { trigger, cause, to, from_index, position },
     18 Aborted {},
     19 LevelRaised { level, from_index, without },
     20 MembersPlanned { added, removed },
@@ -278,14 +278,14 @@ variants!(ChangeEventKind {
     23 MigrationPlanned { application, cluster },
     24 MigrationComplete { rows, follows },
     25 MigrationStopped {},
-    26 TakeoverPlanned { cluster, left_behind },
+    26 TakeoverPlanned { cluster, excluded },
     27 OtherFenced { fence },
     28 TakenOver { from_index, forced },
-    29 TakeoverGivenUp {},
+    29 TakeoverAbandoned {},
     30 TakeoverFailed { reason },
     31 TakeoverFinalized { cluster },
     32 TakeoverReverted { cluster },
-    33 SecurityPlanned { what },
+    33 SecurityPlanned { description },
     34 SecurityWaits {},
     35 SecuritySwitched { tls_only, finalized },
     36 SecurityReverted {},
@@ -347,13 +347,13 @@ impl ChangeEventKind {
     #[must_use]
     pub fn code(&self) -> &'static str {
         match self {
-            ChangeEventKind::Told { .. } => "told",
+            ChangeEventKind::Text { .. } => "told",
             ChangeEventKind::Planned { .. } => "planned",
             ChangeEventKind::NodeReady { .. } => "node_ready",
             ChangeEventKind::NodeFailed { .. } => "node_failed",
             ChangeEventKind::EveryVoterReady { .. } => "every_voter_ready",
             ChangeEventKind::VoterJoined => "voter_joined",
-            ChangeEventKind::GoesOnWithout { .. } => "goes_on_without",
+            ChangeEventKind::ProceededWithout { .. } => "goes_on_without",
             ChangeEventKind::RehearsedUnlike { .. } => "rehearsed_unlike",
             ChangeEventKind::CameOutOtherwise { .. } => "came_out_otherwise",
             ChangeEventKind::Rehearsed { .. } => "rehearsed",
@@ -363,7 +363,7 @@ impl ChangeEventKind {
             ChangeEventKind::Confirmed => "confirmed",
             ChangeEventKind::Finalized { .. } => "finalized",
             ChangeEventKind::Reverted { .. } => "reverted",
-            ChangeEventKind::TakenBack { .. } => "taken_back",
+            ChangeEventKind::AutomaticallyReverted { .. } => "taken_back",
             ChangeEventKind::Aborted => "aborted",
             ChangeEventKind::LevelRaised { .. } => "level_raised",
             ChangeEventKind::MembersPlanned { .. } => "members_planned",
@@ -375,7 +375,7 @@ impl ChangeEventKind {
             ChangeEventKind::TakeoverPlanned { .. } => "takeover_planned",
             ChangeEventKind::OtherFenced { .. } => "other_fenced",
             ChangeEventKind::TakenOver { .. } => "taken_over",
-            ChangeEventKind::TakeoverGivenUp => "takeover_given_up",
+            ChangeEventKind::TakeoverAbandoned => "takeover_given_up",
             ChangeEventKind::TakeoverFailed { .. } => "takeover_failed",
             ChangeEventKind::TakeoverFinalized { .. } => "takeover_finalized",
             ChangeEventKind::TakeoverReverted { .. } => "takeover_reverted",
@@ -391,7 +391,7 @@ impl ChangeEventKind {
 impl fmt::Display for ChangeEventKind {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            ChangeEventKind::Told { text } => formatter.write_str(text),
+            ChangeEventKind::Text { text } => formatter.write_str(text),
             ChangeEventKind::Planned {
                 application,
                 from,
@@ -413,7 +413,7 @@ impl fmt::Display for ChangeEventKind {
             ChangeEventKind::EveryVoterReady { others: false } => formatter.write_str("every voter is ready"),
             ChangeEventKind::EveryVoterReady { others: true } => formatter.write_str("every other voter is ready"),
             ChangeEventKind::VoterJoined => formatter.write_str("a voter that is not ready has joined"),
-            ChangeEventKind::GoesOnWithout { nodes } => write!(
+            ChangeEventKind::ProceededWithout { nodes } => write!(
                 formatter,
                 "goes on without {}, which cannot be reached: it makes itself ready before it applies on",
                 join_names(nodes)
@@ -433,12 +433,12 @@ impl fmt::Display for ChangeEventKind {
             ChangeEventKind::Confirmed => formatter.write_str("confirmed: it stays switched; the way back stays open"),
             ChangeEventKind::Finalized { to } => write!(formatter, "finalized: version {to} is here to stay"),
             ChangeEventKind::Reverted { to, from_index } => write_reverted(formatter, *to, *from_index),
-            ChangeEventKind::TakenBack {
+            ChangeEventKind::AutomaticallyReverted {
                 trigger,
                 cause,
                 to,
                 from_index,
-                place,
+                position: place,
             } => {
                 write_trigger(formatter, trigger, cause.as_ref())?;
                 write_reverted(formatter, *to, *from_index)?;
@@ -466,12 +466,15 @@ fn between_clusters(formatter: &mut fmt::Formatter<'_>, what: &ChangeEventKind) 
         ChangeEventKind::MigrationPlanned { application, cluster } => arriving(formatter, application, *cluster),
         ChangeEventKind::MigrationComplete { rows, follows } => arrived(formatter, *rows, *follows),
         ChangeEventKind::MigrationStopped => formatter.write_str("stopped: what has come stays"),
-        ChangeEventKind::TakeoverPlanned { cluster, left_behind } => takes_over(formatter, *cluster, left_behind),
+        ChangeEventKind::TakeoverPlanned {
+            cluster,
+            excluded: left_behind,
+        } => takes_over(formatter, *cluster, left_behind),
         ChangeEventKind::OtherFenced { fence } => {
             write!(formatter, "the other cluster has stopped at its entry {fence}")
         }
         ChangeEventKind::TakenOver { from_index, forced } => taken_over(formatter, *from_index, *forced),
-        ChangeEventKind::TakeoverGivenUp => {
+        ChangeEventKind::TakeoverAbandoned => {
             formatter.write_str("given up, unless the other cluster has handed over already")
         }
         ChangeEventKind::TakeoverFailed { reason } => write!(formatter, "the other cluster serves on: {reason}"),
@@ -493,7 +496,7 @@ fn between_clusters(formatter: &mut fmt::Formatter<'_>, what: &ChangeEventKind) 
 fn write_security_event(formatter: &mut fmt::Formatter<'_>, what: &ChangeEventKind) -> fmt::Result {
     let back = |finalized| if finalized { "" } else { "; there is a way back" };
     match what {
-        ChangeEventKind::SecurityPlanned { what } => write!(formatter, "planned: nodes take {what}"),
+        ChangeEventKind::SecurityPlanned { description: what } => write!(formatter, "planned: nodes take {what}"),
         ChangeEventKind::SecurityWaits => formatter.write_str("somebody has come again who could not do with it"),
         ChangeEventKind::SecuritySwitched {
             tls_only: true,
@@ -518,7 +521,7 @@ fn write_difference(formatter: &mut fmt::Formatter<'_>, sample: Option<&Sample>)
         Some(sample) => write!(
             formatter,
             "rehearsal: command {} of entry {} comes out otherwise: {}",
-            sample.command, sample.index, sample.what
+            sample.command, sample.index, sample.description
         ),
         None => formatter.write_str("rehearsal: a command comes out otherwise"),
     }
@@ -585,16 +588,16 @@ fn arrived(formatter: &mut fmt::Formatter<'_>, rows: u64, follows: bool) -> fmt:
     }
 }
 
-fn takes_over(formatter: &mut fmt::Formatter<'_>, cluster: ClusterId, left_behind: &[String]) -> fmt::Result {
+fn takes_over(formatter: &mut fmt::Formatter<'_>, cluster: ClusterId, excluded: &[String]) -> fmt::Result {
     write!(
         formatter,
         "planned: the clients of cluster {:016x} come here",
         cluster.0
     )?;
-    if left_behind.is_empty() {
+    if excluded.is_empty() {
         Ok(())
     } else {
-        write!(formatter, ", without {}", left_behind.join(", "))
+        write!(formatter, ", without {}", excluded.join(", "))
     }
 }
 
@@ -613,12 +616,12 @@ fn write_trigger(formatter: &mut fmt::Formatter<'_>, trigger: &Trigger, cause: O
     }
 }
 
-fn within_entry(formatter: &mut fmt::Formatter<'_>, place: u64) -> fmt::Result {
-    match place {
+fn within_entry(formatter: &mut fmt::Formatter<'_>, position: u64) -> fmt::Result {
+    match position {
         0 => Ok(()),
-        place => write!(
+        position => write!(
             formatter,
-            ", and for what is left of this entry from command {place} on"
+            ", and for what is left of this entry from command {position} on"
         ),
     }
 }
@@ -674,7 +677,7 @@ impl Catalog {
         let event = ChangeEvent {
             index,
             time,
-            what,
+            kind: what,
             reason: reason.to_owned(),
         };
         if self.has(Feature::WordlessDigests) {
@@ -728,7 +731,7 @@ impl From<TextEvent> for ChangeEvent {
         ChangeEvent {
             index,
             time,
-            what: ChangeEventKind::Told { text },
+            kind: ChangeEventKind::Text { text },
             reason: String::new(),
         }
     }
@@ -774,19 +777,19 @@ mod tests {
         let (new, old, command, index) = (Version(2), Version(1), "put".to_owned(), Index(7));
         let sample = Sample {
             index,
-            place: 0,
+            position: 0,
             command: command.clone(),
-            what: "reply:put: 1 → 2".into(),
+            description: "reply:put: 1 → 2".into(),
         };
-        let taken_back = |trigger, cause, place| ChangeEventKind::TakenBack {
+        let reverted = |trigger, cause, place| ChangeEventKind::AutomaticallyReverted {
             trigger,
             cause,
             to: old,
             from_index: index,
-            place,
+            position: place,
         };
         vec![
-            ChangeEventKind::Told { text: "planned".into() },
+            ChangeEventKind::Text { text: "planned".into() },
             ChangeEventKind::Planned {
                 application: "notes".into(),
                 from: Some(old),
@@ -814,7 +817,7 @@ mod tests {
             },
             ChangeEventKind::EveryVoterReady { others: true },
             ChangeEventKind::VoterJoined,
-            ChangeEventKind::GoesOnWithout {
+            ChangeEventKind::ProceededWithout {
                 nodes: vec![node.clone()],
             },
             ChangeEventKind::RehearsedUnlike { window: index },
@@ -851,8 +854,8 @@ mod tests {
                 to: old,
                 from_index: index,
             },
-            taken_back(Trigger::Unconfirmed, Some(RevertCause::Unconfirmed(5_000)), 0),
-            taken_back(
+            reverted(Trigger::Unconfirmed, Some(RevertCause::Unconfirmed(5_000)), 0),
+            reverted(
                 Trigger::Failed {
                     new,
                     old,
@@ -862,7 +865,7 @@ mod tests {
                 Some(RevertCause::failed("put", Failure::new(FailureCode::Trapped, "out"))),
                 1,
             ),
-            taken_back(
+            reverted(
                 Trigger::Refused {
                     new,
                     old,
@@ -922,19 +925,19 @@ mod tests {
             ChangeEventKind::MigrationStopped,
             ChangeEventKind::TakeoverPlanned {
                 cluster,
-                left_behind: vec!["notes".into()],
+                excluded: vec!["notes".into()],
             },
             ChangeEventKind::OtherFenced { fence: from_index },
             ChangeEventKind::TakenOver {
                 from_index,
                 forced: true,
             },
-            ChangeEventKind::TakeoverGivenUp,
+            ChangeEventKind::TakeoverAbandoned,
             ChangeEventKind::TakeoverFailed { reason: "slow".into() },
             ChangeEventKind::TakeoverFinalized { cluster },
             ChangeEventKind::TakeoverReverted { cluster },
             ChangeEventKind::SecurityPlanned {
-                what: "TLS alone, the authority 0a too, no longer the authority 0b".into(),
+                description: "TLS alone, the authority 0a too, no longer the authority 0b".into(),
             },
             ChangeEventKind::SecurityWaits,
             secured(true, false),
@@ -972,18 +975,18 @@ mod tests {
         let mut codes = BTreeSet::new();
         for what in one_of_each() {
             codes.insert(what.code());
-            let (message, kept) = [&old, &new]
+            let (message, retained) = [&old, &new]
                 .map(|catalog| catalog.event((Index(9), TimeMs(5)), what.clone(), "so it was asked"))
                 .into();
-            assert_eq!(message.to_string(), kept.to_string());
+            assert_eq!(message.to_string(), retained.to_string());
             assert_eq!(
-                message.what,
-                ChangeEventKind::Told {
+                message.kind,
+                ChangeEventKind::Text {
                     text: message.to_string()
                 }
             );
-            assert_eq!(kept.what, what);
-            for (event, level) in [(message, Level(1)), (kept.clone(), Level(2))] {
+            assert_eq!(retained.kind, what);
+            for (event, level) in [(message, Level(1)), (retained.clone(), Level(2))] {
                 let mut bytes = Vec::new();
                 encode(std::slice::from_ref(&event), level, &mut bytes);
                 assert_eq!(decode(&mut Reader::new(&bytes), level), Ok(vec![event]));

@@ -95,7 +95,7 @@ pub(crate) fn take_step(catalog: &mut Catalog, index: Index, time: TimeMs, reque
     let result = match (request.step, stage) {
         // The Raft configuration has not started to change, for example because too few of the new voters are
         // reachable.
-        (Step::Abort, Stage::Switched) if members::has_not_begun(catalog, &change.subject) => {
+        (Step::Abort, Stage::Switched) if members::has_not_started(catalog, &change.subject) => {
             members::perform_step(catalog, index, request.change, request.step)
         }
         (Step::Approve, Stage::Switched) => {
@@ -134,7 +134,7 @@ pub(crate) fn take_step(catalog: &mut Catalog, index: Index, time: TimeMs, reque
 
 fn step_refused(request: &ChangeStep, change: &Change) -> Decision {
     // This text follows "which is STAGE:" in the message.
-    let why = match (request.step, change.stage) {
+    let reason = match (request.step, change.stage) {
         (_, Stage::Switched) if matches!(change.subject, Subject::Members(_)) => {
             "the voters are already being changed, which cannot be interrupted"
         }
@@ -158,7 +158,7 @@ fn step_refused(request: &ChangeStep, change: &Change) -> Decision {
     refused(
         "step_refused",
         format!(
-            "cannot {word} change {}, which is {}: {why}",
+            "cannot {word} change {}, which is {}: {reason}",
             request.change,
             change.stage.name()
         ),
@@ -166,7 +166,10 @@ fn step_refused(request: &ChangeStep, change: &Change) -> Decision {
 }
 
 pub(crate) fn confirm(catalog: &mut Catalog, id: ChangeId) -> Result<ChangeEventKind, Decision> {
-    let waiting = catalog.guarded.get_mut(&id).and_then(|guarded| guarded.deadline.take());
+    let waiting = catalog
+        .safeguard_states
+        .get_mut(&id)
+        .and_then(|safeguard_state| safeguard_state.deadline.take());
     match waiting {
         Some(_) => Ok(ChangeEventKind::Confirmed),
         None => Err(refused(
@@ -178,8 +181,11 @@ pub(crate) fn confirm(catalog: &mut Catalog, id: ChangeId) -> Result<ChangeEvent
 
 /// Returns the changes whose confirmation deadline has passed at `time`.
 pub(crate) fn overdue(catalog: &Catalog, time: TimeMs) -> Vec<ChangeId> {
-    let overdue = |guarded: &SafeguardState| guarded.deadline.is_some_and(|deadline| deadline <= time);
-    let ids = catalog.guarded.iter().filter(|(_, guarded)| overdue(guarded));
+    let overdue = |safeguard_state: &SafeguardState| safeguard_state.deadline.is_some_and(|deadline| deadline <= time);
+    let ids = catalog
+        .safeguard_states
+        .iter()
+        .filter(|(_, safeguard_state)| overdue(safeguard_state));
     ids.map(|(id, _)| *id).collect()
 }
 
@@ -199,8 +205,8 @@ pub fn report(catalog: &Catalog, id: ChangeId, now: TimeMs) -> Report {
 /// Sets a change's stage, and clears its deadline, rehearsal windows and excluded voters. The stage is final, except
 /// when a security change switches.
 pub(crate) fn end(catalog: &mut Catalog, id: ChangeId, stage: Stage) {
-    if let Some(guarded) = catalog.guarded.get_mut(&id) {
-        guarded.deadline = None;
+    if let Some(safeguard_state) = catalog.safeguard_states.get_mut(&id) {
+        safeguard_state.deadline = None;
     }
     apps::end_rehearsal(catalog, id);
     catalog.absent.remove(&id);
@@ -210,7 +216,7 @@ pub(crate) fn end(catalog: &mut Catalog, id: ChangeId, stage: Stage) {
 }
 
 fn forget_oldest(catalog: &mut Catalog) {
-    while catalog.changes.len() > limits::CHANGES_KEPT_MAX {
+    while catalog.changes.len() > limits::CHANGES_RETAINED_MAX {
         let Some(oldest) = catalog
             .changes
             .iter()
@@ -220,7 +226,7 @@ fn forget_oldest(catalog: &mut Catalog) {
             return;
         };
         catalog.changes.remove(&oldest);
-        catalog.guarded.remove(&oldest);
+        catalog.safeguard_states.remove(&oldest);
         catalog.rehearsals.remove(&oldest);
     }
 }

@@ -13,10 +13,13 @@ pub(crate) use crate::apps::rehearsal::{open_window, record_findings};
 pub use crate::apps::verification::next_verification;
 pub(crate) use crate::apps::verification::{assign, record_verification};
 pub use crate::apps::{Check, Preview, PreviewStep, Report, Verdict, dropped, next_without, preview, tables_dropped};
-pub(crate) use crate::apps::{change_running, force, go_on_without, plan_application, plan_guarded, revert_on_trigger};
+pub(crate) use crate::apps::{
+    change_running, force, go_on_without, plan_application, plan_with_safeguards, revert_on_trigger,
+};
 pub use crate::members::{
-    Caution, FaultTolerance, FaultTolerancePhase, MemberAttributes, MemberCatalog, MemberNote, MembershipOptions,
-    Newcomer, NoteMember, PlanMembers, Recover, Recovered, Roster, UNNAMED, Way, When, check_members, may_fail,
+    Caution, FaultTolerance, FaultTolerancePhase, MemberAttributes, MemberCatalog, MemberUpdate, MembershipOptions,
+    Newcomer, PlanDirection, PlanMembers, Recover, Recovered, Roster, UNNAMED, UpdateMember, When, check_members,
+    may_fail,
 };
 pub use crate::migration::takeover::{
     ActiveConfig, ClientStateRow, PlanTakeover, StepTakeover, Takeover, TakeoverStep,

@@ -59,7 +59,7 @@ impl Code {
     pub const INVALID_RECORD: Code = Code(87);
 
     /// Attaches a human-readable message, which some response types can carry.
-    pub fn because(self, reason: impl Into<String>) -> KafkaError {
+    pub fn with_reason(self, reason: impl Into<String>) -> KafkaError {
         KafkaError {
             code: self,
             reason: Some(reason.into()),

@@ -42,7 +42,7 @@ impl Record {
         }
         Ok(RequestView {
             caller,
-            claim: None,
+            idempotency_key: None,
             application,
             command,
             version,
@@ -51,8 +51,8 @@ impl Record {
     }
 }
 
-fn invalid(why: &str) -> KafkaError {
-    Code::INVALID_RECORD.because(format!("{why}; no record of the batch was applied"))
+fn invalid(reason: &str) -> KafkaError {
+    Code::INVALID_RECORD.with_reason(format!("{reason}; no record of the batch was applied"))
 }
 
 impl ApplyContext<'_, '_> {
@@ -66,10 +66,10 @@ impl ApplyContext<'_, '_> {
         let (index, stream) = (self.index, replies_of(application));
         let base = self.machine.position.streams.get(&stream).copied().unwrap_or_default();
         for (record, request) in records.iter().zip(requests) {
-            let place = self.machine.commands_run.len();
+            let position = self.machine.commands_run.len();
             let outcome = self
                 .machine
-                .run(index, place, &request, self.world)
+                .run(index, position, &request, self.world)
                 .map_err(OperationError::Stop)?;
             let reply = Reply { index, outcome };
             reply.encode_for_digest(&self.machine.catalog, &mut self.machine.trail);
@@ -96,7 +96,7 @@ impl ApplyContext<'_, '_> {
     ) -> Result<Vec<RequestView<'r>>, KafkaError> {
         let tables = Tables::of(&self.machine.catalog, application).ok_or(Code::UNKNOWN_TOPIC_OR_PARTITION)?;
         if self.machine.importing_change(application).is_some() {
-            return Err(Code::POLICY_VIOLATION.because(format!(
+            return Err(Code::POLICY_VIOLATION.with_reason(format!(
                 "{application} is being migrated from another cluster, which still serves it"
             )));
         }

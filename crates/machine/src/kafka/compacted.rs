@@ -146,7 +146,7 @@ impl ApplyContext<'_, '_> {
     ) -> Result<Offset, OperationError> {
         if records.iter().any(|record| record.key.is_none()) {
             return Err(Code::INVALID_RECORD
-                .because("a record in a compacted topic must have a key")
+                .with_reason("a record in a compacted topic must have a key")
                 .into());
         }
         let mut extent = self.extent(stream).unwrap_or_else(|| Extent {

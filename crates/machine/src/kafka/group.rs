@@ -26,7 +26,7 @@ pub struct Group {
     /// The metadata that was committed with the offsets, by stream.
     pub metadata: BTreeMap<String, String>,
     /// The application streams in which the group created its named consumer. Those consumers expire with the group.
-    pub(super) made: BTreeSet<String>,
+    pub(super) issued: BTreeSet<String>,
     /// The log time of the group's last change, such as a member joining or leaving.
     pub(super) changed: TimeMs,
     /// The log time of the next expiry check.
@@ -40,7 +40,7 @@ record!(Group {
     leader,
     members,
     metadata,
-    made,
+    issued,
     changed,
     due
 });

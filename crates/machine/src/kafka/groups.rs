@@ -122,8 +122,10 @@ impl ApplyContext<'_, '_> {
         {
             return Err(Code::INVALID_COMMIT_OFFSET_SIZE.into());
         }
-        group.made.retain(|stream| consumers.get(stream, name).is_some());
-        group.made.extend(others.into_iter().map(|(stream, _)| stream.clone()));
+        group.issued.retain(|stream| consumers.get(stream, name).is_some());
+        group
+            .issued
+            .extend(others.into_iter().map(|(stream, _)| stream.clone()));
         Ok(moves)
     }
 
@@ -194,7 +196,7 @@ impl ApplyContext<'_, '_> {
             None => 0,
         };
         match left {
-            0 => self.forget_group(name, |stream| is_partition(stream) || group.made.contains(stream)),
+            0 => self.forget_group(name, |stream| is_partition(stream) || group.issued.contains(stream)),
             left => self.save_group(name, Group::clone(&group), Some(left)),
         }
     }

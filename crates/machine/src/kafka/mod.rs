@@ -85,7 +85,7 @@ impl<'a, 'w> ApplyContext<'a, 'w> {
             Ok(())
         } else {
             let frozen = crate::security::access::denied(name_of(caller), permission);
-            Err(otherwise.because(crate::translate(&frozen)))
+            Err(otherwise.with_reason(crate::translate(&frozen)))
         }
     }
 }
@@ -122,7 +122,7 @@ impl Machine {
     ) -> Result<Decision, Stop> {
         self.trail.clear();
         let mut entry = ApplyContext::new(self, index, world);
-        let mut answers = Vec::with_capacity(requests.len());
+        let mut replies = Vec::with_capacity(requests.len());
         for (position, Request { caller, operation }) in requests.into_iter().enumerate() {
             let caller = caller.as_ref();
             let done = match operation {
@@ -130,15 +130,15 @@ impl Machine {
                 Operation::Produce { produce } => entry.produce(caller, produce),
                 Operation::Group { group, step } => entry.step_group(caller, &group, step),
             };
-            let answer = match done {
+            let reply = match done {
                 Ok(number) => Ok(number),
                 Err(OperationError::Refused(refusal)) => Err(refusal),
                 Err(OperationError::Stop(stop)) => return Err(stop),
             };
-            (Code::of(&answer).0, *answer.as_ref().unwrap_or(&0)).encode(&mut entry.machine.trail);
-            answers.push(answer);
+            (Code::of(&reply).0, *reply.as_ref().unwrap_or(&0)).encode(&mut entry.machine.trail);
+            replies.push(reply);
         }
         self.end_commands(world);
-        Ok(Decision::Answered(answers))
+        Ok(Decision::Completed(replies))
     }
 }

@@ -88,7 +88,7 @@ impl ApplyContext<'_, '_> {
         let known: Option<Producer> = self.get(&Kind::Producer.key(&[&id.to_be_bytes()]))?;
         if known.as_ref().is_some_and(|known| known.principal != name_of(caller)) {
             return Err(Code::INVALID_PRODUCER_ID_MAPPING
-                .because("the producer id belongs to another principal")
+                .with_reason("the producer id belongs to another principal")
                 .into());
         }
         let is_whole = known.as_ref().is_some_and(|known| known.has_full_history);
@@ -117,7 +117,7 @@ impl ApplyContext<'_, '_> {
         };
         if first != expected {
             let reason = format!("the batch starts at sequence {first}, but sequence {expected} was expected");
-            return Err(Code::OUT_OF_ORDER_SEQUENCE_NUMBER.because(reason).into());
+            return Err(Code::OUT_OF_ORDER_SEQUENCE_NUMBER.with_reason(reason).into());
         }
         let base = append(self)?;
         batches.retain(|batch| batch.epoch == epoch);
@@ -128,7 +128,7 @@ impl ApplyContext<'_, '_> {
             base,
             topic,
         });
-        batches.drain(..batches.len().saturating_sub(limits::PRODUCER_BATCHES_KEPT));
+        batches.drain(..batches.len().saturating_sub(limits::PRODUCER_BATCHES_RETAINED));
         self.put(&key, &batches)?;
         match known {
             Some(known) if known.used == self.machine.time() => return Ok(base),

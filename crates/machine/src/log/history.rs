@@ -33,10 +33,10 @@ impl Catalog {
             return Some(HistoryId(cluster));
         };
         // The reason ends with a nonce (see `Recover::with_nonce`), unless release 0.2.0 wrote the entry.
-        let seed = [recovery.index.0, recovery.how.survivor.0]
+        let seed = [recovery.index.0, recovery.request.survivor.0]
             .into_iter()
             .fold(cluster, |seed, part| xxh3_64_with_seed(&part.to_le_bytes(), seed));
-        Some(HistoryId(xxh3_64_with_seed(recovery.how.reason.as_bytes(), seed)))
+        Some(HistoryId(xxh3_64_with_seed(recovery.request.reason.as_bytes(), seed)))
     }
 
     /// Returns the value that is mixed into Kafka producer ids and into the random numbers of applications, such as ETags.

@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use super::{PlanMembers, Way};
+use super::{PlanDirection, PlanMembers};
 use crate::change::history::{NamedNode, join_names};
 use crate::{Catalog, NodeId, numbered, record, variants};
 
@@ -141,17 +141,17 @@ impl FaultTolerance {
         let after = &plan.after(catalog);
         // Add the placeholder members, so that the warnings can name them.
         let mut catalog = Cow::Borrowed(catalog);
-        if !plan.beside.expected.is_empty() {
-            catalog.to_mut().expect(&plan.beside.expected);
+        if !plan.options.expected.is_empty() {
+            catalog.to_mut().expect(&plan.options.expected);
         }
         let counts = |node: NodeId| {
             if before.contains(&node) {
                 is_alive(node)
             } else {
-                plan.beside.way != Way::BeforeData
+                plan.options.direction != PlanDirection::BeforeData
             }
         };
-        if after != before && plan.beside.way != Way::OneStep {
+        if after != before && plan.options.direction != PlanDirection::OneStep {
             steps.push(FaultTolerancePhase {
                 when: When::During,
                 voters: vec![before.clone(), after.clone()],
@@ -175,7 +175,7 @@ impl FaultTolerance {
     pub fn degrades(&self, plan: &PlanMembers) -> Option<String> {
         let now = self.now().unwrap_or(0);
         match self.least() {
-            None if plan.degrade && plan.beside.way == Way::BeforeData => None,
+            None if plan.degrade && plan.options.direction == PlanDirection::BeforeData => None,
             None => Some(
                 "the plan would leave no reachable quorum, so commands would block: start those members, or choose \
                  others"
@@ -205,7 +205,7 @@ impl FaultTolerance {
 fn cautions(catalog: &Catalog, voters: &BTreeSet<NodeId>) -> Vec<Caution> {
     let mut zones: BTreeMap<&str, Vec<NodeId>> = BTreeMap::new();
     for voter in voters {
-        let notes = catalog.cluster.members.notes.get(voter);
+        let notes = catalog.cluster.members.attributes.get(voter);
         zones
             .entry(notes.map_or("", |notes| &notes.zone))
             .or_default()
@@ -308,7 +308,7 @@ mod tests {
                 zone: (*zone).to_owned(),
                 ..MemberAttributes::default()
             };
-            cluster.members.notes.insert(NodeId(node), notes);
+            cluster.members.attributes.insert(NodeId(node), notes);
         }
         Catalog {
             cluster,
@@ -365,7 +365,10 @@ mod tests {
                 ..PlanMembers::default()
             };
             let plan = PlanMembers {
-                beside: super::super::MembershipOptions { way, ..plan.beside },
+                options: super::super::MembershipOptions {
+                    direction: way,
+                    ..plan.options
+                },
                 ..plan
             };
             let tolerance = FaultTolerance::of(&catalog(3, &[]), Some(&plan), |node| node != NodeId(3));
@@ -374,8 +377,14 @@ mod tests {
                 tolerance.least(),
             )
         };
-        assert_eq!(plan(&[1, 2, 4], Way::Joint), (vec![Some(0), Some(0), Some(1)], Some(0)));
-        assert_eq!(plan(&[1, 2], Way::OneStep), (vec![Some(0), Some(0)], Some(0)));
-        assert_eq!(plan(&[1, 4, 5], Way::BeforeData), (vec![Some(0), None, None], None));
+        assert_eq!(
+            plan(&[1, 2, 4], PlanDirection::Joint),
+            (vec![Some(0), Some(0), Some(1)], Some(0))
+        );
+        assert_eq!(plan(&[1, 2], PlanDirection::OneStep), (vec![Some(0), Some(0)], Some(0)));
+        assert_eq!(
+            plan(&[1, 4, 5], PlanDirection::BeforeData),
+            (vec![Some(0), None, None], None)
+        );
     }
 }

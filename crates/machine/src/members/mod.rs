@@ -22,8 +22,8 @@ use crate::{
 
 pub use fault_tolerance::{Caution, FaultTolerance, FaultTolerancePhase, When, may_fail};
 pub use newcomers::Newcomer;
-pub(crate) use notes::note;
-pub use notes::{MemberAttributes, MemberCatalog, MemberNote, NoteMember};
+pub(crate) use notes::update_member;
+pub use notes::{MemberAttributes, MemberCatalog, MemberUpdate, UpdateMember};
 pub(crate) use recovery::recover;
 pub use recovery::{Recover, Recovered};
 pub(crate) use registration::{found, register};
@@ -44,7 +44,7 @@ pub struct PlanMembers {
     /// The operator's reason.
     pub reason: String,
     /// Further options of the change.
-    pub beside: MembershipOptions,
+    pub options: MembershipOptions,
 }
 
 impl Codec for PlanMembers {
@@ -53,8 +53,8 @@ impl Codec for PlanMembers {
         self.voters.encode(out);
         self.degrade.encode(out);
         self.reason.encode(out);
-        if self.beside != MembershipOptions::default() {
-            self.beside.encode(out);
+        if self.options != MembershipOptions::default() {
+            self.options.encode(out);
         }
     }
     fn decode(reader: &mut Reader<'_>) -> Result<Self, Error> {
@@ -63,7 +63,7 @@ impl Codec for PlanMembers {
             voters: Codec::decode(reader)?,
             degrade: Codec::decode(reader)?,
             reason: Codec::decode(reader)?,
-            beside: match reader.left() {
+            options: match reader.left() {
                 0 => MembershipOptions::default(),
                 _ => Codec::decode(reader)?,
             },
@@ -82,7 +82,7 @@ impl PlanMembers {
             before: catalog.voters.clone(),
             voters,
             reason: reason.to_owned(),
-            beside: MembershipOptions {
+            options: MembershipOptions {
                 dropped,
                 ..MembershipOptions::default()
             },
@@ -99,20 +99,20 @@ pub struct MembershipOptions {
     /// Learners that are removed from the cluster.
     pub dropped: BTreeSet<NodeId>,
     /// The method of changing the voters.
-    pub way: Way,
+    pub direction: PlanDirection,
     /// New voters whose nodes do not exist yet.
     pub expected: Vec<Newcomer>,
 }
 record!(MembershipOptions {
     demoted,
     dropped,
-    way,
+    direction,
     expected
 });
 
 /// A method of changing the voters.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub enum Way {
+pub enum PlanDirection {
     /// Joint consensus, once the new voters have caught up.
     #[default]
     Joint,
@@ -121,7 +121,7 @@ pub enum Way {
     /// Joint consensus, immediately. The new voters receive the data while they already count towards the quorum.
     BeforeData,
 }
-numbered!(Way { Joint = 1, OneStep = 2, BeforeData = 3 });
+numbered!(PlanDirection { Joint = 1, OneStep = 2, BeforeData = 3 });
 
 /// The voters before and after a membership change.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -148,16 +148,19 @@ pub(crate) fn plan(catalog: &mut Catalog, at: (Index, TimeMs), request: PlanMemb
         return refused;
     }
     let after = request.after(catalog);
-    catalog.expect(&request.beside.expected);
+    catalog.expect(&request.options.expected);
     let PlanMembers {
-        before, reason, beside, ..
+        before,
+        reason,
+        options: beside,
+        ..
     } = request;
     let names = |ids: BTreeSet<NodeId>| -> Vec<NamedNode> { ids.into_iter().map(|id| catalog.named(id)).collect() };
     let what = ChangeEventKind::MembersPlanned {
         added: names(&after - &catalog.voters),
         removed: names(&(&(&catalog.voters - &after) - &beside.demoted) | &beside.dropped),
     };
-    catalog.cluster.members.beside = beside;
+    catalog.cluster.members.options = beside;
     Decision::Planned(lifecycle::begin(
         catalog,
         at,
@@ -168,12 +171,12 @@ pub(crate) fn plan(catalog: &mut Catalog, at: (Index, TimeMs), request: PlanMemb
 }
 
 fn check(catalog: &Catalog, request: &PlanMembers) -> Result<(), Decision> {
-    let invalid = |why: &str| Err(refused("members_invalid", why));
+    let invalid = |reason: &str| Err(refused("members_invalid", reason));
     if request.reason.len() > limits::REASON_BYTES_MAX {
         let detail = format!("the reason exceeds the limit of {} bytes", limits::REASON_BYTES_MAX);
         return Err(refused("reason_too_long", detail));
     }
-    let (after, beside) = (request.after(catalog), &request.beside);
+    let (after, options) = (request.after(catalog), &request.options);
     if after.is_empty() {
         return invalid("a cluster requires at least one voter");
     }
@@ -184,11 +187,11 @@ fn check(catalog: &Catalog, request: &PlanMembers) -> Result<(), Decision> {
     if request.before != catalog.voters {
         return invalid("the voters have changed since the plan was made: review the members, and try again");
     }
-    if after == catalog.voters && beside.dropped.is_empty() {
+    if after == catalog.voters && options.dropped.is_empty() {
         return invalid("the cluster already has exactly those voters");
     }
-    if let Err(why) = newcomers::check(catalog, beside).and_then(|()| check_beside(catalog, &after, beside)) {
-        return invalid(&why);
+    if let Err(reason) = newcomers::check(catalog, options).and_then(|()| check_options(catalog, &after, options)) {
+        return invalid(&reason);
     }
     match catalog.members_change() {
         Some((id, ..)) => {
@@ -199,10 +202,13 @@ fn check(catalog: &Catalog, request: &PlanMembers) -> Result<(), Decision> {
     }
 }
 
-fn check_beside(catalog: &Catalog, after: &BTreeSet<NodeId>, beside: &MembershipOptions) -> Result<(), String> {
+fn check_options(catalog: &Catalog, after: &BTreeSet<NodeId>, options: &MembershipOptions) -> Result<(), String> {
     let MembershipOptions {
-        demoted, dropped, way, ..
-    } = beside;
+        demoted,
+        dropped,
+        direction: way,
+        ..
+    } = options;
     let others = &catalog.voters - after;
     if let Some(node) = demoted.difference(&others).next() {
         let name = catalog.node_name(*node);
@@ -216,7 +222,7 @@ fn check_beside(catalog: &Catalog, after: &BTreeSet<NodeId>, beside: &Membership
         return Err(format!("{name} is not a learner"));
     }
     let differ = after.symmetric_difference(&catalog.voters).count();
-    if *way == Way::OneStep && differ != 1 {
+    if *way == PlanDirection::OneStep && differ != 1 {
         return Err(format!(
             "the plan changes {differ} voters, but a single step can safely change only one, because the old and new \
              quorums must overlap: omit --one-step"
@@ -236,7 +242,7 @@ pub(super) fn perform_step(
         Step::Abort => {
             lifecycle::end(catalog, id, Stage::Aborted);
             catalog.remove_placeholders();
-            catalog.cluster.members.beside = MembershipOptions::default();
+            catalog.cluster.members.options = MembershipOptions::default();
             Ok(ChangeEventKind::Aborted)
         }
         Step::Switch => {
@@ -254,7 +260,7 @@ pub(super) fn perform_step(
 }
 
 /// Returns whether the Raft group still has the voters that it had when the change was planned.
-pub(super) fn has_not_begun(catalog: &Catalog, subject: &Subject) -> bool {
+pub(super) fn has_not_started(catalog: &Catalog, subject: &Subject) -> bool {
     matches!(subject, Subject::Members(roster) if roster.before == catalog.voters && roster.after != roster.before)
 }
 
@@ -263,18 +269,18 @@ pub(crate) fn settle(catalog: &mut Catalog, at: (Index, TimeMs)) {
     let Some((id, _, roster)) = catalog.members_change() else {
         return;
     };
-    let beside = &catalog.cluster.members.beside;
-    if catalog.voters != roster.after || !beside.dropped.is_disjoint(&catalog.learners) {
+    let options = &catalog.cluster.members.options;
+    if catalog.voters != roster.after || !options.dropped.is_disjoint(&catalog.learners) {
         return;
     }
     let (new, old) = (&roster.after - &roster.before, &roster.before - &roster.after);
-    let gone = &(&old - &beside.demoted) | &beside.dropped;
-    let beside = std::mem::take(&mut catalog.cluster.members.beside);
+    let gone = &(&old - &options.demoted) | &options.dropped;
+    let options = std::mem::take(&mut catalog.cluster.members.options);
     let is_gone = |node: &NodeId| gone.contains(node) && !catalog.learners.contains(node);
     catalog.cluster.nodes.retain(|node, _| !is_gone(node));
-    let notes = &mut catalog.cluster.members.notes;
+    let notes = &mut catalog.cluster.members.attributes;
     notes.retain(|node, _| !is_gone(node));
-    for node in &beside.demoted {
+    for node in &options.demoted {
         notes.entry(*node).or_default().learner = true;
     }
     for node in new {
@@ -290,11 +296,11 @@ pub(crate) fn settle(catalog: &mut Catalog, at: (Index, TimeMs)) {
 pub(super) fn report(catalog: &Catalog, change: &Change, roster: &Roster) -> Report {
     let planned = change.history.first().map_or(TimeMs(0), |event| event.time);
     let new = roster.after.difference(&catalog.voters);
-    let waits = catalog.cluster.members.beside.way != Way::BeforeData;
+    let waits = catalog.cluster.members.options.direction != PlanDirection::BeforeData;
     let blocker = |id: &NodeId| Blocker {
         node: Some(*id),
         since: planned,
-        what: BlockerKind::CaughtUp {
+        kind: BlockerKind::CaughtUp {
             node: catalog.named(*id),
         },
     };
@@ -343,9 +349,9 @@ impl Catalog {
 
     /// Returns a message that explains why a former member was removed.
     #[must_use]
-    pub fn why_removed(&self, node: NodeId) -> String {
+    pub fn removal_reason(&self, node: NodeId) -> String {
         let recoveries = self.cluster.members.recoveries.iter().zip(2..);
-        let without = |(recovered, _): &(&Recovered, u64)| recovered.how.dead.contains(&node);
+        let without = |(recovered, _): &(&Recovered, u64)| recovered.request.dead.contains(&node);
         match recoveries.into_iter().find(without) {
             Some((recovered, epoch)) => format!(
                 "the cluster lost its quorum, and was recovered without node {node} in epoch {epoch}, starting at \

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{MembershipOptions, PlanMembers, UNNAMED, Way};
+use super::{MembershipOptions, PlanDirection, PlanMembers, UNNAMED};
 use crate::{Catalog, Node, NodeId, limits, record};
 
 /// A member whose node does not exist yet.
@@ -20,11 +20,11 @@ record!(Newcomer { name, peer_address });
 const UNREGISTERED_NONCE: u64 = 0;
 
 /// Validates the members that a plan adds before their nodes exist.
-pub(super) fn check(catalog: &Catalog, beside: &MembershipOptions) -> Result<(), String> {
-    if beside.expected.is_empty() {
+pub(super) fn check(catalog: &Catalog, options: &MembershipOptions) -> Result<(), String> {
+    if options.expected.is_empty() {
         return Ok(());
     }
-    if beside.way != Way::BeforeData {
+    if options.direction != PlanDirection::BeforeData {
         return Err(
             "adding a member whose node has not started yet requires --join-first, which makes it a voter before it \
              has the data"
@@ -32,14 +32,14 @@ pub(super) fn check(catalog: &Catalog, beside: &MembershipOptions) -> Result<(),
         );
     }
     let (members, limit) = (&catalog.cluster.nodes, limits::ADDRESS_BYTES_MAX);
-    if members.len() + beside.expected.len() > limits::NODES_MAX {
+    if members.len() + options.expected.len() > limits::NODES_MAX {
         return Err(format!(
             "the cluster is limited to {} registered nodes",
             limits::NODES_MAX
         ));
     }
     let mut names: BTreeSet<&str> = members.values().map(|node| node.name.as_str()).collect();
-    for Newcomer { name, peer_address } in &beside.expected {
+    for Newcomer { name, peer_address } in &options.expected {
         let is_given = |text: &str| (1..=limit).contains(&text.len());
         if name == UNNAMED || !is_given(name) || !is_given(peer_address) {
             return Err(format!(
@@ -58,7 +58,7 @@ impl PlanMembers {
     /// Returns all future voters, including the ids that will be assigned to those whose nodes do not exist yet.
     #[must_use]
     pub fn after(&self, catalog: &Catalog) -> BTreeSet<NodeId> {
-        let new = (catalog.cluster.node_next.0..).zip(&self.beside.expected);
+        let new = (catalog.cluster.node_next.0..).zip(&self.options.expected);
         self.voters
             .iter()
             .copied()

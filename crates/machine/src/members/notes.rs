@@ -11,18 +11,18 @@ use crate::{Catalog, Decision, Index, NodeId, limits, record, variants};
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct MemberCatalog {
     /// The attributes of each member. Members with only default values are omitted.
-    pub notes: BTreeMap<NodeId, MemberAttributes>,
+    pub attributes: BTreeMap<NodeId, MemberAttributes>,
     /// The latest leadership transfer request: its entry, and the member that should lead.
-    pub asked_to_lead: Option<(Index, NodeId)>,
+    pub leadership_request: Option<(Index, NodeId)>,
     /// The options of the running membership change.
-    pub beside: MembershipOptions,
+    pub options: MembershipOptions,
     /// Every recovery from a lost quorum.
     pub recoveries: Vec<Recovered>,
 }
 record!(MemberCatalog {
-    notes,
-    asked_to_lead,
-    beside,
+    attributes,
+    leadership_request,
+    options,
     recoveries
 });
 
@@ -50,17 +50,17 @@ record!(MemberAttributes {
 
 /// An entry that updates one attribute of a member.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct NoteMember {
+pub struct UpdateMember {
     /// The member.
     pub node: NodeId,
     /// The update.
-    pub what: MemberNote,
+    pub update: MemberUpdate,
 }
-record!(NoteMember { node, what });
+record!(UpdateMember { node, update });
 
 /// An update of a member's attributes.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum MemberNote {
+pub enum MemberUpdate {
     /// Sets the member's zone.
     Zone {
         /// The zone's name.
@@ -80,7 +80,7 @@ pub enum MemberNote {
         address: String,
     },
 }
-variants!(MemberNote {
+variants!(MemberUpdate {
     1 Zone { name },
     2 Learner { stays },
     3 Drained { is },
@@ -90,53 +90,55 @@ variants!(MemberNote {
 });
 
 /// Updates a member's attribute, or rejects the request.
-pub(crate) fn note(catalog: &mut Catalog, index: Index, request: NoteMember) -> Decision {
-    let NoteMember { node, what } = request;
+pub(crate) fn update_member(catalog: &mut Catalog, index: Index, request: UpdateMember) -> Decision {
+    let UpdateMember { node, update: what } = request;
     if !catalog.cluster.nodes.contains_key(&node) {
         return refused("unknown_node", format!("node {node} is not registered"));
     }
     let (name, is_voter) = (catalog.node_name(node), catalog.voters.contains(&node));
     let members = &mut catalog.cluster.members;
-    let notes = members.notes.entry(node).or_default();
+    let notes = members.attributes.entry(node).or_default();
     let refusal = match what {
-        MemberNote::Zone { name } if name.len() > limits::ZONE_BYTES_MAX => {
+        MemberUpdate::Zone { name } if name.len() > limits::ZONE_BYTES_MAX => {
             let detail = format!("the zone name exceeds the limit of {} bytes", limits::ZONE_BYTES_MAX);
             Some(refused("members_invalid", detail))
         }
-        MemberNote::Zone { name } => {
+        MemberUpdate::Zone { name } => {
             notes.zone = name;
             None
         }
-        MemberNote::Learner { stays: true } if is_voter => {
+        MemberUpdate::Learner { stays: true } if is_voter => {
             let detail = format!("{name} is a voter: demote it with `seachange members demote`");
             Some(refused("members_invalid", detail))
         }
-        MemberNote::Learner { stays } => {
+        MemberUpdate::Learner { stays } => {
             notes.learner = stays;
             None
         }
-        MemberNote::Drained { is } => {
+        MemberUpdate::Drained { is } => {
             notes.drained = is;
             None
         }
-        MemberNote::Kafka { address } => {
+        MemberUpdate::Kafka { address } => {
             notes.kafka = address;
             None
         }
-        MemberNote::Named => {
+        MemberUpdate::Named => {
             notes.named = true;
             None
         }
-        MemberNote::Lead if !is_voter => {
+        MemberUpdate::Lead if !is_voter => {
             let detail = format!("{name} is not a voter, so it cannot become the leader");
             Some(refused("members_invalid", detail))
         }
-        MemberNote::Lead => {
-            members.asked_to_lead = Some((index, node));
+        MemberUpdate::Lead => {
+            members.leadership_request = Some((index, node));
             None
         }
     };
-    members.notes.retain(|_, notes| *notes != MemberAttributes::default());
+    members
+        .attributes
+        .retain(|_, notes| *notes != MemberAttributes::default());
     refusal.unwrap_or(Decision::Done { index })
 }
 
@@ -144,12 +146,16 @@ impl Catalog {
     /// Returns a member's attributes.
     #[must_use]
     pub fn member_attributes(&self, node: NodeId) -> MemberAttributes {
-        self.cluster.members.notes.get(&node).cloned().unwrap_or_default()
+        self.cluster.members.attributes.get(&node).cloned().unwrap_or_default()
     }
 
     /// Returns whether a member is about to be stopped.
     #[must_use]
     pub fn is_drained(&self, node: NodeId) -> bool {
-        self.cluster.members.notes.get(&node).is_some_and(|notes| notes.drained)
+        self.cluster
+            .members
+            .attributes
+            .get(&node)
+            .is_some_and(|notes| notes.drained)
     }
 }

@@ -49,9 +49,9 @@ pub struct Recovered {
     /// The log time of the recovery.
     pub time: TimeMs,
     /// The content of the recovery entry.
-    pub how: Recover,
+    pub request: Recover,
 }
-record!(Recovered { index, time, how });
+record!(Recovered { index, time, request });
 
 pub(crate) fn recover(catalog: &mut Catalog, index: Index, time: TimeMs, how: Recover) -> Decision {
     if let Some((id, ..)) = catalog.members_change() {
@@ -62,9 +62,13 @@ pub(crate) fn recover(catalog: &mut Catalog, index: Index, time: TimeMs, how: Re
     // Nodes may have registered in the lost entries, so skip the ids that they could have received.
     catalog.cluster.node_next.0 += limits::NODES_MAX as u64;
     let members = &mut catalog.cluster.members;
-    members.notes.retain(|node, _| !how.dead.contains(node));
-    members.beside = super::MembershipOptions::default();
-    members.recoveries.push(Recovered { index, time, how });
+    members.attributes.retain(|node, _| !how.dead.contains(node));
+    members.options = super::MembershipOptions::default();
+    members.recoveries.push(Recovered {
+        index,
+        time,
+        request: how,
+    });
     // Positions after the survivor's last entry are reused for different writes, so every feed reader must start again.
     for feed in catalog.feeds.values_mut().flat_map(|feeds| feeds.values_mut()) {
         feed.since = index;

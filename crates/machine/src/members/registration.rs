@@ -82,8 +82,8 @@ impl Catalog {
         match body {
             Body::Genesis(genesis) if self.cluster.level == Level(0) => found(self, genesis),
             Body::RegisterNode(node) => drop(register(self, node)),
-            Body::PlanMembers(plan) if newcomers::check(self, &plan.beside).is_ok() => {
-                self.expect(&plan.beside.expected);
+            Body::PlanMembers(plan) if newcomers::check(self, &plan.options).is_ok() => {
+                self.expect(&plan.options.expected);
             }
             Body::Recover(how) => drop(recovery::recover(self, index, TimeMs(0), how)),
             _ => {}

@@ -50,8 +50,8 @@ pub(super) fn check(catalog: &Catalog, plan: &PlanMigration) -> Result<(), Strin
     if *rate == 0 {
         return Err("the rate must be at least 1 row per second; to stop temporarily, pause the migration".to_owned());
     }
-    let mut places = 0..tables.len();
-    places.try_for_each(|position| check_table(catalog, plan, version, position))
+    let mut positions = 0..tables.len();
+    positions.try_for_each(|position| check_table(catalog, plan, version, position))
 }
 
 fn check_table(

@@ -381,8 +381,8 @@ fn announce(catalog: &mut Catalog, index: Index, to: ClusterId, addresses: Vec<S
         let reason = "a successor must be a different cluster, with valid addresses for its nodes";
         return refused("handover_invalid", reason);
     }
-    if successors.len() >= limits::HEIRS_MAX && !successors.contains_key(&to) {
-        let max = limits::HEIRS_MAX;
+    if successors.len() >= limits::SUCCESSORS_MAX && !successors.contains_key(&to) {
+        let max = limits::SUCCESSORS_MAX;
         let reason = format!(
             "{max} other clusters already replicate from this cluster: stop their migrations that are no longer \
                  needed"

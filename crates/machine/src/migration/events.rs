@@ -14,9 +14,9 @@ pub struct StreamProgress {
     /// The source index up to which the stream is complete. `None` until the initial copy has finished.
     pub reached: Option<Index>,
     /// The number of events copied.
-    pub taken: u64,
+    pub imported: u64,
 }
-record!(StreamProgress { reached, taken });
+record!(StreamProgress { reached, imported });
 
 /// An entry that imports the next batch of a stream's events.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -65,10 +65,10 @@ impl Machine {
     /// Appends a batch of events, or rejects the entry.
     pub(crate) fn import_events(&mut self, index: Index, request: &ImportEvents, world: &mut World<'_>) -> Decision {
         let catalog = self.catalog.clone();
-        let place = usize::try_from(request.stream).unwrap_or(usize::MAX);
+        let position = usize::try_from(request.stream).unwrap_or(usize::MAX);
         let migration = catalog.migrations().find(|(id, ..)| *id == request.change);
         let running = migration.filter(|(.., migration)| !migration.paused);
-        let stream = running.and_then(|(.., migration)| migration.plan.streams.get(place));
+        let stream = running.and_then(|(.., migration)| migration.plan.streams.get(position));
         let end = |stream: &String| self.position.streams.get(stream).copied().unwrap_or_default();
         let begins = |end: Offset| end < request.from && request.events.is_empty();
         let fitting = stream.filter(|stream| end(stream) == request.from || begins(end(stream)));
@@ -99,8 +99,8 @@ impl Machine {
         let catalog = self.catalog_mut();
         if let Some(migration) = catalog.migration_mut(request.change) {
             migration.source_error.clear();
-            if let Some(one) = migration.streams.get_mut(place) {
-                one.taken += request.events.len() as u64;
+            if let Some(one) = migration.streams.get_mut(position) {
+                one.imported += request.events.len() as u64;
                 one.reached = request.reached.or(one.reached);
             }
         }

@@ -243,10 +243,10 @@ pub(crate) fn control(catalog: &mut Catalog, index: Index, request: ControlMigra
         let end = migration.source_error.floor_char_boundary(limits::REASON_BYTES_MAX);
         migration.source_error.truncate(end);
     }
-    let goes_on = skip || paused == Some(false);
+    let continues = skip || paused == Some(false);
     migration.paused = paused.unwrap_or(migration.paused && !skip);
     migration.plan.rate = rate.unwrap_or(migration.plan.rate);
-    for one in migration.tables.iter_mut().filter(|_| goes_on) {
+    for one in migration.tables.iter_mut().filter(|_| continues) {
         let stuck = one.stuck.take();
         one.skip = stuck.filter(|_| skip).map(|row| row.key).or(one.skip.take());
     }
@@ -311,8 +311,8 @@ pub(super) fn report(change: &Change, migration: &Migration) -> Report {
     let blocker = |(spec, one): (&MigrationTable, &TableProgress)| Blocker {
         node: None,
         since,
-        what: BlockerKind::Arrival {
-            ahead: PendingImport {
+        kind: BlockerKind::Arrival {
+            pending: PendingImport {
                 table: spec.to.clone(),
                 read: one.read,
                 paused: migration.paused,

@@ -83,11 +83,11 @@ fn failure_message(outcome: &Outcome) -> String {
 }
 
 /// Builds the record of a row that cannot be imported, with a truncated reason.
-fn unfit(key: &Bytes, why: String) -> RowViolation {
+fn violation(key: &Bytes, reason: String) -> RowViolation {
     RowViolation {
         key: key.clone(),
         duplicate_of: None,
-        why: Unconverted::new(Bytes::new(), why).why,
+        reason: Unconverted::new(Bytes::new(), reason).reason,
     }
 }
 
@@ -142,7 +142,7 @@ impl Machine {
                 Ok(ImportResult::LeftOut) => progress.left_out += 1,
                 Ok(ImportResult::Same) => {}
                 Err(why) => {
-                    progress.stuck = Some(unfit(&row.key, why));
+                    progress.stuck = Some(violation(&row.key, why));
                     break;
                 }
             }
@@ -165,7 +165,7 @@ impl Machine {
         // The progress is part of the digest that the nodes compare. The human-readable reason is not.
         let mut compared = progress.clone();
         if let Some(row) = &mut compared.stuck {
-            row.why.clear();
+            row.reason.clear();
         }
         self.position.digest.chain(&compared.to_bytes());
         self.store_progress(request.change, position, progress, index);
@@ -189,16 +189,16 @@ impl Machine {
     fn import_row(
         &mut self,
         index: Index,
-        place: usize,
+        position: usize,
         tables: &Tables<'_>,
         spec: &MigrationTable,
         row: &ImportedRow,
         world: &mut World<'_>,
     ) -> Result<Result<ImportResult, String>, Stop> {
         if !spec.command.is_empty() {
-            return self.send_row(index, place, tables, spec, row, world);
+            return self.send_row(index, position, tables, spec, row, world);
         }
-        let seed = (index.0, place as u64);
+        let seed = (index.0, position as u64);
         let read = &*world.txn;
         let mut context = CommandContext::writing(tables, read, world.converter, self.position.time, index, seed);
         let (taken, mut outcome) = match context.import_row(spec, row) {
@@ -212,7 +212,7 @@ impl Machine {
                 let command = MIGRATE;
                 let author = WriteOrigin {
                     index,
-                    position: place,
+                    position,
                     command,
                 };
                 self.commit_effects(&mut effects, indexing, tables, &author, world.txn)?;
@@ -244,7 +244,7 @@ impl Machine {
         };
         let request = RequestView {
             caller: None,
-            claim: None,
+            idempotency_key: None,
             application: &tables.version.manifest.application,
             command: &spec.command,
             version: 1,

@@ -30,7 +30,7 @@ pub enum Decision {
     /// A node was registered.
     Registered(NodeId),
     /// The result of each Kafka request, in order.
-    Answered(Vec<crate::kafka::OperationResult>),
+    Completed(Vec<crate::kafka::OperationResult>),
     /// The entry was refused and had no effect. The reason is the same on every node.
     Refused {
         /// A stable error code.
@@ -53,9 +53,9 @@ impl Codec for Decision {
             }
             Decision::Planned(change) => (3, change.0),
             Decision::Registered(node) => (4, node.0),
-            Decision::Answered(answers) => {
+            Decision::Completed(replies) => {
                 out.push(6);
-                return answers.encode(out);
+                return replies.encode(out);
             }
             Decision::Refused { code, reason } => {
                 out.push(5);
@@ -69,7 +69,7 @@ impl Codec for Decision {
     fn decode(reader: &mut Reader<'_>) -> Result<Self, Error> {
         let kind = reader.byte()?;
         if kind == 6 {
-            return Codec::decode(reader).map(Decision::Answered);
+            return Codec::decode(reader).map(Decision::Completed);
         }
         if kind == 5 {
             let code = refusal::known(&String::decode(reader)?);
@@ -101,27 +101,27 @@ impl Codec for Decision {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct StageTimes {
     /// The command was batched into an entry.
-    pub packed: Option<u64>,
+    pub batched: Option<u64>,
     /// The entry was durable in the leader's log.
     pub appended: Option<u64>,
     /// The entry was known to be committed.
     pub committed: Option<u64>,
     /// Apply started.
-    pub apply_begun: Option<u64>,
+    pub apply_started: Option<u64>,
     /// Apply finished.
     pub applied: Option<u64>,
     /// The reply was available.
-    pub answered: u64,
+    pub responded: u64,
     /// Whether this was a retry that received the cached reply of an earlier entry.
     pub repeated: bool,
 }
 record!(StageTimes {
-    packed,
+    batched,
     appended,
     committed,
-    apply_begun,
+    apply_started,
     applied,
-    answered,
+    responded,
     repeated
 });
 

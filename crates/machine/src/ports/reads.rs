@@ -49,7 +49,7 @@ pub enum Read {
         payload: Bytes,
     },
     /// A query that can also read one table that the active version has dropped. Clients cannot request it.
-    QueryWithKeptTable {
+    QueryWithRetainedTable {
         /// The application's name.
         application: String,
         /// The query's name.
@@ -94,13 +94,13 @@ pub enum ReadValue {
     /// The command counts, by command and version.
     Usage(Vec<Usage>),
     /// The application's reply to a query.
-    Answer(Bytes),
+    Reply(Bytes),
     /// The application's refusal of a query.
     Refused(Bytes),
 }
 
 /// Formats an optional reason in parentheses.
-fn because(reason: &str) -> String {
+fn reason_suffix(reason: &str) -> String {
     match reason {
         "" => String::new(),
         reason => format!(" ({reason})"),
@@ -118,7 +118,7 @@ pub enum ReadError {
         "application {application:?} was removed by entry {}{}. Its data is retained until it is purged: reinstall it \
          (seachange app install) to serve that data again",
         removed.index,
-        because(&removed.reason)
+        reason_suffix(&removed.reason)
     )]
     ApplicationRemoved {
         application: String,
@@ -157,20 +157,20 @@ pub enum ReadError {
     UnknownSnapshot(String),
     /// Another client is copying this node's log.
     #[error("{0}")]
-    CopyUnderWay(String),
+    CopyInProgress(String),
     /// The copy is not in progress on this node. It has ended or timed out.
     #[error("that copy is not in progress on this node")]
     UnknownCopy,
     /// The entry has been purged from the log.
-    #[error("entry {wanted} has been purged from this node's log, which starts at entry {first}")]
+    #[error("entry {requested} has been purged from this node's log, which starts at entry {first}")]
     EntriesPurged {
         /// The requested index.
-        wanted: Index,
+        requested: Index,
         /// The first index of the log.
         first: Index,
     },
     /// An event cannot be downcast to the requested version.
-    #[error("event {offset} of stream {stream} cannot be converted to version {version}: {why}")]
+    #[error("event {offset} of stream {stream} cannot be converted to version {version}: {reason}")]
     EventVersionUnserved {
         stream: String,
         /// The event's offset.
@@ -178,14 +178,14 @@ pub enum ReadError {
         /// The requested version.
         version: u16,
         /// The reason, with advice on what to do.
-        why: String,
+        reason: String,
     },
     /// The table's feed is disabled, because no client has requested it yet.
     #[error("the feed of table {table:?} is disabled, so its changes are not recorded")]
     FeedOff { table: String },
     /// The requested changes have been trimmed, or precede the start of the feed.
     #[error("the requested changes of table {table:?} are no longer available")]
-    ChangesGone { table: String },
+    ChangesTrimmed { table: String },
     /// The requested events precede the start of the stream.
     #[error("events of stream {stream:?} before offset {start} have been trimmed")]
     EventsTrimmed {

@@ -36,7 +36,7 @@ pub struct Trial<'a> {
     /// The entry's index.
     pub index: Index,
     /// The command's position in the entry.
-    pub place: usize,
+    pub position: usize,
     /// The command's name.
     pub command: &'a str,
     /// Whether human-readable messages are excluded from the data that nodes compare.

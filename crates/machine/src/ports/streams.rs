@@ -136,7 +136,7 @@ pub struct TableChange {
     /// The index of the entry that changed the row.
     pub index: Index,
     /// The command's position in the entry.
-    pub place: u64,
+    pub position: u64,
     /// The command's name.
     pub command: String,
     /// The entry's time.

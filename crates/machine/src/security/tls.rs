@@ -124,7 +124,7 @@ pub(crate) fn plan(catalog: &mut Catalog, at: (Index, TimeMs), plan: PlanSecurit
         finalize,
     };
     let what = ChangeEventKind::SecurityPlanned {
-        what: security_change.to_string(),
+        description: security_change.to_string(),
     };
     Decision::Planned(lifecycle::begin(
         catalog,
@@ -165,7 +165,11 @@ fn unready_voters(catalog: &Catalog, id: ChangeId, change: &Change) -> Vec<Block
             reason,
         };
         let node = Some(node);
-        Some(Blocker { node, since, what })
+        Some(Blocker {
+            node,
+            since,
+            kind: what,
+        })
     });
     waits.collect()
 }
@@ -202,7 +206,7 @@ pub(crate) fn perform_step(
     match step {
         Step::Switch => {
             if let Some(blocker) = unready_voters(catalog, id, change).first() {
-                let message = format!("change {id} cannot switch: {}", blocker.what);
+                let message = format!("change {id} cannot switch: {}", blocker.kind);
                 return Err(refused("change_blocked", message));
             }
             let what = after.tls_only;

@@ -25,7 +25,7 @@ pub const SYSTEM_TABLE: TableId = TableId(0);
 pub(crate) const MODULE_TABLE: TableId = TableId(1);
 /// The staging table for the client state that is transferred in a takeover. It is used until this cluster starts to
 /// serve.
-pub(crate) const CARRIED_TABLE: TableId = TableId(4);
+pub(crate) const CLIENT_STATE_TABLE: TableId = TableId(4);
 /// The table of Kafka producers, groups and compacted partitions.
 pub(crate) const KAFKA_TABLE: TableId = TableId(5);
 /// The table of the archived versions of all applications.

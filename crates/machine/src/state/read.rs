@@ -41,8 +41,8 @@ impl Machine {
         | Read::Scan { application, .. }
         | Read::Usage { application }
         | Read::Query { application, .. }
-        | Read::QueryWithKeptTable { application, .. }) = read;
-        let restored = self.catalog.with_kept_table(read);
+        | Read::QueryWithRetainedTable { application, .. }) = read;
+        let restored = self.catalog.with_retained_table(read);
         let Some(tables) = Tables::of(restored.as_ref().unwrap_or(&*self.catalog), application) else {
             return (Err(self.catalog.inactive_read_error(application)), false);
         };
@@ -66,14 +66,14 @@ impl Machine {
             | Read::Scan { .. }
             | Read::Usage { .. }
             | Read::Query { .. }
-            | Read::QueryWithKeptTable { .. } => now.max(self.time()),
+            | Read::QueryWithRetainedTable { .. } => now.max(self.time()),
         };
         let context = CommandContext::reading(&tables, state, converter, self.time(), self.applied());
         let mut context = context.expiring_at(now);
         let mut value = self.read_in(&mut context, application, read, applications);
         if context.has_skipped_too_much() {
-            let why = "the scanned range has too many expired rows that are not deleted yet: retry later, or scan a narrower range";
-            value = Err(ReadError::Unavailable(why.to_owned()));
+            let reason = "the scanned range has too many expired rows that are not deleted yet: retry later, or scan a narrower range";
+            value = Err(ReadError::Unavailable(reason.to_owned()));
         }
         let is_ahead_of_log = context.is_ahead_of_log();
         drop(context);
@@ -107,7 +107,7 @@ impl Machine {
                 scan(context, table, start, end.as_deref(), *limit, *reverse)
             }
             Read::Usage { .. } => Ok(ReadValue::Usage(self.usage.of(application))),
-            Read::Query { query, payload, .. } | Read::QueryWithKeptTable { query, payload, .. } => {
+            Read::Query { query, payload, .. } | Read::QueryWithRetainedTable { query, payload, .. } => {
                 let manifest = &tables.version.manifest;
                 if !manifest.queries.contains(query) {
                     return Err(ReadError::UnknownQuery {
@@ -117,7 +117,7 @@ impl Machine {
                 }
                 let call = Call::Query { query, payload };
                 match applications.call(manifest, &tables.version.code, call, context) {
-                    Ok(CallOutcome::Done(answer)) => Ok(ReadValue::Answer(answer)),
+                    Ok(CallOutcome::Done(reply)) => Ok(ReadValue::Reply(reply)),
                     Ok(CallOutcome::Refused(reason)) => Ok(ReadValue::Refused(reason)),
                     Ok(CallOutcome::Trapped(trap)) => Err(match trap_failure(trap, true) {
                         Ok(failure) => ReadError::Failed(failure),

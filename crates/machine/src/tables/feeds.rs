@@ -33,7 +33,7 @@ pub struct RowChange {
     /// The index of the entry that changed the row.
     pub index: Index,
     /// The position of the command within the entry.
-    pub place: u64,
+    pub position: u64,
     /// The command's name.
     pub command: String,
     /// The document's shape.
@@ -43,7 +43,7 @@ pub struct RowChange {
 }
 record!(RowChange {
     index,
-    place,
+    position,
     command,
     shape,
     document
@@ -149,7 +149,7 @@ impl Machine {
             }
             let change = RowChange {
                 index: author.index,
-                place: author.position as u64,
+                position: author.position as u64,
                 command: author.command.to_owned(),
                 shape: row.as_ref().map_or(Shape(0), |row| row.shape),
                 document: row.as_ref().map(|row| row.document.clone()),

@@ -287,8 +287,9 @@ mod tests {
 
     #[test]
     fn string_escapes_are_decoded() {
-        let says = |quoted: &str| text(quoted.as_bytes()).map(|decoded| String::from_utf8_lossy(&decoded).into_owned());
-        assert_eq!(says(r#""a\n\u00e9\ud83d\ude00\/""#).as_deref(), Some("a\né😀/"));
+        let message =
+            |quoted: &str| text(quoted.as_bytes()).map(|decoded| String::from_utf8_lossy(&decoded).into_owned());
+        assert_eq!(message(r#""a\n\u00e9\ud83d\ude00\/""#).as_deref(), Some("a\né😀/"));
         for broken in [
             r#""\x""#,
             r#""\u12""#,
@@ -299,9 +300,9 @@ mod tests {
             "\"",
             "a",
         ] {
-            assert_eq!(says(broken), None, "{broken}");
+            assert_eq!(message(broken), None, "{broken}");
         }
         let text = "\u{1}\"\\\né";
-        assert_eq!(says(&quoted(text)).as_deref(), Some(text));
+        assert_eq!(message(&quoted(text)).as_deref(), Some(text));
     }
 }

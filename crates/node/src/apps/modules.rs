@@ -139,9 +139,9 @@ impl ModuleLoader {
                 }
                 Code::Native => None,
             };
-            let begun = metrics.clock.now();
+            let started = metrics.clock.now();
             let prepared = registry.prepare(&version.manifest, &version.code, module.as_deref());
-            metrics.compile.time(metrics.clock.now() - begun);
+            metrics.compile.time(metrics.clock.now() - started);
             let instrumented = prepared.map_err(|error| error.to_string())?;
             compile_programs(&catalog, &version, &registry)?;
             Ok(Digest(instrumented.0))
@@ -166,7 +166,7 @@ impl ModuleLoader {
             else {
                 continue;
             };
-            let readiness = match self.watch.state.unfit(id) {
+            let readiness = match self.watch.state.rehearsal_failure(id) {
                 Some(reason) => Readiness::Failed { reason },
                 None => readiness.clone(),
             };
@@ -234,7 +234,7 @@ fn compile_programs(catalog: &Catalog, version: &ApplicationVersion, registry: &
     };
     for (what, compiled) in transform::compile(runner, registry, contract) {
         compiled.map_err(|error| match error {
-            TransformError::Failed(why) => format!("{what} cannot be compiled: {why}"),
+            TransformError::Failed(reason) => format!("{what} cannot be compiled: {reason}"),
             TransformError::Stop(stop) => format!("{what} could not be checked: {}", stop.reason()),
         })?;
     }

@@ -33,7 +33,7 @@ impl RowVerifier {
                     Err(Stop::Fault(reason)) => {
                         warn!(change = %id, reason, "internal error while verifying the stored rows");
                         let why = format!("the stored rows could not be verified on this node: {reason}");
-                        self.watch.state.mark_unfit(id, &why);
+                        self.watch.state.record_rehearsal_failure(id, &why);
                         continue;
                     }
                     Err(stop) => {
@@ -66,7 +66,8 @@ impl RowVerifier {
         let mut ids = catalog.rehearsals.iter().filter(waits).map(|(id, _)| *id);
         ids.find(|id| {
             let change = catalog.changes.get(id);
-            change.is_some_and(|change| change.stage == Stage::Ready) && self.watch.state.unfit(*id).is_none()
+            change.is_some_and(|change| change.stage == Stage::Ready)
+                && self.watch.state.rehearsal_failure(*id).is_none()
         })
     }
 

@@ -73,11 +73,11 @@ impl LeaderGate {
     }
 }
 
-/// Runs `task` until it ends or `condition` is false. The condition is checked before every poll.
-async fn run_while(condition: impl Fn() -> bool, task: impl Future<Output = ()>) {
+/// Runs `task` until it ends or `lifecycle` is false. The condition is checked before every poll.
+async fn run_while(lifecycle: impl Fn() -> bool, task: impl Future<Output = ()>) {
     let mut task = pin!(task);
     poll_fn(move |context| {
-        if condition() {
+        if lifecycle() {
             task.as_mut().poll(context)
         } else {
             Poll::Ready(())

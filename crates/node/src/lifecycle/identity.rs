@@ -56,8 +56,8 @@ pub async fn load_or_create(
     };
     let (cluster, node) = match &config.join {
         None => {
-            let begun = stored.map(|stored| stored.cluster).filter(|cluster| cluster.0 != 0);
-            let cluster = begun.unwrap_or_else(|| ClusterId(environment.chance.next_u64() | 1));
+            let started = stored.map(|stored| stored.cluster).filter(|cluster| cluster.0 != 0);
+            let cluster = started.unwrap_or_else(|| ClusterId(environment.chance.next_u64() | 1));
             // Store the cluster id before creating the log, so that a restart after a crash reuses it.
             identity::write(&*environment.disk, &config.data, &unfinished(cluster)).map_err(store)?;
             (cluster, NodeId(1))
@@ -69,12 +69,12 @@ pub async fn load_or_create(
         }
     };
     // Create the log before the identity, so that an identity without a log always means that the log was lost.
-    let begun = log::begin(
+    let started = log::begin(
         &*environment.disk,
         &config.data.join("log"),
         log::Identity { cluster, node },
     );
-    begun.map_err(|error| StartError::Store(error.to_string()))?;
+    started.map_err(|error| StartError::Store(error.to_string()))?;
     let identity = StoredIdentity {
         cluster,
         node,
@@ -140,7 +140,7 @@ async fn check_cluster(
         data: config.data.clone(),
         found: format!("{:x}", stored.cluster.0),
         address: address.clone(),
-        wanted: format!("{:x}", welcome.cluster.0),
+        configured: format!("{:x}", welcome.cluster.0),
     })
 }
 
@@ -198,7 +198,7 @@ async fn join(
         }
         Err(StartError::Join {
             address: address.to_owned(),
-            why,
+            reason: why,
         })
     };
     startup_listener.reject_during(listener, asking).await

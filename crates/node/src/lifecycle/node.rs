@@ -16,7 +16,7 @@ use store::streams::StreamOptions;
 use tracing::warn;
 
 use super::start;
-use crate::members::leadership::hand_over;
+use crate::members::leadership::transfer_leadership;
 use crate::pipeline::driver::Event;
 use crate::service::handle::Handle;
 use crate::service::metrics_page::Observed;
@@ -59,7 +59,7 @@ pub struct Config {
     /// Retention limits for streams, which apply while this node is the leader.
     pub retention: Retention,
     /// Options for snapshots, scrubs and the disk reserve.
-    pub upkeep: MaintenanceOptions,
+    pub maintenance: MaintenanceOptions,
 }
 
 /// An error that prevented a node from starting.
@@ -74,7 +74,7 @@ pub enum StartError {
     /// The data directory belongs to a different cluster from the one to join.
     #[error(
         "{} belongs to a node of cluster {found}, but the node at {address} (--join) belongs to cluster \
-             {wanted}: give this node a different directory (--data), or omit --join to start with the existing data",
+             {configured}: give this node a different directory (--data), or omit --join to start with the existing data",
         data.display()
     )]
     OtherCluster {
@@ -85,7 +85,7 @@ pub enum StartError {
         /// The join address.
         address: String,
         /// Id of the cluster at the join address.
-        wanted: String,
+        configured: String,
     },
     /// The join address is the node's own address.
     #[error(
@@ -113,14 +113,14 @@ pub enum StartError {
     Removed(String),
     /// The cluster could not be joined.
     #[error(
-        "could not join the cluster at {address}: {why}; specify the peer address of a running member (--join): \
+        "could not join the cluster at {address}: {reason}; specify the peer address of a running member (--join): \
              `seachange status` lists them"
     )]
     Join {
         /// The join address.
         address: String,
         /// The error from the last attempt.
-        why: String,
+        reason: String,
     },
 }
 
@@ -141,13 +141,13 @@ type ExitReasons = Option<mpsc::UnboundedReceiver<ExitReason>>;
 
 /// A guard that puts the receiver back if the wait is cancelled.
 struct ReceiverGuard<'a> {
-    home: &'a Mutex<ExitReasons>,
+    owner: &'a Mutex<ExitReasons>,
     exit_reasons: ExitReasons,
 }
 
 impl Drop for ReceiverGuard<'_> {
     fn drop(&mut self) {
-        *self.home.lock() = self.exit_reasons.take();
+        *self.owner.lock() = self.exit_reasons.take();
     }
 }
 
@@ -192,14 +192,14 @@ impl Node {
 
     /// Returns the handle for snapshots and scrubs.
     #[must_use]
-    pub fn upkeep(&self) -> Maintenance {
+    pub fn maintenance(&self) -> Maintenance {
         self.maintenance.clone()
     }
 
     /// Waits until the node must stop or restart, and returns the reason. Only one task may wait at a time.
     pub async fn ended(&self) -> ExitReason {
         let mut exit_reasons = ReceiverGuard {
-            home: &self.exit_reasons,
+            owner: &self.exit_reasons,
             exit_reasons: self.exit_reasons.lock().take(),
         };
         let raft = async {
@@ -234,7 +234,7 @@ impl Node {
 
     /// Transfers leadership if this node is the leader, and rejects new requests. Requests in progress still complete.
     pub async fn prepare_to_stop(&self) {
-        self.hand_over().await;
+        self.transfer_leadership().await;
         self.handle.stopping.store(true, Ordering::Release);
     }
 
@@ -252,9 +252,9 @@ impl Node {
         self.log.shutdown().await;
     }
 
-    async fn hand_over(&self) {
+    async fn transfer_leadership(&self) {
         let group = &self.handle.group;
-        if group.is_leader() && !hand_over(&self.environment, group, self.handle.node).await {
+        if group.is_leader() && !transfer_leadership(&self.environment, group, self.handle.node).await {
             warn!("no member took over leadership; any remaining members will elect a leader");
         }
     }

@@ -17,10 +17,10 @@ pub async fn run(
     log_keep_entries: u64,
 ) {
     while watch.pause(MAINTENANCE_INTERVAL).await {
-        disk_space.record(maintenance.condition().free_bytes());
+        disk_space.record(maintenance.lifecycle().free_bytes());
         if disk_space.is_low() && maintenance.release_replay_data().await {
             // Purge explicitly, because Raft may not have purged anything since startup.
-            let newest = maintenance.keeper().newest().map_or(0, |header| header.index.0);
+            let newest = maintenance.snapshot_store().newest().map_or(0, |header| header.index.0);
             let through = newest.saturating_sub(log_keep_entries);
             group.purge(Index(through)).await;
         }

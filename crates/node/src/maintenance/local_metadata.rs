@@ -24,7 +24,7 @@ pub async fn run(mut watch: StateWatch, lifecycle: Lifecycle, group: Group, log:
         if let Some(from) = lifecycle.votes_from()
             && log.flushed().is_some_and(|flushed| flushed >= from)
         {
-            match lifecycle.update_notes(|notes| notes.votes_from = None) {
+            match lifecycle.update_metadata(|metadata| metadata.votes_from = None) {
                 Ok(()) => {
                     info!(%from, "this node has recovered all entries that it had acknowledged, and votes again");
                     group.enable_elections();

@@ -23,10 +23,10 @@ pub async fn run(
     applied_bytes: Arc<AtomicU64>,
     configured_interval_bytes: u64,
 ) {
-    let snapshot_store = maintenance.keeper();
+    let snapshot_store = maintenance.snapshot_store();
     // The newest snapshot that Raft knows about.
     let mut snapshot = snapshot_store.newest().map(|header| header.index).unwrap_or_default();
-    let mut snapshot_bytes = snapshot_store.made_bytes();
+    let mut snapshot_bytes = snapshot_store.created_bytes();
     // Entries from before the restart count too. Otherwise a node that restarts often would never purge its log.
     let mut pending_bytes = log.bytes_between(snapshot, watch.state.summary().applied);
     let mut counted = applied_bytes.load(Ordering::Relaxed);
@@ -44,10 +44,10 @@ pub async fn run(
         if pending_bytes < interval_bytes {
             continue;
         }
-        match maintenance.make().await {
+        match maintenance.create().await {
             Ok(header) => {
-                (snapshot, snapshot_bytes, pending_bytes) = (header.index, snapshot_store.made_bytes(), 0);
-                group.snapshot_made().await;
+                (snapshot, snapshot_bytes, pending_bytes) = (header.index, snapshot_store.created_bytes(), 0);
+                group.snapshot_created().await;
             }
             Err(error) if error == STOPPING && watch.is_stopping() => return,
             // The next iteration retries. The cause was already reported where it was detected.

@@ -48,10 +48,10 @@ mod tests {
             [member(1, false), member(2, false)],
             [member(1, false), member(2, true)],
         );
-        let begun = Moment::default();
+        let started = Moment::default();
         let mut absent = Absent::default();
         let mut observe =
-            |members: &[MemberView], after| absent.observe(members, NodeId(1), begun + after, ABSENT_AFTER);
+            |members: &[MemberView], after| absent.observe(members, NodeId(1), started + after, ABSENT_AFTER);
         let nearly = ABSENT_AFTER - Duration::from_millis(1);
         assert!(observe(&silent, Duration::ZERO).is_empty());
         assert!(observe(&silent, nearly).is_empty());

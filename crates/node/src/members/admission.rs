@@ -6,12 +6,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use environment::timeout;
-use machine::{Catalog, Feature, NodeId, Reads, Roster, Stage, Way};
+use machine::{Catalog, Feature, NodeId, PlanDirection, Reads, Roster, Stage};
 use store::log::Log;
 use tracing::{debug, info, warn};
 
 use super::followers::Followers;
-use super::leadership::hand_over_to;
+use super::leadership::transfer_leadership_to;
 use super::probes::responsive_members;
 use crate::background::StateWatch;
 use crate::metrics::debug_log::CHANGE;
@@ -115,7 +115,7 @@ impl MembershipReconciler {
     /// Changes the Raft configuration to the planned members. A leader that will not be a voter transfers leadership
     /// first.
     async fn change(&self, view: &View, catalog: &Catalog, roster: &Roster) {
-        let (voters, beside) = (&roster.after, &catalog.cluster.members.beside);
+        let (voters, beside) = (&roster.after, &catalog.cluster.members.options);
         let is_unknown = |node: &&NodeId| !view.members.iter().any(|member| member.node == **node);
         if let Some(node) = voters.iter().find(is_unknown) {
             // A node that becomes a voter before it has the data may not even be a learner yet.
@@ -144,23 +144,23 @@ impl MembershipReconciler {
             () if now == *voters => self.group.drop_learners(&dropped).await,
             () if !voters.contains(&self.group.node()) && !voters.is_disjoint(&now) => {
                 let staying: Vec<NodeId> = voters.iter().copied().collect();
-                hand_over_to(&self.watch.environment, &self.group, self.group.node(), &staying).await;
+                transfer_leadership_to(&self.watch.environment, &self.group, self.group.node(), &staying).await;
                 return;
             }
             // Check the difference again, because another node may have been promoted since the plan was made.
-            () if beside.way == Way::OneStep && now.symmetric_difference(voters).count() == 1 => {
+            () if beside.direction == PlanDirection::OneStep && now.symmetric_difference(voters).count() == 1 => {
                 self.group.set_voters_at_once(voters).await
             }
             // None of the new voters is a voter yet, so transfer leadership to one of them during the joint
             // configuration and let it finish the change. If this leader removed itself, the new voters would not hold
             // an election until its lease expired.
             () if voters.is_disjoint(&now) => {
-                let begun = self.group.begin_voters(voters).await;
-                if begun.is_ok() {
+                let started = self.group.begin_voters(voters).await;
+                if started.is_ok() {
                     let staying: Vec<NodeId> = voters.iter().copied().collect();
-                    hand_over_to(&self.watch.environment, &self.group, self.group.node(), &staying).await;
+                    transfer_leadership_to(&self.watch.environment, &self.group, self.group.node(), &staying).await;
                 }
-                begun
+                started
             }
             () => self.group.set_voters(voters).await,
         };

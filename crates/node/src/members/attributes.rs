@@ -1,7 +1,7 @@
 //! Publishes a member's attributes other than its name and addresses. Also clears its drained flag after a restart.
 
 use environment::timeout;
-use machine::{Body, Feature, MemberAttributes, MemberNote, NoteMember};
+use machine::{Body, Feature, MemberAttributes, MemberUpdate, UpdateMember};
 use tracing::warn;
 
 use crate::background::{Proposer, StateWatch};
@@ -19,19 +19,19 @@ pub async fn run(mut watch: StateWatch, proposer: Proposer, own: MemberAttribute
         if proposer.catch_up().await.is_err() {
             continue;
         }
-        let notes = watch.catalog().member_attributes(proposer.node());
+        let metadata = watch.catalog().member_attributes(proposer.node());
         let what = match () {
-            () if notes.drained => MemberNote::Drained { is: false },
-            () if own.named && !notes.named => MemberNote::Named,
-            () if notes.zone != own.zone => MemberNote::Zone { name: own.zone.clone() },
-            () if notes.kafka != own.kafka => MemberNote::Kafka {
+            () if metadata.drained => MemberUpdate::Drained { is: false },
+            () if own.named && !metadata.named => MemberUpdate::Named,
+            () if metadata.zone != own.zone => MemberUpdate::Zone { name: own.zone.clone() },
+            () if metadata.kafka != own.kafka => MemberUpdate::Kafka {
                 address: own.kafka.clone(),
             },
             () => return,
         };
-        let note = NoteMember {
+        let note = UpdateMember {
             node: proposer.node(),
-            what,
+            update: what,
         };
         if let Err(error) = proposer.propose(Body::NoteMember(note)).await {
             warn!(%error, "cannot publish this node's attributes yet");
@@ -39,7 +39,7 @@ pub async fn run(mut watch: StateWatch, proposer: Proposer, own: MemberAttribute
         let noted = watch
             .state
             .changed
-            .until(|| watch.catalog().member_attributes(proposer.node()) != notes);
+            .until(|| watch.catalog().member_attributes(proposer.node()) != metadata);
         timeout(&watch.environment, ANNOUNCE_RETRY, noted).await.ok();
     }
 }

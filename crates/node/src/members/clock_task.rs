@@ -49,10 +49,10 @@ impl ClockPoller {
 
     /// Reads a member's clock and returns the round-trip time. A response after the timeout is ignored.
     async fn poll_clock(&self, node: NodeId) -> Option<(NodeId, Duration)> {
-        let begun = self.watch.now();
+        let started = self.watch.now();
         let caller = self.group.caller(node);
         let response = caller.call(Kind::Clock, Vec::new(), CLOCK_CALL_TIMEOUT).await.ok()?;
-        let took = self.watch.now() - begun;
+        let took = self.watch.now() - started;
         let wall_ms = u64::from_bytes(&response).ok()?;
         // Assume that the response took half of the round trip.
         let one_way_ms = u64::try_from(took.as_millis() / 2).unwrap_or(u64::MAX);

@@ -9,7 +9,7 @@ pub async fn run(mut watch: StateWatch, peers: Peers, lifecycle: Lifecycle) {
     while watch.changed().await {
         let catalog = watch.catalog();
         let removal = if catalog.was_removed(peers.node()) {
-            Some(catalog.why_removed(peers.node()))
+            Some(catalog.removal_reason(peers.node()))
         } else {
             peers.dismissed()
         };

@@ -48,7 +48,7 @@ async fn discover(peers: &Peers, lifecycle: &Lifecycle, join: Option<&String>) {
         let response = match address_book::query(peers.environment(), &address, &hello).await {
             Ok(response) => response,
             Err(error) => match Dismissed::of(&error) {
-                Some(why) => return lifecycle.removed(&why),
+                Some(reason) => return lifecycle.removed(&reason),
                 // A member that is down is asked again in the next round.
                 None => continue,
             },

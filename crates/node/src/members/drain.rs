@@ -19,10 +19,10 @@ pub async fn refusal(leader: &LeaderCalls, catalog: &Catalog, node: NodeId) -> O
         is_healthy.then_some(*voter)
     });
     let healthy = futures::future::join_all(probes).await;
-    judge(catalog, node, &healthy.into_iter().flatten().collect())
+    evaluate(catalog, node, &healthy.into_iter().flatten().collect())
 }
 
-fn judge(catalog: &Catalog, node: NodeId, healthy: &BTreeSet<NodeId>) -> Option<String> {
+fn evaluate(catalog: &Catalog, node: NodeId, healthy: &BTreeSet<NodeId>) -> Option<String> {
     let quorums = match catalog.members_change() {
         Some((_, change, roster)) if change.stage == Stage::Switched => vec![&roster.before, &roster.after],
         Some(_) | None => vec![&catalog.voters],
@@ -64,10 +64,16 @@ mod tests {
             ..Catalog::default()
         };
         for node in drained {
-            catalog.cluster.members.notes.entry(NodeId(*node)).or_default().drained = true;
+            catalog
+                .cluster
+                .members
+                .attributes
+                .entry(NodeId(*node))
+                .or_default()
+                .drained = true;
         }
         let healthy = (1..=voters).filter(|node| !down.contains(node)).map(NodeId).collect();
-        judge(&catalog, NodeId(node), &healthy).is_none()
+        evaluate(&catalog, NodeId(node), &healthy).is_none()
     }
 
     #[test]

@@ -11,11 +11,11 @@ use crate::limits::FITNESS_INTERVAL;
 pub async fn run(watch: StateWatch, log: Log, fitness: Fitness) {
     let mut previous = SyncStats::default().sample(&log, Duration::ZERO);
     loop {
-        let begun = watch.now();
+        let started = watch.now();
         if !watch.pause(FITNESS_INTERVAL).await {
             return;
         }
-        let passed = watch.now() - begun;
+        let passed = watch.now() - started;
         let now = previous.sample(&log, passed);
         let late = passed.saturating_sub(FITNESS_INTERVAL);
         fitness.observe(late, previous, now);

@@ -54,21 +54,21 @@ impl LeadershipMonitor {
                 direct_commands: (now, self.fitness.direct_commands()),
             });
             tenure.parked_since = summary.parked.as_ref().map(|_| tenure.parked_since.unwrap_or(now));
-            let request = summary.catalog.cluster.members.asked_to_lead;
+            let request = summary.catalog.cluster.members.leadership_request;
             // Ignore requests from earlier terms, which have already succeeded or failed.
             let is_new = |index| index > tenure.handled && self.log.term_at(index) == self.group.leader_term();
             if let Some((index, node)) = request.filter(|(index, _)| is_new(*index)) {
                 tenure.handled = index;
                 if node != self.group.node() {
-                    hand_over_to(&self.watch.environment, &self.group, self.group.node(), &[node]).await;
+                    transfer_leadership_to(&self.watch.environment, &self.group, self.group.node(), &[node]).await;
                 }
                 continue;
             }
             if now < tenure.next {
                 continue;
             }
-            let (why, able) = match tenure.handover_reason(&self, now) {
-                Some((why, request)) => (why, self.query_candidates(request).await.0),
+            let (reason, able) = match tenure.handover_reason(&self, now) {
+                Some((reason, request)) => (reason, self.query_candidates(request).await.0),
                 None if tenure.has_no_direct_clients(&self, now) => match self.reachable_candidates().await {
                     // This was only a probe, so do not delay a handover for another reason.
                     better if better.is_empty() => continue,
@@ -76,10 +76,10 @@ impl LeadershipMonitor {
                 },
                 None => continue,
             };
-            debug!(target: ELECTION, node = %self.group.node(), why, candidates = ?able, "looking for a successor");
+            debug!(target: ELECTION, node = %self.group.node(), reason, candidates = ?able, "looking for a successor");
             if !able.is_empty() {
-                warn!(why, "this node is unfit to lead; transferring leadership");
-                hand_over_to(&self.watch.environment, &self.group, self.group.node(), &able).await;
+                warn!(reason, "this node is unfit to lead; transferring leadership");
+                transfer_leadership_to(&self.watch.environment, &self.group, self.group.node(), &able).await;
             }
             tenure.next = self.watch.now() + HANDOVER_RETRY;
         }
@@ -105,14 +105,14 @@ impl LeadershipMonitor {
     /// Returns the voters that report that they could lead, given this node's reason for handing over. If the reason is
     /// reachability, also returns whether each of them can reach this node's client port. Nodes of the first release
     /// cannot be queried, and are assumed to be able to lead.
-    async fn query_candidates(&self, why: Option<TransferReason>) -> (Vec<NodeId>, Vec<bool>) {
+    async fn query_candidates(&self, reason: Option<TransferReason>) -> (Vec<NodeId>, Vec<bool>) {
         let catalog = self.watch.catalog();
         let members = self.group.view().members;
         let is_candidate = |member: &&crate::raft::MemberView| {
             member.voter && member.alive && member.node != self.group.node() && !catalog.is_drained(member.node)
         };
         let (mut able, mut reached) = (Vec::new(), Vec::new());
-        let request = why.map(|why| why.to_bytes()).unwrap_or_default();
+        let request = reason.map(|reason| reason.to_bytes()).unwrap_or_default();
         for member in members.iter().filter(is_candidate) {
             let caller = self.leader.caller(member.node);
             if !catalog.has(Feature::Members) {
@@ -180,13 +180,13 @@ const HANDOVER_ATTEMPT: Duration = Duration::from_secs(1);
 /// After a handover request, the leader accepts no writes until a new term begins. If no member takes over, the
 /// followers' election timeouts start that term. This node must not call an election: on a slow disk it may not yet
 /// know that it was replaced.
-pub async fn hand_over(environment: &Environment, group: &Group, me: NodeId) -> bool {
+pub async fn transfer_leadership(environment: &Environment, group: &Group, me: NodeId) -> bool {
     let voters: Vec<NodeId> = group.view().members.iter().map(|member| member.node).collect();
-    hand_over_to(environment, group, me, &voters).await
+    transfer_leadership_to(environment, group, me, &voters).await
 }
 
-/// Like [`hand_over`], but considers only the members in `to`.
-pub async fn hand_over_to(environment: &Environment, group: &Group, me: NodeId, to: &[NodeId]) -> bool {
+/// Like [`transfer_leadership`], but considers only the members in `to`.
+pub async fn transfer_leadership_to(environment: &Environment, group: &Group, me: NodeId, to: &[NodeId]) -> bool {
     let view = group.view();
     let mut others: Vec<_> = view
         .members
@@ -196,7 +196,7 @@ pub async fn hand_over_to(environment: &Environment, group: &Group, me: NodeId, 
     others.sort_by_key(|member| std::cmp::Reverse(member.matched));
     for member in others {
         info!(to = %member.node, "transferring leadership");
-        group.hand_over(member.node).await;
+        group.transfer_leadership(member.node).await;
         let gone = async {
             while group.is_leader() {
                 environment.sleep(Duration::from_millis(5)).await;

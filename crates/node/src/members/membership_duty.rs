@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use machine::{
-    Body, Catalog, ChangeStep, Feature, MembershipOptions, NodeId, PlanMembers, Setting, Stage, Step, Way, may_fail,
+    Body, Catalog, ChangeStep, Feature, MembershipOptions, NodeId, PlanDirection, PlanMembers, Setting, Stage, Step,
+    may_fail,
 };
 
 use super::absence_duty::Absent;
@@ -37,7 +38,8 @@ impl Duty for Members {
         // Once the Raft configuration starts to change, writes also require a majority of the new voters.
         let present = roster.after.iter().filter(|node| is_ready(node)).count();
         let can = new.all(is_ready) && present * 2 > roster.after.len();
-        let is_due = record.stage != Stage::Switched && (can || catalog.cluster.members.beside.way == Way::BeforeData);
+        let is_due = record.stage != Stage::Switched
+            && (can || catalog.cluster.members.options.direction == PlanDirection::BeforeData);
         is_due.then(|| {
             let reason = String::new();
             let step = Step::Switch;
@@ -110,7 +112,7 @@ fn replacement(view: &LeaderView<'_>, gone: &BTreeSet<NodeId>, is_ready: impl Fn
         before: catalog.voters.clone(),
         voters,
         reason: "a new node joined under the same name".to_owned(),
-        beside: MembershipOptions {
+        options: MembershipOptions {
             dropped,
             ..MembershipOptions::default()
         },

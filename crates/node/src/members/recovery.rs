@@ -77,8 +77,8 @@ impl DataDirectory {
             std::io::ErrorKind::WouldBlock => format!("{} is in use: stop the node first", data.display()),
             _ => format!("{}: {error}", data.display()),
         })?;
-        let notes = notes::read(disk, data).map_err(|error| unusable(&error))?;
-        if notes.repair.is_some() || notes.votes_from.is_some() {
+        let metadata = notes::read(disk, data).map_err(|error| unusable(&error))?;
+        if metadata.repair.is_some() || metadata.votes_from.is_some() {
             return Err(format!(
                 "the node in {} was being rebuilt from the other members: it lacks entries that it had \
                      acknowledged, so it cannot be used for recovery",
@@ -90,7 +90,7 @@ impl DataDirectory {
             node: identity.node,
         };
         let state = State::open(
-            backend(&state_directory(data, notes.generation)).map_err(|error| error.to_string())?,
+            backend(&state_directory(data, metadata.generation)).map_err(|error| error.to_string())?,
             StateOptions::default(),
         );
         let machine = Machine::load(&state).map_err(|error| error.to_string())?;

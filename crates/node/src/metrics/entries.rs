@@ -10,37 +10,37 @@ use crate::limits::ENTRY_TIMES;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct EntryTimes {
     /// Time at which the entry was batched and proposed. It is set only on the proposing node.
-    pub packed: Option<Moment>,
+    pub batched: Option<Moment>,
     /// Time at which the entry became durable in the local log.
     pub appended: Option<Moment>,
     /// Time at which the entry was known to be committed.
     pub committed: Option<Moment>,
     /// Time at which apply started.
-    pub apply_begun: Option<Moment>,
+    pub apply_started: Option<Moment>,
     /// Time at which apply finished.
     pub applied: Option<Moment>,
 }
 
 impl EntryTimes {
-    /// Converts the times to offsets from `received`, for a node with a different clock. `received` and `answered` are
+    /// Converts the times to offsets from `received`, for a node with a different clock. `received` and `responded` are
     /// the times at which the command arrived and its reply was ready.
-    pub fn relative_to(&self, received: Moment, answered: Moment) -> StageTimes {
+    pub fn relative_to(&self, received: Moment, responded: Moment) -> StageTimes {
         let microseconds = |time: Duration| u64::try_from(time.as_micros()).unwrap_or(u64::MAX);
         let after = |at: Option<Moment>| Some(microseconds(at? - received));
         if self.applied.is_some_and(|applied| applied < received) {
             return StageTimes {
-                answered: microseconds(answered - received),
+                responded: microseconds(responded - received),
                 repeated: true,
                 ..StageTimes::default()
             };
         }
         StageTimes {
-            packed: after(self.packed),
+            batched: after(self.batched),
             appended: after(self.appended),
             committed: after(self.committed),
-            apply_begun: after(self.apply_begun),
+            apply_started: after(self.apply_started),
             applied: after(self.applied),
-            answered: microseconds(answered - received),
+            responded: microseconds(responded - received),
             repeated: false,
         }
     }
@@ -49,14 +49,14 @@ impl EntryTimes {
 /// A stage in the processing of an entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Stage {
-    /// See [`EntryTimes::packed`].
-    Packed,
+    /// See [`EntryTimes::batched`].
+    Batched,
     /// See [`EntryTimes::appended`].
     Appended,
     /// See [`EntryTimes::committed`].
     Committed,
-    /// See [`EntryTimes::apply_begun`].
-    ApplyBegun,
+    /// See [`EntryTimes::apply_started`].
+    ApplyStarted,
     /// See [`EntryTimes::applied`].
     Applied,
 }
@@ -99,10 +99,10 @@ impl Entries {
         let slot = self.slot(index);
         let at = |stage: Stage| slot[stage as usize].read(index);
         EntryTimes {
-            packed: at(Stage::Packed),
+            batched: at(Stage::Batched),
             appended: at(Stage::Appended),
             committed: at(Stage::Committed),
-            apply_begun: at(Stage::ApplyBegun),
+            apply_started: at(Stage::ApplyStarted),
             applied: at(Stage::Applied),
         }
     }

@@ -185,17 +185,23 @@ impl Metrics {
         debug!(target: COMMAND, node = %self.node, %index, "entry committed");
     }
 
-    /// Records that an entry whose apply started at `begun` has been applied. Returns the current time, which is the
+    /// Records that an entry whose apply started at `started` has been applied. Returns the current time, which is the
     /// start time for the next entry.
-    pub fn entry_applied(&self, index: Index, entry: Option<&[u8]>, output: Option<&Output>, begun: Moment) -> Moment {
+    pub fn entry_applied(
+        &self,
+        index: Index,
+        entry: Option<&[u8]>,
+        output: Option<&Output>,
+        started: Moment,
+    ) -> Moment {
         let now = self.clock.now();
-        let took = now - begun;
+        let took = now - started;
         if took >= APPLY_SLOW {
             let kind = entry.and_then(Entry::kind_of).unwrap_or_default();
             let took_ms = took.as_millis();
             warn!(node = %self.node, %index, kind, took_ms, "an entry was slow to apply and delayed all later entries");
         }
-        self.entries.record(index, Stage::ApplyBegun, begun);
+        self.entries.record(index, Stage::ApplyStarted, started);
         self.entries.record(index, Stage::Applied, now);
         self.apply.entry.time(took);
         debug!(target: COMMAND, node = %self.node, %index, ?took, "entry applied");
@@ -236,9 +242,9 @@ impl Metrics {
 
     /// Times the writing of a checkpoint.
     pub fn checkpoint<T>(&self, write: impl FnOnce() -> Result<T, String>) -> Result<T, String> {
-        let begun = self.clock.now();
+        let started = self.clock.now();
         let written = write();
-        let took = self.clock.now() - begun;
+        let took = self.clock.now() - started;
         match &written {
             Ok(_) => {
                 self.apply.checkpoint.time(took);

@@ -44,7 +44,7 @@ pub struct PeerMetrics {
     /// Number of failed connection attempts, broken connections and timeouts.
     pub failures: Counter,
     lost: AtomicBool,
-    heard_ms: AtomicU64,
+    last_contact_ms: AtomicU64,
 }
 
 impl PeerMetrics {
@@ -55,7 +55,7 @@ impl PeerMetrics {
             heartbeat: Histogram::seconds(),
             failures: Counter::default(),
             lost: AtomicBool::new(false),
-            heard_ms: AtomicU64::new(milliseconds(now)),
+            last_contact_ms: AtomicU64::new(milliseconds(now)),
         }
     }
 
@@ -67,7 +67,7 @@ impl PeerMetrics {
 
     /// Records a response from the peer.
     pub fn reached(&self, now: Moment) {
-        self.heard_ms.store(milliseconds(now), Ordering::Relaxed);
+        self.last_contact_ms.store(milliseconds(now), Ordering::Relaxed);
         if self.lost.load(Ordering::Relaxed) && self.lost.swap(false, Ordering::AcqRel) {
             info!(peer = %self.peer, "peer is responding again");
         }
@@ -76,7 +76,7 @@ impl PeerMetrics {
     /// Records a failed call. If the peer has been silent for `PEER_SILENT`, logs one warning for the whole outage.
     pub fn failed(&self, now: Moment, reason: &dyn std::fmt::Display) {
         self.failures.increment();
-        let silent_ms = milliseconds(now).saturating_sub(self.heard_ms.load(Ordering::Relaxed));
+        let silent_ms = milliseconds(now).saturating_sub(self.last_contact_ms.load(Ordering::Relaxed));
         let is_lost = u128::from(silent_ms) >= PEER_SILENT.as_millis();
         if is_lost && !self.lost.swap(true, Ordering::AcqRel) {
             warn!(peer = %self.peer, silent_ms, %reason, "peer is not responding");

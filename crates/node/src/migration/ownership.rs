@@ -30,17 +30,17 @@ pub async fn run(mut watch: StateWatch, clusters: RemoteClusters, commands: Arc<
                     now: catalog.cluster.id,
                     index: *index,
                 };
-                if let Err(why) = check
+                if let Err(reason) = check
                     .resolve(&clusters, &*commands, addresses)
                     .await
                     .map_err(|error| error.to_string())
-                    && logged.get(other) != Some(&why)
+                    && logged.get(other) != Some(&reason)
                 {
                     warn!(
-                        why,
+                        reason,
                         "commands are rejected until the serving cluster is known; retrying"
                     );
-                    logged.insert(*other, why);
+                    logged.insert(*other, reason);
                 }
             }
             watch.environment.sleep(TAKEOVER_PAUSE).await;

@@ -74,7 +74,7 @@ impl Peers {
     /// Returns the reason for the removal of `node`, if it is a former member.
     pub fn removal_reason(&self, node: NodeId) -> Option<String> {
         let catalog = self.applied_state.catalog();
-        catalog.was_removed(node).then(|| catalog.why_removed(node))
+        catalog.was_removed(node).then(|| catalog.removal_reason(node))
     }
 
     /// Returns the index of the last digest comparison if `node` reported for it, or 0 otherwise.
@@ -274,8 +274,8 @@ impl Peers {
         };
         let connected = connect(&self.environment, &address, &hello).await;
         let (stream, welcome) = connected.inspect_err(|error| {
-            if let Some(why) = Dismissed::of(error) {
-                *self.dismissed.lock() = Some(why);
+            if let Some(reason) = Dismissed::of(error) {
+                *self.dismissed.lock() = Some(reason);
             }
         })?;
         if welcome.node != node {

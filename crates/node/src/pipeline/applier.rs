@@ -135,9 +135,9 @@ impl Applier {
             Err(reason) => return Some(End::Halted(reason)),
         };
         loop {
-            let begun = self.environment.clock.now();
+            let started = self.environment.clock.now();
             let applied = self.apply_some(&mut rest);
-            checkpoints.applying += self.environment.clock.now() - begun;
+            checkpoints.applying += self.environment.clock.now() - started;
             match applied {
                 Ok(()) => {
                     if self.park_reason.take().is_some() {
@@ -239,13 +239,13 @@ impl Applier {
         let shared = self.shared.clone();
         let mut guard = shared.write();
         let mut stopped = Ok(());
-        let mut begun = self.metrics.clock.now();
+        let mut started = self.metrics.clock.now();
         for committed in rest.iter_mut() {
             match self.apply_one(&mut guard, committed) {
                 Ok(reply) => {
-                    begun =
+                    started =
                         self.metrics
-                            .entry_applied(committed.index, committed.machine_entry(), reply.output(), begun);
+                            .entry_applied(committed.index, committed.machine_entry(), reply.output(), started);
                     replies.push((std::mem::replace(&mut committed.responder, Responder::none()), reply));
                     applied += 1;
                 }
@@ -273,7 +273,7 @@ impl Applier {
         }
         for (change, why) in self.rehearsal.take_faults() {
             let why = format!("it could not be rehearsed on this node: {why}");
-            self.applied_state.mark_unfit(change, &why);
+            self.applied_state.record_rehearsal_failure(change, &why);
         }
         let machine = &guard.machine;
         let summary = AppliedSummary {
@@ -443,9 +443,9 @@ impl Applier {
                 done.send(Ok((plan.index, view.clone()))).ok();
             }
             if !requested.snapshots.is_empty() {
-                let made = snapshot_store.make(&plan, &*view);
+                let created = snapshot_store.create(&plan, &*view);
                 for done in requested.snapshots {
-                    done.send(made.clone()).ok();
+                    done.send(created.clone()).ok();
                 }
             }
             if !requested.scans.is_empty() {

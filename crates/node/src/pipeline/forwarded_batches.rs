@@ -49,7 +49,7 @@ pub struct Batches {
 
 #[derive(Default)]
 struct Running {
-    begun: u64,
+    started: u64,
     waiting: BTreeMap<u64, Waiting>,
 }
 
@@ -82,8 +82,8 @@ impl Batches {
             if running.waiting.len() >= BATCHES_MAX {
                 return Err(BatchError::TooMany);
             }
-            running.begun += 1;
-            let batch = running.begun;
+            running.started += 1;
+            let batch = running.started;
             running.waiting.insert(batch, Waiting { responses, left });
             batch
         };
@@ -184,7 +184,7 @@ enum Phase {
     /// The commands have not been sent yet. The first replies arrive in response to them.
     Unsent(Vec<u8>),
     /// Further replies are requested by batch id.
-    Begun(u64),
+    Started(u64),
     /// No more replies will arrive.
     Ended(SubmitError),
 }
@@ -196,7 +196,7 @@ impl ForwardedBatch {
                 return response;
             }
             let part = self.next().await?;
-            self.phase = Phase::Begun(part.batch);
+            self.phase = Phase::Started(part.batch);
             for Forwarded(response) in part.responses {
                 let response = response.map_err(|error| map_leader_error(self.leader, error));
                 self.responses.insert(self.received, response);
@@ -216,7 +216,7 @@ impl ForwardedBatch {
                     leader: Some(self.leader),
                 },
             }),
-            Phase::Begun(batch) => {
+            Phase::Started(batch) => {
                 let response = self.call(Kind::BatchNext, batch.to_bytes()).await;
                 response.map_err(|error| SubmitError::OutcomeUnknown(error.to_string()))
             }

@@ -21,7 +21,7 @@ pub async fn deliver(
 ) {
     let error = match proposal.outcome().await {
         Ok((index, Applied::Output(Output::Replies(replies)))) => {
-            metrics.entries.record(index, Stage::Packed, packed);
+            metrics.entries.record(index, Stage::Batched, packed);
             debug!(target: COMMAND, %index, commands = replies.len(), "sending replies");
             let mut replies = replies.into_iter();
             for (count, client) in waiting {

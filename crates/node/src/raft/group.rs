@@ -467,7 +467,7 @@ impl Group {
     }
 
     /// Starts a leadership transfer to the voter `to`.
-    pub async fn hand_over(&self, to: NodeId) {
+    pub async fn transfer_leadership(&self, to: NodeId) {
         // The caller checks the result in the view.
         self.raft.trigger().transfer_leader(to.0).await.ok();
     }
@@ -480,7 +480,7 @@ impl Group {
     }
 
     /// Notifies Raft of a new snapshot, so that it purges the log before that snapshot.
-    pub async fn snapshot_made(&self) {
+    pub async fn snapshot_created(&self) {
         // The result is visible in the log's first index.
         self.raft.trigger().snapshot().await.ok();
     }

@@ -25,7 +25,7 @@ pub(super) struct Succession {
     lifecycle: Lifecycle,
     /// Whether an attempt is in progress. The leader's connections to a node all close together, and only one attempt
     /// should start.
-    begun: Arc<AtomicBool>,
+    started: Arc<AtomicBool>,
 }
 
 impl Succession {
@@ -34,19 +34,19 @@ impl Succession {
         Succession {
             group,
             lifecycle,
-            begun,
+            started: begun,
         }
     }
 
     /// Handles the end of a connection that `member` had opened.
     pub(super) fn connection_closed(&self, member: NodeId, environment: &Environment) {
-        if self.group.leader() != Some(member) || self.begun.swap(true, Ordering::Relaxed) {
+        if self.group.leader() != Some(member) || self.started.swap(true, Ordering::Relaxed) {
             return;
         }
         let (succession, seeking) = (self.clone(), environment.clone());
         environment.spawn("succession", async move {
             succession.campaign(member, &seeking).await;
-            succession.begun.store(false, Ordering::Relaxed);
+            succession.started.store(false, Ordering::Relaxed);
         });
     }
 

@@ -131,10 +131,10 @@ impl Archive {
         let last = archive.log.last().map(|(last, _)| last).unwrap_or_default();
         let here = archive.witnesses.snapshots.keys().next_back().copied().max(Some(last));
         if here.unwrap_or_default() < copied.last {
-            Err(Error::NotWhole {
+            Err(Error::Incomplete {
                 log: data.join("log"),
                 last: copied.last,
-                here: last,
+                current: last,
             })
         } else {
             Ok(archive)
@@ -143,7 +143,7 @@ impl Archive {
 
     /// Returns the last index at which the copied node reported its digest, if it is after `applied`.
     #[must_use]
-    pub fn said_behind(&self, applied: Index) -> Option<Index> {
+    pub fn reported_after(&self, applied: Index) -> Option<Index> {
         let mut reported = self.witnesses.reported.keys().rev();
         reported.next().filter(|reported| **reported > applied).copied()
     }
@@ -199,8 +199,8 @@ impl Archive {
     /// # Errors
     /// See [`Error`].
     pub fn replay(&self, registry: &Registry, from: Option<Index>, to: Option<Index>) -> Result<Replay, Error> {
-        let begun = self.begin(registry, from, to);
-        begun.map_err(|error| error.of(self.source))
+        let started = self.begin(registry, from, to);
+        started.map_err(|error| error.of(self.source))
     }
 
     fn begin(&self, registry: &Registry, from: Option<Index>, to: Option<Index>) -> Result<Replay, Error> {
@@ -211,7 +211,7 @@ impl Archive {
         };
         let state = State::open(self.load(start)?, Default::default());
         let last = to.unwrap_or(committed);
-        let mut replay = Replay::over(self.log.clone(), registry, state, last, self.witnesses.clone())?;
+        let mut replay = Replay::with_state(self.log.clone(), registry, state, last, self.witnesses.clone())?;
         replay.source = self.source;
         replay.player.skip(self.skips(start, committed)?);
         if start > Index(0) {
@@ -276,7 +276,7 @@ impl Replay {
     /// Verifies that the loaded state matches the digest in the snapshot's header.
     fn prove_start(&self, snapshot: &Path) -> Result<(), Error> {
         let is_mismatch = |proof: &Proof| proof.witness == Witness::Snapshot && !proof.is_equal();
-        match self.proofs_here().into_iter().find(is_mismatch) {
+        match self.current_proofs().into_iter().find(is_mismatch) {
             Some(proof) => Err(Error::damaged(format!(
                 "the state in the snapshot {} does not match the digest in its header ({} and {})",
                 snapshot.display(),
@@ -301,7 +301,10 @@ pub fn start(
 ) -> Result<Option<Index>, Error> {
     let wanted = [from, to].into_iter().flatten().max();
     if let Some(wanted) = wanted.filter(|wanted| *wanted > committed) {
-        return Err(Error::NotCommitted { wanted, committed });
+        return Err(Error::NotCommitted {
+            requested: wanted,
+            committed,
+        });
     }
     let Some(oldest) = starts.first().copied() else {
         return Ok(None);
@@ -309,9 +312,10 @@ pub fn start(
     let first_seen = [from, to].into_iter().flatten().min();
     match (from, first_seen) {
         // A state at the entry at which to stop is sufficient, but replaying an entry requires a state from before it.
-        (_, Some(seen)) if from.is_some_and(|from| oldest >= from) || oldest > seen => {
-            Err(Error::TooOld { wanted: seen, oldest })
-        }
+        (_, Some(seen)) if from.is_some_and(|from| oldest >= from) || oldest > seen => Err(Error::TooOld {
+            requested: seen,
+            oldest,
+        }),
         (Some(from), _) => Ok(Some(
             starts.iter().rfind(|start| **start < from).copied().unwrap_or(oldest),
         )),
@@ -361,14 +365,14 @@ fn read_checkpoint(
     checkpoint: &Checkpointed<'_>,
     warnings: &mut Vec<String>,
 ) -> Result<Option<CheckpointMeta>, Error> {
-    let notes = lifecycle.notes();
-    if let Some(Repair::Rebuild { reason } | Repair::RebuildAll { reason }) = notes.repair {
+    let metadata = lifecycle.metadata();
+    if let Some(Repair::Rebuild { reason } | Repair::RebuildAll { reason }) = metadata.repair {
         warnings.push(format!(
             "ignoring the node's checkpoint: it was marked for a rebuild ({reason})"
         ));
         return Ok(None);
     }
-    let directory = lifecycle.state_directory(notes.generation);
+    let directory = lifecycle.state_directory(metadata.generation);
     let text = |error: std::io::Error| Error::Unreadable(format!("{}: {error}", directory.display()));
     if !real.exists(&directory).map_err(text)? {
         return Ok(None);

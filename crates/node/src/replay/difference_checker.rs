@@ -84,7 +84,7 @@ impl DifferenceChecker {
         let trial = Trial {
             change: ChangeId(0),
             index,
-            place: 0,
+            position: 0,
             command,
             real,
             new,

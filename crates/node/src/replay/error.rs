@@ -44,23 +44,23 @@ pub enum Error {
     #[error("the copy cannot be written: {0}")]
     CopyDisk(String),
     /// Part of a copy is missing.
-    #[error("the copy is incomplete: it should reach entry {last}, but its log in {} ends at entry {here}", log.display())]
-    NotWhole {
+    #[error("the copy is incomplete: it should reach entry {last}, but its log in {} ends at entry {current}", log.display())]
+    Incomplete {
         /// The directory of the copy's log.
         log: PathBuf,
         /// The last entry that the copy should contain.
         last: Index,
         /// The last entry that the copy contains.
-        here: Index,
+        current: Index,
     },
     /// No retained state is old enough for the requested range.
     #[error(
-        "no state from before entry {wanted} is available: the oldest state from which the log can be replayed \
+        "no state from before entry {requested} is available: the oldest state from which the log can be replayed \
              is at entry {oldest}"
     )]
     TooOld {
         /// The first requested entry.
-        wanted: Index,
+        requested: Index,
         /// Index of the oldest available state.
         oldest: Index,
     },
@@ -72,12 +72,12 @@ pub enum Error {
     NoStart(Index),
     /// The entry is not known to be committed.
     #[error(
-        "entry {wanted} is not known to be committed: this directory has committed entries up to {committed}, \
+        "entry {requested} is not known to be committed: this directory has committed entries up to {committed}, \
              and later entries may be uncommitted"
     )]
     NotCommitted {
         /// The requested entry.
-        wanted: Index,
+        requested: Index,
         /// The last entry that is known to be committed.
         committed: Index,
     },

@@ -101,19 +101,24 @@ impl Disk for OverlayDisk {
 
     fn list(&self, path: &Path) -> io::Result<Vec<Entry>> {
         let over = self.over.lock();
-        let is_made = over.directories.contains(path);
+        let is_created = over.directories.contains(path);
         let mut found: BTreeMap<PathBuf, bool> = BTreeMap::new();
         if !OverlayDisk::is_removed(&over, path) {
             match self.under.list(path) {
                 Ok(entries) => found.extend(entries.into_iter().map(|entry| (entry.path, entry.is_dir))),
-                Err(error) if error.kind() == io::ErrorKind::NotFound && is_made => {}
+                Err(error) if error.kind() == io::ErrorKind::NotFound && is_created => {}
                 Err(error) => return Err(error),
             }
         }
         found.retain(|path, _| !OverlayDisk::is_removed(&over, path));
         let within = |inner: &&PathBuf| inner.parent() == Some(path);
         found.extend(over.files.keys().filter(within).map(|file| (file.clone(), false)));
-        found.extend(over.directories.iter().filter(within).map(|made| (made.clone(), true)));
+        found.extend(
+            over.directories
+                .iter()
+                .filter(within)
+                .map(|created| (created.clone(), true)),
+        );
         let entries = found.into_iter().map(|(path, is_dir)| Entry { path, is_dir });
         Ok(entries.collect())
     }

@@ -31,7 +31,7 @@ pub(super) type Played = (Output, Vec<(String, Event)>);
 
 impl Player {
     /// Creates a player by loading the state machine from `state`.
-    pub fn over(registry: &Registry, state: State) -> Result<Player, StateError> {
+    pub fn with_state(registry: &Registry, state: State) -> Result<Player, StateError> {
         let machine = Machine::load(&state)?;
         Ok(Player::of(registry, machine, state))
     }
@@ -69,7 +69,7 @@ impl Player {
         }
         backend.write(batch)?;
         let state = State::open(Arc::new(backend), Default::default());
-        let mut fork = Player::over(&self.registry, state)?;
+        let mut fork = Player::with_state(&self.registry, state)?;
         fork.skips = self.skips.clone();
         Ok(fork)
     }
@@ -193,7 +193,7 @@ impl Player {
     }
 
     /// Serves a read with this state machine's version on the rows of another `state`.
-    pub fn read_over(&mut self, read: &Read, state: &State) -> Result<ReadValue, ReadError> {
+    pub fn read_from(&mut self, read: &Read, state: &State) -> Result<ReadValue, ReadError> {
         self.machine
             .read(read, state, &mut self.applications, &mut self.converter)
     }

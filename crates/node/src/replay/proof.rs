@@ -32,7 +32,7 @@ pub enum Witness {
     /// The node's own checkpoint.
     Checkpoint,
     /// The running node's response when it was copied.
-    Asked,
+    Requested,
 }
 
 /// A comparison of a production digest with the replay's digest.
@@ -77,7 +77,7 @@ impl fmt::Display for Proof {
             }
             Witness::Snapshot => write!(formatter, "at entry {index}, according to its snapshot")?,
             Witness::Checkpoint => write!(formatter, "at entry {index}, according to the node's checkpoint")?,
-            Witness::Asked => write!(formatter, "at entry {index}, reported by the node when it was copied")?,
+            Witness::Requested => write!(formatter, "at entry {index}, reported by the node when it was copied")?,
         }
         if self.is_equal() {
             write!(formatter, ": equal ({ours})")

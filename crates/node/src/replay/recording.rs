@@ -102,10 +102,14 @@ struct RecordedCaller {
     /// Zero-based position of the entry in the recording.
     entry: u64,
     /// Zero-based position of the command in the entry.
-    place: u64,
+    position: u64,
     caller: Caller,
 }
-record!(RecordedCaller { entry, place, caller });
+record!(RecordedCaller {
+    entry,
+    position,
+    caller
+});
 
 impl Recording {
     /// Starts a recording at the replay's current index.
@@ -131,7 +135,7 @@ impl Recording {
     ///
     /// # Errors
     /// See [`Error`].
-    pub fn note(&mut self, step: &Step) -> Result<(), Error> {
+    pub fn record(&mut self, step: &Step) -> Result<(), Error> {
         let requests = RequestView::all(&step.payload).map_err(Error::unreadable)?;
         let requests = requests.unwrap_or_default();
         let of_log = requests.iter().zip(&step.replies).map(|(request, reply)| {
@@ -155,7 +159,10 @@ impl Recording {
         for (ours, request, outcome) in of_log.chain(of_timers) {
             has_ours |= ours;
             // Recordings do not include sessions.
-            let request = request.map(|request| Request { claim: None, ..request });
+            let request = request.map(|request| Request {
+                idempotency_key: None,
+                ..request
+            });
             entry.requests.push(request.unwrap_or_else(placeholder_request));
             entry.outcomes.push(outcome.clone());
         }
@@ -214,7 +221,11 @@ impl Recording {
         let requests = entries.flat_map(|(entry, recorded)| (0..).zip(&recorded.requests).map(move |it| (entry, it)));
         let called = requests.filter_map(|(entry, (place, request))| {
             let caller = Caller::clone(request.caller.as_ref()?);
-            Some(RecordedCaller { entry, place, caller })
+            Some(RecordedCaller {
+                entry,
+                position: place,
+                caller,
+            })
         });
         called.collect()
     }
@@ -253,7 +264,7 @@ impl Recording {
         let recording = recording.map_err(|error: CodecError| RECORDING.unreadable(path, error.to_string()))?;
         match recording.check() {
             Ok(()) => Ok(recording),
-            Err(why) => Err(RECORDING.unreadable(path, why)),
+            Err(reason) => Err(RECORDING.unreadable(path, reason)),
         }
     }
 }
@@ -261,7 +272,12 @@ impl Recording {
 impl WithCallers {
     fn into_recording(self) -> Recording {
         let mut recording = self.recording;
-        for RecordedCaller { entry, place, caller } in self.callers {
+        for RecordedCaller {
+            entry,
+            position: place,
+            caller,
+        } in self.callers
+        {
             let at = |number: u64| usize::try_from(number).unwrap_or(usize::MAX);
             let entry = recording.entries.get_mut(at(entry));
             if let Some(request) = entry.and_then(|entry| entry.requests.get_mut(at(place))) {
@@ -320,7 +336,7 @@ fn never_ran(outcome: &Outcome) -> bool {
 fn placeholder_request() -> Request {
     Request {
         caller: None,
-        claim: None,
+        idempotency_key: None,
         application: String::new(),
         command: String::new(),
         version: 0,
@@ -462,7 +478,7 @@ impl<'a> Trial<'a> {
             if *real != reply.outcome {
                 let differs = OutcomesDiffer {
                     index,
-                    place,
+                    position: place,
                     application: request.application.clone(),
                     command: request.command.clone(),
                     real: real.clone(),

@@ -15,13 +15,13 @@ pub struct RuleChange {
     /// The change that caused this effect. It is `None` for a removal or a purge, which are not changes.
     pub change: Option<ChangeId>,
     /// A human-readable description, worded as in the change's history.
-    pub what: String,
+    pub description: String,
     /// The active version before this entry.
     pub before: Option<Version>,
     /// The active version after this entry.
     pub after: Option<Version>,
     /// Position of the first affected command, if the effect occurred in the middle of the entry.
-    pub place: Option<u64>,
+    pub position: Option<u64>,
 }
 
 impl RuleChange {
@@ -39,10 +39,10 @@ pub(super) fn changed(before: &Catalog, after: &Catalog, index: Index, time: Tim
     for (id, change, upgrade) in after.upgrades() {
         let known = before.changes.get(&id).map_or(0, |change| change.history.len());
         let new_events = change.history.get(known..).unwrap_or_default();
-        let reverted = |catalog: &Catalog| catalog.guarded.get(&id).and_then(|guarded| guarded.reverted);
-        let place = reverted(after)
+        let reverted = |catalog: &Catalog| catalog.safeguard_states.get(&id).and_then(|guarded| guarded.reverted);
+        let position = reverted(after)
             .filter(|_| reverted(before).is_none())
-            .map(|at| at.place);
+            .map(|at| at.position);
         let versions = [before, after].map(|catalog| in_force(catalog, &upgrade.application));
         for (at, event) in new_events.iter().enumerate() {
             // An entry can add several events to a change's history. The version switch is attributed to the last one.
@@ -52,10 +52,10 @@ pub(super) fn changed(before: &Catalog, after: &Catalog, index: Index, time: Tim
                 time,
                 application: upgrade.application.clone(),
                 change: Some(id),
-                what: event.message(),
+                description: event.message(),
                 before: versions[0],
                 after: if last { versions[1] } else { versions[0] },
-                place: place.filter(|_| last),
+                position: position.filter(|_| last),
             });
         }
     }
@@ -64,10 +64,10 @@ pub(super) fn changed(before: &Catalog, after: &Catalog, index: Index, time: Tim
         time,
         application: application.to_owned(),
         change: None,
-        what,
+        description: what,
         before: in_force(before, application),
         after: in_force(after, application),
-        place: None,
+        position: None,
     };
     let removed = after.removed.iter().filter(|(_, removed)| removed.index == index);
     rules.extend(removed.map(|(name, removed)| of_itself(name, describe(removed))));
@@ -104,9 +104,9 @@ pub(super) fn purge_began(application: &str, index: Index, time: TimeMs) -> Rule
         time,
         application: application.to_owned(),
         change: None,
-        what: "purge started: some of its rows are deleted from this entry on".to_owned(),
+        description: "purge started: some of its rows are deleted from this entry on".to_owned(),
         before: None,
         after: None,
-        place: None,
+        position: None,
     }
 }

@@ -68,7 +68,7 @@ pub struct First {
     /// Index of the entry.
     pub index: Index,
     /// Position of the command in the entry.
-    pub place: usize,
+    pub position: usize,
     /// The application's name.
     pub application: String,
     /// The newly active version.
@@ -80,14 +80,14 @@ pub struct First {
 }
 
 impl Replay {
-    pub(super) fn over(
+    pub(super) fn with_state(
         log: Log,
         registry: &Registry,
         state: State,
         last: Index,
         witnesses: Witnesses,
     ) -> Result<Replay, Error> {
-        let player = Player::over(registry, state)?;
+        let player = Player::with_state(registry, state)?;
         Ok(Replay::of(log, player, last, witnesses))
     }
 
@@ -175,7 +175,7 @@ impl Replay {
             step.rules.extend(changed);
         }
         self.find_firsts(&mut step)?;
-        step.proofs.extend(self.proofs_here());
+        step.proofs.extend(self.current_proofs());
         Ok(Some(step))
     }
 
@@ -203,7 +203,7 @@ impl Replay {
         let payload = instead.unwrap_or_else(|| step.payload.clone());
         let (output, events) = self.player.apply(index, &payload)?;
         step.events = events;
-        let has_response = matches!(output, Output::Decision(Decision::Answered(_)));
+        let has_response = matches!(output, Output::Decision(Decision::Completed(_)));
         let is_done = matches!(output, Output::Decision(Decision::Done { .. }));
         match output {
             Output::Replies(replies) => step.replies = replies,
@@ -225,7 +225,7 @@ impl Replay {
                     streams_equal: true,
                 }));
             }
-            Some(Body::PurgeApplication(purge)) if is_done => self.note_purge(purge.application, step),
+            Some(Body::PurgeApplication(purge)) if is_done => self.record_purge(purge.application, step),
             Some(_) | None => {}
         }
         Ok(())
@@ -243,7 +243,7 @@ impl Replay {
 
     /// Reports the start of a purge that spans several entries. Its last entry is reported through the change to the
     /// catalog.
-    fn note_purge(&mut self, application: String, step: &mut Step) {
+    fn record_purge(&mut self, application: String, step: &mut Step) {
         let removed = &self.player.machine.catalog().removed;
         self.purging.retain(|name| removed.contains_key(name));
         if removed.contains_key(&application) && !self.purging.contains(&application) {
@@ -271,7 +271,7 @@ impl Replay {
 
     /// Tracks newly active versions, and finds the first command that each of them handles.
     fn find_firsts(&mut self, step: &mut Step) -> Result<(), Error> {
-        let in_the_middle = step.rules.iter().any(|rule| rule.place.is_some());
+        let in_the_middle = step.rules.iter().any(|rule| rule.position.is_some());
         self.await_versions(&step.rules);
         // A version that a control entry activated handles commands only from the next entry on.
         let only_then = !in_the_middle && !step.rules.is_empty();
@@ -279,7 +279,7 @@ impl Replay {
             return Ok(());
         }
         let requests = RequestView::all(&step.payload).map_err(|error| stopped(step.index, error))?;
-        let from = step.rules.iter().filter_map(|rule| rule.place).min().unwrap_or(0);
+        let from = step.rules.iter().filter_map(|rule| rule.position).min().unwrap_or(0);
         for (place, (request, reply)) in requests.iter().flatten().zip(&step.replies).enumerate() {
             // A retry was handled in an earlier entry, and a command with an expired session never ran.
             let is_fresh = reply.index == step.index && reply.outcome != Outcome::SessionExpired;
@@ -289,7 +289,7 @@ impl Replay {
             if let Some(version) = self.newly_active.remove(request.application) {
                 step.firsts.push(First {
                     index: step.index,
-                    place,
+                    position: place,
                     application: request.application.to_owned(),
                     version,
                     command: request.command.to_owned(),
@@ -311,7 +311,7 @@ impl Replay {
 
     /// Compares the current digest with the production digests that the stored states have for this index.
     #[must_use]
-    pub fn proofs_here(&self) -> Vec<Proof> {
+    pub fn current_proofs(&self) -> Vec<Proof> {
         let index = self.player.machine.applied();
         let prove = |witness, theirs, streams_equal| Proof {
             index,
@@ -334,7 +334,7 @@ impl Replay {
             .filter(|checkpoint| checkpoint.applied == index)
             .map(|checkpoint| prove(Witness::Checkpoint, checkpoint.digest, checkpoint.streams == *streams));
         let reported = self.witnesses.reported.get(&index);
-        let reported = reported.map(|digest| prove(Witness::Asked, *digest, true));
+        let reported = reported.map(|digest| prove(Witness::Requested, *digest, true));
         snapshot.into_iter().chain(checkpoint).chain(reported).collect()
     }
 

@@ -135,7 +135,7 @@ fn compare(
             key: key.clone(),
         };
         let real = match real {
-            Some(_) if is_reshaped => row_read(candidate.read_over(&read, state))?,
+            Some(_) if is_reshaped => row_read(candidate.read_from(&read, state))?,
             real => as_stored(real),
         };
         let other = match other {
@@ -167,7 +167,7 @@ fn as_stored(row: Option<Row>) -> RowRead {
 fn row_read(value: Result<ReadValue, ReadError>) -> Result<RowRead, Error> {
     match value {
         Ok(ReadValue::Document(document)) => Ok(document.map_or(RowRead::Absent, RowRead::Document)),
-        Ok(ReadValue::Pairs { .. } | ReadValue::Usage(_) | ReadValue::Answer(_) | ReadValue::Refused(_)) => {
+        Ok(ReadValue::Pairs { .. } | ReadValue::Usage(_) | ReadValue::Reply(_) | ReadValue::Refused(_)) => {
             Ok(RowRead::Absent)
         }
         Err(ReadError::Failed(failure)) => Ok(RowRead::Failed(failure)),

@@ -34,7 +34,7 @@ pub struct OutcomesDiffer {
     /// Index of the entry.
     pub index: Index,
     /// Position of the command in the entry.
-    pub place: usize,
+    pub position: usize,
     /// The application's name.
     pub application: String,
     /// The command's name.
@@ -127,7 +127,7 @@ impl WhatIf {
                 if ours.outcome != theirs.outcome {
                     outcomes.push(OutcomesDiffer {
                         index: real.index,
-                        place,
+                        position: place,
                         application: request.application.to_owned(),
                         command: request.command.to_owned(),
                         real: ours.outcome.clone(),

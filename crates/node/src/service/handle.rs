@@ -13,10 +13,10 @@ use machine::log::codec::Codec;
 use machine::{
     ATOMIC_BATCH_BYTES_MAX, ATOMIC_BATCH_COMMANDS_MAX, BatchPage, Body, Catalog, ChangePage, ChangesRequest,
     ClientStatePage, ClusterId, Commands, Consistency, Consumers, CopyId, CopyListing, Decision, Disks, Entry,
-    EventPage, FaultTolerance, Feature, Forwarding, Index, Level, MemberNote, MemberStatus, NodeId, NoteMember, Offset,
-    Overview, PackedRequests, Pending, PlanMembers, RaiseWithout, Read, ReadError, ReadResponse, Reads, RegisterNode,
-    Reply, Request, RequestWithCaller, Role, Scanned, SkipEntry, SnapshotListing, Status, StreamStatus, Streams,
-    SubmitError, Term, TimeMs, TimedReply, TimerBacklog, UNNAMED, kafka, limits as log_limits, refused,
+    EventPage, FaultTolerance, Feature, Forwarding, Index, Level, MemberStatus, MemberUpdate, NodeId, Offset, Overview,
+    PackedRequests, Pending, PlanMembers, RaiseWithout, Read, ReadError, ReadResponse, Reads, RegisterNode, Reply,
+    Request, RequestWithCaller, Role, Scanned, SkipEntry, SnapshotListing, Status, StreamStatus, Streams, SubmitError,
+    Term, TimeMs, TimedReply, TimerBacklog, UNNAMED, UpdateMember, kafka, limits as log_limits, refused,
 };
 use store::log::Log;
 use store::streams::StreamReader;
@@ -154,7 +154,7 @@ impl Handle {
         Ok(replies)
     }
 
-    async fn submit_here(&self, requests: &[Request]) -> Result<Vec<Reply>, SubmitError> {
+    async fn submit_locally(&self, requests: &[Request]) -> Result<Vec<Reply>, SubmitError> {
         let leader_term = self.require_serving()?;
         await_replies(self.enqueue_batch(requests, leader_term)).await
     }
@@ -172,10 +172,10 @@ impl Handle {
         {
             return Ok(refused("members_degrade", reason));
         }
-        self.propose_here(body).await
+        self.propose_locally(body).await
     }
 
-    async fn propose_here(&self, body: Body) -> Result<Decision, SubmitError> {
+    async fn propose_locally(&self, body: Body) -> Result<Decision, SubmitError> {
         self.require_leading()?;
         let bytes = body_bytes(&body);
         self.disk_space.check(Purpose::of(&body, bytes))?;
@@ -351,7 +351,7 @@ impl Handle {
         }
     }
 
-    async fn read_here(&self, read: Read, consistency: Consistency) -> Result<ReadResponse, ReadError> {
+    async fn read_locally(&self, read: Read, consistency: Consistency) -> Result<ReadResponse, ReadError> {
         match consistency {
             Consistency::Linearizable => drop(self.fresh().await?),
             Consistency::Stale => {}
@@ -388,10 +388,10 @@ impl Handle {
             .ok();
     }
 
-    async fn snapshot_here(&self) -> Result<SnapshotListing, ReadError> {
+    async fn snapshot_locally(&self) -> Result<SnapshotListing, ReadError> {
         let index = self.fresh().await?;
         let header = self.maintenance.snapshot(index).await.map_err(ReadError::Unavailable)?;
-        let snapshot_store = self.maintenance.keeper().clone();
+        let snapshot_store = self.maintenance.snapshot_store().clone();
         let listing = self
             .maintenance
             .work("snapshot list", move || snapshot_store.listing(&header));
@@ -464,14 +464,14 @@ fn unknown() -> SubmitError {
 impl Commands for Handle {
     fn submit(&self, request: Request) -> Pending<'_, Result<Reply, SubmitError>> {
         Box::pin(async move {
-            let submitted = self.submit_here(&[request]).await.and_then(only);
+            let submitted = self.submit_locally(&[request]).await.and_then(only);
             submitted.inspect_err(|error| self.metrics.refused(error))
         })
     }
 
     fn submit_batch<'a>(&'a self, requests: &'a [Request]) -> Pending<'a, Result<Vec<Reply>, SubmitError>> {
         Box::pin(async {
-            let submitted = self.submit_here(requests).await;
+            let submitted = self.submit_locally(requests).await;
             submitted.inspect_err(|error| requests.iter().for_each(|_| self.metrics.refused(error)))
         })
     }
@@ -489,11 +489,11 @@ impl Commands for Handle {
 
     fn propose(&self, body: Body) -> Pending<'_, Result<Decision, SubmitError>> {
         match *body.bare() {
-            Body::NoteMember(NoteMember {
+            Body::NoteMember(UpdateMember {
                 node,
-                what: MemberNote::Drained { is: true },
+                update: MemberUpdate::Drained { is: true },
             }) => Box::pin(self.propose_drain(node, body)),
-            _ => Box::pin(self.propose_here(body)),
+            _ => Box::pin(self.propose_locally(body)),
         }
     }
 }
@@ -536,11 +536,11 @@ impl Forwarding for Handle {
 
 impl Reads for Handle {
     fn read(&self, read: Read, consistency: Consistency) -> Pending<'_, Result<ReadResponse, ReadError>> {
-        Box::pin(self.read_here(read, consistency))
+        Box::pin(self.read_locally(read, consistency))
     }
 
     fn client_state(&self, behind: bytes::Bytes) -> Pending<'_, Result<ClientStatePage, ReadError>> {
-        Box::pin(self.readers.carried(behind))
+        Box::pin(self.readers.client_state(behind))
     }
 
     fn read_index(&self) -> Pending<'_, Result<Index, ReadError>> {
@@ -698,7 +698,7 @@ impl Overview for Handle {
 
 impl Disks for Handle {
     fn snapshot(&self) -> Pending<'_, Result<SnapshotListing, ReadError>> {
-        Box::pin(self.snapshot_here())
+        Box::pin(self.snapshot_locally())
     }
 
     fn snapshot_chunk(&self, index: Index, file: String, from: u64) -> Pending<'_, Result<bytes::Bytes, ReadError>> {
@@ -745,7 +745,7 @@ mod tests {
     fn request_size_limits_are_enforced() {
         let request = |name: usize, payload: usize| Request {
             caller: None,
-            claim: None,
+            idempotency_key: None,
             application: "a".repeat(name),
             command: "c".repeat(name),
             version: 1,

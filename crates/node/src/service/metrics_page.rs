@@ -72,7 +72,10 @@ impl Observed {
             "Members whose id is used by more than one process.",
         )
         .is(self.handle.applied_state.duplicates().len());
-        let (snapshot_store, counts) = (self.handle.maintenance.keeper(), self.handle.maintenance.counts());
+        let (snapshot_store, counts) = (
+            self.handle.maintenance.snapshot_store(),
+            self.handle.maintenance.counts(),
+        );
         let newest = snapshot_store.newest().map_or(0, |header| header.index.0);
         page.gauge(
             "seachange_snapshot_index",

@@ -6,8 +6,8 @@ use bytes::Bytes;
 use environment::Environment;
 use machine::log::codec::{Codec, Reader};
 use machine::{
-    Body, Cluster, Entry, Feature, Index, MemberNote, NodeId, NoteMember, Pending, PlanMembers, RegisterNode, Request,
-    RequestWithCaller, RequestsBy, Role, SubmitError, TimedReply,
+    Body, Cluster, Entry, Feature, Index, MemberUpdate, NodeId, Pending, PlanMembers, RegisterNode, Request,
+    RequestWithCaller, RequestsBy, Role, SubmitError, TimedReply, UpdateMember,
 };
 
 use super::peer_server::Calls;
@@ -177,12 +177,12 @@ impl PeerCallHandler {
         let Proposed::Registered(node) = joined else {
             return Ok(joined);
         };
-        let notes = [
-            learner.then_some(MemberNote::Learner { stays: true }),
-            (named && has_notes).then_some(MemberNote::Named),
+        let metadata = [
+            learner.then_some(MemberUpdate::Learner { stays: true }),
+            (named && has_notes).then_some(MemberUpdate::Named),
         ];
-        for what in notes.into_iter().flatten() {
-            let noted = Body::NoteMember(NoteMember { node, what });
+        for what in metadata.into_iter().flatten() {
+            let noted = Body::NoteMember(UpdateMember { node, update: what });
             if let Proposed::Refused(reason) = self.leader.propose(&*self.cluster, noted).await.map_err(text)? {
                 return Err(reason);
             }
@@ -196,7 +196,7 @@ impl PeerCallHandler {
         if let Some(reason) = status.refuses.or(status.parked) {
             return Err(reason);
         }
-        if let Some(from) = self.maintenance.condition().votes_from() {
+        if let Some(from) = self.maintenance.lifecycle().votes_from() {
             return Err(format!("it cannot vote until it has received entry {from} again"));
         }
         // An empty body requests no further checks. A parked leader sends one, for example.

@@ -15,10 +15,10 @@ const STARTUP_WAIT: Duration = Duration::from_millis(400);
 
 /// Returns the reason why the node is not ready, if there is one.
 pub async fn check(handle: &Handle) -> Result<(), String> {
-    let (applied_state, lifecycle) = (&handle.applied_state, handle.maintenance.condition());
-    let notes = lifecycle.notes();
+    let (applied_state, lifecycle) = (&handle.applied_state, handle.maintenance.lifecycle());
+    let metadata = lifecycle.metadata();
     // Checked before startup has finished, because startup needs a leader, and the election may need this node's vote.
-    if let (Some(from), None) = (notes.votes_from, &notes.repair) {
+    if let (Some(from), None) = (metadata.votes_from, &metadata.repair) {
         return Err(format!(
             "the node lost log entries (it was rebuilt, or started from an older copy of its data directory) and does not vote \
              until it has entry {from} again"
@@ -34,9 +34,9 @@ pub async fn check(handle: &Handle) -> Result<(), String> {
             "the node is starting: it has not yet replayed its log and checked which cluster is serving".to_owned(),
         );
     }
-    let (summary, notes) = (applied_state.summary(), lifecycle.notes());
+    let (summary, metadata) = (applied_state.summary(), lifecycle.metadata());
     let (catalog, node) = (&summary.catalog, handle.node);
-    let reason = notes
+    let reason = metadata
         .repair
         .map(|_| "the node is about to restart and rebuild its state".to_owned())
         .or_else(|| diverged(&summary, node))
@@ -67,7 +67,7 @@ fn diverged(summary: &AppliedSummary, node: NodeId) -> Option<String> {
 
 /// An orchestrator stops the next node as soon as this one is ready, so a future voter must not be ready before it votes.
 fn awaits_vote(catalog: &Catalog, node: NodeId, votes: bool) -> Option<String> {
-    let is_learner = catalog.member_attributes(node).learner || catalog.cluster.members.beside.demoted.contains(&node);
+    let is_learner = catalog.member_attributes(node).learner || catalog.cluster.members.options.demoted.contains(&node);
     if votes || is_learner {
         return None;
     }
@@ -92,12 +92,14 @@ fn missing_code(catalog: &Catalog, registry: &Registry) -> Option<String> {
         let manifest = &version.manifest;
         !catalog.is_retired(&manifest.application, manifest.version) && !registry.is_ready(&version.code, manifest)
     })?;
-    let why = match missing.code {
+    let reason = match missing.code {
         Code::Wasm { .. } => "its module is not compiled yet. If this persists, check the node's log",
         Code::Native => "it is not linked into this binary",
     };
     let (application, version) = (&missing.manifest.application, missing.manifest.version);
-    Some(format!("the node cannot run version {version} of {application}: {why}"))
+    Some(format!(
+        "the node cannot run version {version} of {application}: {reason}"
+    ))
 }
 
 #[cfg(test)]
@@ -113,10 +115,10 @@ mod tests {
         let mut catalog = Catalog::default();
         assert_eq!(awaits_vote(&catalog, ME, true), None);
         assert!(awaits_vote(&catalog, ME, false).is_some());
-        catalog.cluster.members.beside.demoted.insert(ME);
+        catalog.cluster.members.options.demoted.insert(ME);
         assert_eq!(awaits_vote(&catalog, ME, false), None, "it is being demoted");
-        catalog.cluster.members.beside.demoted.clear();
-        catalog.cluster.members.notes.entry(ME).or_default().learner = true;
+        catalog.cluster.members.options.demoted.clear();
+        catalog.cluster.members.attributes.entry(ME).or_default().learner = true;
         assert_eq!(awaits_vote(&catalog, ME, false), None);
     }
 

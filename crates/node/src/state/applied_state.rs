@@ -60,7 +60,7 @@ pub struct AppliedState {
     rehearsed: Mutex<Vec<WindowReport>>,
     /// Changes for which this node is not ready because the server itself failed while testing the new version, with
     /// the reasons.
-    unfit: Mutex<BTreeMap<ChangeId, String>>,
+    rehearsal_failures: Mutex<BTreeMap<ChangeId, String>>,
     /// Members whose id is used by several processes.
     duplicates: Mutex<DuplicateNodes>,
     /// The reason why no cluster is serving, with the service state of this cluster for which that was established.
@@ -115,17 +115,17 @@ impl AppliedState {
 
     /// Records an internal error that occurred while testing the new version of a change. This node reports that it is
     /// not ready for the change until it restarts.
-    pub fn mark_unfit(&self, change: ChangeId, why: &str) {
+    pub fn record_rehearsal_failure(&self, change: ChangeId, why: &str) {
         let reason = format!(
             "{}; this is a bug in Seachange, not in the version, which is tried again after the node restarts",
             truncate_reason(why)
         );
-        self.unfit.lock().entry(change).or_insert(reason);
+        self.rehearsal_failures.lock().entry(change).or_insert(reason);
     }
 
     /// Returns the reason why this node is not ready for a change whose code it compiled successfully, if there is one.
-    pub fn unfit(&self, change: ChangeId) -> Option<String> {
-        self.unfit.lock().get(&change).cloned()
+    pub fn rehearsal_failure(&self, change: ChangeId) -> Option<String> {
+        self.rehearsal_failures.lock().get(&change).cloned()
     }
 
     /// Returns a consistent copy of the state as of one index.

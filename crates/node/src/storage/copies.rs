@@ -37,7 +37,7 @@ struct CopySlot(Option<ActiveCopy>);
 struct ActiveCopy {
     copy: CopyId,
     last: Index,
-    begun: Moment,
+    started: Moment,
     last_request: Moment,
 }
 
@@ -46,12 +46,12 @@ impl CopySlot {
     /// running.
     fn take(&mut self, copy: CopyId, last: Index, now: Moment) -> Result<(), Duration> {
         if let Some(taken) = self.0.as_ref().filter(|taken| now - taken.last_request < COPY_IDLE) {
-            return Err(now - taken.begun);
+            return Err(now - taken.started);
         }
         self.0 = Some(ActiveCopy {
             copy,
             last,
-            begun: now,
+            started: now,
             last_request: now,
         });
         Ok(())
@@ -95,7 +95,7 @@ impl Copies {
     /// Starts a copy. `committed` is the highest index that this node knows to be committed.
     ///
     /// # Errors
-    /// Returns [`ReadError::CopyUnderWay`], or an error if the disk cannot be read.
+    /// Returns [`ReadError::CopyInProgress`], or an error if the disk cannot be read.
     pub async fn begin(&self, committed: Index) -> Result<CopyListing, ReadError> {
         let summary = self.applied_state.summary();
         // Include committed entries that are not applied. A replay needs the entry at which a node is parked, and any
@@ -105,13 +105,13 @@ impl Copies {
         let copy = CopyId(self.environment.chance.next_u64());
         let taken = self.slot.lock().take(copy, last, self.environment.clock.now());
         taken.map_err(|since| {
-            ReadError::CopyUnderWay(format!(
+            ReadError::CopyInProgress(format!(
                 "another client has been copying this node's log for {} s, and a node serves one copy at a time; \
                      an idle copy expires within 30 seconds",
                 since.as_secs()
             ))
         })?;
-        let snapshot_store = self.maintenance.keeper().clone();
+        let snapshot_store = self.maintenance.snapshot_store().clone();
         let found = self
             .maintenance
             .work("copy listing", move || snapshot_store.all())
@@ -166,7 +166,10 @@ impl Copies {
         let read = self.maintenance.work("copy read", read).await;
         match read.map_err(ReadError::Unavailable)? {
             Ok(records) => Ok(write_page(&records).into()),
-            Err(log::Error::Purged { index, first }) => Err(ReadError::EntriesPurged { wanted: index, first }),
+            Err(log::Error::Purged { index, first }) => Err(ReadError::EntriesPurged {
+                requested: index,
+                first,
+            }),
             Err(error) => Err(ReadError::Unavailable(error.to_string())),
         }
     }

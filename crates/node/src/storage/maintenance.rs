@@ -103,7 +103,7 @@ impl Maintenance {
     }
 
     /// Returns this node's snapshot store.
-    pub fn keeper(&self) -> &SnapshotStore {
+    pub fn snapshot_store(&self) -> &SnapshotStore {
         &self.0.snapshot_store
     }
 
@@ -112,7 +112,7 @@ impl Maintenance {
     }
 
     /// Returns this node's lifecycle state.
-    pub fn condition(&self) -> &Lifecycle {
+    pub fn lifecycle(&self) -> &Lifecycle {
         &self.0.lifecycle
     }
 
@@ -131,7 +131,7 @@ impl Maintenance {
                 return Ok(newest);
             }
         }
-        self.make().await
+        self.create().await
     }
 
     /// Returns the maximum number of bytes that a download of the snapshot transfers.
@@ -148,7 +148,7 @@ impl Maintenance {
     ///
     /// # Errors
     /// Returns a message if the snapshot cannot be created.
-    pub async fn make(&self) -> Result<Arc<Header>, String> {
+    pub async fn create(&self) -> Result<Arc<Header>, String> {
         // Update retention first, because the new snapshot causes older ones to be deleted.
         self.update_replay_retention().await;
         let (done, wait) = oneshot::channel();
@@ -156,12 +156,12 @@ impl Maintenance {
             .applier
             .send(ApplierMessage::Snapshot(done))
             .map_err(|_| stopping())?;
-        let made = self.report_corruption(wait.await).map_err(|error| error.to_string());
-        if made.is_ok() {
+        let created = self.report_corruption(wait.await).map_err(|error| error.to_string());
+        if created.is_ok() {
             // A change may have switched before the snapshot was created, and the log is purged only now.
             self.update_replay_retention().await;
         }
-        made.inspect(|_| self.0.counts.snapshots.increment())
+        created.inspect(|_| self.0.counts.snapshots.increment())
     }
 
     /// Recomputes which data is retained for replay. A failure is only logged, because it must not prevent a snapshot.
@@ -223,7 +223,7 @@ impl Maintenance {
                 code = crate::log_code::SNAPSHOT_DAMAGED,
                 error, "the newest snapshot is damaged: creating a new one"
             );
-            self.make().await.map_err(StorageProblem::Failed)?;
+            self.create().await.map_err(StorageProblem::Failed)?;
             self.check_snapshots().await.map_err(StorageProblem::Failed)?;
         }
         Ok(scanned)

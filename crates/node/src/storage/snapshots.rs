@@ -17,7 +17,7 @@ use tracing::{info, warn};
 
 use super::checkpoint;
 use super::checkpoint::Plan;
-use crate::limits::{SNAPSHOT_CHUNK_BYTES, SNAPSHOTS_IN_USE_MAX, SNAPSHOTS_KEPT};
+use crate::limits::{SNAPSHOT_CHUNK_BYTES, SNAPSHOTS_IN_USE_MAX, SNAPSHOTS_RETAINED};
 
 /// An error from creating a snapshot or verifying the data on disk.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -113,7 +113,7 @@ struct Shared {
     /// Held while a snapshot is created or all are verified. Two snapshots at the same index would be written to the
     /// same file.
     making: Mutex<()>,
-    made_bytes: AtomicU64,
+    created_bytes: AtomicU64,
 }
 
 impl SnapshotStore {
@@ -140,7 +140,7 @@ impl SnapshotStore {
             read: Mutex::default(),
             pinned: Mutex::default(),
             making: Mutex::default(),
-            made_bytes: AtomicU64::new(made_bytes),
+            created_bytes: AtomicU64::new(made_bytes),
         })))
     }
 
@@ -179,8 +179,8 @@ impl SnapshotStore {
     }
 
     /// Returns the size in bytes of the newest snapshot file, or 0 without a snapshot.
-    pub fn made_bytes(&self) -> u64 {
-        self.0.made_bytes.load(Ordering::Relaxed)
+    pub fn created_bytes(&self) -> u64 {
+        self.0.created_bytes.load(Ordering::Relaxed)
     }
 
     /// Returns whether all segments that a snapshot refers to still exist. Trimming may have deleted some of them. This
@@ -199,7 +199,7 @@ impl SnapshotStore {
     ///
     /// # Errors
     /// See [`StorageProblem`].
-    pub fn make(&self, plan: &Plan, view: &dyn View) -> Result<Arc<Header>, StorageProblem> {
+    pub fn create(&self, plan: &Plan, view: &dyn View) -> Result<Arc<Header>, StorageProblem> {
         let _guard = self.0.making.lock();
         let shared = &*self.0;
         let streams = plan.streams.extents(&*shared.disk, &mut shared.digests.lock())?;
@@ -239,7 +239,7 @@ impl SnapshotStore {
         let sums = snapshot::write(&*shared.disk, path, header, view)?;
         checkpoint::check_system(view, &sums)?;
         let bytes = shared.disk.open(path).and_then(|file| file.len()).map_err(failed)?;
-        shared.made_bytes.store(bytes, Ordering::Relaxed);
+        shared.created_bytes.store(bytes, Ordering::Relaxed);
         shared.snapshots.finish(header.index)?;
         Ok(sums)
     }
@@ -251,7 +251,7 @@ impl SnapshotStore {
         let old = all
             .iter()
             .rev()
-            .skip(SNAPSHOTS_KEPT)
+            .skip(SNAPSHOTS_RETAINED)
             .filter(|index| Some(**index) != *pinned);
         let (in_use, unused): (Vec<&Index>, Vec<&Index>) = old.partition(|index| read.contains(*index));
         for index in in_use.into_iter().skip(SNAPSHOTS_IN_USE_MAX).chain(unused) {
@@ -284,7 +284,7 @@ impl SnapshotStore {
     /// Fails on an I/O error.
     pub fn drop_old(&self, index: Index) -> Result<(), Error> {
         let all = self.0.snapshots.list()?;
-        if all.iter().rev().skip(SNAPSHOTS_KEPT).any(|old| *old == index) {
+        if all.iter().rev().skip(SNAPSHOTS_RETAINED).any(|old| *old == index) {
             self.0.snapshots.remove(index)
         } else {
             Ok(())
@@ -432,7 +432,7 @@ mod tests {
         let directory = tempfile::tempdir().expect("a directory");
         let disk = environment::real::environment().disk;
         let snapshot_store = SnapshotStore::open(disk, directory.path(), ClusterId(1)).expect("it opens");
-        let last = (SNAPSHOTS_IN_USE_MAX + SNAPSHOTS_KEPT + 2) as u64;
+        let last = (SNAPSHOTS_IN_USE_MAX + SNAPSHOTS_RETAINED + 2) as u64;
         let left_of = |read: &[u64]| {
             for index in 1..=last {
                 std::fs::write(snapshot_store.directory().path(Index(index)), b"rows").expect("it can be written");
@@ -448,7 +448,7 @@ mod tests {
             snapshot_store.retire().expect("no I/O error");
             let left = snapshot_store.directory().list().expect("no I/O error");
             let old = left.into_iter().map(|index| index.0);
-            old.filter(|index| *index <= last - SNAPSHOTS_KEPT as u64)
+            old.filter(|index| *index <= last - SNAPSHOTS_RETAINED as u64)
                 .collect::<Vec<_>>()
         };
         let at_the_limit: Vec<u64> = (1..=SNAPSHOTS_IN_USE_MAX as u64).collect();

@@ -107,7 +107,7 @@ async fn propose(commands: &dyn Commands, clock: &dyn Clock, batch: Batch) -> Du
     } = batch;
 
     debug!(target: CHANGE, kind = %VariantName(&body), rows, "proposing a batch of row processing");
-    let begun = clock.now();
+    let started = clock.now();
     match commands.propose(body).await {
         Ok(Decision::Refused { reason, .. }) => info!(reason, "a batch of background row processing was rejected"),
         Ok(_) => {}
@@ -116,7 +116,7 @@ async fn propose(commands: &dyn Commands, clock: &dyn Clock, batch: Batch) -> Du
             return EXECUTOR_INTERVAL;
         }
     }
-    let took = clock.now() - begun;
+    let took = clock.now() - started;
     let due = Duration::from_micros(rows.saturating_mul(1_000_000) / rate.max(1));
     due.saturating_sub(took).max(took.saturating_mul(pause_factor))
 }

@@ -52,7 +52,7 @@ pub struct TaskConfig {
 pub fn start(node: &Arc<Handle>, shared: &Arc<RwLock<SharedState>>, applied_bytes: Arc<AtomicU64>, config: TaskConfig) {
     let environment = node.leader.environment();
     let peers = || node.leader.peers().clone();
-    let lifecycle = || node.maintenance.condition().clone();
+    let lifecycle = || node.maintenance.lifecycle().clone();
     start_reporting_tasks(environment, node, shared, config.register);
 
     let monitor = LeadershipMonitor {
@@ -135,7 +135,7 @@ fn start_maintenance_tasks(
     options: MaintenanceOptions,
 ) {
     let (group, log) = (|| node.group.clone(), || node.log.clone());
-    let (maintenance, lifecycle) = (|| node.maintenance.clone(), || node.maintenance.condition().clone());
+    let (maintenance, lifecycle) = (|| node.maintenance.clone(), || node.maintenance.lifecycle().clone());
     let interval_bytes = options.snapshot_log_bytes;
     let task = snapshots::run(
         watch(node),

@@ -54,7 +54,7 @@ fn log_steps(node: NodeId, previous: &Catalog, catalog: &Catalog) {
         let logged = previous.changes.get(id).and_then(|before| before.history.last());
         let logged = logged.map(|event| event.index);
         for event in change.history.iter().filter(|event| Some(event.index) > logged) {
-            let (kind, step) = (VariantName(&change.subject), VariantName(&event.what));
+            let (kind, step) = (VariantName(&change.subject), VariantName(&event.kind));
             debug!(target: CHANGE, %node, change = %id, %kind, index = %event.index, %step, "change took a step");
         }
     }
@@ -63,8 +63,8 @@ fn log_steps(node: NodeId, previous: &Catalog, catalog: &Catalog) {
 /// Logs the blockers of each running change if they differ from `logged`. Returns the current blockers.
 fn log_blockers(node: NodeId, summary: &AppliedSummary, logged: &Blockers) -> Blockers {
     let describe = |blocker: &change::Blocker| match blocker.node {
-        Some(node) => format!("{} on node {node}", VariantName(&blocker.what)),
-        None => VariantName(&blocker.what).to_string(),
+        Some(node) => format!("{} on node {node}", VariantName(&blocker.kind)),
+        None => VariantName(&blocker.kind).to_string(),
     };
     let mut current = Blockers::new();
     for (id, change) in summary

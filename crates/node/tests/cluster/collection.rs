@@ -25,11 +25,11 @@ fn modules() -> [Vec<u8>; 2] {
 
 async fn upgraded(world: &World, members: &[&Member], version: u32, module: &[u8]) {
     let digest = Digest::of(module);
-    for (place, piece) in module.chunks(limits::MODULE_CHUNK_BYTES).enumerate() {
+    for (position, piece) in module.chunks(limits::MODULE_CHUNK_BYTES).enumerate() {
         let chunk = ModuleChunk {
             module: digest,
             bytes_total: module.len() as u64,
-            at: (place * limits::MODULE_CHUNK_BYTES) as u64,
+            at: (position * limits::MODULE_CHUNK_BYTES) as u64,
             bytes: Bytes::copy_from_slice(piece),
         };
         world.propose(members, Body::ModuleChunk(chunk)).await;
@@ -66,9 +66,9 @@ async fn transformed(member: &Member, consistency: Consistency) -> Bytes {
         query: TRANSFORM.into(),
         payload: [&8_u32.to_le_bytes()[..], b".sum + 1", br#"{"sum":2}"#].concat().into(),
     };
-    let answer = member.cluster.read(read, consistency).await;
-    match answer.expect("the read is answered").value {
-        ReadValue::Answer(bytes) => bytes,
+    let reply = member.cluster.read(read, consistency).await;
+    match reply.expect("the read is answered").value {
+        ReadValue::Reply(bytes) => bytes,
         other => panic!("no answer: {other:?}"),
     }
 }

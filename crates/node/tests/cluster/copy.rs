@@ -21,8 +21,12 @@ async fn begin(
 ) -> (CopyListing, SnapshotCopy, Index) {
     let listing = cluster.begin_copy().await.expect("no other copy is in progress");
     let nothing = (listing.first <= Index(1)).then_some(Index(0));
-    let goes_on = |index: &Index| index.next() >= listing.first;
-    let snapshots = listing.snapshots.iter().map(|snapshot| snapshot.index).filter(goes_on);
+    let continues = |index: &Index| index.next() >= listing.first;
+    let snapshots = listing
+        .snapshots
+        .iter()
+        .map(|snapshot| snapshot.index)
+        .filter(continues);
     let starts: Vec<Index> = nothing.into_iter().chain(snapshots).collect();
     let start = start(&starts, listing.last, from, None).expect("it is there");
     let start = start.expect("there is one");
@@ -34,14 +38,14 @@ async fn begin(
 pub async fn take(world: &World, cluster: &dyn Cluster, directory: &Path, from: Option<Index>) -> CopyListing {
     let (listing, mut snapshot, start) = begin(world, cluster, directory, from).await;
     while start > Index(0) {
-        let piece = cluster
+        let chunk = cluster
             .copy_snapshot(listing.copy, start, snapshot.bytes())
             .await
             .expect("the snapshot is retained");
-        if piece.is_empty() {
+        if chunk.is_empty() {
             break;
         }
-        snapshot.put(&piece).expect("the write succeeds");
+        snapshot.put(&chunk).expect("the write succeeds");
     }
     let mut log = snapshot.end().await.expect("that is the snapshot");
     while log.next() <= listing.last {
@@ -51,11 +55,11 @@ pub async fn take(world: &World, cluster: &dyn Cluster, directory: &Path, from: 
             .expect("the entries are retained");
         log.put(&page, listing.last).await.expect("those are the entries");
     }
-    let said = ReportedDigest {
+    let message = ReportedDigest {
         index: listing.applied,
         digest: listing.digest,
     };
-    log.end(listing.last, vec![said]).await.expect("the write succeeds");
+    log.end(listing.last, vec![message]).await.expect("the write succeeds");
     cluster.end_copy(listing.copy);
     listing
 }
@@ -64,7 +68,7 @@ fn replayed(world: &World, directory: &Path) -> Vec<Proof> {
     let archive = Archive::open(&world.environment, directory, None).expect("it is a copy");
     assert_eq!(archive.warnings(), [] as [&str; 0]);
     let replay = archive.replay(&registry(&[1, 2]), None, None).expect("it begins");
-    let mut all = replay.proofs_here();
+    let mut all = replay.current_proofs();
     all.extend(proofs(&run(replay).1));
     all
 }
@@ -81,7 +85,7 @@ async fn copy_of_running_node_replays_to_same_digest() {
     let last = proofs.last().expect("there are some");
     assert_eq!(
         (last.index, last.witness, last.ours),
-        (listing.applied, Witness::Asked, listing.digest)
+        (listing.applied, Witness::Requested, listing.digest)
     );
     assert!(proofs.iter().any(|proof| proof.index == mark), "{proofs:?}");
 
@@ -101,7 +105,7 @@ async fn copy_of_running_node_replays_to_same_digest() {
     let last = proofs.last().expect("there are some");
     assert_eq!(
         (last.index, last.witness, last.ours, last.theirs),
-        (again.applied, Witness::Asked, again.digest, again.digest)
+        (again.applied, Witness::Requested, again.digest, again.digest)
     );
 
     // Replay detects a wrong digest, and a node refuses to serve from a copy.
@@ -122,7 +126,7 @@ async fn copy_of_running_node_replays_to_same_digest() {
     assert!(!replayed(&world, &whole).last().expect("there are some").is_equal());
     let served = world.try_start("later", &[1, 2], None).await.err();
     assert!(
-        matches!(&served, Some(StartError::Store(why)) if why.contains("cannot serve from")),
+        matches!(&served, Some(StartError::Store(reason)) if reason.contains("cannot serve from")),
         "{served:?}"
     );
     a.node.shutdown().await;
@@ -132,8 +136,8 @@ async fn copy_of_running_node_replays_to_same_digest() {
 async fn corrupt_copy_error_names_the_file() {
     let world = World::new();
     let (a, _) = node_with_history(&world).await;
-    let place = world.data("copy");
-    let listing = take(&world, &*a.cluster, &place, None).await;
+    let position = world.data("copy");
+    let listing = take(&world, &*a.cluster, &position, None).await;
     let later = world.data("later");
     take(&world, &*a.cluster, &later, Some(listing.snapshots[0].index.next())).await;
     a.node.shutdown().await;
@@ -142,8 +146,8 @@ async fn corrupt_copy_error_names_the_file() {
     let snapshot = snapshot.expect("there is one").expect("a file").path();
     let end = std::fs::metadata(&snapshot).expect("a file").len() as usize;
     for (copy, file, at) in [
-        (&place, place.join("copied"), 20),
-        (&place, place.join("log/00000000000000000001.log"), 200),
+        (&position, position.join("copied"), 20),
+        (&position, position.join("log/00000000000000000001.log"), 200),
         (&later, snapshot.clone(), 30),
         (&later, snapshot, end - 100),
     ] {
@@ -179,12 +183,12 @@ async fn concurrent_copy_and_purged_entries_are_rejected() {
     let copy = listing.copy;
     let second = cluster.begin_copy().await.err();
     assert!(
-        matches!(&second, Some(ReadError::CopyUnderWay(why)) if why.contains("one copy at a time")),
+        matches!(&second, Some(ReadError::CopyInProgress(reason)) if reason.contains("one copy at a time")),
         "{second:?}"
     );
     let gone = cluster.copy_entries(copy, Index(0)).await.err();
     assert!(
-        matches!(gone, Some(ReadError::EntriesPurged { wanted: Index(1), first }) if first > Index(20)),
+        matches!(gone, Some(ReadError::EntriesPurged { requested: Index(1), first }) if first > Index(20)),
         "{gone:?}"
     );
     let other = CopyId(copy.0 ^ 1);
@@ -210,12 +214,15 @@ async fn concurrent_copy_and_purged_entries_are_rejected() {
         Err(ReadError::UnknownCopy)
     );
 
-    let place = world.data("place");
-    let listing = take(&world, cluster, &place, None).await;
+    let position = world.data("place");
+    let listing = take(&world, cluster, &position, None).await;
     assert!(listing.first > Index(20));
-    let proofs = replayed(&world, &place);
+    let proofs = replayed(&world, &position);
     assert!(proofs.iter().all(Proof::is_equal), "{proofs:#?}");
-    assert!(proofs.iter().any(|proof| proof.witness == Witness::Asked), "{proofs:?}");
+    assert!(
+        proofs.iter().any(|proof| proof.witness == Witness::Requested),
+        "{proofs:?}"
+    );
     a.node.shutdown().await;
 }
 
@@ -228,8 +235,8 @@ async fn malformed_copy_data_is_rejected() {
     let world = World::new();
     let (a, _) = node_with_history(&world).await;
     let cluster = &*a.cluster;
-    let place = |name: &str| world.data(name);
-    let (listing, snapshot, start) = begin(&world, cluster, &place("one"), None).await;
+    let position = |name: &str| world.data(name);
+    let (listing, snapshot, start) = begin(&world, cluster, &position("one"), None).await;
     assert_eq!(start, Index(0));
     let page = cluster
         .copy_entries(listing.copy, Index(1))
@@ -249,7 +256,7 @@ async fn malformed_copy_data_is_rejected() {
     let mut log = snapshot.end().await.expect("no snapshot is needed");
     let mut flipped = page.to_vec();
     flipped[8] ^= 1;
-    for (wrong, why) in [
+    for (wrong, reason) in [
         (Bytes::new(), "did not send entry 1"),
         (flipped.into(), "checksum"),
         (behind, "entry 2, but expected entry 1"),
@@ -260,7 +267,7 @@ async fn malformed_copy_data_is_rejected() {
             .await
             .expect_err("the entries are invalid")
             .to_string();
-        assert!(error.contains(why), "{error}");
+        assert!(error.contains(reason), "{error}");
     }
     let past = log
         .put(&page, Index(3))
@@ -270,15 +277,21 @@ async fn malformed_copy_data_is_rejected() {
     assert!(past.contains("of 3"), "{past}");
     log.put(&page, listing.last).await.expect("those are the entries");
     drop(log);
-    let open = |name: &str| Archive::open(&world.environment, &place(name), None).err();
+    let open = |name: &str| Archive::open(&world.environment, &position(name), None).err();
     assert_eq!(
         open("one"),
-        Some(Error::NoNode(place("one"))),
+        Some(Error::NoNode(position("one"))),
         "the copy was never completed"
     );
 
     let other = |name: &str, start: Index| {
-        SnapshotCopy::begin(&world.environment, &place(name), (listing.cluster, listing.node), start).expect("new")
+        SnapshotCopy::begin(
+            &world.environment,
+            &position(name),
+            (listing.cluster, listing.node),
+            start,
+        )
+        .expect("new")
     };
     let mut wrong = other("two", index.next());
     wrong.put(&bytes).expect("the write succeeds");

@@ -36,7 +36,7 @@ async fn corrupt_state_is_rebuilt_from_local_data() {
     let [a, b, mut c] = world.three(20).await;
     for round in 0..2 {
         if round == 1 {
-            c.node.upkeep().make().await.expect("a snapshot");
+            c.node.maintenance().create().await.expect("a snapshot");
             world.add(&[&a, &b, &c], 1).await;
         }
         stop(c).await;
@@ -60,7 +60,7 @@ async fn corrupt_state_is_rebuilt_from_local_data() {
         );
         c = world.start("c", &[1], None).await;
         world.agree(&[&a, &b, &c]).await;
-        c.node.upkeep().scan().await.expect("all is well again");
+        c.node.maintenance().scan().await.expect("all is well again");
     }
     for member in [a, b, c] {
         stop(member).await;
@@ -72,8 +72,8 @@ async fn scan_detects_silent_corruption_and_rebuilds() {
     use machine::{Row, Shape, TableId};
     use store::state::{Backend, FjallBackend, FjallOptions};
     let mut world = World::new();
-    world.upkeep.snapshot_log_bytes = 1;
-    world.upkeep.log_keep_entries = 0;
+    world.maintenance.snapshot_log_bytes = 1;
+    world.maintenance.log_keep_entries = 0;
     let [a, b, c] = world.three(100).await;
     stop(c).await;
     {
@@ -141,7 +141,7 @@ async fn truncated_log_prevents_start() {
     let c = world.start("c", &[1], None).await;
     world.add(&[&a, &b, &c], 1).await;
     world.agree(&[&a, &b, &c]).await;
-    c.node.upkeep().make().await.expect("a checkpoint");
+    c.node.maintenance().create().await.expect("a checkpoint");
     stop(c).await;
     for path in files(&log, "") {
         std::fs::remove_file(path).expect("it can be removed");
@@ -185,7 +185,7 @@ async fn rebuild_from_older_snapshot_catches_up() {
     let world = World::new();
     let [a, b, c] = world.three(3).await;
     for member in [&a, &b] {
-        member.node.upkeep().make().await.expect("a snapshot");
+        member.node.maintenance().create().await.expect("a snapshot");
     }
     for _ in 0..20 {
         world.add(&[&a, &b, &c], 1).await;
@@ -238,19 +238,19 @@ async fn corrupt_snapshot_is_recreated() {
     let change = world.plan(&[&a], 1).await;
     world.switched(&a, change).await;
     world.add(&[&a], 1).await;
-    a.node.upkeep().make().await.expect("a snapshot");
+    a.node.maintenance().create().await.expect("a snapshot");
     let snapshot = files(&world.data("a"), ".snapshot").remove(0);
     flip(&snapshot);
-    a.node.upkeep().scan().await.expect("the node's data is intact");
+    a.node.maintenance().scan().await.expect("the node's data is intact");
     assert_eq!(world.add(&[&a], 1).await, "2");
-    a.node.upkeep().scan().await.expect("the new snapshot is intact");
+    a.node.maintenance().scan().await.expect("the new snapshot is intact");
     stop(a).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn diverged_node_is_detected_and_rebuilt() {
     let mut world = World::new();
-    world.upkeep.scan_interval = std::time::Duration::from_millis(300);
+    world.maintenance.scan_interval = std::time::Duration::from_millis(300);
     let a = world.start("a", &[1], None).await;
     let b = world.start("b", &[1], Some(&a.peer)).await;
     let c = world.start_divergent("c", &a.peer).await;
@@ -283,10 +283,10 @@ async fn divergence_without_majority_is_reported() {
     // This works on any member: a follower asks the leader to append the mark at which digests are compared.
     for member in [&a, &b] {
         member.cluster.scan_disk().await.expect("its disk is sound");
-        let troubles = member.cluster.status().problems;
+        let problems = member.cluster.status().problems;
         assert!(
-            matches!(&troubles[..], [one] if one.contains("the data of a, b differed") && one.contains("seachange rebuild")),
-            "{troubles:?}"
+            matches!(&problems[..], [one] if one.contains("the data of a, b differed") && one.contains("seachange rebuild")),
+            "{problems:?}"
         );
     }
     for member in [a, b] {

@@ -120,7 +120,7 @@ async fn filled(world: &World) {
     for _ in 0..HALF {
         world.add(&[&member], 1).await;
     }
-    member.node.upkeep().make().await.expect("a snapshot");
+    member.node.maintenance().create().await.expect("a snapshot");
     for _ in 0..HALF {
         world.add(&[&member], 1).await;
     }
@@ -169,7 +169,7 @@ async fn is_intact(world: &World, member: &Member) -> (Result<(), ()>, Option<Ex
         let total = (2 * HALF).to_string();
         let has_total = matches!(read.value, ReadValue::Document(Some(document)) if document == total);
         let events = member.cluster.streams().get(STREAM).map(|stream| stream.end);
-        let scanned = member.node.upkeep().scan().await;
+        let scanned = member.node.maintenance().scan().await;
         if has_total && events == Some(Offset(2 * HALF)) && scanned.is_ok() {
             Ok(())
         } else {

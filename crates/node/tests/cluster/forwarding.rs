@@ -10,7 +10,7 @@ async fn follower_forwards_commands_to_leader() {
     let members = world.three(1).await;
     let request = |application: &str| Request {
         caller: None,
-        claim: None,
+        idempotency_key: None,
         application: application.into(),
         command: "add".into(),
         version: 1,
@@ -41,9 +41,9 @@ async fn follower_forwards_commands_to_leader() {
         payload: number.to_string().into(),
         ..request("adder")
     });
-    let answers = follower.cluster.submit_in_order_to(leader, many.collect());
-    let answers = futures::future::join_all(answers).await;
-    let outcomes: Vec<Outcome> = answers.into_iter().map(|answer| answer.unwrap().outcome).collect();
+    let replies = follower.cluster.submit_in_order_to(leader, many.collect());
+    let replies = futures::future::join_all(replies).await;
+    let outcomes: Vec<Outcome> = replies.into_iter().map(|answer| answer.unwrap().outcome).collect();
     let sums = numbers.scan(5, |sum, number| {
         *sum += number;
         Some(Outcome::Applied(sum.to_string().into()))

@@ -73,7 +73,7 @@ impl Disk for LimitedDisk {
 fn request() -> Request {
     Request {
         caller: None,
-        claim: None,
+        idempotency_key: None,
         application: "adder".into(),
         command: "add".into(),
         version: 1,
@@ -85,8 +85,8 @@ fn request() -> Request {
 async fn until(world: &World, member: &Member, what: &str, met: impl Fn(&Result<(), SubmitError>) -> bool) {
     let waited = timeout(&world.environment, WAIT_TIMEOUT, async {
         loop {
-            let answer = member.cluster.submit(request()).await.map(drop);
-            if met(&answer) {
+            let reply = member.cluster.submit(request()).await.map(drop);
+            if met(&reply) {
                 return;
             }
             world.environment.sleep(std::time::Duration::from_millis(20)).await;
@@ -103,12 +103,12 @@ async fn full_disk_rejects_writes_until_space_is_freed() {
     let change = world.plan(&[&a], 1).await;
     world.switched(&a, change).await;
     world.add(&[&a], 1).await;
-    free.store(world.upkeep.disk_reserve_bytes - 1, Ordering::Relaxed);
+    free.store(world.maintenance.disk_reserve_bytes - 1, Ordering::Relaxed);
     until(
         &world,
         &a,
         "the refusal",
-        |answer| matches!(answer, Err(SubmitError::DiskFull(why)) if why.contains("free some disk space")),
+        |reply| matches!(reply, Err(SubmitError::DiskFull(reason)) if reason.contains("free some disk space")),
     )
     .await;
     let before = a.cluster.status().applied;
@@ -137,7 +137,10 @@ async fn change_can_be_aborted_on_full_disks() {
     world.agree(&all).await;
     // First make the leader reject commands, so that none is in flight. Then reduce the space until the followers
     // reject entries too.
-    for bytes in [world.upkeep.disk_reserve_bytes - 1, world.upkeep.disk_reserve_bytes / 4] {
+    for bytes in [
+        world.maintenance.disk_reserve_bytes - 1,
+        world.maintenance.disk_reserve_bytes / 4,
+    ] {
         free.store(bytes, Ordering::Relaxed);
         // All nodes poll the free space at the same interval.
         let before = queries.load(Ordering::Relaxed);
@@ -146,7 +149,8 @@ async fn change_can_be_aborted_on_full_disks() {
         }
     }
     let refused = futures::future::join_all(all.map(|member| member.cluster.submit(request()))).await;
-    let is_full = |answer: &Result<_, _>| matches!(answer, Err(SubmitError::DiskFull(why)) if why.contains("abort"));
+    let is_full =
+        |reply: &Result<_, _>| matches!(reply, Err(SubmitError::DiskFull(reason)) if reason.contains("abort"));
     assert!(refused.iter().any(is_full), "{refused:?}");
     let abort = ChangeStep {
         change,

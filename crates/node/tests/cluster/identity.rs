@@ -49,8 +49,8 @@ async fn voter_without_log_requires_rebuild() {
         remove(&world.data("c"), parts);
         for _ in 0..2 {
             let text = start_error(&world, "c").await;
-            for says in ["its log is missing", "--join", "seachange rebuild"] {
-                assert!(text.contains(says), "{parts:?}: {text}");
+            for message in ["its log is missing", "--join", "seachange rebuild"] {
+                assert!(text.contains(message), "{parts:?}: {text}");
             }
         }
         node::request_rebuild(&world.environment.disk, &world.data("c"), "a test").expect("the rebuild is recorded");
@@ -72,8 +72,8 @@ async fn voter_without_log_requires_rebuild() {
 #[tokio::test(flavor = "multi_thread")]
 async fn derived_data_is_rebuilt_despite_purged_log() {
     let mut world = World::new();
-    world.upkeep.snapshot_log_bytes = 1;
-    world.upkeep.log_keep_entries = 0;
+    world.maintenance.snapshot_log_bytes = 1;
+    world.maintenance.log_keep_entries = 0;
     let [a, b, mut c] = world.three(100).await;
     let log = c.node.log();
     let purged = timeout(&world.environment, WAIT_TIMEOUT, async {
@@ -236,7 +236,7 @@ async fn duplicate_node_is_rejected_or_reported() {
     for member in [&a, &b] {
         world
             .until(member, "a report", |status, _| {
-                let both = |trouble: &String| trouble.contains(&c.peer) && trouble.contains(&copy.peer);
+                let both = |problem: &String| problem.contains(&c.peer) && problem.contains(&copy.peer);
                 status.problems.iter().any(both)
             })
             .await;

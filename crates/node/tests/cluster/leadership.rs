@@ -1,12 +1,12 @@
 //! Leadership transfer to a requested member, and away from a drained member.
 
-use machine::{Body, Decision, MemberNote, NodeId, NoteMember};
+use machine::{Body, Decision, MemberUpdate, NodeId, UpdateMember};
 
 use crate::world::{Member, World, stop};
 
-async fn note(world: &World, members: &[&Member], node: NodeId, what: MemberNote) {
+async fn update_member(world: &World, members: &[&Member], node: NodeId, what: MemberUpdate) {
     let noted = world
-        .propose(members, Body::NoteMember(NoteMember { node, what }))
+        .propose(members, Body::NoteMember(UpdateMember { node, update: what }))
         .await;
     assert!(matches!(noted, Decision::Done { .. }), "{noted:?}");
 }
@@ -18,7 +18,7 @@ async fn leadership_follows_requests_and_drains() {
     let all: Vec<&Member> = members.iter().collect();
     for wanted in [1, 2, 0] {
         let node = members[wanted].cluster.status().node;
-        note(&world, &all, node, MemberNote::Lead).await;
+        update_member(&world, &all, node, MemberUpdate::Lead).await;
         for member in &members {
             world
                 .until(member, "the requested leader", |status, _| status.leader == Some(node))
@@ -26,7 +26,7 @@ async fn leadership_follows_requests_and_drains() {
         }
     }
     let drained = members[0].cluster.status().node;
-    note(&world, &all, drained, MemberNote::Drained { is: true }).await;
+    update_member(&world, &all, drained, MemberUpdate::Drained { is: true }).await;
     for member in &members {
         let leads = |leader| leader != drained;
         world

@@ -106,7 +106,7 @@ async fn change_reports_voter_that_blocks_it() {
         report
             .blockers
             .iter()
-            .any(|blocker| blocker.what.to_string().contains("b cannot run version 2"))
+            .any(|blocker| blocker.kind.to_string().contains("b cannot run version 2"))
     };
     world.until(&a, "the reason", |_, catalog| failed(catalog)).await;
     assert_eq!(world.add(&members, 1).await, "1", "version 1 remains active");
@@ -136,9 +136,9 @@ async fn node_parks_until_it_has_active_version() {
     }
     // A binary without version 2 joins: it replicates, votes, and applies what it can.
     let c = world.start("c", &[1], Some(&a.peer)).await;
-    let why = |status: &Status| status.parked.as_ref().is_some_and(|why| why.contains('2'));
+    let reason = |status: &Status| status.parked.as_ref().is_some_and(|reason| reason.contains('2'));
     world
-        .until(&c, "the parked node's reason", |status, _| why(status))
+        .until(&c, "the parked node's reason", |status, _| reason(status))
         .await;
     world.voters(&a, 3).await;
     assert_eq!(world.add(&[&a, &b], 1).await, "5", "the other nodes keep serving");
@@ -180,9 +180,9 @@ async fn garbage_on_peer_port_is_harmless() {
         let mut stream = world.environment.network.connect(&a.peer).await.expect("a connection");
         stream.write_all(garbage).await.expect("it is sent");
         stream.shutdown().await.expect("it is all");
-        let mut answer = Vec::new();
+        let mut reply = Vec::new();
         // The connection must close, either cleanly or with an error.
-        timeout(&world.environment, WAIT_TIMEOUT, stream.read_to_end(&mut answer))
+        timeout(&world.environment, WAIT_TIMEOUT, stream.read_to_end(&mut reply))
             .await
             .expect("the node closes")
             .ok();

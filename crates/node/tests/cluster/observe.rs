@@ -44,7 +44,7 @@ async fn entry_stage_times_and_outcomes_are_recorded() {
     world.switched(&a, change).await;
     let request = |command: &str| Request {
         caller: None,
-        claim: None,
+        idempotency_key: None,
         application: "adder".into(),
         command: command.into(),
         version: 1,
@@ -55,10 +55,10 @@ async fn entry_stage_times_and_outcomes_are_recorded() {
     let after = world.environment.clock.now();
     let times = a.node.observed().entry(reply.index);
     let stages = [
-        times.packed,
+        times.batched,
         times.appended,
         times.committed,
-        times.apply_begun,
+        times.apply_started,
         times.applied,
     ];
     let known: Vec<_> = stages.into_iter().flatten().collect();

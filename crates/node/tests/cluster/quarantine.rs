@@ -37,7 +37,7 @@ async fn total_at_the_end(world: &World, member: &Member) -> String {
 fn poison(claim: Option<IdempotencyKey>) -> Request {
     Request {
         caller: None,
-        claim,
+        idempotency_key: claim,
         application: "adder".into(),
         command: "add".into(),
         version: 1,
@@ -52,8 +52,8 @@ async fn entry_that_crashes_twice_parks_node() {
     let change = world.plan(&[&a], 1).await;
     world.switched(&a, change).await;
     assert_eq!(world.add(&[&a], 1).await, "1");
-    let answer = a.cluster.submit(poison(None)).await;
-    assert!(matches!(answer, Err(SubmitError::OutcomeUnknown(_))), "{answer:?}");
+    let reply = a.cluster.submit(poison(None)).await;
+    assert!(matches!(reply, Err(SubmitError::OutcomeUnknown(_))), "{reply:?}");
     let first = stopped(&world, a).await;
     assert!(first.contains("666"), "{first}");
 
@@ -65,10 +65,10 @@ async fn entry_that_crashes_twice_parks_node() {
         .until(&parked, "parking", |status, _| status.parked.is_some())
         .await;
     let status = parked.cluster.status();
-    let why = status.parked.unwrap_or_default();
+    let reason = status.parked.unwrap_or_default();
     assert!(
-        why.contains("has stopped this node 2 times") && why.contains("remove the file fault"),
-        "{why}"
+        reason.contains("has stopped this node 2 times") && reason.contains("remove the file fault"),
+        "{reason}"
     );
     assert!(status.committed > status.applied, "the node keeps replicating");
     assert_eq!(total(&parked, Consistency::Stale).await.1, "1");
@@ -89,8 +89,8 @@ async fn transient_fault_is_cleared_after_apply() {
     let a = world.start_poisoned("a", None).await;
     let change = world.plan(&[&a], 1).await;
     world.switched(&a, change).await;
-    let answer = a.cluster.submit(poison(None)).await;
-    assert!(matches!(answer, Err(SubmitError::OutcomeUnknown(_))), "{answer:?}");
+    let reply = a.cluster.submit(poison(None)).await;
+    assert!(matches!(reply, Err(SubmitError::OutcomeUnknown(_))), "{reply:?}");
     stopped(&world, a).await;
     let note = world.data("a").join("fault");
     assert!(note.exists());
@@ -147,14 +147,14 @@ async fn submit_poison(world: &World, members: &[&Member]) -> IdempotencyKey {
     let Decision::SessionOpened { session, .. } = world.propose(members, Body::OpenSession).await else {
         panic!("no session");
     };
-    let claim = IdempotencyKey {
+    let idempotency_key = IdempotencyKey {
         session,
         sequence: Sequence(1),
         settled: Sequence(1),
     };
     for member in members {
-        match member.cluster.submit(poison(Some(claim))).await {
-            Err(SubmitError::OutcomeUnknown(_)) => return claim,
+        match member.cluster.submit(poison(Some(idempotency_key))).await {
+            Err(SubmitError::OutcomeUnknown(_)) => return idempotency_key,
             Err(SubmitError::NotLeader { .. }) => {}
             other => panic!("{other:?}"),
         }
@@ -177,7 +177,7 @@ async fn poison_entry_is_skipped_everywhere_and_in_replay() {
     let change = world.plan(&[&a, &b, &c], 1).await;
     world.switched(&a, change).await;
     assert_eq!(world.add(&[&a, &b, &c], 1).await, "1");
-    let claim = submit_poison(&world, &[&a, &b, &c]).await;
+    let idempotency_key = submit_poison(&world, &[&a, &b, &c]).await;
     let (a, b, c) = futures::join!(
         until_parked(&world, "a", a),
         until_parked(&world, "b", b),
@@ -202,7 +202,7 @@ async fn poison_entry_is_skipped_everywhere_and_in_replay() {
     // A retry gets the same reply, and skipping the entry again succeeds without effect.
     let mut repeated = None;
     for member in all {
-        if let Ok(reply) = member.cluster.submit(poison(Some(claim))).await {
+        if let Ok(reply) = member.cluster.submit(poison(Some(idempotency_key))).await {
             repeated = Some(reply);
         }
     }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use environment::timeout;
-use machine::{Body, Catalog, Decision, Index, MemberNote, NoteMember, Stage, Status};
+use machine::{Body, Catalog, Decision, Index, MemberUpdate, Stage, Status, UpdateMember};
 
 use crate::world::{Member, WAIT_TIMEOUT, World, stop};
 
@@ -24,9 +24,9 @@ async fn await_readiness(world: &World, member: &Member, expected: Result<(), &s
 
 /// Returns whether the drain was accepted.
 async fn drain(world: &World, members: &[&Member], member: &Member) -> bool {
-    let note = NoteMember {
+    let note = UpdateMember {
         node: member.cluster.status().node,
-        what: MemberNote::Drained { is: true },
+        update: MemberUpdate::Drained { is: true },
     };
     match world.propose(members, Body::NoteMember(note)).await {
         Decision::Done { .. } => true,
@@ -104,14 +104,14 @@ async fn only_one_concurrent_drain_succeeds() {
 async fn rebuilt_voter_does_not_count_until_it_votes() {
     let world = World::new();
     let [a, b, c] = world.three(1).await;
-    let condition = c.node.upkeep().condition().clone();
-    condition
-        .update_notes(|notes| notes.votes_from = Some(Index(1_000_000)))
+    let lifecycle = c.node.maintenance().lifecycle().clone();
+    lifecycle
+        .update_metadata(|metadata| metadata.votes_from = Some(Index(1_000_000)))
         .unwrap();
     await_readiness(&world, &c, Err("cannot vote until")).await;
     assert!(!drain(&world, &[&a, &b, &c], &b).await);
-    condition
-        .update_notes(|notes| notes.votes_from = Some(Index(1)))
+    lifecycle
+        .update_metadata(|metadata| metadata.votes_from = Some(Index(1)))
         .unwrap();
     await_readiness(&world, &c, Ok(())).await;
     assert!(drain(&world, &[&a, &b, &c], &b).await);

@@ -17,8 +17,8 @@ fn backend(directory: &Path) -> Result<Arc<dyn Backend>, Error> {
 }
 
 async fn collect(world: &World, name: &str) -> Survivor {
-    let told = node::collect(&world.environment, backend, &world.data(name)).await;
-    told.expect("the survivor's data can be read")
+    let reported = node::collect(&world.environment, backend, &world.data(name)).await;
+    reported.expect("the survivor's data can be read")
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -80,7 +80,7 @@ async fn recovery_from_two_of_five_excludes_lost_nodes() {
     let ended = timeout(&world.environment, WAIT_TIMEOUT, c.node.ended()).await;
     let ended = ended.expect("it ends");
     assert!(
-        matches!(&ended, ExitReason::Removed(why) if why.contains("epoch 2")),
+        matches!(&ended, ExitReason::Removed(reason) if reason.contains("epoch 2")),
         "{ended:?}"
     );
     c.node.shutdown().await;

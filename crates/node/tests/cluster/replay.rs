@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use host::{NativeApplication, Registry};
 use machine::{
-    Body, Code, Decision, Index, Manifest, Outcome, PlanApplication, PlanGuarded, Read, ReadValue, Safeguards, Shape,
-    Stage, Version,
+    Body, Code, Decision, Index, Manifest, Outcome, PlanApplication, PlanWithSafeguards, Read, ReadValue, Safeguards,
+    Shape, Stage, Version,
 };
 use node::replay::{
     Archive, Candidate, Checkpointed, Compared, Error, Proof, Recording, Replay, RowRead, RuleChange, Step, Trial,
@@ -70,7 +70,7 @@ pub async fn node_with_history(world: &World) -> (Member, Index) {
     for _ in 0..5 {
         world.add(&[&a], 1).await;
     }
-    a.node.upkeep().make().await.expect("a snapshot");
+    a.node.maintenance().create().await.expect("a snapshot");
     let mark = match world.propose(&[&a], Body::MarkDigest).await {
         machine::Decision::Done { index } => index,
         other => panic!("{other:?}"),
@@ -149,9 +149,9 @@ async fn replay_reports_switches_and_first_commands() {
         "{switches:#?}"
     );
     assert!(
-        switches[2].what.starts_with("reverted: version 1"),
+        switches[2].description.starts_with("reverted: version 1"),
         "{}",
-        switches[2].what
+        switches[2].description
     );
     let firsts: Vec<_> = steps.iter().flat_map(|step| &step.firsts).collect();
     let seen: Vec<_> = firsts
@@ -161,7 +161,10 @@ async fn replay_reports_switches_and_first_commands() {
     let applied = |total: &'static str| Outcome::Applied(total.into());
     assert_eq!(seen, [(1, applied("1")), (2, applied("12")), (1, applied("21"))]);
     for (switch, first) in switches.iter().zip(&firsts) {
-        assert!(first.index > switch.index && first.place == 0, "{switch:?} {first:?}");
+        assert!(
+            first.index > switch.index && first.position == 0,
+            "{switch:?} {first:?}"
+        );
     }
 
     // A replay from the snapshot repeats only the later entries, with identical results.
@@ -177,7 +180,7 @@ async fn replay_reports_switches_and_first_commands() {
 
     let behind = archive.committed().next();
     let refused = archive.replay(&registry(&[1]), None, Some(behind)).err();
-    assert!(matches!(refused, Some(Error::NotCommitted { wanted, .. }) if wanted == behind));
+    assert!(matches!(refused, Some(Error::NotCommitted { requested: wanted, .. }) if wanted == behind));
     let unlinked = archive.replay(&registry(&[1]), None, None).expect("it begins");
     let (switched, reason) = stops(unlinked);
     assert!(
@@ -321,7 +324,7 @@ async fn recording_tests_any_version_offline() {
         let mut recording = Recording::begin(&replay, "adder").expect("it is there");
         replay.go_on_to(last);
         while let Some(step) = replay.step().expect("it can be applied") {
-            recording.note(&step).expect("it can be read");
+            recording.record(&step).expect("it can be read");
         }
         recording.end(&replay).expect("it is there");
         recording
@@ -371,7 +374,7 @@ async fn replay_reports_automatic_revert() {
     let installed = world.plan(&[&a], 1).await;
     world.switched(&a, installed).await;
     world.add(&[&a], 1).await;
-    let guarded = Body::PlanGuarded(PlanGuarded {
+    let guarded = Body::PlanGuarded(PlanWithSafeguards {
         plan: PlanApplication {
             manifest: manifest(2),
             code: Code::Native,
@@ -405,12 +408,12 @@ async fn replay_reports_automatic_revert() {
     let automatic: Vec<&RuleChange> = steps
         .iter()
         .flat_map(|step| &step.rules)
-        .filter(|rule| rule.place.is_some())
+        .filter(|rule| rule.position.is_some())
         .collect();
     assert_eq!(automatic.len(), 1, "{automatic:#?}");
     let rule = automatic[0];
     assert_eq!((rule.before, rule.after), (Some(Version(2)), Some(Version(1))));
-    assert!(rule.what.contains("confirmed"), "{}", rule.what);
+    assert!(rule.description.contains("confirmed"), "{}", rule.description);
     let first = steps
         .iter()
         .flat_map(|step| &step.firsts)

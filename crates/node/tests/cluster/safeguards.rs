@@ -4,14 +4,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use machine::{
-    Body, Catalog, ChangeId, ChangeStep, Code, Decision, Manifest, PlanApplication, PlanGuarded, RehearsalPlan, Role,
-    Safeguards, Shape, Stage, Step, TimeMs, change,
+    Body, Catalog, ChangeId, ChangeStep, Code, Decision, Manifest, PlanApplication, PlanWithSafeguards, RehearsalPlan,
+    Role, Safeguards, Shape, Stage, Step, TimeMs, change,
 };
 
 use crate::world::{Member, SkewedClock, World, manifest};
 
 async fn planned(world: &World, members: &[&Member], manifest: Manifest, safeguards: Safeguards) -> ChangeId {
-    let body = Body::PlanGuarded(PlanGuarded {
+    let body = Body::PlanGuarded(PlanWithSafeguards {
         plan: PlanApplication {
             manifest,
             code: Code::Native,
@@ -66,7 +66,7 @@ async fn blocked(world: &World, member: &Member, change: ChangeId, by: &str) -> 
     let blocker = |catalog: &Catalog| {
         let blockers = change::report(catalog, change, TimeMs(0)).blockers.into_iter();
         blockers
-            .map(|blocker| blocker.what.to_string())
+            .map(|blocker| blocker.kind.to_string())
             .find(|what| what.contains(by))
     };
     world.until(member, by, |_, catalog| blocker(catalog).is_some()).await;
@@ -115,11 +115,11 @@ async fn panicking_version_is_blocked_before_switch() {
     let mut reshaped = manifest(2);
     reshaped.tables[0].shape = Shape(2);
     reshaped.tables[0].converts = vec![Shape(1)];
-    let looked_at = Safeguards {
+    let examined = Safeguards {
         verify_data: true,
         ..Safeguards::default()
     };
-    let change = planned(&world, &all, reshaped, looked_at).await;
+    let change = planned(&world, &all, reshaped, examined).await;
     blocked(&world, &a, change, "rows could not be verified on this node: a panic: ").await;
     assert_eq!(world.add(&all, 1).await, "668");
     for member in [a, b, c] {

@@ -9,8 +9,8 @@ use crate::world::{Member, World, registry, total};
 /// Returns a world that creates snapshots as often as possible and retains few log entries.
 pub fn eager() -> World {
     let mut world = World::new();
-    world.upkeep.snapshot_log_bytes = 1;
-    world.upkeep.log_keep_entries = 50;
+    world.maintenance.snapshot_log_bytes = 1;
+    world.maintenance.log_keep_entries = 50;
     world
 }
 
@@ -55,7 +55,7 @@ async fn lagging_and_new_nodes_install_snapshots() {
     drop(d.cluster);
     let d = world.start("d", &[1], None).await;
     world.agree(&[&a, &b, &c, &d]).await;
-    d.node.upkeep().scan().await.expect("all is well");
+    d.node.maintenance().scan().await.expect("all is well");
     for member in [a, b, c, d] {
         member.node.shutdown().await;
     }
@@ -77,7 +77,7 @@ async fn single_node_restarts_with_purged_log() {
     std::fs::remove_dir_all(world.data("a").join("snapshots")).expect("they are there");
     let a = world.start("a", &[1], None).await;
     assert_eq!(world.add(&[&a], 1).await, "151");
-    a.node.upkeep().scan().await.expect("all is well");
+    a.node.maintenance().scan().await.expect("all is well");
     a.node.shutdown().await;
 }
 
@@ -85,20 +85,20 @@ async fn single_node_restarts_with_purged_log() {
 async fn early_and_concurrent_maintenance_requests_complete() {
     let world = World::new();
     let a = world.start("a", &[1], None).await;
-    let upkeep = a.node.upkeep();
-    let asked = async {
+    let maintenance = a.node.maintenance();
+    let requested = async {
         // A node that has just started may have applied nothing yet, in which case it returns an error.
-        upkeep.scan().await.ok();
-        upkeep.make().await.ok();
+        maintenance.scan().await.ok();
+        maintenance.create().await.ok();
     };
-    let answered = environment::timeout(&world.environment, crate::world::WAIT_TIMEOUT, asked).await;
-    assert!(answered.is_ok(), "the requests must not hang");
+    let responded = environment::timeout(&world.environment, crate::world::WAIT_TIMEOUT, requested).await;
+    assert!(responded.is_ok(), "the requests must not hang");
     let change = world.plan(&[&a], 1).await;
     world.switched(&a, change).await;
     world.add(&[&a], 1).await;
-    let all = (0..8).map(|_| async { (upkeep.make().await, upkeep.scan().await) });
-    for (made, scanned) in futures::future::join_all(all).await {
-        made.expect("a snapshot");
+    let all = (0..8).map(|_| async { (maintenance.create().await, maintenance.scan().await) });
+    for (created, scanned) in futures::future::join_all(all).await {
+        created.expect("a snapshot");
         scanned.expect("all is well");
     }
     a.node.shutdown().await;
@@ -122,7 +122,7 @@ async fn wait_for_snapshot_after(world: &World, member: &Member, index: Index) {
 #[tokio::test(flavor = "multi_thread")]
 async fn replay_retention_spans_upgrade_within_size_limit() {
     let mut world = eager();
-    world.upkeep.replay_keep_bytes = 1 << 30;
+    world.maintenance.replay_keep_bytes = 1 << 30;
     let a = world.start("a", &[1, 2], None).await;
     let installed = world.plan(&[&a], 1).await;
     world.switched(&a, installed).await;
@@ -153,16 +153,16 @@ async fn replay_retention_spans_upgrade_within_size_limit() {
     }
     // A snapshot is listed before the ones that it replaces are deleted. Creating another snapshot guarantees that the
     // deletion is done.
-    a.node.upkeep().make().await.expect("a snapshot");
-    let place = world.data("copy");
-    let listing = take(&world, &*a.cluster, &place, None).await;
+    a.node.maintenance().create().await.expect("a snapshot");
+    let position = world.data("copy");
+    let listing = take(&world, &*a.cluster, &position, None).await;
     assert!(listing.first > Index(20) && listing.first <= switch, "{listing:?}");
     assert_eq!(
         listing.snapshots.len(),
         3,
         "the two newest, and the one from before the change"
     );
-    let archive = node::replay::Archive::open(&world.environment, &place, None).expect("it is a copy");
+    let archive = node::replay::Archive::open(&world.environment, &position, None).expect("it is a copy");
     let (_, steps) = run(archive.replay(&registry(&[1, 2]), None, None).expect("it begins"));
     let switches: Vec<_> = steps
         .iter()
@@ -180,7 +180,7 @@ async fn replay_retention_spans_upgrade_within_size_limit() {
     assert!(a.node.log().purged().is_none_or(|(purged, _)| purged < switch));
     a.node.shutdown().await;
     drop(a.cluster);
-    world.upkeep.replay_keep_bytes = 1;
+    world.maintenance.replay_keep_bytes = 1;
     let a = world.start("a", &[1, 2], None).await;
     for _ in 0..10 {
         world.add(&[&a], 1).await;
@@ -199,7 +199,7 @@ async fn replay_retention_spans_upgrade_within_size_limit() {
 async fn add_large(member: &Member) -> Index {
     let request = Request {
         caller: None,
-        claim: None,
+        idempotency_key: None,
         application: "adder".into(),
         command: "add".into(),
         version: 1,
@@ -211,7 +211,7 @@ async fn add_large(member: &Member) -> Index {
 #[tokio::test(flavor = "multi_thread")]
 async fn large_entries_are_purged_by_size() {
     let mut world = World::new();
-    world.upkeep.snapshot_log_bytes = 1;
+    world.maintenance.snapshot_log_bytes = 1;
     let a = world.start("a", &[1], None).await;
     let change = world.plan(&[&a], 1).await;
     world.switched(&a, change).await;
@@ -228,27 +228,27 @@ async fn large_entries_are_purged_by_size() {
 #[tokio::test(flavor = "multi_thread")]
 async fn snapshot_interval_spans_restarts() {
     let mut world = World::new();
-    world.upkeep.snapshot_log_bytes = 768 << 10;
+    world.maintenance.snapshot_log_bytes = 768 << 10;
     let a = world.start("a", &[1], None).await;
     let change = world.plan(&[&a], 1).await;
     world.switched(&a, change).await;
     add_large(&a).await;
     // The checkpoint keeps the restart from applying the command again.
-    a.node.upkeep().scan().await.expect("the scan succeeds");
+    a.node.maintenance().scan().await.expect("the scan succeeds");
     a.node.shutdown().await;
     drop(a.cluster);
     let a = world.start("a", &[1], None).await;
     world.add(&[&a], 1).await;
     let index = add_large(&a).await;
-    let is_made = || {
+    let is_created = || {
         a.node
-            .upkeep()
-            .keeper()
+            .maintenance()
+            .snapshot_store()
             .newest()
             .is_some_and(|header| header.index >= index)
     };
     let waited = environment::timeout(&world.environment, crate::world::WAIT_TIMEOUT, async {
-        while !is_made() {
+        while !is_created() {
             world.environment.sleep(std::time::Duration::from_millis(10)).await;
         }
     });

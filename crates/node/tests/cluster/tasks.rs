@@ -119,8 +119,8 @@ async fn assert_waits_for_replay(task: &'static str, is_its_entry: fn(&Body) -> 
     tasks.delay(&["modules"]);
     let a = world.start("a", &[1], None).await;
     world.voters(&a, 1).await;
-    let has_begun = |_: &Status, catalog: &Catalog| !catalog.cluster.nodes.is_empty();
-    world.until(&a, "the genesis entry", has_begun).await;
+    let has_started = |_: &Status, catalog: &Catalog| !catalog.cluster.nodes.is_empty();
+    world.until(&a, "the genesis entry", has_started).await;
     world.plan(&[&a], 1).await;
     let before = a.cluster.status().applied;
     stop(a).await;

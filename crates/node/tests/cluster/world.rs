@@ -87,7 +87,7 @@ pub struct Member {
 pub struct World {
     pub environment: Environment,
     pub directory: TempDir,
-    pub upkeep: MaintenanceOptions,
+    pub maintenance: MaintenanceOptions,
     pub log: LogOptions,
     /// The address on which each node last listened.
     addresses: Mutex<BTreeMap<String, String>>,
@@ -108,7 +108,7 @@ impl World {
         World {
             environment: real::environment(),
             directory: tempfile::tempdir().expect("a directory"),
-            upkeep: MaintenanceOptions::default(),
+            maintenance: MaintenanceOptions::default(),
             log: LogOptions::default(),
             addresses: Mutex::default(),
         }
@@ -210,7 +210,7 @@ impl World {
             log: self.log,
             state: Default::default(),
             streams: Default::default(),
-            upkeep: self.upkeep,
+            maintenance: self.maintenance,
             retention: Default::default(),
         };
         let (damaged, clock) = (AtomicU32::new(damaged), self.environment.clock.clone());
@@ -353,7 +353,7 @@ impl World {
     pub async fn add(&self, members: &[&Member], add: u64) -> String {
         let request = Request {
             caller: None,
-            claim: None,
+            idempotency_key: None,
             application: "adder".into(),
             command: "add".into(),
             version: 1,
@@ -439,13 +439,13 @@ pub async fn total(member: &Member, consistency: Consistency) -> (Index, String)
         table: "totals".into(),
         key: Bytes::from_static(b"all"),
     };
-    let answer = member
+    let reply = member
         .cluster
         .read(read, consistency)
         .await
         .expect("the read is answered");
-    match answer.value {
-        ReadValue::Document(Some(document)) => (answer.index, String::from_utf8_lossy(&document).into_owned()),
+    match reply.value {
+        ReadValue::Document(Some(document)) => (reply.index, String::from_utf8_lossy(&document).into_owned()),
         other => panic!("no document: {other:?}"),
     }
 }

@@ -5,7 +5,7 @@ use std::io::{self, BufRead, IsTerminal};
 use super::output;
 
 /// Asks a yes-or-no question on the terminal. Returns `true` without asking if there is no terminal, so that scripts do not block.
-pub fn ask(question: &str) -> io::Result<bool> {
+pub fn prompt(question: &str) -> io::Result<bool> {
     if !io::stdin().is_terminal() || !io::stderr().is_terminal() {
         return Ok(true);
     }
@@ -13,10 +13,10 @@ pub fn ask(question: &str) -> io::Result<bool> {
     is_yes(&mut io::stdin().lock())
 }
 
-fn is_yes(answers: &mut impl BufRead) -> io::Result<bool> {
-    let mut answer = String::new();
-    answers.read_line(&mut answer)?;
-    Ok(["y", "yes"].contains(&answer.trim().to_ascii_lowercase().as_str()))
+fn is_yes(responses: &mut impl BufRead) -> io::Result<bool> {
+    let mut response = String::new();
+    responses.read_line(&mut response)?;
+    Ok(["y", "yes"].contains(&response.trim().to_ascii_lowercase().as_str()))
 }
 
 #[cfg(test)]
@@ -25,7 +25,7 @@ mod tests {
 
     #[test]
     fn only_yes_confirms() {
-        let confirms = |answer: &str| is_yes(&mut answer.as_bytes()).unwrap();
+        let confirms = |response: &str| is_yes(&mut response.as_bytes()).unwrap();
         assert!(confirms("y\n") && confirms(" YES \n"));
         assert!(!confirms("\n") && !confirms("n\n") && !confirms("") && !confirms("yesterday\n"));
     }

@@ -324,8 +324,8 @@ fn uses_https(matches: &clap::ArgMatches) -> bool {
     };
     // In other commands, `--from` names a file or a cluster that the nodes connect to.
     let flags: &[&str] = if command == "replay" { &["from"] } else { &["at", "to"] };
-    let given = flags.iter().filter_map(|flag| matches.try_get_raw(flag).ok()?);
-    given
+    let provided = flags.iter().filter_map(|flag| matches.try_get_raw(flag).ok()?);
+    provided
         .flatten()
         .any(|address| address.as_encoded_bytes().trim_ascii().starts_with(b"https://"))
         || uses_https(matches)

@@ -116,7 +116,7 @@ impl Scenario<'_> {
         self.end_phase("steady state");
 
         output::progress("copying the resources to the second cluster");
-        let begun = environment.clock.now();
+        let started = environment.clock.now();
         let request = MigrationRequest {
             from: old.cluster.addresses(),
             application: "resources".to_owned(),
@@ -126,7 +126,7 @@ impl Scenario<'_> {
         };
         new.admin.plan_migration(&request).await.map_err(explain)?;
         let rows = new.wait_until_following(environment).await?;
-        let took = environment.clock.now() - begun;
+        let took = environment.clock.now() - started;
         self.end_phase("rows are copied to the new cluster");
         kill_leader(&mut new.cluster, environment).await?;
         self.end_phase("its leader is killed during replication");

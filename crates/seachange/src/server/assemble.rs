@@ -101,7 +101,7 @@ impl Assembled {
     /// Marks the node as not ready, while it continues to serve. Returns whether the cluster has other members that
     /// clients can use.
     pub fn leave(&self) -> bool {
-        self.edge.leave();
+        self.edge.start_draining();
         self.node.cluster().status().members.len() > 1
     }
 
@@ -254,7 +254,7 @@ fn node_config(
             cache_bytes: usize::try_from(config.limits.cache_bytes).unwrap_or(usize::MAX),
         },
         streams: StreamOptions::default(),
-        upkeep: config.limits.upkeep(),
+        maintenance: config.limits.maintenance(),
         retention: node::Retention {
             bytes: config.limits.stream_retain_bytes,
             age: config.limits.stream_retain,

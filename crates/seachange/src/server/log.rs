@@ -272,10 +272,10 @@ mod tests {
     }
 
     /// Writes all queued lines, and returns them without their timestamps.
-    fn written(log: &Log, answers: Vec<io::Result<usize>>) -> Vec<String> {
+    fn written(log: &Log, responses: Vec<io::Result<usize>>) -> Vec<String> {
         let mut reader = ScriptedWriter {
             text: Vec::new(),
-            results: answers.into(),
+            results: responses.into(),
         };
         loop {
             let Some(next) = log.0.queue.lock().next() else { break };
@@ -330,12 +330,12 @@ mod tests {
     async fn partial_writes_are_completed() {
         let log = log();
         log.add(b"whole\n".to_vec());
-        let answers = vec![
+        let responses = vec![
             Ok(2),
             Err(ErrorKind::WouldBlock.into()),
             Err(ErrorKind::Interrupted.into()),
         ];
-        assert_eq!(written(&log, answers), ["whole"]);
+        assert_eq!(written(&log, responses), ["whole"]);
         assert_eq!(log.0.dropped.get(), 0);
     }
 }

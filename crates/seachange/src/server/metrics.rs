@@ -41,10 +41,10 @@ pub fn options(config: &Config, environment: &Environment, node: &Node, keeper: 
     let entry_times = move |index| {
         let times = observed.entry(index);
         EntryTimes {
-            packed: times.packed,
+            batched: times.batched,
             appended: times.appended,
             committed: times.committed,
-            apply_begun: times.apply_begun,
+            apply_started: times.apply_started,
             applied: times.applied,
         }
     };

@@ -22,7 +22,7 @@ const DEPARTURE_MAX: Duration = Duration::from_secs(30);
 
 /// A node's dependencies other than its environment.
 #[derive(Clone)]
-pub struct Over {
+pub struct Dependencies {
     /// Opens the node's state store.
     pub state: OpenState,
     /// Called each time the node starts serving.
@@ -34,7 +34,7 @@ pub struct Running {
     config: Config,
     environment: Environment,
     binary: Binary,
-    over: Over,
+    dependencies: Dependencies,
     addresses: (SocketAddr, SocketAddr),
     node: Option<Assembled>,
     removed: bool,
@@ -46,22 +46,22 @@ impl Running {
     /// # Errors
     /// See [`Error`].
     pub async fn start(config: Config, environment: Environment, binary: impl Into<Binary>) -> Result<Running, Error> {
-        let over = Over {
+        let over = Dependencies {
             state: real_state(&config),
             began: Arc::new(|_| ()),
         };
-        Running::start_over(config, environment, binary, over).await
+        Running::start_with(config, environment, binary, over).await
     }
 
     /// Like [`Running::start`], but with a custom state store.
     ///
     /// # Errors
     /// See [`Error`].
-    pub async fn start_over(
+    pub async fn start_with(
         mut config: Config,
         environment: Environment,
         binary: impl Into<Binary>,
-        over: Over,
+        over: Dependencies,
     ) -> Result<Running, Error> {
         let binary = binary.into();
         let instance = assemble(&config, environment.clone(), binary.clone(), over.state.clone()).await?;
@@ -78,7 +78,7 @@ impl Running {
             config,
             environment,
             binary,
-            over,
+            dependencies: over,
             addresses,
             node: Some(instance),
             removed: false,
@@ -127,7 +127,7 @@ impl Running {
             match self.restart().await {
                 Ok(instance) => {
                     info!("this node is serving again");
-                    (self.over.began)(&instance);
+                    (self.dependencies.began)(&instance);
                     self.node = Some(instance);
                 }
                 Err(error) => {
@@ -189,7 +189,11 @@ impl Running {
     async fn restart(&self) -> Result<Assembled, Error> {
         let mut tries = 1;
         loop {
-            let (environment, binary, state) = (self.environment.clone(), self.binary.clone(), self.over.state.clone());
+            let (environment, binary, state) = (
+                self.environment.clone(),
+                self.binary.clone(),
+                self.dependencies.state.clone(),
+            );
             match assemble(&self.config, environment, binary, state).await {
                 Err(error) if tries < START_TRIES_MAX && error.removed().is_none() => {
                     warn!(%error, "cannot restart this node yet");

@@ -30,8 +30,8 @@ async fn backup_under_load_restores_same_digest() {
     line.install("flights-1");
     let file = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/flights-2k.ndjson");
     line.ok(&["send", "flights", "flight", "--file", file]);
-    let place = tempfile::tempdir().unwrap();
-    let (backup, restored) = (place.path().join("backup"), place.path().join("restored"));
+    let position = tempfile::tempdir().unwrap();
+    let (backup, restored) = (position.path().join("backup"), position.path().join("restored"));
     // More commands arrive while the backup is taken.
     let at = cluster.addresses().join(",");
     let sender = Command::new(program())
@@ -54,19 +54,19 @@ async fn backup_under_load_restores_same_digest() {
         "--json",
     ]
     .map(str::to_owned);
-    let made = json_of(&line.ok(&directories.iter().map(String::as_str).collect::<Vec<_>>()));
+    let created = json_of(&line.ok(&directories.iter().map(String::as_str).collect::<Vec<_>>()));
     for key in ["index", "digest", "rows"] {
-        assert_eq!(made[key], backed[key], "{key}");
+        assert_eq!(created[key], backed[key], "{key}");
     }
     assert_ne!(
-        made["cluster"], backed["cluster"],
+        created["cluster"], backed["cluster"],
         "nodes of the old cluster must not mix with it"
     );
     let again = line.run(&directories.iter().map(String::as_str).collect::<Vec<_>>());
     assert!(again.code == 1 && again.err.contains("is not empty"), "{again:?}");
 
     let first = NodeProcess::start(&restored, "r1", None);
-    let second = NodeProcess::start(&place.path().join("second"), "r2", first.ready["peer"].as_str());
+    let second = NodeProcess::start(&position.path().join("second"), "r2", first.ready["peer"].as_str());
     let status = |node: &NodeProcess| json_of(&node.run(&["status", "--json"]));
     let members = |status: &Value| status["members"].as_array().cloned().unwrap_or_default();
     until(&environment, "two voters with the same applied index", || {
@@ -77,7 +77,7 @@ async fn backup_under_load_restores_same_digest() {
     })
     .await;
     let now = status(&second);
-    assert_eq!(now["cluster"], made["cluster"]);
+    assert_eq!(now["cluster"], created["cluster"]);
     for member in members(&now) {
         assert_eq!(rows_of(&member["digest"]), rows_of(&backed["digest"]), "{member}");
     }
@@ -105,8 +105,8 @@ async fn damaged_backup_is_not_restored() {
     line.install("flights-1");
     let file = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/data/flights-2k.ndjson");
     line.ok(&["send", "flights", "flight", "--file", file]);
-    let place = tempfile::tempdir().unwrap();
-    let backup = place.path().join("backup");
+    let position = tempfile::tempdir().unwrap();
+    let backup = position.path().join("backup");
     line.ok(&["backup", "--to", &backup.display().to_string()]);
     let segment = "streams/flights.late/00000000000000000000.segment";
     for (round, name) in ["snapshot", segment].into_iter().enumerate() {
@@ -116,7 +116,7 @@ async fn damaged_backup_is_not_restored() {
         let middle = flipped.len() / 2;
         flipped[middle] ^= 1;
         std::fs::write(&path, flipped).unwrap();
-        let data = place.path().join(format!("data-{round}"));
+        let data = position.path().join(format!("data-{round}"));
         let (from, to) = (backup.display().to_string(), data.display().to_string());
         let error = line.fails(1, &["restore", "--from", &from, "--data", &to]);
         assert!(error.contains("damaged"), "{error}");
@@ -138,8 +138,8 @@ async fn frozen_node_times_out() {
         let sent = run(Command::new("sh").args(["-c", &format!("kill -{signal} {pid}")]));
         assert_eq!(sent.code, 0, "{sent:?}");
     };
-    let place = tempfile::tempdir().unwrap();
-    let to = place.path().join("backup").display().to_string();
+    let position = tempfile::tempdir().unwrap();
+    let to = position.path().join("backup").display().to_string();
     signal("STOP");
     line.fails(3, &["backup", "--to", &to, "--timeout", "1"]);
     line.fails(3, &["verify", "--timeout", "1"]);

@@ -60,9 +60,12 @@ async fn port_in_use_is_reported() {
             .args(arguments)
             .arg("--data")
             .arg(directory.path().join("data"));
-        let given = run(&mut serve);
-        assert_eq!(given.code, 1, "{given:?}");
-        assert!(given.err.contains(address) && given.err.contains(flag), "{given:?}");
+        let provided = run(&mut serve);
+        assert_eq!(provided.code, 1, "{provided:?}");
+        assert!(
+            provided.err.contains(address) && provided.err.contains(flag),
+            "{provided:?}"
+        );
     }
     CommandLine::of(&cluster).ok(&["status", "--check"]);
     cluster.stop().await;
@@ -71,9 +74,9 @@ async fn port_in_use_is_reported() {
 #[tokio::test(flavor = "multi_thread")]
 async fn directory_in_use_is_rejected() {
     let cluster = with_files().await;
-    let given = serve(&cluster.nodes()[0].data(), &[]);
-    assert_eq!(given.code, 1, "{given:?}");
-    assert!(given.err.contains("is in use by another process"), "{given:?}");
+    let provided = serve(&cluster.nodes()[0].data(), &[]);
+    assert_eq!(provided.code, 1, "{provided:?}");
+    assert!(provided.err.contains("is in use by another process"), "{provided:?}");
     CommandLine::of(&cluster).ok(&["status", "--check"]);
     cluster.stop().await;
 }
@@ -107,14 +110,14 @@ async fn newer_file_format_is_rejected_without_changes() {
             }
         }
         std::fs::write(&path, &bytes).unwrap();
-        let given = serve(&copied, &[]);
-        assert_eq!(given.code, 1, "{file:?}: {given:?}");
-        let says = format!("is a {what} of format 9");
+        let provided = serve(&copied, &[]);
+        assert_eq!(provided.code, 1, "{file:?}: {provided:?}");
+        let message = format!("is a {what} of format 9");
         assert!(
-            given.err.contains(&says) && given.err.contains("newer binary"),
-            "{file:?}: {given:?}"
+            provided.err.contains(&message) && provided.err.contains("newer binary"),
+            "{file:?}: {provided:?}"
         );
-        assert!(given.err.contains(&path.display().to_string()), "{given:?}");
+        assert!(provided.err.contains(&path.display().to_string()), "{provided:?}");
         assert_eq!(std::fs::read(&path).unwrap(), bytes, "{file:?} was changed");
     }
     // The original directory is unaffected.
@@ -141,11 +144,11 @@ async fn foreign_data_directory_is_rejected() {
     // Start a copy of the whole directory, and tell it to join the other, running cluster.
     let mine = directory.path().join("mine");
     copy(&one.nodes()[0].data(), &mine);
-    let given = serve(&mine, &["--join", other.nodes()[0].peer()]);
-    assert_eq!(given.code, 1, "{given:?}");
+    let provided = serve(&mine, &["--join", other.nodes()[0].peer()]);
+    assert_eq!(provided.code, 1, "{provided:?}");
     assert!(
-        given.err.contains("--join") && given.err.contains("(--data)"),
-        "{given:?}"
+        provided.err.contains("--join") && provided.err.contains("(--data)"),
+        "{provided:?}"
     );
 
     // Mix parts of the directory into the other cluster's directory.
@@ -160,11 +163,11 @@ async fn foreign_data_directory_is_rejected() {
         } else {
             std::fs::copy(from, mixed.join(part)).unwrap();
         }
-        let given = serve(&mixed, &[]);
-        assert_eq!(given.code, 1, "{part}: {given:?}");
+        let provided = serve(&mixed, &[]);
+        assert_eq!(provided.code, 1, "{part}: {provided:?}");
         assert!(
-            given.err.contains("files were copied between nodes"),
-            "{part}: {given:?}"
+            provided.err.contains("files were copied between nodes"),
+            "{part}: {provided:?}"
         );
     }
 

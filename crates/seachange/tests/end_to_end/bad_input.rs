@@ -349,12 +349,12 @@ async fn malformed_peer_frames_close_only_their_connection() {
         let response = read_until_closed(&mut stream, environment).await;
         assert_eq!(response.get(8), Some(&2), "kind {kind}: {response:?}");
     }
-    for (hello, why) in [
+    for (hello, reason) in [
         (peer_hello((7, 9), ClusterId(0)), "have a version in common"),
         (peer_hello((1, 1), ClusterId(0xbad)), "belongs to cluster bad"),
     ] {
         let response = send_raw(address, &hello, environment).await;
-        assert!(String::from_utf8_lossy(&response).contains(why), "{response:?}");
+        assert!(String::from_utf8_lossy(&response).contains(reason), "{response:?}");
     }
     fixture.check().await;
 }
@@ -392,12 +392,12 @@ async fn slow_clients_do_not_block_others() {
     let mut slow = Vec::new();
     for n in 0..300 {
         let mut stream = fixture.environment.network.connect(fixture.http()).await.unwrap();
-        let begun: &[u8] = match n % 3 {
+        let started: &[u8] = match n % 3 {
             0 => b"GET /v1/status HTTP/1.1\r\nHost: localhost\r\nX-a: ",
             1 => frames::MAGIC,
             _ => b"G",
         };
-        stream.write_all(begun).await.unwrap();
+        stream.write_all(started).await.unwrap();
         slow.push(stream);
     }
     // The slow connections are still open while the other clients are served.
@@ -407,7 +407,7 @@ async fn slow_clients_do_not_block_others() {
 
 #[test]
 fn unreachable_node_exits_with_code_3() {
-    let given = run(Command::new(program()).args([
+    let provided = run(Command::new(program()).args([
         "get",
         "ledger",
         "accounts",
@@ -417,6 +417,6 @@ fn unreachable_node_exits_with_code_3() {
         "--timeout",
         "1",
     ]));
-    assert_eq!(given.code, 3, "{given:?}");
-    assert!(given.err.contains("127.0.0.1:1"), "{given:?}");
+    assert_eq!(provided.code, 3, "{provided:?}");
+    assert!(provided.err.contains("127.0.0.1:1"), "{provided:?}");
 }

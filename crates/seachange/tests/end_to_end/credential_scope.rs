@@ -229,20 +229,20 @@ async fn source_cluster_receives_token_only_after_takeover() {
 
 /// Returns the header in which an intermediary names its caller.
 fn asker_header(name: &str) -> String {
-    let asker = Requester {
+    let principal = Requester {
         caller: Some(Caller::named(name)),
         from: String::new(),
     };
-    asker.to_bytes().iter().map(|byte| format!("{byte:02x}")).collect()
+    principal.to_bytes().iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 /// Issues a certificate for a node that is not a member of any test cluster.
 fn issue_node_certificate(certificates: &Certificates, name: &str, host: &str) {
     let now = real::environment().clock.wall_ms();
     let authority = Authority::open(&certificates.path("ca.crt"), &certificates.path("ca.key"), now).unwrap();
-    let made = authority.node(name, &[host.to_owned()], 1).unwrap();
-    certificates.file(&format!("{name}.crt"), &made.certificate);
-    certificates.file(&format!("{name}.key"), &made.key);
+    let created = authority.node(name, &[host.to_owned()], 1).unwrap();
+    certificates.file(&format!("{name}.crt"), &created.certificate);
+    certificates.file(&format!("{name}.key"), &created.key);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -402,9 +402,13 @@ async fn restore_keeps_tls_settings_unless_reset() {
     admin.ok(&["backup", "--to", &backup]);
     let restore = |name: &str, flags: &[&str]| {
         let data = certificates.text(name);
-        let given = admin.run(&[&["restore", "--from", &backup, "--data", &data, "--json"], flags].concat());
-        let warnings: Vec<String> = serde_json::from_value(json_of(&given.out)["security_warnings"].clone()).unwrap();
-        assert!(warnings.iter().all(|warning| given.err.contains(warning)), "{given:?}");
+        let provided = admin.run(&[&["restore", "--from", &backup, "--data", &data, "--json"], flags].concat());
+        let warnings: Vec<String> =
+            serde_json::from_value(json_of(&provided.out)["security_warnings"].clone()).unwrap();
+        assert!(
+            warnings.iter().all(|warning| provided.err.contains(warning)),
+            "{provided:?}"
+        );
         warnings
     };
     // Each restored node has a file with both authorities.
@@ -418,18 +422,18 @@ async fn restore_keeps_tls_settings_unless_reset() {
     let fingerprint = &Certificate::all_in(&other.path("ca.crt")).unwrap()[0].fingerprint;
 
     assert_eq!(restore("kept", &["--keep-tokens"]), [""; 0]);
-    let kept = serve("kept");
-    let shown = admin.ok(&["tls", "show", "--json", "--at", kept.http()]);
+    let retained = serve("kept");
+    let shown = admin.ok(&["tls", "show", "--json", "--at", retained.http()]);
     assert!(
         json_of(&shown)["only"] == true && !shown.contains(fingerprint),
         "{shown}"
     );
-    let plaintext = CommandLine::at(kept.http().to_owned()).run(&["app", "list", "--timeout", "1"]);
+    let plaintext = CommandLine::at(retained.http().to_owned()).run(&["app", "list", "--timeout", "1"]);
     assert!(plaintext.code != 0 && plaintext.err.contains("TLS"), "{plaintext:?}");
-    let repeated = admin.ok(&["tls", "require", "--finalize", "--json", "--at", kept.http()]);
+    let repeated = admin.ok(&["tls", "require", "--finalize", "--json", "--at", retained.http()]);
     assert_eq!(json_of(&repeated)["unchanged"], true);
     // The old cluster's change was not finalized, and must not block the next one.
-    admin.ok(&["tls", "allow-plaintext", "--finalize", "--at", kept.http()]);
+    admin.ok(&["tls", "allow-plaintext", "--finalize", "--at", retained.http()]);
 
     let warnings = restore("reset", &["--reset-tls"]);
     assert_eq!(warnings.len(), 3, "{warnings:?}");

@@ -59,9 +59,9 @@ impl Fixtures {
 }
 
 fn ok(binary: &Path, arguments: &[&str]) -> String {
-    let given = run(Command::new(binary).args(arguments));
-    assert_eq!(given.code, 0, "{arguments:?}: {given:?}");
-    given.out
+    let provided = run(Command::new(binary).args(arguments));
+    assert_eq!(provided.code, 0, "{arguments:?}: {provided:?}");
+    provided.out
 }
 
 /// Replays a stopped node's log with `binary`, and returns the final digest.

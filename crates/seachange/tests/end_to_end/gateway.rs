@@ -159,7 +159,7 @@ impl Connection {
     }
 
     /// Starts the binary protocol with `first`, and returns the reply.
-    async fn greet(&mut self, first: FromClient) -> FromServer {
+    async fn handshake(&mut self, first: FromClient) -> FromServer {
         self.write(MAGIC).await;
         self.send(0, first).await;
         self.next_reply().await
@@ -347,7 +347,7 @@ impl Fixture {
     /// `Hello` that the node received.
     async fn open_frames(&mut self, token: Option<&str>) -> (Connection, Connection, Hello) {
         let mut client = self.connect().await;
-        let reply = client.greet(FromClient::Hello(hello(token))).await;
+        let reply = client.handshake(FromClient::Hello(hello(token))).await;
         assert!(matches!(reply, FromServer::HelloAnswer(_)), "{reply:?}");
         client.send(1, FromClient::OpenSession).await;
         let (_, mut upstream) = self.node.accept().await;
@@ -422,8 +422,8 @@ async fn only_client_tokens_are_forwarded() {
     assert_eq!(with_token.values("authorization"), ["Bearer secret"]);
 
     assert_eq!(gateway.open_frames(Some("secret")).await.2, hello(Some("secret")));
-    let claim = format!("for:{}", encode_principal(None));
-    for token in [None, Some(claim.as_str())] {
+    let idempotency_key = format!("for:{}", encode_principal(None));
+    for token in [None, Some(idempotency_key.as_str())] {
         let relayed = gateway.open_frames(token).await.2.token.unwrap().0;
         let principal = decode_principal(relayed.strip_prefix("for:").unwrap());
         assert!(principal.caller.is_none() && principal.from.starts_with("127.0.0.1:"));
@@ -584,18 +584,18 @@ async fn lost_response_is_an_unknown_outcome() {
 #[tokio::test(flavor = "multi_thread")]
 async fn binary_protocol_is_relayed_without_redirects() {
     let mut gateway = Fixture::start(&[]).await;
-    let mut answers: Vec<HelloAnswer> = Vec::new();
+    let mut responses: Vec<HelloAnswer> = Vec::new();
     for cluster in [None, Some(7)] {
         let first = FromClient::Hello(Hello { cluster, ..hello(None) });
-        let FromServer::HelloAnswer(answer) = gateway.connect().await.greet(first).await else {
+        let FromServer::HelloAnswer(response) = gateway.connect().await.handshake(first).await else {
             panic!("the handshake failed")
         };
-        assert_eq!(answer.cluster, cluster.unwrap_or(CLUSTER));
-        assert!(answer.leader_http.is_none() && answer.members_http.is_empty());
-        answers.push(answer);
+        assert_eq!(response.cluster, cluster.unwrap_or(CLUSTER));
+        assert!(response.leader_http.is_none() && response.members_http.is_empty());
+        responses.push(response);
     }
     let (mut client, mut upstream, _) = gateway.open_frames(None).await;
-    upstream.reply(0, FromServer::HelloAnswer(answers.remove(0))).await;
+    upstream.reply(0, FromServer::HelloAnswer(responses.remove(0))).await;
     assert_eq!(upstream.next_request().await, FromClient::OpenSession);
     upstream.reply(1, FromServer::SessionOpened(5)).await;
     assert_eq!(client.next_reply().await, FromServer::SessionOpened(5));
@@ -614,19 +614,19 @@ async fn binary_protocol_is_relayed_without_redirects() {
 #[tokio::test(flavor = "multi_thread")]
 async fn invalid_handshakes_are_rejected() {
     let gateway = Fixture::start(&[]).await;
-    let claim = format!("for:{}", encode_principal(Some("admin")));
+    let idempotency_key = format!("for:{}", encode_principal(Some("admin")));
     let future = Hello {
         version_min: 99,
         version_max: 99,
         ..hello(None)
     };
     for (first, code) in [
-        (FromClient::Hello(hello(Some(&claim))), Code::Unauthenticated),
+        (FromClient::Hello(hello(Some(&idempotency_key))), Code::Unauthenticated),
         (FromClient::Hello(future), Code::VersionUnsupported),
         (FromClient::OpenSession, Code::Malformed),
     ] {
         let mut client = gateway.connect().await;
-        let reply = client.greet(first).await;
+        let reply = client.handshake(first).await;
         assert!(
             matches!(&reply, FromServer::Error(error) if error.code == code),
             "{reply:?}"

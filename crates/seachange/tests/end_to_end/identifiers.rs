@@ -39,13 +39,13 @@ async fn restores_reject_each_others_cursors() {
     let line = CommandLine::of(&cluster);
     line.install("ledger-1");
     write_and_follow(&line, "ada");
-    let place = tempfile::tempdir().unwrap();
-    let backup = text(&place.path().join("backup"));
+    let position = tempfile::tempdir().unwrap();
+    let backup = text(&position.path().join("backup"));
     line.ok(&["backup", "--to", &backup]);
     let mut cursors = vec![write_and_follow(&line, "alan")];
     cluster.stop().await;
     for name in ["first", "second"] {
-        let data = place.path().join(name);
+        let data = position.path().join(name);
         let restored = line.run(&["restore", "--from", &backup, "--data", &text(&data)]);
         assert!(restored.err.contains("token revocations"), "{restored:?}");
         let node = NodeProcess::start(&data, name, None);
@@ -63,8 +63,8 @@ async fn restores_reject_each_others_cursors() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn repeated_recovery_issues_new_sessions() {
-    let place = tempfile::tempdir().unwrap();
-    let path = |name: &str| place.path().join(name);
+    let position = tempfile::tempdir().unwrap();
+    let path = |name: &str| position.path().join(name);
     let survivor = NodeProcess::start(&path("first"), "n1", None);
     let lost = NodeProcess::start(&path("lost"), "n2", survivor.ready["peer"].as_str());
     let line = CommandLine::at(survivor.http().to_owned());

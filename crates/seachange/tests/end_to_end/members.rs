@@ -60,10 +60,10 @@ async fn members_can_lead_drain_and_be_removed() {
     let line = CommandLine::of(&cluster);
     // The installation is committed after the entry that made the last node a voter.
     line.install("ledger-1");
-    let outlook = line.ok(&["members", "remove", "c", "--dry-run", "--allow-degraded"]);
+    let tolerance = line.ok(&["members", "remove", "c", "--dry-run", "--allow-degraded"]);
     assert!(
-        outlook.contains("before") && outlook.contains("the number of voters is even"),
-        "{outlook}"
+        tolerance.contains("before") && tolerance.contains("the number of voters is even"),
+        "{tolerance}"
     );
     let refused = line.fails(6, &["members", "remove", "c", "--dry-run"]);
     assert!(refused.contains("tolerated failures from 1 to 0"), "{refused}");

@@ -55,8 +55,8 @@ async fn migration_copies_then_follows_across_leader_change() {
     let compare = ["migrate", "compare", &id];
     source.ok(&["send", "resources", "remove", r#"{"id":"r0007"}"#]);
     // The comparison may be made before or after the removal, and must match either way.
-    let alike = target.ok(&compare);
-    assert!(alike.ends_with("rows are identical in both clusters."), "{alike}");
+    let equal = target.ok(&compare);
+    assert!(equal.ends_with("rows are identical in both clusters."), "{equal}");
 
     let leader = green.leader().await.unwrap();
     green.kill(leader).unwrap();
@@ -106,8 +106,8 @@ async fn transform_failure_blocks_later_rows() {
         (&json!(2), &json!(1)),
         "{table}"
     );
-    let why = table["stuck"].as_str().unwrap();
-    assert!(why.contains("r0003") && why.contains("no room"), "{why}");
+    let reason = table["stuck"].as_str().unwrap();
+    assert!(reason.contains("r0003") && reason.contains("no room"), "{reason}");
     let id = migration["id"].to_string();
     target.ok(&["migrate", "resume", &id, "--skip"]);
     // The change ends once all rows have been copied.
@@ -179,8 +179,8 @@ async fn migration_creates_collections_in_target() {
     http.send(&covers.header("content-type", "application/json"))
         .await
         .unwrap();
-    let alike = target.ok(&["migrate", "compare", &id]);
-    assert!(alike.contains("rows are identical"), "{alike}");
+    let equal = target.ok(&["migrate", "compare", &id]);
+    assert!(equal.contains("rows are identical"), "{equal}");
     assert_eq!(target.ok(&["scan", "documents", "pieces"]).lines().count(), 1);
 
     // Expiry times are copied to the target.

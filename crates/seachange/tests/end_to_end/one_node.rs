@@ -405,10 +405,10 @@ fn with_differences(declared: &str) -> tempfile::TempDir {
 /// Balances that [`while_transferring`] cannot exhaust, however long a node takes to compile a module.
 const LARGE_BALANCES: [i64; 2] = [1_000_000_000, 200];
 
-/// Sends transfers until `act` returns.
-fn while_transferring(line: &CommandLine, act: impl FnOnce() -> String + Send) -> String {
+/// Sends transfers until `action` returns.
+fn while_transferring(line: &CommandLine, action: impl FnOnce() -> String + Send) -> String {
     std::thread::scope(|scope| {
-        let acting = scope.spawn(act);
+        let acting = scope.spawn(action);
         while !acting.is_finished() {
             transfer(line, 1);
         }

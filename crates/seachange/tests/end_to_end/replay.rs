@@ -53,20 +53,20 @@ struct Replays<'a> {
 
 impl Replays<'_> {
     fn run(&self, arguments: &[&str]) -> CommandOutput {
-        let given: Vec<&str> = [&["replay", "--data", &self.data], arguments].concat();
-        self.line.run(&given)
+        let provided: Vec<&str> = [&["replay", "--data", &self.data], arguments].concat();
+        self.line.run(&provided)
     }
 
     fn json(&self, arguments: &[&str]) -> Vec<Value> {
-        let given = self.run(&[arguments, &["--json"]].concat());
-        assert_eq!(given.code, 0, "{arguments:?}: {given:?}");
-        objects(&given.out)
+        let provided = self.run(&[arguments, &["--json"]].concat());
+        assert_eq!(provided.code, 0, "{arguments:?}: {provided:?}");
+        objects(&provided.out)
     }
 
     fn fails(&self, code: i32, arguments: &[&str]) -> String {
-        let given = self.run(arguments);
-        assert_eq!(given.code, code, "{arguments:?}: {given:?}");
-        given.err
+        let provided = self.run(arguments);
+        assert_eq!(provided.code, code, "{arguments:?}: {provided:?}");
+        provided.err
     }
 }
 
@@ -203,19 +203,19 @@ async fn candidate_version_is_compared_on_past_commands() {
     let opened = of(&all, "first_command")[0]["index"].to_string();
     let package = app("ledger-2").display().to_string();
     let compared = replays.json(&["--at-index", &opened, "--use", &package, "--diff", "--limit", "1"]);
-    let answers = of(&compared, "answer_differs");
-    assert_eq!(answers.len(), 1, "--limit caps the number of samples");
-    assert_eq!(answers[0]["would_be"]["reply"]["last"], "Turing");
+    let responses = of(&compared, "answer_differs");
+    assert_eq!(responses.len(), 1, "--limit caps the number of samples");
+    assert_eq!(responses[0]["would_be"]["reply"]["last"], "Turing");
     assert_eq!(of(&compared, "compared")[0]["answers_different"], 4);
 
     // At this index, both accounts are open and no transfer has been made.
-    let at = answers[0]["index"].to_string();
+    let at = responses[0]["index"].to_string();
     let compared = replays.json(&["--at-index", &at, "--use", &package, "--diff"]);
-    let answers = of(&compared, "answer_differs");
-    assert_eq!(answers.len(), 3, "{compared:#?}");
-    assert_eq!(answers[0]["was"]["reply"], json!({"from": 1000, "to": 250}));
+    let responses = of(&compared, "answer_differs");
+    assert_eq!(responses.len(), 3, "{compared:#?}");
+    assert_eq!(responses[0]["was"]["reply"], json!({"from": 1000, "to": 250}));
     assert_eq!(
-        answers[0]["would_be"]["reply"],
+        responses[0]["would_be"]["reply"],
         json!({"from": 999, "to": 250, "fee": 1})
     );
     assert_eq!(of(&compared, "events_differ").len(), 2, "version 2 ran one of them");
@@ -450,7 +450,7 @@ async fn running_follower_is_copied_and_replayed() {
     cluster.wait_until_equal(index, Duration::from_secs(60)).await.unwrap();
     let address = cluster.nodes()[(leader + 1) % 3].http().to_owned();
     let directory = tempfile::tempdir().unwrap();
-    let (scratch, kept) = (directory.path().join("scratch"), directory.path().join("kept"));
+    let (scratch, retained) = (directory.path().join("scratch"), directory.path().join("kept"));
     std::fs::create_dir(&scratch).unwrap();
     let replay = |arguments: &[&str]| {
         let mut command = Command::new(program());
@@ -459,9 +459,9 @@ async fn running_follower_is_copied_and_replayed() {
     };
 
     let url = format!("http://{address}");
-    let given = replay(&["--from", &url, "--json"]);
-    assert_eq!(given.code, 0, "{given:?}");
-    let all = objects(&given.out);
+    let provided = replay(&["--from", &url, "--json"]);
+    assert_eq!(provided.code, 0, "{provided:?}");
+    let all = objects(&provided.out);
     let switches: Vec<_> = of(&all, "rule")
         .iter()
         .map(|rule| (rule["version_before"].as_u64(), rule["version_after"].as_u64()))
@@ -484,7 +484,7 @@ async fn running_follower_is_copied_and_replayed() {
     assert_eq!(entry_count(&scratch), 0, "the copy was removed");
 
     // A retained copy can be replayed without the node, but cannot be used to serve.
-    let keep = kept.display().to_string();
+    let keep = retained.display().to_string();
     let text = replay(&["--from", &url, "--keep", &keep]);
     assert!(text.code == 0 && text.out.contains(&keep), "{text:?}");
     assert!(

@@ -124,7 +124,7 @@ async fn missing_grants_are_listed_and_rejected_before_log() {
     admin.ok(&["access", "require"]);
     let results = futures::future::join_all(["transfer", "open", "transfer", "transfer", "open"].map(send)).await;
     // A command that reached the log has a reply, whatever its outcome.
-    let reached = results.into_iter().map(|answer| match answer {
+    let reached = results.into_iter().map(|response| match response {
         Err(client::Error::Problem(problem)) if problem.code == client::wire::Code::PermissionDenied => false,
         other => other.unwrap().index > 0,
     });

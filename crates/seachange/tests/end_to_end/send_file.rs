@@ -62,12 +62,12 @@ struct Ended {
     flags: Vec<String>,
 }
 
-fn ended(given: CommandOutput) -> Ended {
-    let summary: Value = serde_json::from_str(&given.out).unwrap_or_else(|_| panic!("{given:?}"));
+fn ended(provided: CommandOutput) -> Ended {
+    let summary: Value = serde_json::from_str(&provided.out).unwrap_or_else(|_| panic!("{provided:?}"));
     let flags = summary["go_on"].as_str().unwrap_or_default();
     let flags = flags.split_whitespace().map(str::to_owned).collect();
     Ended {
-        output: given,
+        output: provided,
         summary,
         flags,
     }
@@ -173,8 +173,8 @@ async fn large_commands_are_throttled_without_timeouts() {
         "{:?}",
         sent.output.err
     );
-    let answered = ["applied", "refused"].map(|name| sent.summary[name].as_u64().unwrap());
-    assert_eq!(answered.iter().sum::<u64>(), 300);
+    let responded = ["applied", "refused"].map(|name| sent.summary[name].as_u64().unwrap());
+    assert_eq!(responded.iter().sum::<u64>(), 300);
     cluster.stop().await;
 }
 

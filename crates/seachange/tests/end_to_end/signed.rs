@@ -31,8 +31,8 @@ impl Certificates {
             .args(arguments)
             .arg("--directory")
             .arg(self.0.path());
-        let made = run(&mut command);
-        assert_eq!(made.code, 0, "{made:?}");
+        let created = run(&mut command);
+        assert_eq!(created.code, 0, "{created:?}");
     }
 
     pub fn path(&self, file: &str) -> PathBuf {

@@ -147,7 +147,7 @@ async fn any_application_can_store_blobs() {
         format!("file={}", file.display())
     };
     let whole: Vec<u8> = (0..BLOB_BYTES_MAX)
-        .map(|place| u8::try_from(place % 251).unwrap())
+        .map(|position| u8::try_from(position % 251).unwrap())
         .collect();
     for bytes in [b"first".as_slice(), &whole] {
         let file = attach(bytes);
@@ -164,8 +164,8 @@ async fn any_application_can_store_blobs() {
     }
     let row = line.ok(&["get", "resources", "files", "db"]);
     assert!(row.contains(r#""media":"application/pdf","bytes":16777216"#), "{row}");
-    let pieces = || line.ok(&["scan", "resources", "pieces", "--json"]).lines().count();
-    assert_eq!(pieces(), BLOB_BYTES_MAX / edge::limits::CHUNK_BYTES);
+    let chunks = || line.ok(&["scan", "resources", "pieces", "--json"]).lines().count();
+    assert_eq!(chunks(), BLOB_BYTES_MAX / edge::limits::CHUNK_BYTES);
 
     let unnamed = line.fails(1, &["get", "resources", "files", "db", "--blob", "id"]);
     assert!(unnamed.contains("does not reference a blob"), "{unnamed}");
@@ -177,7 +177,7 @@ async fn any_application_can_store_blobs() {
     let without = line.fails(1, &["send", "counter", "count", "--blob", &small]);
     assert!(without.contains("must declare the command \"piece\""), "{without}");
     line.ok(&["send", "resources", "remove", r#"{"id":"db"}"#]);
-    assert_eq!(pieces(), 0);
+    assert_eq!(chunks(), 0);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -200,8 +200,8 @@ async fn rekeying_works_unless_keys_collide() {
     let one_way = line.fails(6, &["app", "upgrade", "ledger", &by_owner]);
     assert!(one_way.contains("add `back_key`"), "{one_way}");
     let clash = line.fails(1, &["app", "upgrade", "ledger", &by_owner, "--finalize"]);
-    let alike = "1 row has the same target key as another row (\"c\" conflicts with \"a\")";
-    assert!(clash.contains(alike), "{clash}");
+    let equal = "1 row has the same target key as another row (\"c\" conflicts with \"a\")";
+    assert!(clash.contains(equal), "{clash}");
     let changes = line.ok(&["change", "list", "--json"]);
     let change: Value = serde_json::from_str(changes.lines().last().unwrap()).unwrap();
     line.ok(&["change", "abort", &change["id"].to_string()]);

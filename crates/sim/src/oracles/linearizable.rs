@@ -84,10 +84,10 @@ fn shortest(operations: &[Operation]) -> Vec<Operation> {
 fn until(operations: &[Operation], moment: u64) -> Vec<Operation> {
     let mut seen = Vec::new();
     for operation in operations {
-        let answered = operation.returned.is_some_and(|returned| returned <= moment);
+        let responded = operation.returned.is_some_and(|returned| returned <= moment);
         let called = operation.called <= moment;
         match &operation.action {
-            _ if answered => seen.push(operation.clone()),
+            _ if responded => seen.push(operation.clone()),
             Action::Write(_) if called => seen.push(Operation {
                 returned: None,
                 ..operation.clone()

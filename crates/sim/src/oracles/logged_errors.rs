@@ -29,8 +29,8 @@ thread_local! {
 
 /// Installs the process-wide log subscriber, once. Log lines that match the filter `filter` are also written to stderr.
 pub fn listen(filter: &str) {
-    static BEGUN: Once = Once::new();
-    BEGUN.call_once(|| {
+    static INIT: Once = Once::new();
+    INIT.call_once(|| {
         let lines = tracing_subscriber::fmt::layer()
             .with_writer(std::io::stderr)
             .with_timer(SimulatedTime);

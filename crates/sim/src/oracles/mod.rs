@@ -19,7 +19,7 @@ pub struct Violation {
     /// The name of the oracle that detected the violation.
     pub oracle: &'static str,
     /// A description of the violation.
-    pub what: String,
+    pub description: String,
     /// The simulated time of the violation.
     pub at: Nanos,
 }
@@ -27,6 +27,6 @@ pub struct Violation {
 impl fmt::Display for Violation {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let seconds = self.at as f64 / 1e9;
-        write!(formatter, "{} at {seconds:.3} s: {}", self.oracle, self.what)
+        write!(formatter, "{} at {seconds:.3} s: {}", self.oracle, self.description)
     }
 }

@@ -90,18 +90,18 @@ impl Episodes {
             nodes: self.nodes,
             victims: Vec::new(),
             length: 6 * SECOND,
-            acts: Vec::new(),
+            actions: Vec::new(),
         };
         plan.draw(&BACKGROUND);
-        for (at, act) in plan.acts {
-            self.act(Action::After(at, Box::new(act)));
+        for (at, action) in plan.actions {
+            self.add_action(Action::After(at, Box::new(action)));
         }
     }
 
     /// Moves leadership away from the founder. A starting node first contacts the founder, and waits several seconds if
     /// the founder is unreachable.
     fn replace_founder_as_leader(&mut self) {
-        self.act(Action::Lead(NodeSelector::Node(2)));
+        self.add_action(Action::Lead(NodeSelector::Node(2)));
         self.await_event(Event::Election, 2000);
     }
 
@@ -110,27 +110,27 @@ impl Episodes {
         self.burst(u64::from(self.nodes), 1, 20);
         self.await_event(Event::Ack, 10_000);
         self.statements.push(Statement::Until(Condition::Leader));
-        self.act(Action::Mark);
+        self.add_action(Action::Mark);
         episode(self);
-        self.act(Action::Heal);
+        self.add_action(Action::Heal);
     }
 
     /// Followers elect a new leader while entries of the old one wait for their disks.
     fn stalled_election(&mut self) {
         for who in self.some_of(self.followers()) {
             let ms = self.rng.between(900, 2500);
-            self.act(Action::Stall(who, FileKind::Log, ms));
+            self.add_action(Action::Stall(who, FileKind::Log, ms));
             if self.rng.per_mille(200) {
                 let ms = self.rng.between(100, 1500);
-                self.act(Action::Stall(who, FileKind::Vote, ms));
+                self.add_action(Action::Stall(who, FileKind::Vote, ms));
             }
         }
         self.burst(6, 300, 100);
         self.await_event(Event::Append, 1000);
         self.wait(1, 100);
         match self.rng.below(4) {
-            0 => self.act(Action::Pause(LEADER)),
-            1 => self.act(Action::PowerLoss(LEADER)),
+            0 => self.add_action(Action::Pause(LEADER)),
+            1 => self.add_action(Action::PowerLoss(LEADER)),
             _ => self.each_follower(|who| Action::Cut(LEADER, who)),
         }
         self.await_event(Event::Vote, 4000);
@@ -148,7 +148,7 @@ impl Episodes {
         self.wait(0, 100);
         for who in self.followers() {
             let ms = delay + self.rng.below(20);
-            self.act(Action::Delay(who, LEADER, ms));
+            self.add_action(Action::Delay(who, LEADER, ms));
         }
         // Enough writes to fill the leader's pipeline, so that its log stops growing.
         for _ in 0..self.rng.between(4, 8) {
@@ -164,13 +164,13 @@ impl Episodes {
         for _ in 0..self.rng.between(1, 3) {
             let failing = self.some_of(self.all());
             for who in &failing {
-                self.act(Action::SyncFails(*who));
+                self.add_action(Action::SyncFails(*who));
             }
             self.burst(4, 1, 4000);
             self.await_event(Event::Exit, 1000);
             self.wait(0, 20);
             for who in failing {
-                self.acts([Action::HealDisk(who), Action::Start(who)]);
+                self.add_actions([Action::HealDisk(who), Action::Start(who)]);
             }
             self.burst(u64::from(self.nodes), 300, 20);
             self.await_event(Event::Ack, 3000);
@@ -209,22 +209,22 @@ impl Episodes {
         let first = if self.rng.flip() { 1 } else { 2 };
         let (copy, other) = (NodeSelector::Marked(first), NodeSelector::Marked(3 - first));
         // A copy can be detected only if its checkpoint names the other members.
-        self.act(Action::Snapshot(copy));
+        self.add_action(Action::Snapshot(copy));
         self.wait(100, 200);
-        self.acts([Action::Kill(copy), Action::Copy(copy), Action::Start(copy)]);
+        self.add_actions([Action::Kill(copy), Action::Copy(copy), Action::Start(copy)]);
         self.statements.push(Statement::Until(Condition::Applying(copy)));
         // With the shorter log, the node cannot win the election.
-        self.act(Action::Withhold(LEADER, copy));
+        self.add_action(Action::Withhold(LEADER, copy));
         self.burst(6, 1, 20);
         self.wait(20, 60);
         let pauses = self.rng.flip();
         for who in [copy, other] {
-            self.acts([Action::Cut(LEADER, who), Action::Cut(who, LEADER)]);
+            self.add_actions([Action::Cut(LEADER, who), Action::Cut(who, LEADER)]);
         }
         self.burst(6, 1, 20);
         self.wait(2, 20);
         if pauses {
-            self.act(Action::Pause(LEADER));
+            self.add_action(Action::Pause(LEADER));
         }
         self.await_event(Event::Election, 3000);
         self.burst(6, 100, 20);
@@ -233,10 +233,10 @@ impl Episodes {
             self.burst(3, 1, 20);
         }
         self.wait(5, 30);
-        self.act(Action::RestoreCopyIfDetectable(copy));
+        self.add_action(Action::RestoreCopyIfDetectable(copy));
         self.await_event(Event::Start, 20_000);
-        self.acts([Action::Cut(other, copy), Action::Cut(copy, other)]);
-        self.acts([
+        self.add_actions([Action::Cut(other, copy), Action::Cut(copy, other)]);
+        self.add_actions([
             Action::HealLink(LEADER, copy),
             Action::HealLink(copy, LEADER),
             Action::Resume(LEADER),
@@ -252,8 +252,8 @@ impl Episodes {
         } else {
             Action::Kill
         };
-        self.acts(nodes.iter().copied().map(crash));
-        self.acts(nodes.into_iter().map(Action::Start));
+        self.add_actions(nodes.iter().copied().map(crash));
+        self.add_actions(nodes.into_iter().map(Action::Start));
     }
 
     fn all(&self) -> Vec<NodeSelector> {
@@ -271,24 +271,24 @@ impl Episodes {
         nodes
     }
 
-    fn each_follower(&mut self, act: impl Fn(NodeSelector) -> Action) {
-        self.acts(self.followers().into_iter().map(act));
+    fn each_follower(&mut self, action: impl Fn(NodeSelector) -> Action) {
+        self.add_actions(self.followers().into_iter().map(action));
     }
 
     fn burst(&mut self, clients: u64, ms: u64, value_bytes_max: u64) {
-        self.act(Action::Burst {
+        self.add_action(Action::Burst {
             clients,
             ms,
             value_bytes_max,
         });
     }
 
-    fn act(&mut self, act: Action) {
-        self.statements.push(Statement::Now(act));
+    fn add_action(&mut self, action: Action) {
+        self.statements.push(Statement::Now(action));
     }
 
-    fn acts(&mut self, acts: impl IntoIterator<Item = Action>) {
-        self.statements.extend(acts.into_iter().map(Statement::Now));
+    fn add_actions(&mut self, actions: impl IntoIterator<Item = Action>) {
+        self.statements.extend(actions.into_iter().map(Statement::Now));
     }
 
     fn wait(&mut self, ms_min: u64, ms_max: u64) {

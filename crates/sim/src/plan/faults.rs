@@ -165,22 +165,22 @@ impl Plan {
     }
 
     fn push_drawn(&mut self, at: Nanos, draw: impl FnOnce(&mut Rng) -> Action) {
-        let act = draw(&mut self.rng);
-        self.push(at, act);
+        let action = draw(&mut self.rng);
+        self.push(at, action);
     }
 
     /// Delays or withholds messages in one direction of a link.
     fn hold_back(&mut self, fault: Fault, at: Nanos, end: Nanos, from: Number, to: Number) {
         let (from, to) = (NodeSelector::Node(from), NodeSelector::Node(to));
         let ms = [30, 300, 1500, 4000][self.rng.index(4)];
-        let act = if fault == Fault::Withhold {
+        let action = if fault == Fault::Withhold {
             Action::Withhold(from, to)
         } else if self.rng.flip() {
             Action::Delay(from, to, ms)
         } else {
             Action::DelayAcks(from, to, ms)
         };
-        self.between(at, act, end, Action::HealLink(from, to));
+        self.between(at, action, end, Action::HealLink(from, to));
     }
 
     /// Crashes the node of the next such event, at once or when its message has just arrived.
@@ -189,8 +189,8 @@ impl Plan {
         let crash = [Action::PowerLoss, Action::Kill][self.rng.index(2)](NodeSelector::EventNode);
         let delay = self.rng.below(3) * MILLISECOND;
         let down = (end - at) / MILLISECOND * MILLISECOND;
-        for (after, act) in [(delay, crash), (delay + down, Action::Start(NodeSelector::EventNode))] {
-            self.push(at, Action::On(event, Box::new(Action::After(after, Box::new(act)))));
+        for (after, action) in [(delay, crash), (delay + down, Action::Start(NodeSelector::EventNode))] {
+            self.push(at, Action::On(event, Box::new(Action::After(after, Box::new(action)))));
         }
     }
 

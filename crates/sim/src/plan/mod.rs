@@ -37,7 +37,7 @@ fn of_one_cluster(seed: u64) -> Script {
         nodes,
         victims: victims(&mut rng, nodes),
         length: length(&mut rng),
-        acts: Vec::new(),
+        actions: Vec::new(),
         rng,
     };
     plan.draw(&Fault::ALL);
@@ -86,13 +86,13 @@ struct Plan {
     nodes: Number,
     victims: Vec<Number>,
     length: Nanos,
-    acts: Vec<(Nanos, Action)>,
+    actions: Vec<(Nanos, Action)>,
 }
 
 impl Plan {
     fn into_script(self, seed: u64, nodes: Number, second_nodes: Number, level: Option<u16>) -> Script {
         let Plan {
-            mut acts,
+            actions: mut acts,
             mut rng,
             length,
             ..
@@ -117,7 +117,7 @@ impl Plan {
             rest_ms,
             workloads: crate::workloads::draw(seed, second_nodes > 0),
             sizes,
-            statements: acts.into_iter().map(|(at, act)| Statement::At(at, act)).collect(),
+            statements: acts.into_iter().map(|(at, action)| Statement::At(at, action)).collect(),
         }
     }
 
@@ -245,18 +245,18 @@ impl Plan {
     /// Removes disk faults after the cluster has started to expect a voter that is not running, or has been recovered
     /// without half of its nodes. Any further loss could destroy committed data.
     fn spare_disks(&mut self) {
-        let is_at_its_limit = |act: &Action| matches!(act, Action::Expect | Action::RecoverWithout(_));
+        let is_at_its_limit = |action: &Action| matches!(action, Action::Expect | Action::RecoverWithout(_));
         let from = self
-            .acts
+            .actions
             .iter()
-            .filter(|(_, act)| is_at_its_limit(act))
+            .filter(|(_, action)| is_at_its_limit(action))
             .map(|(at, _)| *at)
             .min();
         let Some(from) = from else {
             return;
         };
-        self.acts
-            .retain(|(at, act)| *at < from || !matches!(act, Action::Wipe(_) | Action::Flip(..)));
+        self.actions
+            .retain(|(at, action)| *at < from || !matches!(action, Action::Wipe(_) | Action::Flip(..)));
     }
 
     /// Draws a new voter set in which a majority has reliable disks. The founder stays a member, because new nodes join
@@ -274,8 +274,8 @@ impl Plan {
         self.push(at, Action::Vote(voters));
     }
 
-    fn push(&mut self, at: Nanos, act: Action) {
-        self.acts.push((at / MILLISECOND * MILLISECOND, act));
+    fn push(&mut self, at: Nanos, action: Action) {
+        self.actions.push((at / MILLISECOND * MILLISECOND, action));
     }
 
     fn node(&mut self) -> Number {

@@ -23,7 +23,7 @@ pub fn plan(seed: u64) -> Option<Script> {
         nodes: nodes + second_nodes,
         victims: Vec::new(),
         length: rng.between(6, 20) * SECOND,
-        acts: Vec::new(),
+        actions: Vec::new(),
         rng,
     };
     plan.draw(&Fault::between_clusters());
@@ -41,7 +41,7 @@ fn repeated(seed: u64, mut rng: Rng) -> Script {
         nodes: nodes + second_nodes,
         victims: Vec::new(),
         length: 0,
-        acts: Vec::new(),
+        actions: Vec::new(),
         rng,
     };
     plan.draw_compile_times();
@@ -54,7 +54,7 @@ fn repeated(seed: u64, mut rng: Rng) -> Script {
         if plan.rng.per_mille(if round < 2 { 150 } else { 700 }) {
             plan.draw_restart(0, nodes);
         }
-        statements.extend(plan.acts.drain(..).map(|(_, act)| Statement::Now(act)));
+        statements.extend(plan.actions.drain(..).map(|(_, action)| Statement::Now(action)));
         statements.extend([
             Statement::Until(Condition::Following),
             Statement::Now(Action::Switch([1000, 3000, 8000][plan.rng.index(3)])),

@@ -40,20 +40,20 @@ impl Run {
     }
 
     /// Performs an act. Does nothing if the act's target node does not exist.
-    pub(super) fn act(&mut self, act: &Action) {
-        self.world.trace(format_args!("act {act}"));
+    pub(super) fn act(&mut self, action: &Action) {
+        self.world.trace(format_args!("act {action}"));
         // The log shows the simulated time of the current environment.
-        environment::enter(&self.operator_process.environment, || tracing::info!("act: {act}"));
-        if self.try_act(act).is_some() {
-            let verb = act.to_string();
+        environment::enter(&self.operator_process.environment, || tracing::info!("act: {action}"));
+        if self.try_act(action).is_some() {
+            let verb = action.to_string();
             self.acted.push(verb.split(' ').next().unwrap_or_default().to_owned());
         }
     }
 
     /// Performs an act, and returns `None` if it had no target.
-    fn try_act(&mut self, act: &Action) -> Option<()> {
-        match act {
-            Action::After(delay, act) => self.schedule(*delay, act),
+    fn try_act(&mut self, action: &Action) -> Option<()> {
+        match action {
+            Action::After(delay, action) => self.schedule(*delay, action),
             Action::Mark => self.mark(),
             Action::Burst {
                 clients,
@@ -66,7 +66,7 @@ impl Run {
             Action::Kill(who) => self.resolve(*who).map(|number| self.fleet.kill(number)),
             Action::PowerLoss(who) => self.resolve(*who).map(|number| self.fleet.lose_power(number)),
             Action::Start(who) => self.resolve(*who).map(|number| self.fleet.start(number)),
-            Action::Stop(who) => self.resolve(*who).map(|number| self.fleet.ask_to_stop(number)),
+            Action::Stop(who) => self.resolve(*who).map(|number| self.fleet.request_stop(number)),
             Action::Rebuild(who) => self.resolve(*who).map(|number| self.rebuild(number)),
             Action::Pause(who) => self.on_incarnation(*who, Incarnation::pause),
             Action::Resume(who) => self.on_incarnation(*who, Incarnation::resume),
@@ -95,7 +95,7 @@ impl Run {
                 let number = self.resolve(*who)?;
                 (self.network.repeat(Host(number), port_of(*port)) > 0).then_some(())
             }
-            Action::On(event, act) => self.arm(*event, act),
+            Action::On(event, action) => self.arm(*event, action),
             Action::Restart(who, ms) => self.restart(*who, *ms),
             Action::CompileTime(who, ms) => self
                 .fleet
@@ -105,11 +105,11 @@ impl Run {
     }
 
     /// Performs an act of the operator or of a client.
-    fn perform(&mut self, act: &Action) -> Option<()> {
-        match act {
+    fn perform(&mut self, action: &Action) -> Option<()> {
+        match action {
             Action::Upgrade(name, version, _)
             | Action::UpgradeUnlessConfirmed(name, version, _)
-            | Action::UpgradeOnceRehearsed(name, version, _) => self.upgrade(name, *version, options(act)),
+            | Action::UpgradeOnceRehearsed(name, version, _) => self.upgrade(name, *version, options(action)),
             Action::Approve(name) => self.decide(name, Step::Approve),
             Action::Confirm(name) => self.decide(name, Step::Confirm),
             Action::Replaced(name, version) => self.replaced(name, *version),
@@ -127,7 +127,7 @@ impl Run {
             Action::Raise => self.raise(&self.operator),
             Action::Set(name, value) => self.set(name, *value),
             Action::PartitionClusters | Action::RaiseSecond | Action::Migrate | Action::Switch(_) | Action::Reopen => {
-                self.between_clusters(act)
+                self.between_clusters(action)
             }
             Action::Vote(_)
             | Action::Expect
@@ -139,7 +139,7 @@ impl Run {
             | Action::RestoreCopy(_)
             | Action::RestoreCopyIfDetectable(_)
             | Action::Recover(_)
-            | Action::RecoverWithout(_) => self.change_members(act),
+            | Action::RecoverWithout(_) => self.change_members(action),
             Action::RecoverFounder => self.recover_founder(),
             Action::OpenSessions => self.open_sessions(),
             Action::Join => self.fleet.add(false).map(|number| self.fleet.start(number)),
@@ -377,9 +377,9 @@ fn directory(area: Area) -> &'static str {
 }
 
 /// Returns the plan options for an upgrade act.
-fn options(act: &Action) -> PlanOptions {
+fn options(action: &Action) -> PlanOptions {
     let mut options = PlanOptions::default();
-    match act {
+    match action {
         Action::Upgrade(_, _, finalize) => options.finalize = *finalize,
         Action::UpgradeUnlessConfirmed(_, _, seconds) => options.confirm_within = Some(Duration::from_secs(*seconds)),
         Action::UpgradeOnceRehearsed(_, _, commands) => options.rehearse = Some(operator::rehearsal(*commands)),

@@ -105,7 +105,11 @@ impl Run {
                     .map(|reason| format!(", parked: {reason}"))
                     .unwrap_or_default()
             ),
-            None => format!("node {} is not serving ({})", machine.number, machine.why_not_serving()),
+            None => format!(
+                "node {} is not serving ({})",
+                machine.number,
+                machine.reason_not_serving()
+            ),
         };
         let all: Vec<String> = self.fleet.machines.iter().map(of).collect();
         all.join("; ")
@@ -204,7 +208,7 @@ impl Run {
             let mut listed: Vec<Bytes> = self.keys(&cluster, name.clone())?;
             listed
                 .iter_mut()
-                .for_each(|place| *place = place.slice_ref(row_key(place)));
+                .for_each(|position| *position = position.slice_ref(row_key(position)));
             listed.sort();
             if listed != rows {
                 let what = format!(
@@ -230,7 +234,7 @@ impl Run {
             reverse: false,
         };
         match self.run_as_operator(SETTLE_MAX, async move { cluster.read(read, Consistency::Stale).await })? {
-            Some(Ok(answer)) => match answer.value {
+            Some(Ok(response)) => match response.value {
                 ReadValue::Pairs { pairs, .. } => Ok(pairs.into_iter().map(|(key, _)| key).collect()),
                 other => Err(("indexes have all rows", format!("{name}: {other:?}"))),
             },

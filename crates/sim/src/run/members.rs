@@ -20,17 +20,17 @@ use crate::world::{Host, JournalBackend, Nanos, SECOND};
 pub(super) const RECOVERY_MAX: Nanos = 60 * SECOND;
 
 impl Run {
-    pub(super) fn change_members(&mut self, act: &Action) -> Option<()> {
+    pub(super) fn change_members(&mut self, action: &Action) -> Option<()> {
         let (lead, drained) = (Some(true), Some(true));
-        match act {
+        match action {
             Action::Vote(nodes) => self.vote(nodes),
             Action::Expect => self.expect(),
             Action::AbortMembershipChange => {
                 let operator = self.operator.clone();
                 self.operate(async move { operator.abort_membership_change().await })
             }
-            Action::Lead(who) => self.note(*who, MemberRequest { lead, drained: None }),
-            Action::Drain(who) => self.note(*who, MemberRequest { lead: None, drained }),
+            Action::Lead(who) => self.update_member(*who, MemberRequest { lead, drained: None }),
+            Action::Drain(who) => self.update_member(*who, MemberRequest { lead: None, drained }),
             Action::Wipe(who) => self.wipe(*who),
             Action::Copy(who) => self.copy(*who),
             Action::RestoreCopy(who) => self.put_back(*who),
@@ -71,7 +71,7 @@ impl Run {
         })
     }
 
-    fn note(&self, who: NodeSelector, request: MemberRequest) -> Option<()> {
+    fn update_member(&self, who: NodeSelector, request: MemberRequest) -> Option<()> {
         let (operator, member) = (self.operator.clone(), name(self.resolve(who)?));
         self.operate(async move { Ok(operator.admin().update_member(&member, &request).await.map(drop)?) })
     }

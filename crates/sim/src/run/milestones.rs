@@ -44,7 +44,7 @@ fn holds(event: Event, catalog: &Catalog, status: &Status) -> bool {
         Event::CaughtUp => catalog.takeover().is_some_and(|(_, takeover)| {
             let mut migrations = catalog.migrations_from(takeover.plan.cluster);
             let has_rows = |fence| migrations.all(|(.., migration)| migration.has_reached(fence));
-            takeover.carried && takeover.fence.is_some_and(has_rows)
+            takeover.has_client_state && takeover.fence.is_some_and(has_rows)
         }),
         Event::HandedOver => matches!(serving, Serving::HandedOver { .. }),
         Event::Opened => {

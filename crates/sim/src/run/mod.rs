@@ -136,7 +136,7 @@ pub fn run(script: &Script, keep_trace: bool) -> anyhow::Result<Report> {
     let outcome = run.execute(&mut script);
     let violation = outcome.err().map(|(oracle, what)| Violation {
         oracle,
-        what,
+        description: what,
         at: run.world.now().saturating_sub(run.began),
     });
     Ok(run.end(script, violation))
@@ -221,11 +221,11 @@ impl Run {
             let statement = script.statements[at].clone();
             match statement {
                 Statement::Comment(_) => {}
-                Statement::At(time, act) => {
+                Statement::At(time, action) => {
                     self.advance(self.began + time)?;
-                    self.act(&act);
+                    self.act(&action);
                 }
-                Statement::Now(act) => self.act(&act),
+                Statement::Now(action) => self.act(&action),
                 Statement::Wait(time) => self.advance(self.world.now() + time)?,
                 Statement::Await(event, limit) => self.await_event(event, limit)?,
                 Statement::Until(condition) => {
@@ -347,7 +347,7 @@ impl Run {
         if let Step::Ran(incarnation, name) = stepped {
             self.check_after_step(incarnation, name)?;
         }
-        self.run_due_acts();
+        self.run_due_actions();
         Ok(stepped != Step::Nothing || self.world.now() < end)
     }
 

@@ -30,7 +30,7 @@ impl Run {
         let Some((number, expected, environment)) = self.pick_serving_node() else {
             return Ok(());
         };
-        self.fleet.ask_to_stop(number);
+        self.fleet.request_stop(number);
         let is_gone = |run: &Run| {
             run.fleet
                 .machine(number)
@@ -45,8 +45,8 @@ impl Run {
     /// Picks a serving node. The choice depends on the simulated time, so it varies between runs.
     fn pick_serving_node(&self) -> Option<(Number, NodeState, Environment)> {
         // Skip nodes that have had disk faults, because their files may contain undetected corruption.
-        let is_sound = |machine: &&Machine| !self.excused.contains(&machine.number);
-        let serving = self.fleet.machines.iter().filter(is_sound).filter_map(|machine| {
+        let is_valid = |machine: &&Machine| !self.excused.contains(&machine.number);
+        let serving = self.fleet.machines.iter().filter(is_valid).filter_map(|machine| {
             let cluster = machine.observed.lock().cluster.clone()?;
             let mut environment = machine.incarnation.as_ref()?.environment.clone();
             environment.disk = machine.offline_disk();

@@ -147,7 +147,7 @@ impl Run {
         let blockers = machine::change::report(&catalog, id, TimeMs(0)).blockers;
         let waits = blockers
             .into_iter()
-            .map(|blocker| without_numbers(&blocker.what.to_string()));
+            .map(|blocker| without_numbers(&blocker.kind.to_string()));
         Some((format!("{:?}", change.stage).to_lowercase(), waits.collect()))
     }
 }

@@ -29,7 +29,7 @@ struct Scheduled {
     cause: Option<Event>,
     /// The node to which `that` refers in the act.
     that: Option<Number>,
-    act: Action,
+    action: Action,
 }
 
 impl Triggers {
@@ -59,24 +59,24 @@ impl Triggers {
             at: 0,
             cause: Some(event),
             that: node(),
-            act,
+            action: act,
         }));
         self.held.retain(|(held, _), _| *held != event);
     }
 }
 
 impl Run {
-    pub(super) fn arm(&mut self, event: Event, act: &Action) -> Option<()> {
-        self.triggers.armed.push((event, act.clone()));
+    pub(super) fn arm(&mut self, event: Event, action: &Action) -> Option<()> {
+        self.triggers.armed.push((event, action.clone()));
         Some(())
     }
 
-    pub(super) fn schedule(&mut self, delay: Nanos, act: &Action) -> Option<()> {
+    pub(super) fn schedule(&mut self, delay: Nanos, action: &Action) -> Option<()> {
         self.triggers.scheduled.push(Scheduled {
             at: self.world.now() + delay,
             cause: None,
             that: self.triggers.that,
-            act: act.clone(),
+            action: action.clone(),
         });
         Some(())
     }
@@ -99,9 +99,14 @@ impl Run {
     }
 
     /// Performs the scheduled acts whose time has come, in the order in which they were scheduled.
-    pub(super) fn run_due_acts(&mut self) {
+    pub(super) fn run_due_actions(&mut self) {
         while let Some(at) = self.triggers.scheduled.iter().position(|it| it.at <= self.world.now()) {
-            let Scheduled { cause, that, act, .. } = self.triggers.scheduled.remove(at);
+            let Scheduled {
+                cause,
+                that,
+                action: act,
+                ..
+            } = self.triggers.scheduled.remove(at);
             self.acted.extend(cause.map(|event| event.to_string()));
             let outer = std::mem::replace(&mut self.triggers.that, that);
             self.act(&act);

@@ -51,8 +51,8 @@ impl Run {
         self.idle().is_some_and(|cluster| all_follow(&cluster.catalog()))
     }
 
-    pub(super) fn between_clusters(&self, act: &Action) -> Option<()> {
-        match act {
+    pub(super) fn between_clusters(&self, action: &Action) -> Option<()> {
+        match action {
             Action::PartitionClusters => self.partition_clusters(),
             Action::RaiseSecond => self.raise(&self.second_operator),
             Action::Migrate => self.migrate(),

@@ -251,7 +251,7 @@ fn list(out: &mut fmt::Formatter<'_>, verb: &str, nodes: &[Number]) -> fmt::Resu
 impl fmt::Display for Action {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Action::After(time, act) => write!(out, "after {} {act}", Seconds(*time)),
+            Action::After(time, action) => write!(out, "after {} {action}", Seconds(*time)),
             Action::Mark => out.write_str("mark"),
             Action::Burst {
                 clients,
@@ -329,7 +329,7 @@ impl Action {
             Action::Wipe(who) => write!(out, "wipe {who}"),
             Action::Copy(who) => write!(out, "copy {who}"),
             Action::RestoreCopy(who) => write!(out, "put-back {who}"),
-            Action::On(event, act) => write!(out, "on {event} {act}"),
+            Action::On(event, action) => write!(out, "on {event} {action}"),
             Action::Restart(who, ms) => write!(out, "restart {who} {ms}"),
             Action::CompileTime(who, ms) => write!(out, "compile-time {who} {ms}"),
             Action::PartitionClusters => out.write_str("part"),

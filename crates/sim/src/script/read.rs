@@ -7,14 +7,14 @@ use crate::world::{FileKind, Nanos, SECOND};
 
 /// A syntax error in a script.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("line {line}: cannot parse {text:?}: {why}")]
+#[error("line {line}: cannot parse {text:?}: {reason}")]
 pub struct Error {
     /// The line number, starting at 1.
     pub line: usize,
     /// The text of the line.
     pub text: String,
     /// The reason why the line is invalid.
-    pub why: String,
+    pub reason: String,
 }
 
 type ParseResult<T> = Result<T, String>;
@@ -34,7 +34,7 @@ impl FromStr for Script {
             read.map_err(|why| Error {
                 line: at + 1,
                 text: line.to_owned(),
-                why,
+                reason: why,
             })?;
         }
         Ok(script)
@@ -85,12 +85,12 @@ impl Script {
         let words: Vec<&str> = line.split_whitespace().collect();
         let statement = match &words[..] {
             [] => return Ok(()),
-            ["at", time, rest @ ..] => Statement::At(seconds(time)?, act(rest)?),
+            ["at", time, rest @ ..] => Statement::At(seconds(time)?, action(rest)?),
             ["wait", time] => Statement::Wait(seconds(time)?),
             ["await", name, limit] => Statement::Await(named(name)?, seconds(limit)?),
             ["until", rest @ ..] => Statement::Until(condition(rest)?),
             ["show", rest @ ..] => Statement::Show(topic(rest)?, Vec::new()),
-            rest => Statement::Now(act(rest)?),
+            rest => Statement::Now(action(rest)?),
         };
         self.statements.push(statement);
         Ok(())
@@ -114,7 +114,7 @@ fn seconds(word: &str) -> ParseResult<Nanos> {
     Ok((seconds * SECOND as f64).round() as Nanos)
 }
 
-fn who(word: &str) -> ParseResult<NodeSelector> {
+fn node_selector(word: &str) -> ParseResult<NodeSelector> {
     match word {
         "leader" => Ok(NodeSelector::Leader),
         "follower" => Ok(NodeSelector::Follower),
@@ -145,66 +145,66 @@ fn port(word: &str) -> ParseResult<Port> {
     found.ok_or_else(|| format!("unknown port {word:?}"))
 }
 
-fn act(words: &[&str]) -> ParseResult<Action> {
+fn action(words: &[&str]) -> ParseResult<Action> {
     let act = match *words {
-        ["after", time, ref rest @ ..] => Action::After(seconds(time)?, Box::new(act(rest)?)),
+        ["after", time, ref rest @ ..] => Action::After(seconds(time)?, Box::new(action(rest)?)),
         ["mark"] => Action::Mark,
         ["burst", clients, ms, bytes] => Action::Burst {
             clients: number(clients)?,
             ms: number(ms)?,
             value_bytes_max: number(bytes)?,
         },
-        ["kill", node] => Action::Kill(who(node)?),
-        ["power", node] => Action::PowerLoss(who(node)?),
-        ["die", node, operations] => Action::PowerLossDuringIo(who(node)?, number(operations)?),
-        ["start", node] => Action::Start(who(node)?),
-        ["stop", node] => Action::Stop(who(node)?),
-        ["pause", node] => Action::Pause(who(node)?),
-        ["resume", node] => Action::Resume(who(node)?),
-        ["slow", node, ms] => Action::Slow(who(node)?, number(ms)?),
-        ["disk", node, "slow", times] => Action::DiskSlow(who(node)?, number(times)?),
-        ["disk", node, "full", bytes] => Action::DiskFull(who(node)?, number(bytes)?),
-        ["disk", node, "sync-fails"] => Action::SyncFails(who(node)?),
-        ["disk", node, "stall", kind, ms] => Action::Stall(who(node)?, file_kind(kind)?, number(ms)?),
-        ["disk", node, "sound"] => Action::HealDisk(who(node)?),
-        ["flip", node, part] => Action::Flip(who(node)?, area(part)?),
-        ["remove", node, part] => Action::Remove(who(node)?, area(part)?),
-        ["date", node, ms] => Action::ClockSkew(who(node)?, number(ms)?),
-        ["binary", node, level] => Action::Binary(who(node)?, number(level)?),
-        ["rebuild", node] => Action::Rebuild(who(node)?),
-        ["wipe", node] => Action::Wipe(who(node)?),
-        ["on", event, ref rest @ ..] => Action::On(named(event)?, Box::new(act(rest)?)),
-        ["restart", node, ms] => Action::Restart(who(node)?, number(ms)?),
-        ["compile-time", node, ms] => Action::CompileTime(who(node)?, number(ms)?),
+        ["kill", node] => Action::Kill(node_selector(node)?),
+        ["power", node] => Action::PowerLoss(node_selector(node)?),
+        ["die", node, operations] => Action::PowerLossDuringIo(node_selector(node)?, number(operations)?),
+        ["start", node] => Action::Start(node_selector(node)?),
+        ["stop", node] => Action::Stop(node_selector(node)?),
+        ["pause", node] => Action::Pause(node_selector(node)?),
+        ["resume", node] => Action::Resume(node_selector(node)?),
+        ["slow", node, ms] => Action::Slow(node_selector(node)?, number(ms)?),
+        ["disk", node, "slow", times] => Action::DiskSlow(node_selector(node)?, number(times)?),
+        ["disk", node, "full", bytes] => Action::DiskFull(node_selector(node)?, number(bytes)?),
+        ["disk", node, "sync-fails"] => Action::SyncFails(node_selector(node)?),
+        ["disk", node, "stall", kind, ms] => Action::Stall(node_selector(node)?, file_kind(kind)?, number(ms)?),
+        ["disk", node, "sound"] => Action::HealDisk(node_selector(node)?),
+        ["flip", node, part] => Action::Flip(node_selector(node)?, area(part)?),
+        ["remove", node, part] => Action::Remove(node_selector(node)?, area(part)?),
+        ["date", node, ms] => Action::ClockSkew(node_selector(node)?, number(ms)?),
+        ["binary", node, level] => Action::Binary(node_selector(node)?, number(level)?),
+        ["rebuild", node] => Action::Rebuild(node_selector(node)?),
+        ["wipe", node] => Action::Wipe(node_selector(node)?),
+        ["on", event, ref rest @ ..] => Action::On(named(event)?, Box::new(action(rest)?)),
+        ["restart", node, ms] => Action::Restart(node_selector(node)?, number(ms)?),
+        ["compile-time", node, ms] => Action::CompileTime(node_selector(node)?, number(ms)?),
         ["join"] => Action::Join,
         ["follow"] => Action::JoinAsLearner,
         ["heal"] => Action::Heal,
-        ref rest => return network_act(rest).or_else(|_| operator_act(rest)),
+        ref rest => return network_action(rest).or_else(|_| operator_action(rest)),
     };
     Ok(act)
 }
 
-fn network_act(words: &[&str]) -> ParseResult<Action> {
-    let act = match *words {
-        ["cut", from, to] => Action::Cut(who(from)?, who(to)?),
-        ["withhold", from, to] => Action::Withhold(who(from)?, who(to)?),
-        ["heal", from, to] => Action::HealLink(who(from)?, who(to)?),
-        ["lossy", from, to, per_mille] => Action::Lossy(who(from)?, who(to)?, number(per_mille)?),
-        ["latency", from, to, ms] => Action::Latency(who(from)?, who(to)?, number(ms)?),
-        ["delay", from, to, ms] => Action::Delay(who(from)?, who(to)?, number(ms)?),
-        ["delay-acks", from, to, ms] => Action::DelayAcks(who(from)?, who(to)?, number(ms)?),
+fn network_action(words: &[&str]) -> ParseResult<Action> {
+    let action = match *words {
+        ["cut", from, to] => Action::Cut(node_selector(from)?, node_selector(to)?),
+        ["withhold", from, to] => Action::Withhold(node_selector(from)?, node_selector(to)?),
+        ["heal", from, to] => Action::HealLink(node_selector(from)?, node_selector(to)?),
+        ["lossy", from, to, per_mille] => Action::Lossy(node_selector(from)?, node_selector(to)?, number(per_mille)?),
+        ["latency", from, to, ms] => Action::Latency(node_selector(from)?, node_selector(to)?, number(ms)?),
+        ["delay", from, to, ms] => Action::Delay(node_selector(from)?, node_selector(to)?, number(ms)?),
+        ["delay-acks", from, to, ms] => Action::DelayAcks(node_selector(from)?, node_selector(to)?, number(ms)?),
         ["apart", ms] => Action::WideArea(number(ms)?),
-        ["hang", one, other] => Action::Hang(who(one)?, who(other)?),
+        ["hang", one, other] => Action::Hang(node_selector(one)?, node_selector(other)?),
         ["part"] => Action::PartitionClusters,
-        ["shut", node] => Action::BlockClients(who(node)?),
-        ["repeat", node, kind] => Action::Repeat(who(node)?, port(kind)?),
+        ["shut", node] => Action::BlockClients(node_selector(node)?),
+        ["repeat", node, kind] => Action::Repeat(node_selector(node)?, port(kind)?),
         [..] => return Err("unknown action, or invalid arguments".to_owned()),
     };
-    Ok(act)
+    Ok(action)
 }
 
-fn operator_act(words: &[&str]) -> ParseResult<Action> {
-    let act = match *words {
+fn operator_action(words: &[&str]) -> ParseResult<Action> {
+    let action = match *words {
         ["upgrade", name, version] => Action::Upgrade(name.to_owned(), number(version)?, false),
         ["upgrade", name, version, "finalize"] => Action::Upgrade(name.to_owned(), number(version)?, true),
         ["upgrade", name, version, "confirm-within", seconds] => {
@@ -219,24 +219,24 @@ fn operator_act(words: &[&str]) -> ParseResult<Action> {
         ["revert", name] => Action::Revert(name.to_owned()),
         ["finalize", name] => Action::Finalize(name.to_owned()),
         ["abort", name] => Action::Abort(name.to_owned()),
-        ["snapshot", node] => Action::Snapshot(who(node)?),
+        ["snapshot", node] => Action::Snapshot(node_selector(node)?),
         ["raise"] => Action::Raise,
         ["raise-beside"] => Action::RaiseSecond,
         ["poison"] => Action::Poison,
         ["skip"] => Action::Skip,
         ["trim"] => Action::Trim,
         ["watch"] => Action::Watch,
-        ["verify", node] => Action::Verify(who(node)?),
+        ["verify", node] => Action::Verify(node_selector(node)?),
         ["vote", ref nodes @ ..] if !nodes.is_empty() => {
             Action::Vote(nodes.iter().map(|node| number(node)).collect::<ParseResult<_>>()?)
         }
         ["expect"] => Action::Expect,
         ["give-up"] => Action::AbortMembershipChange,
-        ["lead", node] => Action::Lead(who(node)?),
-        ["drain", node] => Action::Drain(who(node)?),
-        ["copy", node] => Action::Copy(who(node)?),
-        ["put-back", node] => Action::RestoreCopy(who(node)?),
-        ["put-back", node, "if-detectable"] => Action::RestoreCopyIfDetectable(who(node)?),
+        ["lead", node] => Action::Lead(node_selector(node)?),
+        ["drain", node] => Action::Drain(node_selector(node)?),
+        ["copy", node] => Action::Copy(node_selector(node)?),
+        ["put-back", node] => Action::RestoreCopy(node_selector(node)?),
+        ["put-back", node, "if-detectable"] => Action::RestoreCopyIfDetectable(node_selector(node)?),
         ["migrate"] => Action::Migrate,
         ["switch", ms] => Action::Switch(number(ms)?),
         ["reopen"] => Action::Reopen,
@@ -246,19 +246,19 @@ fn operator_act(words: &[&str]) -> ParseResult<Action> {
         }
         ["recover-founder"] => Action::RecoverFounder,
         ["open-sessions"] => Action::OpenSessions,
-        ["recover", node] => Action::Recover(who(node)?),
+        ["recover", node] => Action::Recover(node_selector(node)?),
         [..] => return Err("unknown action, or invalid arguments".to_owned()),
     };
-    Ok(act)
+    Ok(action)
 }
 
 fn condition(words: &[&str]) -> ParseResult<Condition> {
     let condition = match *words {
         ["leader"] => Condition::Leader,
-        ["serving", node] => Condition::Serving(who(node)?),
-        ["parked", node] => Condition::Parked(who(node)?),
-        ["applying", node] => Condition::Applying(who(node)?),
-        ["stopped", node] => Condition::Stopped(who(node)?),
+        ["serving", node] => Condition::Serving(node_selector(node)?),
+        ["parked", node] => Condition::Parked(node_selector(node)?),
+        ["applying", node] => Condition::Applying(node_selector(node)?),
+        ["stopped", node] => Condition::Stopped(node_selector(node)?),
         ["change", name, stage] => Condition::Change(
             name.to_owned(),
             Stage::from_name(stage).ok_or_else(|| format!("unknown stage {stage:?}"))?,

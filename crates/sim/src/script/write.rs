@@ -54,8 +54,8 @@ impl fmt::Display for Topic {
 impl fmt::Display for Statement {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Statement::At(at, act) => write!(out, "at {} {act}", Seconds(*at)),
-            Statement::Now(act) => act.fmt(out),
+            Statement::At(at, action) => write!(out, "at {} {action}", Seconds(*at)),
+            Statement::Now(action) => action.fmt(out),
             Statement::Wait(time) => write!(out, "wait {}", Seconds(*time)),
             Statement::Until(condition) => write!(out, "until {condition}"),
             Statement::Await(event, limit) => write!(out, "await {event} {}", Seconds(*limit)),

@@ -108,7 +108,7 @@ impl Context {
     }
 
     /// Records an error that faults can explain. It is reported only if the workload never recovers.
-    pub fn note(&self, error: impl fmt::Display) {
+    pub fn record_error(&self, error: impl fmt::Display) {
         let error = format!("{error:#}");
         tracing::debug!("workload: {error}");
         self.status.lock().last_error = error;
@@ -128,7 +128,7 @@ impl Context {
         loop {
             match attempt().await {
                 Ok(value) => return value,
-                Err(error) => self.note(error),
+                Err(error) => self.record_error(error),
             }
             self.pause().await;
         }

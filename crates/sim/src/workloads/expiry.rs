@@ -36,7 +36,7 @@ pub(super) async fn run(context: &Context) -> Result<(), Finding> {
         let delay_ms = context.below(DELAY_MS_MAX);
         let reply = client.submit(APPLICATION, "fill", 1, delay_ms.to_string()).await;
         if let Err(error) = &reply {
-            context.note(error);
+            context.record_error(error);
         }
         // A timer that never runs keeps this loop running, which the run reports as a liveness failure.
         loop {

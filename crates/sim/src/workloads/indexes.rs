@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use client::HttpRequest;
 use client::wire::{ApplicationInfo, Code, RowsParameters};
 use machine::Feature;
-use machine::limits::RECENT_VERSIONS_KEPT;
+use machine::limits::RECENT_VERSIONS_RETAINED;
 use serde_json::{Value, json};
 
 use super::context::{Context, ensure, put_json};
@@ -47,7 +47,10 @@ async fn set_rules(context: &Context) -> bool {
         COLLECTION,
         &json!({"indexes": indexes, "versions": 1 + context.below(100)}),
     );
-    let response = context.send(&request).await.inspect_err(|error| context.note(error));
+    let response = context
+        .send(&request)
+        .await
+        .inspect_err(|error| context.record_error(error));
     response.is_ok_and(|response| response.status == 200)
 }
 
@@ -56,7 +59,7 @@ async fn write(context: &Context) {
     let body = format!(r#"{{"class":{class},"url":{}}}"#, context.pick(&VALUES[class as usize]));
     let request = HttpRequest::put(format!("{COLLECTION}/documents/{}", context.below(DOCUMENTS)), body);
     match context.send(&request.header("content-type", "application/json")).await {
-        Err(error) if error.code() != Code::DocumentDuplicate => context.note(error),
+        Err(error) if error.code() != Code::DocumentDuplicate => context.record_error(error),
         Ok(_) | Err(_) => context.complete(),
     }
 }
@@ -64,7 +67,9 @@ async fn write(context: &Context) {
 async fn check_unique(context: &Context) -> Result<(), Finding> {
     let parameters = RowsParameters::default();
     let page = context.admin.scan_rows("documents", "links", &parameters).await;
-    let rows = page.inspect_err(|error| context.note(error)).map(|page| page.rows);
+    let rows = page
+        .inspect_err(|error| context.record_error(error))
+        .map(|page| page.rows);
     let mut classes = BTreeSet::new();
     for row in rows.unwrap_or_default() {
         let stored: Value = serde_json::from_slice(&row.document).map_err(|error| (UNIQUE, error.to_string()))?;
@@ -81,7 +86,7 @@ async fn check_archive(context: &Context) -> Result<(), Finding> {
         return Ok(());
     };
     let count = app.history.len();
-    ensure(count <= RECENT_VERSIONS_KEPT, ARCHIVED, || {
+    ensure(count <= RECENT_VERSIONS_RETAINED, ARCHIVED, || {
         format!("the catalog has {count} versions")
     })?;
     let Some(oldest) = app.history.first().filter(|switch| switch.version > 1) else {

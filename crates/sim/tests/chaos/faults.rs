@@ -14,7 +14,7 @@ use crate::plan::{Fault, NODES, Plan, Step, Target};
 pub struct Faults {
     pub nodes: Nodes,
     pub environment: Environment,
-    pub begun: Moment,
+    pub started: Moment,
     /// The number of injected faults, by name.
     pub done: BTreeMap<String, u32>,
 }
@@ -26,7 +26,7 @@ const POLL: Duration = Duration::from_millis(20);
 
 impl Faults {
     pub fn log(&self, text: &str) {
-        let since = self.environment.clock.now() - self.begun;
+        let since = self.environment.clock.now() - self.started;
         println!("{:7.2} s  {text}", since.as_secs_f64());
     }
 

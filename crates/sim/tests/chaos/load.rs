@@ -51,7 +51,7 @@ pub fn account(number: usize) -> String {
 /// Reads a register. The row's document is the register's value as a JSON string.
 pub async fn read_register(admin: &Admin, key: &str) -> Result<Option<String>, Error> {
     match admin.get_row("bench", "values", key, Consistency::Linearizable).await {
-        Ok(answer) => Ok(Some(value_of(&answer.row.document))),
+        Ok(response) => Ok(Some(value_of(&response.row.document))),
         Err(error) if error.code() == Code::RowNotFound => Ok(None),
         Err(error) => Err(error),
     }

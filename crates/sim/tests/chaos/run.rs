@@ -51,7 +51,7 @@ pub async fn run(settings: Settings, environment: Environment) -> anyhow::Result
     let mut faults = Faults {
         nodes,
         environment: environment.clone(),
-        begun,
+        started: begun,
         done: BTreeMap::new(),
     };
     let load = Load {
@@ -90,9 +90,9 @@ async fn run_with_faults(
     mut rng: Rng,
 ) -> anyhow::Result<()> {
     let environment = faults.environment.clone();
-    let (begun, at) = (faults.begun, environment.clock.now());
+    let (started, at) = (faults.started, environment.clock.now());
     let log = |text: &str| {
-        let since = environment.clock.now() - begun;
+        let since = environment.clock.now() - started;
         println!("{:7.2} s  operator: {text}", since.as_secs_f64());
     };
     let change = async {

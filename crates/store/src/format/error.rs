@@ -29,14 +29,14 @@ pub enum Error {
         detail: String,
     },
     /// The file belongs to another node or cluster.
-    #[error("{} belongs to {found}, but this is {wanted}: the data directory belongs to another node, or files were \
+    #[error("{} belongs to {found}, but this is {expected}: the data directory belongs to another node, or files were \
          copied between nodes", file.display())]
     Foreign {
         file: PathBuf,
         /// The file's owner.
         found: String,
         /// The expected owner.
-        wanted: String,
+        expected: String,
     },
     /// An I/O error occurred.
     #[error("{}: {detail}", file.display())]

@@ -6,7 +6,7 @@ use environment::Disk;
 use machine::{Index, record};
 
 use super::{Error, FAULT, atomic_file};
-use crate::limits::NOTES_BYTES_MAX;
+use crate::limits::METADATA_BYTES_MAX;
 
 /// Name of the file in a data directory.
 pub const FAULT_FILE: &str = "fault";
@@ -35,7 +35,7 @@ record!(Fault {
 /// # Errors
 /// See [`Error`].
 pub fn read(disk: &(dyn Disk + 'static), directory: &Path) -> Result<Option<Fault>, Error> {
-    atomic_file::read(&FAULT, disk, &directory.join(FAULT_FILE), NOTES_BYTES_MAX)
+    atomic_file::read(&FAULT, disk, &directory.join(FAULT_FILE), METADATA_BYTES_MAX)
 }
 
 /// Durably replaces the fault record.

@@ -16,7 +16,7 @@ use std::path::Path;
 pub use copied::{COPIED_FILE, Copied, ReportedDigest};
 pub use error::Error;
 pub use identity::{IDENTITY_FILE, StoredIdentity};
-pub use notes::{NOTES_FILE, NodeMetadata, Repair};
+pub use notes::{METADATA_FILE, NodeMetadata, Repair};
 
 /// The identifying prefix of one kind of file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -66,7 +66,7 @@ pub const SNAPSHOT: Format = Format {
     number: 1,
 };
 /// The local metadata that a node must read before it opens any other file.
-pub const NOTES: Format = Format {
+pub const METADATA: Format = Format {
     name: "notes",
     magic: *b"SEANOTE\n",
     number: 1,
@@ -169,7 +169,7 @@ mod tests {
         STATE,
         STREAM_SEGMENT,
         SNAPSHOT,
-        NOTES,
+        METADATA,
         FAULT,
         IDENTITY,
         RECORDING,

@@ -9,11 +9,11 @@ use machine::log::codec;
 use machine::log::codec::{Codec, Reader, put_varint};
 use machine::{Index, NodeId, record};
 
-use super::{Error, NOTES, atomic_file};
-use crate::limits::NOTES_BYTES_MAX;
+use super::{Error, METADATA, atomic_file};
+use crate::limits::METADATA_BYTES_MAX;
 
 /// Name of the notes file in a data directory.
-pub const NOTES_FILE: &str = "notes";
+pub const METADATA_FILE: &str = "notes";
 
 /// The local metadata that a node must read before it opens any other file.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -84,16 +84,16 @@ impl Codec for Repair {
 /// # Errors
 /// See [`Error`].
 pub fn read(disk: &(dyn Disk + 'static), directory: &Path) -> Result<NodeMetadata, Error> {
-    let notes = atomic_file::read(&NOTES, disk, &directory.join(NOTES_FILE), NOTES_BYTES_MAX)?;
-    Ok(notes.unwrap_or_default())
+    let metadata = atomic_file::read(&METADATA, disk, &directory.join(METADATA_FILE), METADATA_BYTES_MAX)?;
+    Ok(metadata.unwrap_or_default())
 }
 
 /// Atomically and durably replaces the metadata.
 ///
 /// # Errors
 /// Returns [`Error::Disk`] on an I/O error.
-pub fn write(disk: &(dyn Disk + 'static), directory: &Path, notes: &NodeMetadata) -> Result<(), Error> {
-    atomic_file::write(&NOTES, disk, &directory.join(NOTES_FILE), notes)
+pub fn write(disk: &(dyn Disk + 'static), directory: &Path, metadata: &NodeMetadata) -> Result<(), Error> {
+    atomic_file::write(&METADATA, disk, &directory.join(METADATA_FILE), metadata)
 }
 
 #[cfg(test)]
@@ -113,26 +113,26 @@ mod tests {
             Some(Repair::RebuildAll { reason: "y".into() }),
         ];
         for repair in repairs {
-            let notes = NodeMetadata {
+            let metadata = NodeMetadata {
                 generation: 7,
                 repair,
                 votes_from: Some(Index(99)),
                 peers: [(NodeId(2), "127.0.0.1:1".to_owned())].into(),
             };
-            write(&RealDisk, directory.path(), &notes).unwrap();
-            assert_eq!(read(&RealDisk, directory.path()), Ok(notes));
+            write(&RealDisk, directory.path(), &metadata).unwrap();
+            assert_eq!(read(&RealDisk, directory.path()), Ok(metadata));
         }
-        let path = directory.path().join(NOTES_FILE);
+        let path = directory.path().join(METADATA_FILE);
         atomic_file::assert_corruption_is_detected(&path, || read(&RealDisk, directory.path()).is_err());
     }
 
     #[test]
     fn oversized_file_is_not_read() {
         let directory = tempfile::tempdir().unwrap();
-        for (bytes, read_at_all) in [(NOTES_BYTES_MAX, true), (NOTES_BYTES_MAX + 1, false)] {
-            let mut whole = NOTES.prefix().to_vec();
+        for (bytes, read_at_all) in [(METADATA_BYTES_MAX, true), (METADATA_BYTES_MAX + 1, false)] {
+            let mut whole = METADATA.prefix().to_vec();
             whole.resize(bytes, 0);
-            std::fs::write(directory.path().join(NOTES_FILE), whole).unwrap();
+            std::fs::write(directory.path().join(METADATA_FILE), whole).unwrap();
             let error = read(&RealDisk, directory.path()).unwrap_err();
             assert_eq!(matches!(error, Error::Unreadable { .. }), read_at_all, "{error}");
         }

@@ -470,16 +470,16 @@ impl Memory {
         };
         let skip = (from.0 - segment.first) as usize;
         let start = segment.offsets[skip];
-        let mut places = Vec::new();
+        let mut positions = Vec::new();
         let mut stop = segment.end;
         for (index, offset) in (from.0..to).zip(&segment.offsets[skip..]) {
-            if !places.is_empty() && (offset - start) as usize > bytes_max {
+            if !positions.is_empty() && (offset - start) as usize > bytes_max {
                 stop = *offset;
                 break;
             }
-            places.push((Index(index), *offset));
+            positions.push((Index(index), *offset));
         }
-        if let Some(after) = segment.offsets.get(skip + places.len()) {
+        if let Some(after) = segment.offsets.get(skip + positions.len()) {
             stop = *after;
         }
         Ok(Found::Extent(Extent {
@@ -488,7 +488,7 @@ impl Memory {
             salt: segment.salt,
             start,
             stop,
-            positions: places,
+            positions,
         }))
     }
 }

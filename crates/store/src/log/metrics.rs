@@ -31,9 +31,16 @@ impl Default for LogMetrics {
 }
 
 impl LogMetrics {
-    /// Records a round whose write started at `begun` and finished at `written`, and whose sync finished at `synced`.
-    pub(super) fn round(&self, placed: &[WrittenFrame], bytes: usize, begun: Moment, written: Moment, synced: Moment) {
-        self.write.time(written - begun);
+    /// Records a round whose write started at `started` and finished at `written`, and whose sync finished at `synced`.
+    pub(super) fn round(
+        &self,
+        placed: &[WrittenFrame],
+        bytes: usize,
+        started: Moment,
+        written: Moment,
+        synced: Moment,
+    ) {
+        self.write.time(written - started);
         self.sync.time(synced - written);
         let records = placed
             .iter()

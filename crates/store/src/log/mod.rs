@@ -65,7 +65,7 @@ impl Identity {
         format::Error::Foreign {
             file: file.to_owned(),
             found: name(found),
-            wanted: name(self),
+            expected: name(self),
         }
     }
 }

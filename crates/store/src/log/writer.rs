@@ -158,12 +158,12 @@ impl Writer {
         // A new segment's header is written together with its first frames.
         let start = if fresh.is_some() { 0 } else { current.end };
         let placed = encode(round, current, &mut self.buffer);
-        let begun = self.clock.now();
+        let started = self.clock.now();
         current.file.write_all_at(&self.buffer, u64::from(start))?;
         let written = self.clock.now();
         current.file.sync_data()?;
         let synced = self.clock.now();
-        self.metrics.round(&placed, self.buffer.len(), begun, written, synced);
+        self.metrics.round(&placed, self.buffer.len(), started, written, synced);
         current.end = start + self.buffer.len() as u32;
         current.durable = current.end;
         self.buffer.clear();

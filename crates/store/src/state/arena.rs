@@ -81,14 +81,17 @@ mod tests {
         let mut fill = || -> Vec<Bytes> { (0..200).map(|at| packed.copy(&[at; 1_000], usize::MAX / 2)).collect() };
         let first = fill();
         let retained = first[100].clone();
-        let places: Vec<*const u8> = first.iter().map(|value| value.as_ptr()).collect();
+        let positions: Vec<*const u8> = first.iter().map(|value| value.as_ptr()).collect();
         drop(first);
         packed.clear();
         let blocks = packed.empty.len();
         assert_eq!(blocks, 3, "one of the four blocks is still referenced");
         let second: Vec<Bytes> = (0..200).map(|_| packed.copy(&[255; 1_000], usize::MAX / 2)).collect();
         assert_eq!(retained, vec![100; 1_000]);
-        let again = second.iter().filter(|value| places.contains(&value.as_ptr())).count();
+        let again = second
+            .iter()
+            .filter(|value| positions.contains(&value.as_ptr()))
+            .count();
         assert!(again >= 130, "{again} of 200 values reuse an earlier address");
     }
 

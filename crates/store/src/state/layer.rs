@@ -206,17 +206,14 @@ impl Ordered<'_> {
         };
         let rows = &self.layer.rows;
         let positions = Positions::new(rows, &self.order, Some(&start), end.as_deref(), reverse);
-        Range {
-            rows,
-            places: positions,
-        }
+        Range { rows, positions }
     }
 }
 
 /// An iterator over a key range of a layer. It yields each key, without its table id, and its row.
 pub(super) struct Range<'a> {
     rows: &'a Entries,
-    places: Positions<'a>,
+    positions: Positions<'a>,
 }
 
 /// A key and its row, or `None` if the row is deleted.
@@ -228,7 +225,7 @@ impl<'a> Iterator for Range<'a> {
     // This is called for every row of a scan.
     #[inline]
     fn next(&mut self) -> Option<Item<'a>> {
-        let (full_key, row) = self.rows.get(self.places.next()?)?;
+        let (full_key, row) = self.rows.get(self.positions.next()?)?;
         Some((parts(full_key).1, row.as_ref().map(|(row, _)| row)))
     }
 }

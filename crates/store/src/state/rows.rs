@@ -210,7 +210,7 @@ mod tests {
             drop(rows.take(Layer::default()));
             rows.shrink(0);
         }
-        let places: usize = rows.index.iter().map(HashTable::len).sum();
-        assert!(places < 10_000, "{places} index entries remain for evicted rows");
+        let positions: usize = rows.index.iter().map(HashTable::len).sum();
+        assert!(positions < 10_000, "{positions} index entries remain for evicted rows");
     }
 }

@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use super::gaps::{Gaps, KeyRange};
 use super::layer::{Item, Ordered, Range};
 use super::{Backend, Error};
-use crate::limits::{STATE_GAP_ROWS_MIN, STATE_SCAN_NOTED_ROWS};
+use crate::limits::{STATE_GAP_ROWS_MIN, STATE_SCAN_RECORDED_ROWS};
 
 /// The data sources, table and direction of a scan.
 pub(super) struct Scan<'a> {
@@ -103,7 +103,7 @@ impl Walk<'_, '_> {
         self.record_gap(Some(key));
         self.stopped = !(self.visit)(key, row);
         self.rows += 1;
-        if self.rows < STATE_SCAN_NOTED_ROWS {
+        if self.rows < STATE_SCAN_RECORDED_ROWS {
             self.rest.start_after(key, self.scan.reverse);
         }
         !self.stopped
@@ -115,7 +115,7 @@ impl Walk<'_, '_> {
         let removed = std::mem::take(&mut self.removed) + self.removed_below;
         let grows = std::mem::take(&mut self.gap_before) || (until.is_none() && self.gap_after);
         let removed_min = if grows { 1 } else { STATE_GAP_ROWS_MIN };
-        if removed < removed_min || self.rows >= STATE_SCAN_NOTED_ROWS {
+        if removed < removed_min || self.rows >= STATE_SCAN_RECORDED_ROWS {
             return;
         }
         let mut range = self.rest.clone();

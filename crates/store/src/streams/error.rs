@@ -26,7 +26,7 @@ pub enum Error {
     },
     /// The stream's files end before the offset that the state records.
     #[error(
-        "{} ends before event {holds} at byte {offset}, but the state expects events up to {wanted}: stream \
+        "{} ends before event {holds} at byte {offset}, but the state expects events up to {requested}: stream \
              files are missing",
         file.display()
     )]
@@ -38,7 +38,7 @@ pub enum Error {
         /// End offset of the events on disk.
         holds: Offset,
         /// End offset that the state records.
-        wanted: Offset,
+        requested: Offset,
     },
     /// The requested events precede the stream's start offset.
     #[error("stream {stream} starts at event {start}: earlier events have been trimmed")]

@@ -71,7 +71,7 @@ pub(super) fn recover(disk: &dyn Disk, directory: &Path, start: Offset, end: Off
         file: last.map_or(directory, |segment| &segment.path).to_owned(),
         offset: last.map_or(0, |segment| segment.bytes),
         holds: reached,
-        wanted: end,
+        requested: end,
     })
 }
 

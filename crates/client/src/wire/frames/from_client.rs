@@ -94,10 +94,10 @@ impl SubmitRef<'_> {
     }
 
     fn encode_body(&self, out: &mut Vec<u8>) {
-        put_option(self.claim.as_ref(), out, |claim, out| {
-            put_varint(claim.session, out);
-            put_varint(claim.sequence, out);
-            put_varint(claim.settled, out);
+        put_option(self.claim.as_ref(), out, |idempotency_key, out| {
+            put_varint(idempotency_key.session, out);
+            put_varint(idempotency_key.sequence, out);
+            put_varint(idempotency_key.settled, out);
         });
         put_bytes(self.application.as_bytes(), out);
         put_bytes(self.command.as_bytes(), out);

@@ -183,7 +183,7 @@ impl HelloAnswer {
         }
         let members_http = (0..count).map(|_| reader.name()).collect::<Result<_, _>>()?;
         // Nodes of the first release send no further fields.
-        let (epoch, lost_behind) = if reader.is_at_end() {
+        let (epoch, lost_after) = if reader.is_at_end() {
             (1, 0)
         } else {
             (reader.varint()?, reader.varint()?)
@@ -196,7 +196,7 @@ impl HelloAnswer {
             leader_http,
             members_http,
             epoch,
-            lost_behind,
+            lost_behind: lost_after,
         })
     }
 }

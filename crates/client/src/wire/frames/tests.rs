@@ -25,16 +25,16 @@ fn from_client() -> impl Strategy<Value = FromClient> {
             })
         },
     );
-    let claim = proptest::option::of(any::<(u64, u64, u64)>());
-    let submit = (claim, ".{0,40}", ".{0,40}", any::<u16>(), bytes()).prop_map(
-        |(claim, application, command, version, payload)| {
-            let claim = claim.map(|(session, sequence, settled)| IdempotencyKey {
+    let idempotency_key = proptest::option::of(any::<(u64, u64, u64)>());
+    let submit = (idempotency_key, ".{0,40}", ".{0,40}", any::<u16>(), bytes()).prop_map(
+        |(idempotency_key, application, command, version, payload)| {
+            let idempotency_key = idempotency_key.map(|(session, sequence, settled)| IdempotencyKey {
                 session,
                 sequence,
                 settled,
             });
             FromClient::Submit(Submit {
-                claim,
+                claim: idempotency_key,
                 application,
                 command,
                 version,
@@ -382,7 +382,7 @@ fn hello_address_count_is_bounded() {
         let mut out = Vec::new();
         hello(count).encode(0, &mut out).unwrap();
         match FromServer::decode(&first(&out)).unwrap() {
-            FromServer::HelloAnswer(answer) => assert_eq!(answer.members_http.len(), limits::HELLO_ADDRESSES_MAX),
+            FromServer::HelloAnswer(response) => assert_eq!(response.members_http.len(), limits::HELLO_ADDRESSES_MAX),
             other => panic!("{other:?}"),
         }
     }
@@ -395,7 +395,7 @@ fn hello_address_count_is_bounded() {
     })
     .unwrap();
     match FromServer::decode(&first(&out)).unwrap() {
-        FromServer::HelloAnswer(answer) => assert_eq!((answer.epoch, answer.lost_behind), (1, 0)),
+        FromServer::HelloAnswer(response) => assert_eq!((response.epoch, response.lost_behind), (1, 0)),
         other => panic!("{other:?}"),
     }
     // The address count exceeds the limit.

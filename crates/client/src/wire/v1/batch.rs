@@ -130,10 +130,10 @@ impl TryFrom<BatchAnswerJson> for BatchAnswer {
 mod tests {
     use super::*;
 
-    fn check(answer: &BatchAnswer, json: &str) {
-        let text = serde_json::to_string(answer).unwrap();
+    fn check(response: &BatchAnswer, json: &str) {
+        let text = serde_json::to_string(response).unwrap();
         assert_eq!(text, json);
-        assert_eq!(serde_json::from_str::<BatchAnswer>(&text).unwrap(), *answer);
+        assert_eq!(serde_json::from_str::<BatchAnswer>(&text).unwrap(), *response);
     }
 
     #[test]

@@ -122,11 +122,11 @@ super::schema::shown_as!(QueryReply as "QueryReply" in QueryReplyJson);
 
 impl From<QueryReply> for QueryReplyJson {
     fn from(from: QueryReply) -> Self {
-        let (answer, answer_base64) = content::value_of(&from.answer);
+        let (response, answer_base64) = content::value_of(&from.answer);
         QueryReplyJson {
             index: from.index,
             outcome: from.outcome,
-            answer,
+            answer: response,
             answer_base64,
         }
     }

@@ -49,7 +49,7 @@ impl ExtendedManifest {
             return Manifest::from_toml(text).map(ExtendedManifest::from);
         }
         let manifest: Manifest = table.try_into().map_err(invalid)?;
-        let internal_commands = marked(&manifest, &marks).map_err(|why| ManifestError(why.to_owned()))?;
+        let internal_commands = marked(&manifest, &marks).map_err(|reason| ManifestError(reason.to_owned()))?;
         Ok(ExtendedManifest {
             manifest,
             internal_commands,

@@ -295,12 +295,12 @@ mod tests {
         .assert_eq(&text);
         assert_eq!(serde_json::from_str::<Rows>(&text).unwrap(), rows);
 
-        let answer = RowAnswer {
+        let response = RowAnswer {
             index: 9,
             row: row(b"a", b"1"),
         };
-        let text = serde_json::to_string(&answer).unwrap();
+        let text = serde_json::to_string(&response).unwrap();
         expect_test::expect![[r#"{"index":9,"key":"a","document":1}"#]].assert_eq(&text);
-        assert_eq!(serde_json::from_str::<RowAnswer>(&text).unwrap(), answer);
+        assert_eq!(serde_json::from_str::<RowAnswer>(&text).unwrap(), response);
     }
 }

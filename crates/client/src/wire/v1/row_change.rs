@@ -121,7 +121,7 @@ impl From<RowChange> for RowChangeJson {
         RowChangeJson {
             cursor,
             index,
-            place: by.as_ref().map(|(place, ..)| *place),
+            place: by.as_ref().map(|(position, ..)| *position),
             time_ms: by.as_ref().map(|(.., time_ms)| *time_ms),
             command: by.map(|(_, command, _)| command),
             key,
@@ -145,8 +145,8 @@ impl TryFrom<RowChangeJson> for RowChange {
         if key.is_none() != from.complete {
             return Err("a change must have either a key or `complete`".to_owned());
         }
-        let by = from.command.zip(from.place).map(|(command, place)| ChangedBy {
-            place,
+        let by = from.command.zip(from.place).map(|(command, position)| ChangedBy {
+            place: position,
             command,
             time_ms: from.time_ms.unwrap_or_default(),
         });

@@ -109,7 +109,7 @@ fn read(application: &str, key: Option<IdempotencyKey>, line: &[u8]) -> Result<R
     }
     Ok(Request {
         caller: None,
-        claim: key,
+        idempotency_key: key,
         application: application.to_owned(),
         command: command.command,
         version: command.version,

@@ -37,7 +37,7 @@ enum CommandResult {
     /// The command may have been applied, or may be applied later.
     Unknown(String),
     /// This attempt will apply neither this command nor any later one. They can be retried on another node.
-    NotHere,
+    NotLocal,
     /// This attempt will apply neither this command nor any later one, and a retry on another node would not help.
     Rejected(ApiError),
 }
@@ -45,7 +45,7 @@ enum CommandResult {
 /// The result of an attempt, for the commands that still have no outcome.
 enum AttemptResult {
     /// The remaining commands were not applied, and can be retried on another node.
-    NotHere,
+    NotLocal,
     /// The remaining commands may have been applied, but their session makes a retry safe.
     InDoubt(String),
     /// The remaining commands fail with this error.
@@ -114,7 +114,7 @@ impl Submission {
             let mut avoid = None;
             let status = api.cluster.status();
             let leader = status.leader.filter(|leader| *leader != status.node);
-            if matches!(ended, AttemptResult::NotHere) && successor.is_none() {
+            if matches!(ended, AttemptResult::NotLocal) && successor.is_none() {
                 if self.request.from_peer {
                     return Err(retry.final_error(router.not_leader(leader)));
                 }
@@ -122,7 +122,7 @@ impl Submission {
                     if router.can_use_peer_connection(&self.request) {
                         ended = self.submit_to_leader(&api, node).await;
                     }
-                    if matches!(ended, AttemptResult::NotHere) && !self.is_done() {
+                    if matches!(ended, AttemptResult::NotLocal) && !self.is_done() {
                         ended = self.forward(&api, Some(node), (Destination::Leader, &address)).await;
                     }
                     avoid = Some(node);
@@ -137,7 +137,7 @@ impl Submission {
                 retry = router.begin();
             }
             match ended {
-                AttemptResult::NotHere => {}
+                AttemptResult::NotLocal => {}
                 AttemptResult::InDoubt(reason) => retry.maybe_applied = Some(reason),
                 AttemptResult::Rejected(error) => return Err(retry.final_error(error)),
             }
@@ -183,7 +183,7 @@ impl Submission {
             body.extend_from_slice(&command.line);
             body.push(b'\n');
         }
-        let first = rest.first().and_then(|command| command.request.claim);
+        let first = rest.first().and_then(|command| command.request.idempotency_key);
         let request = self.request.part(body.into(), first.map(|key| key.sequence.0));
         let limit = api.limits.request_time_max;
         let forwarded = forward::forward_batch(&api.environment, limit, to, &request);
@@ -195,7 +195,7 @@ impl Submission {
             }
             BatchForwarded::NotApplied(reason) => {
                 tracing::debug!(address = to.1, reason, "a forwarded batch was not accepted");
-                AttemptResult::NotHere
+                AttemptResult::NotLocal
             }
             BatchForwarded::Rejected(error) => AttemptResult::Rejected(error),
             BatchForwarded::Unknown(reason) if self.batch.repeatable => AttemptResult::InDoubt(reason),
@@ -223,22 +223,22 @@ impl Submission {
                     }
                     unknown_reason.get_or_insert(reason);
                 }
-                CommandResult::NotHere | CommandResult::Rejected(_)
+                CommandResult::NotLocal | CommandResult::Rejected(_)
                     if self.batch.repeatable && unknown_reason.is_some() =>
                 {
                     break;
                 }
                 // A retry now could apply this command before an earlier one that may still be applied.
-                CommandResult::NotHere | CommandResult::Rejected(_) if unknown_reason.is_some() => {
+                CommandResult::NotLocal | CommandResult::Rejected(_) if unknown_reason.is_some() => {
                     return AttemptResult::Rejected(blocked_by_unknown_outcome());
                 }
-                CommandResult::NotHere => return AttemptResult::NotHere,
+                CommandResult::NotLocal => return AttemptResult::NotLocal,
                 CommandResult::Rejected(error) => return AttemptResult::Rejected(error),
             }
         }
         match unknown_reason {
             Some(reason) => AttemptResult::InDoubt(reason),
-            None => AttemptResult::NotHere,
+            None => AttemptResult::NotLocal,
         }
     }
 }
@@ -258,7 +258,7 @@ fn blocked_by_unknown_outcome() -> ApiError {
 fn read_reply(result: Result<Reply, SubmitError>) -> CommandResult {
     let reply = match result {
         Ok(reply) => reply,
-        Err(SubmitError::NotLeader { .. }) => return CommandResult::NotHere,
+        Err(SubmitError::NotLeader { .. }) => return CommandResult::NotLocal,
         Err(SubmitError::OutcomeUnknown(reason)) => return CommandResult::Unknown(reason),
         Err(
             error @ (SubmitError::Overloaded(_)
@@ -349,7 +349,7 @@ fn read_line(line: &[u8]) -> CommandResult {
     match code {
         Code::SessionExpired => CommandResult::Completed(result),
         code if code.outcome_unknown() => CommandResult::Unknown(result.detail),
-        code if forward::is_reroutable(code) => CommandResult::NotHere,
+        code if forward::is_reroutable(code) => CommandResult::NotLocal,
         code => CommandResult::Rejected(ApiError::new(code, result.detail)),
     }
 }

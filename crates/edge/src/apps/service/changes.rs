@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use client::wire::{self, Code, ExtendedPlanRequest, Planned, StepRequest};
-use machine::{Body, ChangeId, ChangeStep, PlanApplication, PlanGuarded, Safeguards, Step};
+use machine::{Body, ChangeId, ChangeStep, PlanApplication, PlanWithSafeguards, Safeguards, Step};
 use serde::{Deserialize, Serialize};
 
 use crate::apps::{convert, manifest_depth, programs, rehearsal};
@@ -102,7 +102,7 @@ pub(crate) fn plan_entry(plan: PlanApplication, safeguards: Safeguards) -> Body 
     if safeguards.is_none() {
         Body::PlanApplication(plan)
     } else {
-        Body::PlanGuarded(PlanGuarded { plan, safeguards })
+        Body::PlanGuarded(PlanWithSafeguards { plan, safeguards })
     }
 }
 

@@ -67,7 +67,7 @@ pub(crate) async fn submit(api: &Api, call: Call<Command>) -> Result<Written<Com
     }
     let command = machine::Request {
         caller: request.caller(&api.cluster.catalog()),
-        claim: input.idempotency_key,
+        idempotency_key: input.idempotency_key,
         application: input.application,
         command: input.name,
         version: input.version,

@@ -143,7 +143,7 @@ async fn propose_chunks(
     let is_leader = status.leader == Some(status.node);
     let catalog = api.cluster.catalog();
     let known = catalog.modules.get(&module).filter(|_| is_leader);
-    let stored_bytes = known.map_or(0, |module| module.bytes_here);
+    let stored_bytes = known.map_or(0, |module| module.local_bytes);
     // Always send the last chunk, even if it is stored. That keeps the module from being garbage-collected before the
     // client plans a change with it.
     let last_chunk = (bytes.len() - 1) / MODULE_CHUNK_BYTES * MODULE_CHUNK_BYTES;
@@ -164,7 +164,7 @@ async fn propose_chunks(
             decision @ (Decision::SessionOpened { .. }
             | Decision::Planned(_)
             | Decision::Registered(_)
-            | Decision::Answered(_)) => {
+            | Decision::Completed(_)) => {
                 return Ok(Err(codes::unexpected(&decision)));
             }
         }

@@ -60,7 +60,7 @@ pub(super) async fn set_rules(
         return Ok(changed);
     }
     // The documents of a dropped collection cannot be counted before it is created again.
-    let is_dropped = catalog.kept_table(APPLICATION, name).is_some() && !exists;
+    let is_dropped = catalog.retained_table(APPLICATION, name).is_some() && !exists;
     let mut restored = None;
     if is_dropped && rules.expire_after_ms.is_some() {
         let changed = change(api, context, &put).await?;
@@ -77,7 +77,7 @@ pub(super) async fn set_rules(
     let shows_counts = may_read(api, context, name);
     let mut warning = None;
     match impact.as_mut().filter(|impact| impact.shortened > 0 && !confirmed) {
-        Some(impact) if restored.is_some() => warning = Some(leave_alone(impact, shows_counts)),
+        Some(impact) if restored.is_some() => warning = Some(leave_unchanged(impact, shows_counts)),
         Some(impact) => return Err(unconfirmed(name, impact, shows_counts)),
         None => {}
     }
@@ -100,7 +100,7 @@ pub(super) async fn set_rules(
 }
 
 /// Counts the documents that would be shortened as left alone, and returns a warning about them.
-fn leave_alone(impact: &mut ExpiryImpact, shows_counts: bool) -> String {
+fn leave_unchanged(impact: &mut ExpiryImpact, shows_counts: bool) -> String {
     let count = std::mem::take(&mut impact.shortened);
     impact.left_alone += count;
     impact.expired = 0;
@@ -186,11 +186,13 @@ pub(super) fn follow_rules(catalog: &Catalog, active: &Manifest, next: &mut Mani
     }
     for name in collections(next) {
         let [before, now] = [&active.config, &next.config].map(|config| rule(config, &name, EXPIRE_AFTER));
-        let kept = catalog.kept_table(APPLICATION, &name).filter(|_| !has(active, &name));
+        let retained = catalog
+            .retained_table(APPLICATION, &name)
+            .filter(|_| !has(active, &name));
         if let Some(before) = before.filter(|_| before != now) {
             add_former(next, &name, before);
         }
-        if (before.is_some() && before != now) || kept.is_some_and(|table| catalog.expiring.contains(&table)) {
+        if (before.is_some() && before != now) || retained.is_some_and(|table| catalog.expiring.contains(&table)) {
             extend_documents(next, &name);
         }
     }

@@ -14,7 +14,7 @@ use crate::service::RequestContext;
 
 /// The reply to the query `misfits`.
 #[derive(Deserialize)]
-struct Misfits {
+struct Violations {
     misfits: Vec<Misfit>,
     next: Option<String>,
 }
@@ -29,15 +29,15 @@ struct Misfit {
 /// collection, which return when it is created again.
 pub(super) async fn check(api: &Api, context: &RequestContext, name: &str, schema: &Value) -> Result<(), ApiError> {
     let catalog = api.cluster.catalog();
-    let is_dropped = catalog.kept_table(APPLICATION, name).is_some();
+    let is_dropped = catalog.retained_table(APPLICATION, name).is_some();
     // The query needs a table, and this range of the history is empty. It therefore checks only the schema.
-    find_misfits(api, schema, HISTORY, Some(&char::MAX.to_string()), None).await?;
+    find_violations(api, schema, HISTORY, Some(&char::MAX.to_string()), None).await?;
     if !is_dropped && !exists(&catalog, name) {
         return Ok(());
     }
     let (mut after, mut limit) = (None, None);
     loop {
-        let found = match find_misfits(api, schema, name, after.as_deref(), limit).await {
+        let found = match find_violations(api, schema, name, after.as_deref(), limit).await {
             // With one document per call, validation has as much fuel as it has in a write.
             Err(error) if is_exhausted(&error) && limit.is_none() => {
                 limit = Some(1);
@@ -60,15 +60,15 @@ pub(super) async fn check(api: &Api, context: &RequestContext, name: &str, schem
     }
 }
 
-async fn find_misfits(
+async fn find_violations(
     api: &Api,
     schema: &Value,
     table: &str,
     after: Option<&str>,
     limit: Option<usize>,
-) -> Result<Misfits, ApiError> {
+) -> Result<Violations, ApiError> {
     let payload = json!({"collection": table, "schema": schema, "after": after, "limit": limit});
-    let read = Read::QueryWithKeptTable {
+    let read = Read::QueryWithRetainedTable {
         application: APPLICATION.to_owned(),
         query: "misfits".to_owned(),
         payload: payload.to_string().into(),
@@ -145,7 +145,7 @@ fn violated(name: &str, is_dropped: bool, listed: Option<&[Misfit]>) -> ApiError
     let describe = |misfit: &Misfit| format!("{:?}: {}", misfit.id, misfit.why);
     let details = listed.map_or_else(
         || format!("listing them requires `read documents {name}`"),
-        |misfits| misfits.iter().map(describe).collect::<Vec<_>>().join("; "),
+        |violations| violations.iter().map(describe).collect::<Vec<_>>().join("; "),
     );
     let detail = if is_dropped {
         format!(

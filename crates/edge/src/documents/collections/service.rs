@@ -278,7 +278,7 @@ pub(super) fn may_read(api: &Api, context: &RequestContext, name: &str) -> bool 
 /// Runs a query of the module. It checks no permission, so the caller must decide what the client may see of the reply.
 pub(super) async fn read_query<T: DeserializeOwned>(api: &Api, query: Read) -> Result<T, ApiError> {
     match api.read(query, Consistency::Linearizable).await?.value {
-        ReadValue::Answer(reply) => serde_json::from_slice(&reply)
+        ReadValue::Reply(reply) => serde_json::from_slice(&reply)
             .map_err(|error| ApiError::new(Code::Internal, format!("cannot read the reply to a query: {error}"))),
         ReadValue::Refused(reason) => Err(error_from_refusal(&reason)),
         ReadValue::Document(_) | ReadValue::Pairs { .. } | ReadValue::Usage(_) => Err(codes::wrong_value()),

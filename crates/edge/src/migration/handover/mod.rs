@@ -34,7 +34,7 @@ use crate::routing::router::{PendingWrite, Routed};
 
 problems!(ShowProblems: ANY, &[Code::ReadUnconfirmed, Code::Unavailable]);
 problems!(StepProblems: WRITE, &[Code::ChangeRefused, Code::WrongCluster]);
-problems!(CarriedProblems: READ);
+problems!(ClientStateProblems: READ);
 
 impl Parameters for CarriedParameters {
     const NAMES: &'static [&'static str] = &["behind"];
@@ -234,20 +234,24 @@ pub(crate) async fn find_reachable_node(api: &Api, clusters: &Successors) -> Opt
     params(CarriedParameters),
     responses(
         (status = 200, description = "One page of client state.", body = Vec<u8>, content_type = "application/octet-stream"),
-        CarriedProblems,
+        ClientStateProblems,
     ),
 )]
-pub(crate) async fn carried(
+pub(crate) async fn client_state(
     State(api): State<Arc<Api>>,
     UrlQuery(parameters): UrlQuery<CarriedParameters>,
 ) -> Result<Response, ApiError> {
     let behind =
         cursor::from_hex(&parameters.behind).ok_or_else(|| ApiError::malformed("`behind` is not a valid cursor"))?;
     api.read_barrier(Consistency::Linearizable).await?;
-    let carried = api
+    let client_state = api
         .cluster
         .client_state(behind)
         .await
         .map_err(|error| codes::from_read_error(&error))?;
-    Ok(([(header::CONTENT_TYPE, "application/octet-stream")], carried.to_bytes()).into_response())
+    Ok((
+        [(header::CONTENT_TYPE, "application/octet-stream")],
+        client_state.to_bytes(),
+    )
+        .into_response())
 }

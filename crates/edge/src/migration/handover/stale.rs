@@ -19,7 +19,7 @@ enum Verdict {
     Accept(ChangeId),
     Reject,
     /// The change id is not newer than a completed takeover. Only a sender that lost log entries can use such an id again.
-    AskSender,
+    QuerySender,
 }
 
 /// Returns the entry to propose, or the rejection of a stale request. `known_fence` is the `fence` field of the
@@ -38,10 +38,10 @@ pub(super) async fn check(
     }
     let fresh = api.cluster.fresh().await;
     fresh.map_err(|_| SubmitError::NotLeader { leader: None })?;
-    let change = match judge(&api.cluster.catalog(), requested, known_fence) {
+    let change = match evaluate(&api.cluster.catalog(), requested, known_fence) {
         Verdict::Accept(change) => change,
-        Verdict::AskSender if is_in_progress(api, requested).await? => requested.change,
-        Verdict::AskSender | Verdict::Reject => {
+        Verdict::QuerySender if is_in_progress(api, requested).await? => requested.change,
+        Verdict::QuerySender | Verdict::Reject => {
             let (change, sender) = (requested.change, requested.to.name());
             tracing::info!(%change, sender, "rejected a stale handover request");
             let reason = format!("takeover {change} of cluster {sender} has ended; the request had no effect");
@@ -54,7 +54,7 @@ pub(super) async fn check(
     }))
 }
 
-fn judge(catalog: &Catalog, requested: &HandOver, known_fence: Option<Index>) -> Verdict {
+fn evaluate(catalog: &Catalog, requested: &HandOver, known_fence: Option<Index>) -> Verdict {
     let accept = Verdict::Accept(requested.change);
     let successor = catalog.cluster.service.successor();
     let successor = successor.filter(|fence| fence.to == requested.to);
@@ -65,7 +65,7 @@ fn judge(catalog: &Catalog, requested: &HandOver, known_fence: Option<Index>) ->
         // A sender that already knows its fence is updating its addresses. That must never create a fence.
         HandoverStep::Fence { .. } if known_fence.is_some() => same_fence.map_or(Verdict::Reject, |_| accept),
         HandoverStep::Fence { .. } if Some(requested.change) <= last_completed(catalog, requested.to) => {
-            Verdict::AskSender
+            Verdict::QuerySender
         }
         // The fence identifies the handover. A leader of release 0.2.0 may have replaced its change id with a stale one.
         HandoverStep::Commit { .. } | HandoverStep::Lift { .. } => {

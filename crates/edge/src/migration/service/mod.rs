@@ -38,7 +38,7 @@ pub(super) async fn plan_takeover(
         from: input.from,
         cluster,
         hold_ms: input.hold_ms.unwrap_or(HOLD_MS),
-        left_behind: input.leave_behind,
+        excluded: input.leave_behind,
     };
     propose_plan(api, request, Body::PlanTakeover(plan)).await
 }

@@ -23,7 +23,7 @@ pub(super) async fn sync(
     context: &RequestContext,
     source_admin: &Admin,
     cluster: ClusterId,
-    left_behind: &[String],
+    excluded: &[String],
 ) -> Result<(), ApiError> {
     // Before a revert, this cluster would otherwise forward its own changes to the other one.
     let context = &context.for_this_cluster();
@@ -38,8 +38,7 @@ pub(super) async fn sync(
         let tables = source_admin.tables(application).await.map_err(remote_error)?.tables;
         let known = migrated_tables(&catalog, cluster, application);
         let is_new = |table: &String| {
-            let is_excluded =
-                left_behind.contains(application) || left_behind.contains(&format!("{application}.{table}"));
+            let is_excluded = excluded.contains(application) || excluded.contains(&format!("{application}.{table}"));
             let has_target = application == collections::APPLICATION
                 || catalog
                     .active_version(application)

@@ -14,9 +14,9 @@ use machine::limits::{ADDRESS_BYTES_MAX, NAME_BYTES_MAX, REASON_BYTES_MAX, ZONE_
 use machine::log::codec::Codec;
 use machine::{
     Body, Catalog, ChangeAccess, ChangeId, ChangeSetting, ChangeStep, Code, ControlConversion, DOCUMENTS, Digest,
-    GoOnWithout, Manifest, MemberNote, MembershipOptions, MeterNumber, NoteMember, Offset, PlanApplication,
-    PlanGuarded, PlanMembers, PlanSecurity, PurgeApplication, PurgeTable, RegisterNode, RemoveApplication,
-    ResolveTimers, Safeguards, Setting, SwitchFeed, TimerAction, TrimStreams, Version, Way,
+    GoOnWithout, Manifest, MemberUpdate, MembershipOptions, MeterNumber, Offset, PlanApplication, PlanDirection,
+    PlanMembers, PlanSecurity, PlanWithSafeguards, PurgeApplication, PurgeTable, RegisterNode, RemoveApplication,
+    ResolveTimers, Safeguards, Setting, SwitchFeed, TimerAction, TrimStreams, UpdateMember, Version,
 };
 
 use crate::apps::changes;
@@ -28,12 +28,12 @@ use crate::security::tls;
 
 /// The maximum length of a name from the request's path that an entry retains, in bytes. The audit stream shows a
 /// shorter prefix.
-const NAME_KEPT_BYTES_MAX: usize = 320;
+const NAME_RECORDED_BYTES_MAX: usize = 320;
 // Truncation must not turn an invalid name into a valid one.
-const _: () = assert!(NAME_KEPT_BYTES_MAX > 2 * NAME_BYTES_MAX);
+const _: () = assert!(NAME_RECORDED_BYTES_MAX > 2 * NAME_BYTES_MAX);
 
 /// The maximum number of bytes that a request to trust certificate authorities may add to its entry.
-const AUTHORITIES_KEPT_BYTES_MAX: usize = 4 << 10;
+const AUTHORITIES_RECORDED_BYTES_MAX: usize = 4 << 10;
 
 /// An operation whose rejection is recorded in the audit stream.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -74,7 +74,7 @@ impl Operation {
     pub(super) fn entry(self, route: &RequestTarget, body: &Bytes, catalog: &Catalog) -> Option<Body> {
         let name = |parameter| {
             let name = route.value(parameter);
-            name[..name.floor_char_boundary(NAME_KEPT_BYTES_MAX)].to_owned()
+            name[..name.floor_char_boundary(NAME_RECORDED_BYTES_MAX)].to_owned()
         };
         let (application, table) = (name("{app}"), name("{table}"));
         let change = route.value("{change}").parse().ok().map(ChangeId);
@@ -111,9 +111,9 @@ impl Operation {
             Operation::ReleaseLevel => invalid_registration(catalog, catalog.release_level().pop()),
             // An earlier release stops at an entry that names a level it does not know, even if the entry is rejected.
             Operation::RaiseLevel => Body::RaiseLevel(catalog.cluster.level),
-            Operation::UpdateMember => Body::NoteMember(NoteMember {
+            Operation::UpdateMember => Body::NoteMember(UpdateMember {
                 node: members::resolve_names(catalog, &[name("{member}")]).ok()?.pop_first()?,
-                what: MemberNote::Zone {
+                update: MemberUpdate::Zone {
                     name: longer_than(ZONE_BYTES_MAX),
                 },
             }),
@@ -141,7 +141,7 @@ fn longer_than(bytes_max: usize) -> String {
 fn security_plan(catalog: &Catalog, request: TlsRequest) -> Option<Body> {
     let (before, finalize) = (&catalog.cluster.security, request.finalize);
     let after = tls::updated_security(before.clone(), request).ok()?;
-    let is_small = after.to_bytes().len() <= before.to_bytes().len() + AUTHORITIES_KEPT_BYTES_MAX;
+    let is_small = after.to_bytes().len() <= before.to_bytes().len() + AUTHORITIES_RECORDED_BYTES_MAX;
     let security = if is_small { after } else { before.clone() };
     Some(Body::PlanSecurity(PlanSecurity { security, finalize }))
 }
@@ -176,7 +176,7 @@ fn invalid_documents_plan(catalog: &Catalog) -> Body {
     let active = catalog.active_version(DOCUMENTS);
     match active.and_then(|version| catalog.contract(DOCUMENTS, version.manifest.version)) {
         None => Body::PlanApplication(plan),
-        Some(_) => Body::PlanGuarded(PlanGuarded {
+        Some(_) => Body::PlanGuarded(PlanWithSafeguards {
             plan,
             safeguards: Safeguards::default(),
         }),
@@ -190,8 +190,8 @@ fn invalid_members_plan(catalog: &Catalog) -> Body {
         voters: catalog.voters.clone(),
         degrade: true,
         reason: String::new(),
-        beside: MembershipOptions {
-            way: Way::BeforeData,
+        options: MembershipOptions {
+            direction: PlanDirection::BeforeData,
             ..MembershipOptions::default()
         },
     })

@@ -41,12 +41,12 @@ impl Rejection<'_> {
     pub async fn record(self, api: &Api) -> Result<(), ApiError> {
         let Rejection {
             operation,
-            route: asked,
+            route: requested,
             principal,
             body,
             catalog,
         } = self;
-        let Some(entry) = operation.entry(asked, &body, catalog) else {
+        let Some(entry) = operation.entry(requested, &body, catalog) else {
             return Ok(());
         };
         // A route can require more than its entry does. Apply would accept the entry from such a caller.

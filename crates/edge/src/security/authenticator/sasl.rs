@@ -57,7 +57,7 @@ impl Authenticator {
         let by_token = |token: Option<&str>| {
             self.by_authorization(transport, &format!("{BEARER} {}", token.ok_or_else(malformed)?), now)
         };
-        let ((caller, expires), answer) = match expected {
+        let ((caller, expires), response) = match expected {
             // The token determines the principal, so the user name is ignored.
             Sasl::Plain => (by_token(message.splitn(3, '\0').nth(2))?, String::new()),
             Sasl::Bearer => {
@@ -90,15 +90,15 @@ impl Authenticator {
                     Some((id, token, exchange.finish(message, &keys)?))
                 });
                 // Do not log the user name, because the client may have put the token there.
-                let (id, token, answer) =
+                let (id, token, response) =
                     proven.ok_or("the SCRAM password is not a token of the principal given as the user name")?;
                 let (caller, expires) = holder_of(*id, token, now)?;
-                ((Some(caller), expires), answer)
+                ((Some(caller), expires), response)
             }
         };
         match caller.as_ref().and_then(Caller::validation_error) {
             Some(problem) => Err(problem),
-            None => Ok((SaslStep::Authenticated(transport.client(caller, expires)), answer)),
+            None => Ok((SaslStep::Authenticated(transport.client(caller, expires)), response)),
         }
     }
 }

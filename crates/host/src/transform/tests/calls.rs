@@ -46,7 +46,7 @@ pub(super) enum Error {
 ///
 /// # Errors
 /// See [`Error`].
-pub(super) fn answer(outcome: CallOutcome) -> Result<Bytes, Error> {
+pub(super) fn reply(outcome: CallOutcome) -> Result<Bytes, Error> {
     match outcome {
         CallOutcome::Done(document) => Ok(document),
         CallOutcome::Refused(body) => Err(refused(&body)),

@@ -9,7 +9,7 @@ use std::path::Path;
 use machine::{Applications, limits};
 
 use bytes::Bytes;
-use calls::{Error, answer, call, payload};
+use calls::{Error, call, payload, reply};
 
 use super::*;
 use crate::testing::Memory;
@@ -44,13 +44,13 @@ impl Fixture {
             .host
             .call(&self.manifest, &self.code, call(payload), &mut Memory::default());
         self.host.end_entry();
-        answer(outcome.expect("the engine works"))
+        reply(outcome.expect("the engine works"))
     }
 
     /// Runs `program` on `document`, and returns the result and the fuel consumed.
     fn run(&mut self, program: &str, document: &str) -> (String, u64) {
-        let answer = self.call(&payload(program, document.as_bytes()));
-        let bytes = answer.unwrap_or_else(|error| panic!("{program}: {error}"));
+        let reply = self.call(&payload(program, document.as_bytes()));
+        let bytes = reply.unwrap_or_else(|error| panic!("{program}: {error}"));
         (
             String::from_utf8(bytes.to_vec()).expect("JSON is UTF-8"),
             self.host.fuel_spent(),
@@ -74,8 +74,8 @@ fn refused(program: &str, document: &[u8]) -> (String, String) {
 fn check(document: &str, cases: &[(&str, &str)]) {
     let mut fixture = Fixture::new();
     for (program, result) in cases {
-        let (given, fuel) = fixture.run(program, document);
-        assert_eq!(given, *result, "{program}");
+        let (provided, fuel) = fixture.run(program, document);
+        assert_eq!(provided, *result, "{program}");
         assert!(fuel < FUEL_SMALL, "{program}: {fuel}");
     }
 }
@@ -199,7 +199,7 @@ fn results_match_jq() {
 
 #[test]
 fn invalid_program_error_has_position() {
-    for (program, place, what) in [
+    for (program, position, what) in [
         ("", "line 1, column 1", "term is expected before its end"),
         (".a |\n  .b =", "line 2, column 7", "term is expected before its end"),
         (".a)", "line 1, column 3", "before `)`"),
@@ -221,7 +221,10 @@ fn invalid_program_error_has_position() {
     ] {
         let (code, reason) = refused(program, b"{}");
         assert_eq!(code, "bad_program", "{program}");
-        assert!(reason.contains(place) && reason.contains(what), "{program}: {reason}");
+        assert!(
+            reason.contains(position) && reason.contains(what),
+            "{program}: {reason}"
+        );
     }
 }
 

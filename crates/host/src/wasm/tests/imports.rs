@@ -14,7 +14,7 @@ fn result_and(expression: &str, bytes: u32) -> String {
     )
 }
 
-fn answer(result: i64, bytes: &[u8]) -> CallOutcome {
+fn reply(result: i64, bytes: &[u8]) -> CallOutcome {
     done([&result.to_le_bytes(), bytes].concat())
 }
 
@@ -40,13 +40,13 @@ fn get_copies_document_if_it_fits() {
         let get = format!("(call $get (i32.const 0) (i32.const 1) {PAYLOAD} (i32.const 40009) (i32.const {capacity}))");
         result_and(&get, 2)
     };
-    assert_eq!(run(&get(2), b"b", &mut three_rows()), answer(2, b"b!"));
+    assert_eq!(run(&get(2), b"b", &mut three_rows()), reply(2, b"b!"));
     assert_eq!(
         run(&get(1), b"b", &mut three_rows()),
-        answer(2, b"\0\0"),
+        reply(2, b"\0\0"),
         "only the length is returned if the buffer is too small"
     );
-    assert_eq!(run(&get(2), b"x", &mut three_rows()), answer(-1, b"\0\0"));
+    assert_eq!(run(&get(2), b"x", &mut three_rows()), reply(-1, b"\0\0"));
 }
 
 #[test]
@@ -88,7 +88,7 @@ fn scan_writes_pairs_in_order() {
     let filled = |keys: &[&str]| {
         let pairs = of(keys);
         let rest = vec![0; 33 - pairs.len()];
-        answer(pairs.len() as i64, &[pairs, rest].concat())
+        reply(pairs.len() as i64, &[pairs, rest].concat())
     };
     assert_eq!(run(ALL, 10, 0), filled(&["a", "b", "c"]));
     assert_eq!(run(ALL, 2, 1), filled(&["c", "b"]));
@@ -105,10 +105,10 @@ fn scan_writes_pairs_in_order() {
 fn scan_writes_as_many_pairs_as_fit() {
     const ALL: &str = "(i32.const 0) (i32.const 0) (i32.const 0) (i32.const -1)";
     let run = |capacity: u32| run(&scan(ALL, 10, 0, capacity), b"", &mut three_rows());
-    assert_eq!(run(32), answer(22, &[pair("a"), pair("b"), vec![0; 10]].concat()));
-    assert_eq!(run(11), answer(11, &pair("a")));
-    assert_eq!(run(10), answer(-11, &[0; 10]), "not even the first fits");
-    assert_eq!(run(0), answer(-11, b""));
+    assert_eq!(run(32), reply(22, &[pair("a"), pair("b"), vec![0; 10]].concat()));
+    assert_eq!(run(11), reply(11, &pair("a")));
+    assert_eq!(run(10), reply(-11, &[0; 10]), "not even the first fits");
+    assert_eq!(run(0), reply(-11, b""));
 }
 
 #[test]
@@ -132,10 +132,10 @@ fn time_index_and_random_come_from_context() {
         random_counter: 40,
         ..Memory::default()
     };
-    assert_eq!(run(&result_and("(call $time)", 0), b"", &mut memory), answer(-1, b""));
-    assert_eq!(run(&result_and("(call $index)", 0), b"", &mut memory), answer(7, b""));
+    assert_eq!(run(&result_and("(call $time)", 0), b"", &mut memory), reply(-1, b""));
+    assert_eq!(run(&result_and("(call $index)", 0), b"", &mut memory), reply(7, b""));
     let sum = "(i64.mul (call $random) (call $random))";
-    assert_eq!(run(&result_and(sum, 0), b"", &mut memory), answer(41 * 42, b""));
+    assert_eq!(run(&result_and(sum, 0), b"", &mut memory), reply(41 * 42, b""));
 }
 
 /// Returns the fuel that `body` spends in excess of an empty body.

@@ -139,8 +139,8 @@ fn code(module: &[u8]) -> Code {
     }
 }
 
-fn done(answer: impl AsRef<[u8]>) -> CallOutcome {
-    CallOutcome::Done(bytes::Bytes::copy_from_slice(answer.as_ref()))
+fn done(reply: impl AsRef<[u8]>) -> CallOutcome {
+    CallOutcome::Done(bytes::Bytes::copy_from_slice(reply.as_ref()))
 }
 
 /// Returns the outcome of a guest's `$count` after `calls` calls.

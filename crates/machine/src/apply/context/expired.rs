@@ -175,9 +175,9 @@ impl CommandContext<'_> {
             return self.merged(index, bounds.0, bounds.1, limit, reverse);
         }
         self.filtered(index, bounds, limit, reverse, |entries| {
-            for (place, length) in std::mem::take(entries) {
-                if !self.look_up_expired(table, &position_of(&place, &length.document).1)? {
-                    entries.insert(place, length);
+            for (position, length) in std::mem::take(entries) {
+                if !self.look_up_expired(table, &position_of(&position, &length.document).1)? {
+                    entries.insert(position, length);
                 }
             }
             Ok(())
@@ -225,7 +225,7 @@ impl CommandContext<'_> {
             if self.is_expired(table, &key)? {
                 self.effects.writes.insert(table, &key, None);
                 self.clear_expiry(table, &key)?;
-                self.note_write(table, &key);
+                self.record_write(table, &key);
                 has_deleted = true;
             }
         }

@@ -72,7 +72,7 @@ impl CommandContext<'_> {
             return Ok(());
         }
         self.put_expiry(table, key, at)?;
-        self.note_write(table, key);
+        self.record_write(table, key);
         Ok(())
     }
 
@@ -86,14 +86,20 @@ impl CommandContext<'_> {
     }
 
     /// Copies a row's expiry time to its counterpart on the other side of a move.
-    pub(super) fn copy_expiry(&mut self, one: &StoredMove, back: bool, key: &[u8], place: &[u8]) -> Result<(), Misuse> {
+    pub(super) fn copy_expiry(
+        &mut self,
+        one: &StoredMove,
+        back: bool,
+        key: &[u8],
+        position: &[u8],
+    ) -> Result<(), Misuse> {
         let (from, to) = one.sides(back);
         let is_part = matches!(one.direction(back).document, Some(MoveProgram::Pick { .. }));
         if !self.has_expiring(from.id) || (back && is_part) {
             return Ok(());
         }
         let at = self.expires_at(from.id, key)?;
-        self.put_expiry(to.id, place, at)
+        self.put_expiry(to.id, position, at)
     }
 
     pub(super) fn has_expiring(&self, table: TableId) -> bool {

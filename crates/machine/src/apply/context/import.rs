@@ -73,10 +73,10 @@ impl CommandContext<'_> {
             return Err(unreadable(spec, key));
         };
         match crate::transform(transform, self.converter, &spec.program, &question) {
-            Ok(made) if made.trim_ascii() == b"null" => Ok(None),
-            Ok(made) => Ok(Some(made)),
+            Ok(created) if created.trim_ascii() == b"null" => Ok(None),
+            Ok(created) => Ok(Some(created)),
             Err(TransformError::Stop(stop)) => Err(Misuse::Stop(stop)),
-            Err(TransformError::Failed(why)) => Err(failed(spec, key, why)),
+            Err(TransformError::Failed(reason)) => Err(failed(spec, key, reason)),
         }
     }
 }
@@ -91,7 +91,7 @@ fn failed(spec: &MigrationTable, key: &[u8], why: TransformFailure) -> Misuse {
         from: spec.from.clone(),
         to: spec.to.clone(),
         key: Bytes::copy_from_slice(key),
-        why,
+        reason: why,
     };
     Misuse::Failed(Cause::Unmoved { row }.into())
 }

@@ -523,7 +523,7 @@ impl Context for CommandContext<'_> {
         self.effects.writes.insert(id, key, Some(row));
         if self.tables.catalog.has_derived() || self.indexing.is_some() {
             self.clear_expiry(id, key)?;
-            self.note_write(id, key);
+            self.record_write(id, key);
         }
         Ok(())
     }
@@ -545,7 +545,7 @@ impl Context for CommandContext<'_> {
         self.effects.writes.insert(id, key, None);
         if self.tables.catalog.has_derived() || self.indexing.is_some() {
             self.clear_expiry(id, key)?;
-            self.note_write(id, key);
+            self.record_write(id, key);
         }
         Ok(())
     }

@@ -61,20 +61,20 @@ impl Failure {
         let text = match &mut self {
             Failure::Message { text, .. } => text,
             Failure::Structured(cause) => match &mut **cause {
-                Cause::Trapped { why: Some(text) }
+                Cause::Trapped { reason: Some(text) }
                 | Cause::UndeclaredTable { name: text }
                 | Cause::UndeclaredStream { name: text }
                 | Cause::Unconverted {
                     row:
                         UnconvertedRow {
-                            why: ConversionFailure::Message { text },
+                            reason: ConversionFailure::Message { text },
                             ..
                         },
                 }
                 | Cause::Unmoved {
                     row:
                         UnmovedRow {
-                            why: TransformFailure::Message { text },
+                            reason: TransformFailure::Message { text },
                             ..
                         },
                 } => text,
@@ -211,7 +211,7 @@ pub enum Cause {
         /// The requested command.
         command: String,
         /// The commands that the version accepts.
-        taken: Vec<String>,
+        accepted: Vec<String>,
     },
     /// The active version has the command, but does not accept the requested version of it.
     UnknownCommandVersion {
@@ -222,7 +222,7 @@ pub enum Cause {
         /// The requested version of the command.
         requested: u16,
         /// The accepted versions of the command.
-        taken: Vec<u16>,
+        accepted: Vec<u16>,
     },
     /// The session has already used the sequence number for a different command.
     SequenceReused { session: SessionId, sequence: Sequence },
@@ -231,7 +231,7 @@ pub enum Cause {
     /// The application trapped.
     Trapped {
         /// The application's own message, if it provided one.
-        why: Option<String>,
+        reason: Option<String>,
     },
     /// The application ran out of fuel.
     OutOfFuel,
@@ -259,7 +259,7 @@ pub enum Cause {
     /// A row could not be moved to another table.
     Unmoved { row: UnmovedRow },
     /// A size limit was exceeded.
-    TooLarge { what: Oversize },
+    TooLarge { subject: Oversize },
     /// A module made an invalid host call.
     InvalidHostCall { done: InvalidHostCall },
     /// The bounds of an index scan are malformed.
@@ -285,11 +285,11 @@ pub enum Cause {
 }
 variants!(Cause {
     1 UnknownApplication { name, removed },
-    2 UnknownCommand { application, version, command, taken },
-    3 UnknownCommandVersion { application, version, command, requested, taken },
+    2 UnknownCommand { application, version, command, accepted },
+    3 UnknownCommandVersion { application, version, command, requested, accepted },
     4 SequenceReused { session, sequence },
     5 Upcast { failed },
-    6 Trapped { why },
+    6 Trapped { reason },
     7 OutOfFuel {},
     8 TooDeep {},
     9 Skipped { index, by, reason },
@@ -298,7 +298,7 @@ variants!(Cause {
     12 WritingQuery {},
     13 Impure {},
     14 Unconverted { row },
-    15 TooLarge { what },
+    15 TooLarge { subject },
     16 InvalidHostCall { done },
     17 InvalidBounds { index },
     18 InvalidTimer {},
@@ -335,8 +335,8 @@ impl Cause {
         }
     }
 
-    pub(crate) fn sequence_reused(claim: &IdempotencyKey) -> Failure {
-        let IdempotencyKey { session, sequence, .. } = *claim;
+    pub(crate) fn sequence_reused(idempotency_key: &IdempotencyKey) -> Failure {
+        let IdempotencyKey { session, sequence, .. } = *idempotency_key;
         Cause::SequenceReused { session, sequence }.into()
     }
 
@@ -357,7 +357,7 @@ impl Cause {
             key,
             from,
             to,
-            why,
+            reason: why,
         };
         Cause::Unconverted { row }.into()
     }
@@ -374,7 +374,7 @@ pub struct FailedUpcast {
     /// The received payload.
     pub payload: String,
     /// The reason why the program produced no result.
-    pub why: TransformFailure,
+    pub reason: TransformFailure,
     /// The source of the upcast program.
     pub program: String,
 }
@@ -383,7 +383,7 @@ record!(FailedUpcast {
     from,
     to,
     payload,
-    why,
+    reason,
     program
 });
 
@@ -396,14 +396,14 @@ pub struct UnconvertedRow {
     pub from: Shape,
     /// The requested shape.
     pub to: Shape,
-    pub why: ConversionFailure,
+    pub reason: ConversionFailure,
 }
 record!(UnconvertedRow {
     table,
     key,
     from,
     to,
-    why
+    reason
 });
 
 /// A row that could not be moved to another table.
@@ -414,9 +414,9 @@ pub struct UnmovedRow {
     /// The target table.
     pub to: String,
     pub key: Bytes,
-    pub why: TransformFailure,
+    pub reason: TransformFailure,
 }
-record!(UnmovedRow { from, to, key, why });
+record!(UnmovedRow { from, to, key, reason });
 
 /// A value that exceeds its size limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -444,7 +444,7 @@ impl Oversize {
     /// Converts this value to a [`Failure`].
     #[must_use]
     pub fn failure(self) -> Failure {
-        Cause::TooLarge { what: self }.into()
+        Cause::TooLarge { subject: self }.into()
     }
 }
 
@@ -501,12 +501,12 @@ pub enum InvalidHostCall {
     /// The module passed a name that is not UTF-8.
     NotUtf8 {
         /// The invalid argument.
-        what: HostArgument,
+        argument: HostArgument,
     },
     /// The module passed a range that is outside its memory.
     OutOfBounds {
         /// The invalid argument.
-        what: HostArgument,
+        argument: HostArgument,
         /// The start of the range.
         pointer: u32,
         /// The length of the range in bytes.
@@ -518,8 +518,8 @@ pub enum InvalidHostCall {
     TooEarly,
 }
 variants!(InvalidHostCall {
-    1 NotUtf8 { what },
-    2 OutOfBounds { what, pointer, length, memory },
+    1 NotUtf8 { argument },
+    2 OutOfBounds { argument, pointer, length, memory },
     3 TooEarly {},
 });
 

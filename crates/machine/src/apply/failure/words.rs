@@ -45,7 +45,7 @@ impl Display for Cause {
                 application,
                 version,
                 command,
-                taken,
+                accepted: taken,
             } => {
                 let taken = taken.join(", ");
                 write!(
@@ -58,7 +58,7 @@ impl Display for Cause {
                 version,
                 command,
                 requested,
-                taken,
+                accepted: taken,
             } => write!(
                 formatter,
                 "{application} version {version} does not take version {requested} of command {command}: it takes {taken:?}"
@@ -69,10 +69,10 @@ impl Display for Cause {
                  session of its own after a restart"
             ),
             Cause::Upcast { failed } => failed.fmt(formatter),
-            Cause::Trapped { why: Some(why) } => {
+            Cause::Trapped { reason: Some(why) } => {
                 write!(formatter, "the application trapped: {why}; nothing was changed")
             }
-            Cause::Trapped { why: None } => {
+            Cause::Trapped { reason: None } => {
                 formatter.write_str("the application trapped on this command; nothing was changed")
             }
             Cause::OutOfFuel => formatter.write_str("the application used up its fuel; nothing was changed"),
@@ -94,7 +94,7 @@ impl Display for Cause {
             Cause::Impure => formatter.write_str("migrate and transform are pure: they may ask the host for nothing"),
             Cause::Unconverted { row } => row.fmt(formatter),
             Cause::Unmoved { row } => row.fmt(formatter),
-            Cause::TooLarge { what } => what.fmt(formatter),
+            Cause::TooLarge { subject: what } => what.fmt(formatter),
             Cause::InvalidBounds { index } => unread_bounds(formatter, index),
             Cause::InvalidTimer => formatter.write_str(
                 "the application gave a timer that cannot be understood: it is a JSON object with `at_ms`, `command` and `payload`",
@@ -151,7 +151,7 @@ impl Display for FailedUpcast {
         write!(
             formatter,
             "the upcast of command {} from version {} to {} gave nothing for the payload {}: {}; its program: {}",
-            self.command, self.from, self.to, self.payload, self.why, self.program
+            self.command, self.from, self.to, self.payload, self.reason, self.program
         )
     }
 }
@@ -162,7 +162,7 @@ impl Display for UnconvertedRow {
         write!(
             formatter,
             "row {key:?} of table {} could not be brought from shape {} to shape {}: {}",
-            self.table, self.from, self.to, self.why
+            self.table, self.from, self.to, self.reason
         )
     }
 }
@@ -173,7 +173,7 @@ impl Display for UnmovedRow {
         write!(
             formatter,
             "row {key:?} of table {} could not be carried to table {}: {}",
-            self.from, self.to, self.why
+            self.from, self.to, self.reason
         )
     }
 }
@@ -249,14 +249,14 @@ impl Display for ConversionFailure {
 impl Display for InvalidHostCall {
     fn fmt(&self, formatter: &mut Formatter<'_>) -> Result {
         match self {
-            InvalidHostCall::NotUtf8 { what } => {
+            InvalidHostCall::NotUtf8 { argument: what } => {
                 write!(
                     formatter,
                     "{what} that it gave is not UTF-8: give a name of the manifest"
                 )
             }
             InvalidHostCall::OutOfBounds {
-                what,
+                argument: what,
                 pointer,
                 length,
                 memory,
@@ -296,7 +296,7 @@ mod tests {
     use crate::log::codec::Codec;
     use crate::{FailureCode, IdempotencyKey, Index, Sequence, SessionId, Shape, TimeMs, Version};
 
-    const GIVEN: [HostArgument; 10] = [
+    const HOST_ARGUMENTS: [HostArgument; 10] = [
         HostArgument::Table,
         HostArgument::Stream,
         HostArgument::Key,
@@ -315,7 +315,7 @@ mod tests {
             key: Bytes::from_static(b"ada"),
             from: Shape(1),
             to: Shape(2),
-            why,
+            reason: why,
         };
         Cause::Unconverted { row }
     }
@@ -324,7 +324,7 @@ mod tests {
     fn of_level_1() -> Vec<Cause> {
         let (application, version) = (String::from("ledger"), Version(2));
         let outside = |what| InvalidHostCall::OutOfBounds {
-            what,
+            argument: what,
             pointer: 9,
             length: 8,
             memory: 16,
@@ -334,14 +334,14 @@ mod tests {
                 application: application.clone(),
                 version,
                 command: "pay".into(),
-                taken: vec!["open".into(), "transfer".into()],
+                accepted: vec!["open".into(), "transfer".into()],
             },
             Cause::UnknownCommandVersion {
                 application,
                 version,
                 command: "open".into(),
                 requested: 3,
-                taken: vec![1, 2],
+                accepted: vec![1, 2],
             },
             Cause::Upcast {
                 failed: FailedUpcast {
@@ -349,11 +349,11 @@ mod tests {
                     from: 1,
                     to: 2,
                     payload: "{}".into(),
-                    why: TransformFailure::Message { text: "no".into() },
+                    reason: TransformFailure::Message { text: "no".into() },
                     program: ".".into(),
                 },
             },
-            Cause::Trapped { why: None },
+            Cause::Trapped { reason: None },
             Cause::OutOfFuel,
             Cause::TooDeep,
             Cause::UndeclaredTable { name: "a".into() },
@@ -371,14 +371,14 @@ mod tests {
             Oversize::Effects,
             Oversize::Reply { bytes: 5 },
         ];
-        causes.extend(oversize.map(|what| Cause::TooLarge { what }));
+        causes.extend(oversize.map(|what| Cause::TooLarge { subject: what }));
         let misdeeds = [
             InvalidHostCall::NotUtf8 {
-                what: HostArgument::Table,
+                argument: HostArgument::Table,
             },
             InvalidHostCall::TooEarly,
         ];
-        let misdeeds = misdeeds.into_iter().chain(GIVEN.map(outside));
+        let misdeeds = misdeeds.into_iter().chain(HOST_ARGUMENTS.map(outside));
         causes.extend(misdeeds.map(|done| Cause::InvalidHostCall { done }));
         causes
     }
@@ -433,7 +433,7 @@ mod tests {
                 from: "accounts".into(),
                 to: "people".into(),
                 key: Bytes::from_static(b"ada"),
-                why,
+                reason: why,
             },
         };
         let unknown = |removed| Cause::UnknownApplication {
@@ -453,7 +453,7 @@ mod tests {
                 sequence: Sequence(2),
             },
             Cause::Trapped {
-                why: Some("out of range".into()),
+                reason: Some("out of range".into()),
             },
             Cause::Skipped {
                 index: Index(7),
@@ -487,14 +487,21 @@ mod tests {
 
     #[test]
     fn later_levels_add_detail() {
-        let claim = IdempotencyKey {
+        let idempotency_key = IdempotencyKey {
             session: SessionId(7),
             sequence: Sequence(2),
             settled: Sequence(1),
         };
-        assert_eq!(Cause::sequence_reused(&claim).code(), FailureCode::SequenceReused);
+        assert_eq!(
+            Cause::sequence_reused(&idempotency_key).code(),
+            FailureCode::SequenceReused
+        );
         let why = Some("out of range".into());
-        assert!(Cause::Trapped { why }.to_string().contains("trapped: out of range;"));
+        assert!(
+            Cause::Trapped { reason: why }
+                .to_string()
+                .contains("trapped: out of range;")
+        );
     }
 
     #[test]

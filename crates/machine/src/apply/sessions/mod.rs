@@ -109,27 +109,27 @@ impl Sessions {
     /// a sequence number counts as a retry.
     pub(crate) fn look_up(
         &mut self,
-        claim: &IdempotencyKey,
+        idempotency_key: &IdempotencyKey,
         caller: Option<&str>,
         request: Option<RequestHash>,
         now: TimeMs,
     ) -> SessionLookup {
-        let Some(session) = self.open.get_mut(&claim.session) else {
+        let Some(session) = self.open.get_mut(&idempotency_key.session) else {
             return SessionLookup::Expired;
         };
         if is_idle(session, now) {
-            self.forget(claim.session);
+            self.forget(idempotency_key.session);
             return SessionLookup::Expired;
         }
         if session.owner.is_some() && session.owner.as_deref() != caller {
             return SessionLookup::WrongOwner;
         }
         session.used = now;
-        self.dirty.insert(claim.session);
-        if claim.sequence < session.floor {
+        self.dirty.insert(idempotency_key.session);
+        if idempotency_key.sequence < session.floor {
             return SessionLookup::Expired;
         }
-        match session.replies.get(claim.sequence) {
+        match session.replies.get(idempotency_key.sequence) {
             Some(cached) if cached.is_for_other_request(request) => SessionLookup::SequenceReused,
             Some(cached) => SessionLookup::Repeat(cached.reply.clone()),
             None => SessionLookup::New,
@@ -138,17 +138,17 @@ impl Sessions {
 
     /// Caches the reply to a request that was [`SessionLookup::New`], and discards the replies that are settled or exceed the
     /// limits.
-    pub(crate) fn remember(&mut self, claim: &IdempotencyKey, request: Option<RequestHash>, reply: Reply) {
-        let Some(session) = self.open.get_mut(&claim.session) else {
+    pub(crate) fn remember(&mut self, idempotency_key: &IdempotencyKey, request: Option<RequestHash>, reply: Reply) {
+        let Some(session) = self.open.get_mut(&idempotency_key.session) else {
             return;
         };
         let before = session.bytes;
-        session.highest = session.highest.max(claim.sequence);
+        session.highest = session.highest.max(idempotency_key.sequence);
         session.bytes += reply_bytes(&reply, request.is_some());
-        session.replies.insert(claim.sequence, reply, request);
+        session.replies.insert(idempotency_key.sequence, reply, request);
         let window = Sequence(session.highest.0.saturating_sub(limits::SESSION_WINDOW - 1));
         // A client cannot settle sequence numbers beyond its current request.
-        let settled = claim.settled.min(claim.sequence);
+        let settled = idempotency_key.settled.min(idempotency_key.sequence);
         session.shrink(window.max(settled), limits::SESSION_REPLY_BYTES_MAX);
         self.bytes = self.bytes - before + session.bytes;
         while self.bytes > limits::SESSIONS_REPLY_BYTES_MAX && self.open.len() > 1 {
@@ -236,7 +236,7 @@ impl Session {
     pub(crate) fn encode_for_transfer(&self) -> Vec<u8> {
         let mut bytes = self.to_bytes();
         let (mut session, mut max) = (self.clone(), self.bytes);
-        while bytes.len() as u64 > limits::CARRIED_REPLY_BYTES_MAX {
+        while bytes.len() as u64 > limits::CLIENT_STATE_REPLY_BYTES_MAX {
             // A reply's accounted size may be less than its encoded size, so halve the limit until the encoding fits.
             max /= 2;
             session.shrink(session.floor, max);
@@ -293,7 +293,7 @@ mod tests {
         }
     }
 
-    fn claim(sequence: u64, settled: u64) -> IdempotencyKey {
+    fn idempotency_key(sequence: u64, settled: u64) -> IdempotencyKey {
         IdempotencyKey {
             session: SessionId(7),
             sequence: Sequence(sequence),
@@ -301,8 +301,8 @@ mod tests {
         }
     }
 
-    fn look_up(sessions: &mut Sessions, claim: &IdempotencyKey, now: TimeMs) -> SessionLookup {
-        sessions.look_up(claim, None, None, now)
+    fn look_up(sessions: &mut Sessions, idempotency_key: &IdempotencyKey, now: TimeMs) -> SessionLookup {
+        sessions.look_up(idempotency_key, None, None, now)
     }
 
     #[test]
@@ -310,8 +310,8 @@ mod tests {
         let mut sessions = Sessions::default();
         sessions.open(SessionId(7), None, TimeMs(0));
         let hash = |payload: &[u8]| Some(RequestHash::of("ledger", "open", payload));
-        sessions.remember(&claim(1, 1), hash(b"one"), reply(1));
-        let known = |sessions: &mut Sessions, hash| sessions.look_up(&claim(1, 1), None, hash, TimeMs(1));
+        sessions.remember(&idempotency_key(1, 1), hash(b"one"), reply(1));
+        let known = |sessions: &mut Sessions, hash| sessions.look_up(&idempotency_key(1, 1), None, hash, TimeMs(1));
         assert_eq!(known(&mut sessions, hash(b"one")), SessionLookup::Repeat(reply(1)));
         assert_eq!(known(&mut sessions, hash(b"two")), SessionLookup::SequenceReused);
         assert_eq!(
@@ -320,9 +320,9 @@ mod tests {
             "the behavior below level 2"
         );
         // A reply from before the level was raised has no hash, so reuse cannot be detected.
-        sessions.remember(&claim(2, 1), None, reply(2));
+        sessions.remember(&idempotency_key(2, 1), None, reply(2));
         assert_eq!(
-            sessions.look_up(&claim(2, 1), None, hash(b"two"), TimeMs(1)),
+            sessions.look_up(&idempotency_key(2, 1), None, hash(b"two"), TimeMs(1)),
             SessionLookup::Repeat(reply(2))
         );
     }
@@ -331,14 +331,20 @@ mod tests {
     fn retry_returns_original_reply() {
         let mut sessions = Sessions::default();
         sessions.open(SessionId(7), None, TimeMs(0));
-        assert_eq!(look_up(&mut sessions, &claim(2, 1), TimeMs(1)), SessionLookup::New);
-        sessions.remember(&claim(2, 1), None, reply(20));
         assert_eq!(
-            look_up(&mut sessions, &claim(2, 1), TimeMs(2)),
+            look_up(&mut sessions, &idempotency_key(2, 1), TimeMs(1)),
+            SessionLookup::New
+        );
+        sessions.remember(&idempotency_key(2, 1), None, reply(20));
+        assert_eq!(
+            look_up(&mut sessions, &idempotency_key(2, 1), TimeMs(2)),
             SessionLookup::Repeat(reply(20))
         );
         // An earlier request that arrives late is still new.
-        assert_eq!(look_up(&mut sessions, &claim(1, 1), TimeMs(3)), SessionLookup::New);
+        assert_eq!(
+            look_up(&mut sessions, &idempotency_key(1, 1), TimeMs(3)),
+            SessionLookup::New
+        );
     }
 
     #[test]
@@ -346,17 +352,26 @@ mod tests {
         let mut sessions = Sessions::default();
         sessions.open(SessionId(7), None, TimeMs(0));
         for sequence in 1..=3 {
-            sessions.remember(&claim(sequence, 1), None, reply(sequence));
+            sessions.remember(&idempotency_key(sequence, 1), None, reply(sequence));
         }
-        sessions.remember(&claim(4, 3), None, reply(4));
-        assert_eq!(look_up(&mut sessions, &claim(2, 1), TimeMs(1)), SessionLookup::Expired);
+        sessions.remember(&idempotency_key(4, 3), None, reply(4));
         assert_eq!(
-            look_up(&mut sessions, &claim(3, 1), TimeMs(1)),
+            look_up(&mut sessions, &idempotency_key(2, 1), TimeMs(1)),
+            SessionLookup::Expired
+        );
+        assert_eq!(
+            look_up(&mut sessions, &idempotency_key(3, 1), TimeMs(1)),
             SessionLookup::Repeat(reply(3))
         );
-        sessions.remember(&claim(4 + limits::SESSION_WINDOW, 1), None, reply(9));
-        assert_eq!(look_up(&mut sessions, &claim(4, 1), TimeMs(1)), SessionLookup::Expired);
-        assert_eq!(look_up(&mut sessions, &claim(5, 1), TimeMs(1)), SessionLookup::New);
+        sessions.remember(&idempotency_key(4 + limits::SESSION_WINDOW, 1), None, reply(9));
+        assert_eq!(
+            look_up(&mut sessions, &idempotency_key(4, 1), TimeMs(1)),
+            SessionLookup::Expired
+        );
+        assert_eq!(
+            look_up(&mut sessions, &idempotency_key(5, 1), TimeMs(1)),
+            SessionLookup::New
+        );
     }
 
     #[test]
@@ -364,9 +379,12 @@ mod tests {
         let mut sessions = Sessions::default();
         sessions.open(SessionId(7), None, TimeMs(0));
         let late = TimeMs(limits::SESSION_IDLE_MS_MAX + 1);
-        assert_eq!(look_up(&mut sessions, &claim(1, 1), late), SessionLookup::Expired);
         assert_eq!(
-            look_up(&mut sessions, &claim(1, 1), TimeMs(1)),
+            look_up(&mut sessions, &idempotency_key(1, 1), late),
+            SessionLookup::Expired
+        );
+        assert_eq!(
+            look_up(&mut sessions, &idempotency_key(1, 1), TimeMs(1)),
             SessionLookup::Expired,
             "the session was evicted"
         );
@@ -376,9 +394,9 @@ mod tests {
     fn settled_is_capped_at_own_sequence() {
         let mut sessions = Sessions::default();
         sessions.open(SessionId(7), None, TimeMs(0));
-        sessions.remember(&claim(1, 900), None, reply(1));
+        sessions.remember(&idempotency_key(1, 900), None, reply(1));
         assert_eq!(
-            look_up(&mut sessions, &claim(1, 1), TimeMs(1)),
+            look_up(&mut sessions, &idempotency_key(1, 1), TimeMs(1)),
             SessionLookup::Repeat(reply(1))
         );
     }
@@ -393,11 +411,14 @@ mod tests {
                 index: Index(sequence),
                 outcome: Outcome::Applied(large.clone()),
             };
-            sessions.remember(&claim(sequence, 1), None, reply);
+            sessions.remember(&idempotency_key(sequence, 1), None, reply);
         }
-        assert_eq!(look_up(&mut sessions, &claim(1, 1), TimeMs(1)), SessionLookup::Expired);
+        assert_eq!(
+            look_up(&mut sessions, &idempotency_key(1, 1), TimeMs(1)),
+            SessionLookup::Expired
+        );
         assert!(matches!(
-            look_up(&mut sessions, &claim(100, 1), TimeMs(1)),
+            look_up(&mut sessions, &idempotency_key(100, 1), TimeMs(1)),
             SessionLookup::Repeat(_)
         ));
     }
@@ -419,13 +440,13 @@ mod tests {
         let fit = limits::SESSIONS_REPLY_BYTES_MAX / limits::SESSION_REPLY_BYTES_MAX;
         for id in 1..=fit + 1 {
             sessions.open(SessionId(id), None, TimeMs(id));
-            let claim = IdempotencyKey {
+            let idempotency_key = IdempotencyKey {
                 session: SessionId(id),
-                ..claim(1, 1)
+                ..idempotency_key(1, 1)
             };
             let outcome = Outcome::Applied(large.clone());
             let index = Index(id);
-            sessions.remember(&claim, None, Reply { index, outcome });
+            sessions.remember(&idempotency_key, None, Reply { index, outcome });
             assert!(sessions.bytes <= limits::SESSIONS_REPLY_BYTES_MAX);
             assert_eq!(sessions.count() as u64, id.min(fit), "{id}");
         }

@@ -26,7 +26,7 @@ impl CachedReply {
     pub(super) fn is_for_other_request(&self, request: Option<RequestHash>) -> bool {
         self.request
             .zip(request)
-            .is_some_and(|(answered, received)| answered != received)
+            .is_some_and(|(responded, received)| responded != received)
     }
 }
 

@@ -20,7 +20,7 @@ fn named(name: &str) -> Option<Caller> {
     Some(Caller::named(name))
 }
 
-fn give(to: &str, role: &str) -> ChangeAccess {
+fn assign(to: &str, role: &str) -> ChangeAccess {
     let (to, role) = (Holder::from(to), role.to_owned());
     ChangeAccess::Give { to, role }
 }
@@ -41,8 +41,8 @@ impl Run {
     pub(super) fn closed() -> Run {
         let mut run = Run::at(Level(2));
         run.switched(1, 1, &[]);
-        assert_eq!(run.access(owner(), give("ada", "admin")), "done");
-        assert_eq!(run.access(named("ada"), give("bob", "client")), "done");
+        assert_eq!(run.access(owner(), assign("ada", "admin")), "done");
+        assert_eq!(run.access(named("ada"), assign("bob", "client")), "done");
         let credentials = true;
         assert_eq!(run.access(named("ada"), ChangeAccess::Require { credentials }), "done");
         run
@@ -51,7 +51,7 @@ impl Run {
     fn sends(&mut self, caller: Option<Caller>, claim: Option<IdempotencyKey>) -> String {
         self.submits(Request {
             caller: caller.map(Arc::new),
-            claim,
+            idempotency_key: claim,
             application: "notes".into(),
             command: "put".into(),
             version: 1,
@@ -77,9 +77,9 @@ impl Run {
 #[test]
 fn only_owner_or_administrator_changes_access() {
     let mut run = Run::at(Level(2));
-    assert_eq!(run.access(None, give("eve", "admin")), "permission_denied");
-    assert_eq!(run.access(named("eve"), give("eve", "admin")), "permission_denied");
-    let bare = run.control(Body::ChangeAccess(give("eve", "admin")));
+    assert_eq!(run.access(None, assign("eve", "admin")), "permission_denied");
+    assert_eq!(run.access(named("eve"), assign("eve", "admin")), "permission_denied");
+    let bare = run.control(Body::ChangeAccess(assign("eve", "admin")));
     assert!(matches!(
         bare,
         Decision::Refused {
@@ -92,9 +92,9 @@ fn only_owner_or_administrator_changes_access() {
         run.access(owner(), ChangeAccess::Require { credentials }),
         "last_administrator"
     );
-    assert_eq!(run.access(owner(), give("ada", "admin")), "done");
-    assert_eq!(run.access(owner(), give("eve", "admin")), "permission_denied");
-    assert_eq!(run.access(named("ada"), give("bob", "admin")), "done");
+    assert_eq!(run.access(owner(), assign("ada", "admin")), "done");
+    assert_eq!(run.access(owner(), assign("eve", "admin")), "permission_denied");
+    assert_eq!(run.access(named("ada"), assign("bob", "admin")), "done");
 }
 
 #[test]
@@ -133,7 +133,7 @@ fn with_collection_grant(level: Level, about: &str) -> Run {
     run.ready(1, change);
     run.ready(2, change);
     assert_eq!(run.step(change, Step::Switch), "done");
-    assert_eq!(run.access(owner(), give("ada", "admin")), "done");
+    assert_eq!(run.access(owner(), assign("ada", "admin")), "done");
     let (to, grant) = (Holder::from("bob"), "send documents write.books".parse().unwrap());
     for request in [
         ChangeAccess::Allow { to, grant },
@@ -149,14 +149,14 @@ fn may_write(run: &mut Run, collection: &str) -> [bool; 2] {
     let payload = format!(r#"{{"writes":[{{"collection":"{collection}"}}]}}"#);
     let outcome = run.submits(Request {
         caller: named("bob").map(Arc::new),
-        claim: None,
+        idempotency_key: None,
         application: DOCUMENTS.into(),
         command: "write".into(),
         version: 1,
         payload: payload.clone().into(),
     });
     let record = super::kafka::keyed("documents.commands.in", None, &[&format!("write={payload}")]);
-    [outcome != "permission_denied", run.ask_as("bob", record).is_ok()]
+    [outcome != "permission_denied", run.request_as("bob", record).is_ok()]
 }
 
 #[test]
@@ -177,26 +177,26 @@ fn session_belongs_to_its_opener() {
     let Decision::SessionOpened { session, .. } = opened else {
         panic!("{opened:?}");
     };
-    let claim = |sequence| {
+    let idempotency_key = |sequence| {
         Some(IdempotencyKey {
             session,
             sequence: Sequence(sequence),
             settled: Sequence(0),
         })
     };
-    assert_eq!(run.sends(named("bob"), claim(1)), "applied");
+    assert_eq!(run.sends(named("bob"), idempotency_key(1)), "applied");
     assert_eq!(
-        run.sends(named("ada"), claim(1)),
+        run.sends(named("ada"), idempotency_key(1)),
         "permission_denied",
         "ada must not receive bob's reply"
     );
-    assert_eq!(run.sends(named("ada"), claim(2)), "permission_denied");
-    assert_eq!(run.sends(named("bob"), claim(2)), "applied");
+    assert_eq!(run.sends(named("ada"), idempotency_key(2)), "permission_denied");
+    assert_eq!(run.sends(named("bob"), idempotency_key(2)), "applied");
     let mut rows = run.rows.clone();
     run.machine.save(&mut rows);
     run.machine = Machine::load(&rows).unwrap();
     assert_eq!(
-        run.sends(named("ada"), claim(2)),
+        run.sends(named("ada"), idempotency_key(2)),
         "permission_denied",
         "after a restart too"
     );
@@ -266,19 +266,19 @@ fn majority_of_owners_recovers_administrator() {
         "done",
         "a repeated request counts only once"
     );
-    assert_eq!(run.access(of(1), give("eve", "admin")), "permission_denied");
+    assert_eq!(run.access(of(1), assign("eve", "admin")), "permission_denied");
     run.time += crate::limits::CLAIM_MS_MAX + 1;
     assert_eq!(run.access(of(2), ChangeAccess::Recover), "done");
     assert_eq!(
-        run.access(of(2), give("eve", "admin")),
+        run.access(of(2), assign("eve", "admin")),
         "permission_denied",
         "the first request has expired"
     );
     run.time += crate::limits::CLAIM_MS_MAX - 100;
     assert_eq!(run.access(of(3), ChangeAccess::Recover), "done");
-    assert_eq!(run.access(of(2), give("eve", "admin")), "done");
-    assert_eq!(run.access(of(2), give("eve", "client")), "permission_denied", "once");
-    assert_eq!(run.access(named("eve"), give("bob", "reader")), "done");
+    assert_eq!(run.access(of(2), assign("eve", "admin")), "done");
+    assert_eq!(run.access(of(2), assign("eve", "client")), "permission_denied", "once");
+    assert_eq!(run.access(named("eve"), assign("bob", "reader")), "done");
 }
 
 #[test]
@@ -331,7 +331,7 @@ fn audit_records_requester_request_and_outcome() {
         {"index":8,"by":"ada","from":"192.0.2.1:5","entry":"ChangeAccess","right":"administer","what":"give client to bob","outcome":"done"}
         {"index":9,"by":"ada","from":"192.0.2.1:5","entry":"ChangeAccess","right":"administer","what":"require credentials","outcome":"done"}
         {"index":10,"by":"bob","from":"192.0.2.1:5","entry":"MarkDigest","right":"operate","outcome":"refused","code":"permission_denied"}"#]].assert_eq(&message.join("\n"));
-    run.asks(named("bob"), Body::ChangeAccess(give(&"é".repeat(100_000), "admin")));
+    run.asks(named("bob"), Body::ChangeAccess(assign(&"é".repeat(100_000), "admin")));
     assert!(run.rows.events.last().unwrap().1.value.len() < 500);
 }
 
@@ -345,14 +345,14 @@ fn application_can_read_caller() {
     };
     let request = |caller: Option<Caller>| Request {
         caller: caller.map(Arc::new),
-        claim: None,
+        idempotency_key: None,
         application: "notes".into(),
         command: "put".into(),
         version: 1,
         payload: Bytes::from_static(b"a who"),
     };
-    let asked = RequestsBy(vec![request(Some(bob))]);
-    let Ok(Output::Replies(replies)) = run.entry(Body::RequestsBy(asked)) else {
+    let requested = RequestsBy(vec![request(Some(bob))]);
+    let Ok(Output::Replies(replies)) = run.entry(Body::RequestsBy(requested)) else {
         panic!("no reply");
     };
     let message = Bytes::from_static(br#"{"name":"bob","groups":["ops"]}"#);
@@ -373,34 +373,34 @@ fn role_and_principal_names_are_validated() {
     assert_eq!(run.access(ada(), role("admin")), "access_invalid");
     assert_eq!(run.access(ada(), role("No")), "access_invalid");
     assert_eq!(run.access(ada(), role("night")), "done");
-    assert_eq!(run.access(ada(), give("bob", "night")), "done");
-    assert_eq!(run.access(ada(), give("bob", "day")), "unknown_role");
-    assert_eq!(run.access(ada(), give(ANONYMOUS, "admin")), "access_invalid");
-    assert_eq!(run.access(ada(), give(ANONYMOUS, "night")), "done");
+    assert_eq!(run.access(ada(), assign("bob", "night")), "done");
+    assert_eq!(run.access(ada(), assign("bob", "day")), "unknown_role");
+    assert_eq!(run.access(ada(), assign(ANONYMOUS, "admin")), "access_invalid");
+    assert_eq!(run.access(ada(), assign(ANONYMOUS, "night")), "done");
     let grown = ChangeAccess::SetRole {
         role: "night".into(),
         grants: ["administer".parse().unwrap()].into(),
     };
     assert_eq!(run.access(ada(), grown), "access_invalid");
-    assert_eq!(run.access(ada(), give(OWNER, "reader")), "access_invalid");
+    assert_eq!(run.access(ada(), assign(OWNER, "reader")), "access_invalid");
     let longest = "é".repeat(crate::limits::PRINCIPAL_BYTES_MAX / 2);
-    assert_eq!(run.access(ada(), give(&longest, "reader")), "done");
+    assert_eq!(run.access(ada(), assign(&longest, "reader")), "done");
     assert_eq!(
-        run.access(ada(), give(&format!("{longest}x"), "reader")),
+        run.access(ada(), assign(&format!("{longest}x"), "reader")),
         "access_invalid"
     );
     let night = || ChangeAccess::RemoveRole { role: "night".into() };
     assert_eq!(run.access(ada(), night()), "done");
     assert_eq!(run.access(ada(), night()), "unknown_role");
     let access = &run.machine.catalog().cluster.access;
-    assert_eq!(access.given[&Holder::from("bob")], ["client".to_owned()].into());
+    assert_eq!(access.assignments[&Holder::from("bob")], ["client".to_owned()].into());
 }
 
 #[test]
 fn access_state_size_is_limited() {
     let mut run = Run::closed();
-    let name = |place: usize| format!("{place:0>width$}", width = crate::limits::PRINCIPAL_BYTES_MAX);
-    let fit = (0..).find(|place| run.access(named("ada"), give(&name(*place), "reader")) != "done");
+    let name = |position: usize| format!("{position:0>width$}", width = crate::limits::PRINCIPAL_BYTES_MAX);
+    let fit = (0..).find(|position| run.access(named("ada"), assign(&name(*position), "reader")) != "done");
     let bytes = run.machine.catalog().cluster.access.to_bytes().len();
     assert!(
         fit.unwrap() > 1000
@@ -408,7 +408,7 @@ fn access_state_size_is_limited() {
             && bytes > crate::limits::ACCESS_BYTES_MAX - 512
     );
     assert_eq!(
-        run.access(named("ada"), give(&name(fit.unwrap()), "reader")),
+        run.access(named("ada"), assign(&name(fit.unwrap()), "reader")),
         "access_invalid"
     );
 }

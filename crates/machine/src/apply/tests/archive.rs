@@ -2,7 +2,7 @@
 
 use super::level::enable;
 use super::*;
-use crate::limits::RECENT_VERSIONS_KEPT;
+use crate::limits::RECENT_VERSIONS_RETAINED;
 use crate::state::machine::ARCHIVE_TABLE;
 
 const NEWEST: u32 = 30;
@@ -25,7 +25,7 @@ fn switch(run: &mut Run, manifest: Manifest, contract: Contract, finalize: bool)
         allow_breaking: Some("a test".into()),
         ..Safeguards::default()
     };
-    let decision = run.control(Body::PlanGuarded(PlanGuarded { plan, safeguards }));
+    let decision = run.control(Body::PlanGuarded(PlanWithSafeguards { plan, safeguards }));
     let Decision::Planned(change) = decision else {
         panic!("{decision:?}");
     };
@@ -75,7 +75,7 @@ fn catalog_does_not_grow_with_versions() {
         application.history.len(),
         catalog.contracts["notes"].len(),
     ];
-    assert_eq!(counts, [RECENT_VERSIONS_KEPT; 3]);
+    assert_eq!(counts, [RECENT_VERSIONS_RETAINED; 3]);
     assert!(catalog.upgrades().all(|(.., upgrade)| upgrade.tables_before.is_empty()));
     assert_eq!(Catalog::from_bytes(&catalog.to_bytes()).as_ref(), Ok(&**catalog));
     assert_eq!(run.machine.digest().rows, run.summed());
@@ -88,7 +88,7 @@ fn level_raise_archives_without_losing_a_version() {
     let before = run.machine.catalog().applications["notes"].clone();
     assert_eq!((before.versions.len(), archived(&run, 1)), (NEWEST as usize, None));
     enable(&mut run, Feature::VersionArchive);
-    assert_eq!(in_catalog(&run).len(), RECENT_VERSIONS_KEPT);
+    assert_eq!(in_catalog(&run).len(), RECENT_VERSIONS_RETAINED);
     for (index, version) in before.history {
         let expected = ArchivedVersion {
             version: before.versions[&version].clone(),
@@ -153,7 +153,7 @@ fn newest_version_with_a_downcast_stays() {
         switch(&mut run, Run::manifest(version + 1, 1, &[]), contract, true);
     }
     upgrade_through(&mut run, 4..=NEWEST);
-    assert_eq!(in_catalog(&run)[..2], [3, NEWEST + 1 - RECENT_VERSIONS_KEPT as u32]);
+    assert_eq!(in_catalog(&run)[..2], [3, NEWEST + 1 - RECENT_VERSIONS_RETAINED as u32]);
     assert!(run.machine.catalog().downcast_chain("notes.log", 2, 1).is_some());
 }
 

@@ -5,9 +5,9 @@ use proptest::prelude::*;
 use super::*;
 
 impl Run {
-    fn kept(&self) -> Vec<u32> {
-        let kept = self.machine.catalog().retained_versions("notes");
-        kept.map(|version| version.manifest.version.0).collect()
+    fn retained(&self) -> Vec<u32> {
+        let retained = self.machine.catalog().retained_versions("notes");
+        retained.map(|version| version.manifest.version.0).collect()
     }
 
     fn needed(&self) -> Vec<u32> {
@@ -21,7 +21,7 @@ impl Run {
             let version = request.version;
             let decision = self.control(Body::LetGo(request));
             assert!(matches!(decision, Decision::Done { .. }), "{decision:?}");
-            assert!(!self.kept().contains(&version.0));
+            assert!(!self.retained().contains(&version.0));
         }
     }
 
@@ -74,7 +74,7 @@ fn version_is_retired_after_finalize() {
     let mut run = Run::new();
     let first = run.planned(1, 1, &[]);
     assert_eq!(
-        (run.kept(), run.needed()),
+        (run.retained(), run.needed()),
         (vec![], vec![1]),
         "nodes must prepare the planned version"
     );
@@ -84,14 +84,14 @@ fn version_is_retired_after_finalize() {
     run.outcome("put", "a 1");
     let second = run.switched(2, 2, &[1]);
     run.let_go();
-    assert_eq!(run.kept(), [1, 2]);
+    assert_eq!(run.retained(), [1, 2]);
     run.step(second, Step::Finalize);
     // Rows in the old shape remain, but the new version converts them itself.
     run.let_go();
-    assert_eq!((run.kept(), run.needed()), (vec![2], vec![2]));
+    assert_eq!((run.retained(), run.needed()), (vec![2], vec![2]));
     assert_eq!(run.outcome("put", "a 2"), "applied 2/1");
     let third = run.planned(4, 2, &[1]);
-    assert_eq!((run.kept(), run.needed()), (vec![2], vec![2, 4]));
+    assert_eq!((run.retained(), run.needed()), (vec![2], vec![2, 4]));
     run.step(third, Step::Abort);
     assert_eq!(run.needed(), [2]);
     let catalog = run.machine.catalog();
@@ -136,7 +136,7 @@ fn reverted(rows: &[&str]) -> Run {
     }
     run.step(change, Step::Revert);
     run.let_go();
-    assert_eq!(run.kept(), [1, 2], "only version 2 can read its own rows");
+    assert_eq!(run.retained(), [1, 2], "only version 2 can read its own rows");
     run.outcome("put", "c 3");
     run
 }
@@ -146,7 +146,7 @@ fn reverted_version_is_retained_for_its_rows() {
     let mut run = reverted(&["b 2"]);
     run.convert_all();
     run.let_go();
-    assert_eq!(run.kept(), [1]);
+    assert_eq!(run.retained(), [1]);
     assert_eq!(run.outcome("put", "b 4"), "applied 2");
 
     // A row that cannot be converted back retains its shape, so the version that reads it is still needed.
@@ -159,7 +159,7 @@ fn reverted_version_is_retained_for_its_rows() {
     run.rows.put(id, b"d", unfit);
     run.convert_all();
     run.let_go();
-    assert_eq!(run.kept(), [1, 2]);
+    assert_eq!(run.retained(), [1, 2]);
 }
 
 #[test]
@@ -172,18 +172,18 @@ fn later_versions_never_call_retired_code() {
     assert_eq!(run.outcome("put", "b 5"), "applied 2/2");
     run.step(fixed, Step::Revert);
     run.let_go();
-    assert_eq!(run.kept(), [1, 5]);
+    assert_eq!(run.retained(), [1, 5]);
     assert_eq!(run.outcome("put", "b 6"), "applied 5");
     run.convert_all();
     run.let_go();
-    assert_eq!(run.kept(), [1]);
+    assert_eq!(run.retained(), [1]);
     // When the same version is planned again, it becomes callable only at its switch.
     let again = run.planned(5, 2, &[1]);
-    assert_eq!((run.kept(), run.needed()), (vec![1], vec![1, 5]));
+    assert_eq!((run.retained(), run.needed()), (vec![1], vec![1, 5]));
     run.ready(1, again);
     run.ready(2, again);
     assert_eq!(run.step(again, Step::Switch), "done");
-    assert_eq!(run.kept(), [1, 5]);
+    assert_eq!(run.retained(), [1, 5]);
     assert_eq!(run.outcome("put", "b 7"), "applied 2/6");
 }
 
@@ -193,7 +193,7 @@ fn removing_application_retires_its_versions() {
     let change = run.switched(1, 1, &[]);
     run.step(change, Step::Finalize);
     run.let_go();
-    assert_eq!(run.kept(), [1]);
+    assert_eq!(run.retained(), [1]);
     run.outcome("put", "a 1");
     let remove = || {
         Body::RemoveApplication(RemoveApplication {
@@ -203,10 +203,13 @@ fn removing_application_retires_its_versions() {
     };
     run.control(remove());
     run.let_go();
-    assert_eq!(run.kept(), [0; 0]);
+    assert_eq!(run.retained(), [0; 0]);
     // Reinstalling the application restores access to its data.
     run.switched(1, 1, &[]);
-    assert_eq!((run.kept(), run.outcome("put", "a 2")), (vec![1], "applied 1".into()));
+    assert_eq!(
+        (run.retained(), run.outcome("put", "a 2")),
+        (vec![1], "applied 1".into())
+    );
     run.control(remove());
     run.let_go();
     let purge = PurgeApplication {

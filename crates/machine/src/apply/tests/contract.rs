@@ -57,7 +57,7 @@ impl Run {
             upcasts,
             ..Contract::default()
         };
-        self.control(Body::PlanGuarded(PlanGuarded {
+        self.control(Body::PlanGuarded(PlanWithSafeguards {
             plan: PlanApplication {
                 manifest,
                 code: Code::Native,
@@ -138,14 +138,14 @@ fn old_payload_versions_are_upcast() {
 
 #[test]
 fn failed_upcast_reports_program_without_effects() {
-    for (program, why) in [("fail", "it cannot"), ("loop", "used up its fuel")] {
+    for (program, reason) in [("fail", "it cannot"), ("loop", "used up its fuel")] {
         let mut run = Run::with_transform();
         run.outcome("put", "a one");
         run.contracted(Safeguards::default(), vec![upcast(1, 3, program)]);
         let failed = run.request(None, "put", "a two").outcome;
         assert!(
             matches!(&failed, Outcome::Failed(failure) if failure.code() == FailureCode::CastFailed
-                && failure.to_string().contains(why)
+                && failure.to_string().contains(reason)
                 && failure.to_string().contains("a two")
                 && failure.to_string().contains(program)),
             "{failed:?}"
@@ -182,7 +182,7 @@ fn upcasts_require_transform_application() {
     run.notes.missing = Some(TRANSFORM);
     let request = Request {
         caller: None,
-        claim: None,
+        idempotency_key: None,
         application: "notes".into(),
         command: "put".into(),
         version: 1,
@@ -239,7 +239,7 @@ fn transform_removal_is_blocked_by_dependents() {
         }],
         ..Contract::default()
     };
-    let planned = run.control(Body::PlanGuarded(PlanGuarded {
+    let planned = run.control(Body::PlanGuarded(PlanWithSafeguards {
         plan: PlanApplication {
             manifest,
             code: Code::Native,
@@ -261,7 +261,7 @@ fn version_reads_its_own_configuration() {
             config: config.into(),
             ..Contract::default()
         };
-        run.control(Body::PlanGuarded(PlanGuarded {
+        run.control(Body::PlanGuarded(PlanWithSafeguards {
             plan: PlanApplication {
                 manifest: Run::manifest(2, 1, &[]),
                 code: Code::Native,

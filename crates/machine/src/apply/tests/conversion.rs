@@ -142,7 +142,7 @@ fn unconvertible_row_is_reported_and_unchanged() {
     assert_eq!(conversion.samples.len(), crate::limits::CONVERSION_SAMPLES_MAX);
     assert_eq!(conversion.samples[0].key, Bytes::from_static(b"k00"));
     assert!(
-        conversion.samples[0].why.contains("version 4 trapped"),
+        conversion.samples[0].reason.contains("version 4 trapped"),
         "{conversion:?}"
     );
     assert_eq!(run.shapes().iter().max(), Some(&1));

@@ -21,7 +21,7 @@ fn events(version: u16, casts: &[(u16, u16, &str)]) -> EventContract {
 
 impl Run {
     fn plan_emitting(&mut self, version: u32, events: EventContract, safeguards: Safeguards) -> Decision {
-        self.control(Body::PlanGuarded(PlanGuarded {
+        self.control(Body::PlanGuarded(PlanWithSafeguards {
             plan: PlanApplication {
                 manifest: Run::manifest(version, 1, &[]),
                 code: Code::Native,
@@ -115,7 +115,7 @@ fn automatic_revert_switches_event_version_mid_entry() {
     run.emitting(2, events(2, &[]), safeguards);
     let request = |text: &str| Request {
         caller: None,
-        claim: None,
+        idempotency_key: None,
         application: "notes".into(),
         command: "put".into(),
         version: 1,
@@ -219,22 +219,22 @@ fn dry_run_reports_effect_on_pinned_consumers() {
         code: Code::Native,
         finalize: false,
     };
-    let safeguards = |casts, why: Option<&str>| Safeguards {
+    let safeguards = |casts, reason: Option<&str>| Safeguards {
         contract: Some(Box::new(Contract {
             events: events(2, casts),
             ..Contract::default()
         })),
-        allow_breaking: why.map(str::to_owned),
+        allow_breaking: reason.map(str::to_owned),
         ..Safeguards::default()
     };
-    let says = |safeguards: &Safeguards, what: &str| {
+    let message = |safeguards: &Safeguards, what: &str| {
         let checks = change::preview(run.machine.catalog(), &plan, safeguards).checks;
         assert!(
             checks.iter().any(|check| check.what.contains(what)),
             "{what}: {checks:?}"
         );
     };
-    says(&safeguards(&[(2, 1, "!")], None), "continue to serve audit (version 1)");
-    says(&safeguards(&[], None), "would break consumers");
-    says(&safeguards(&[], Some("because")), "(allowed: because)");
+    message(&safeguards(&[(2, 1, "!")], None), "continue to serve audit (version 1)");
+    message(&safeguards(&[], None), "would break consumers");
+    message(&safeguards(&[], Some("because")), "(allowed: because)");
 }

@@ -86,7 +86,7 @@ impl Run {
             code: Code::Native,
             finalize: false,
         };
-        let change = match self.control(Body::PlanGuarded(PlanGuarded { plan, safeguards })) {
+        let change = match self.control(Body::PlanGuarded(PlanWithSafeguards { plan, safeguards })) {
             Decision::Planned(change) => change,
             other => panic!("{other:?}"),
         };
@@ -138,7 +138,7 @@ fn failed_timer_keeps_the_panic_message() {
     run.act_once(|context| context.put(TIMERS, b"t", br#"{"at_ms":1,"command":"trap","payload":"a"}"#));
     run.notes.act = Some(|_| {
         let why = Some("no \"fee\"".to_owned());
-        Err(Misuse::Failed(Cause::Trapped { why }.into()))
+        Err(Misuse::Failed(Cause::Trapped { reason: why }.into()))
     });
     run.run_next();
     assert_eq!(run.failed_timers()[0]["panic"], "no \"fee\"");

@@ -30,7 +30,7 @@ fn applied(run: &mut Run, body: Body) -> Result<Output, Stop> {
 fn put(text: &'static str) -> Body {
     Body::Requests(vec![Request {
         caller: None,
-        claim: None,
+        idempotency_key: None,
         application: "notes".into(),
         command: "put".into(),
         version: 1,
@@ -92,7 +92,7 @@ fn engine_fault_in_verification_stops_node() {
         verify_data: true,
         ..Safeguards::default()
     };
-    let Decision::Planned(change) = run.plan_guarded(2, 2, false, safeguards) else {
+    let Decision::Planned(change) = run.plan_with_safeguards(2, 2, false, safeguards) else {
         panic!("the plan was rejected");
     };
     let scanned = verify_rows(

@@ -71,7 +71,7 @@ fn forcing_reports_overridden_rejections() {
 fn requests_are_readable_without_applying() {
     let request = Request {
         caller: None,
-        claim: None,
+        idempotency_key: None,
         application: "notes".into(),
         command: "put".into(),
         version: 1,

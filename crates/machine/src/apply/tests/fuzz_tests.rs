@@ -10,7 +10,7 @@ use crate::mutations::{cases, mutated};
 fn entries() -> Vec<Vec<u8>> {
     let request = Request {
         caller: None,
-        claim: Some(IdempotencyKey {
+        idempotency_key: Some(IdempotencyKey {
             session: SessionId(3),
             sequence: Sequence(1),
             settled: Sequence(1),
@@ -35,7 +35,13 @@ fn entries() -> Vec<Vec<u8>> {
     };
     let mut bodies = one_of_each();
     bodies.extend([
-        Body::Requests(vec![request.clone(), Request { claim: None, ..request }]),
+        Body::Requests(vec![
+            request.clone(),
+            Request {
+                idempotency_key: None,
+                ..request
+            },
+        ]),
         Body::PlanApplication(plan),
         step(Step::Switch),
         step(Step::Abort),

@@ -169,12 +169,12 @@ fn only_lost_sessions_expire() {
     let lost: Vec<SessionId> = (0..4).map(|_| original.opened()).collect();
     recovered.issue();
     let mut is_expired = |session| {
-        let claim = IdempotencyKey {
+        let idempotency_key = IdempotencyKey {
             session,
             sequence: Sequence(1),
             settled: Sequence(1),
         };
-        recovered.request(Some(claim), "put", "a b").outcome == Outcome::SessionExpired
+        recovered.request(Some(idempotency_key), "put", "a b").outcome == Outcome::SessionExpired
     };
     assert!(!is_expired(survived));
     assert!(lost.into_iter().all(is_expired));

@@ -31,16 +31,16 @@ impl Run {
         }
     }
 
-    pub(super) fn ask_as(&mut self, name: &str, operation: Operation) -> Result<u64, Code> {
+    pub(super) fn request_as(&mut self, name: &str, operation: Operation) -> Result<u64, Code> {
         let caller = Some(Caller::named(name));
         match self.control(Body::Kafka(vec![Request { caller, operation }])) {
-            Decision::Answered(mut answers) => answers.remove(0).map_err(|refusal| refusal.code),
+            Decision::Completed(mut replies) => replies.remove(0).map_err(|refusal| refusal.code),
             other => panic!("{other:?}"),
         }
     }
 
     pub(super) fn operate(&mut self, operation: Operation) -> Result<u64, Code> {
-        self.ask_as("bob", operation)
+        self.request_as("bob", operation)
     }
 
     /// Restarts from the saved state, advances time by `ms`, and runs the cleanup steps that the leader would propose.
@@ -62,7 +62,7 @@ impl Run {
         }
     }
 
-    fn offsets_kept(&self) -> Vec<u64> {
+    fn retained_offsets(&self) -> Vec<u64> {
         let stream = self.machine.catalog().topics["t"].stream(0);
         records(&self.rows, &stream, Offset(0), 1 << 20)
             .unwrap()
@@ -126,7 +126,7 @@ fn producer_retries_deduplicate_and_gaps_fail() {
         gap,
         "the second batch arrived before the first"
     );
-    let firsts = (0..=PRODUCER_BATCHES_KEPT as u32).map(|number| number * 2);
+    let firsts = (0..=PRODUCER_BATCHES_RETAINED as u32).map(|number| number * 2);
     for first in firsts.clone().chain(firsts.skip(1)) {
         assert_eq!(run.operate(batch(id, 0, first)), Ok(first.into()));
         run.clean_after(PRODUCER_IDLE_MS_MAX / 10);
@@ -137,7 +137,7 @@ fn producer_retries_deduplicate_and_gaps_fail() {
     assert_eq!(run.operate(batch(id, 1, 0)), Ok(12));
     assert_eq!(run.operate(batch(id, 0, 12)), Err(Code::INVALID_PRODUCER_EPOCH));
     assert_eq!(
-        run.ask_as("eve", batch(id, 2, 0)),
+        run.request_as("eve", batch(id, 2, 0)),
         Err(Code::INVALID_PRODUCER_ID_MAPPING)
     );
     run.clean_after(PRODUCER_IDLE_MS_MAX);
@@ -160,7 +160,7 @@ fn command_records_run_once_and_emit_replies() {
         Err(Code::INVALID_RECORD)
     );
     assert_eq!(
-        run.ask_as("eve", commands(&["put=a 0"])),
+        run.request_as("eve", commands(&["put=a 0"])),
         Err(Code::TOPIC_AUTHORIZATION_FAILED)
     );
     for _ in 0..2 {
@@ -185,9 +185,12 @@ fn command_records_run_once_and_emit_replies() {
     "#]]
     .assert_eq(&replies);
     run.create("t", 1, &[]);
-    assert_eq!(run.ask_as("eve", batch(1, 0, 0)), Err(Code::TOPIC_AUTHORIZATION_FAILED));
     assert_eq!(
-        run.ask_as("eve", Operation::NewProducer),
+        run.request_as("eve", batch(1, 0, 0)),
+        Err(Code::TOPIC_AUTHORIZATION_FAILED)
+    );
+    assert_eq!(
+        run.request_as("eve", Operation::NewProducer),
         Err(Code::CLUSTER_AUTHORIZATION_FAILED)
     );
 }
@@ -221,7 +224,7 @@ fn compaction_retains_latest_values_and_recent_tombstones() {
         .unwrap();
     run.clean_after(50);
     assert_eq!(run.operate(keyed("t", None, &["c"])), Ok(5));
-    for (ms, kept) in [
+    for (ms, retained) in [
         (0, &[0, 1, 2, 3, 4, 5][..]),
         (50, &[2, 3, 4, 5]),
         (50, &[2, 3, 5]),
@@ -229,11 +232,11 @@ fn compaction_retains_latest_values_and_recent_tombstones() {
         (1 << 40, &[2, 5]),
     ] {
         run.clean_after(ms);
-        assert_eq!(run.offsets_kept(), kept);
+        assert_eq!(run.retained_offsets(), retained);
     }
     run.operate(keyed("t", None, &["d=1"; 2 * PURGE_ROWS_MAX + 1])).unwrap();
     run.clean_after(1 << 20);
-    assert_eq!(run.offsets_kept(), [2, 2006]);
+    assert_eq!(run.retained_offsets(), [2, 2006]);
     run.topic(
         "t",
         TopicStep::Trim {
@@ -242,7 +245,7 @@ fn compaction_retains_latest_values_and_recent_tombstones() {
         },
     );
     run.clean_after(0);
-    assert_eq!(run.offsets_kept(), [2006]);
+    assert_eq!(run.retained_offsets(), [2006]);
     run.topic("t", TopicStep::Delete);
     run.create("t", 1, &[("cleanup.policy", "compact")]);
     run.clean_after(0);
@@ -259,9 +262,9 @@ fn compacted_topic_supports_retention() {
     ]);
     run.operate(keyed("t", None, &["a=1", "b=1", "c=1"])).unwrap();
     run.clean_after(0);
-    assert_eq!(run.offsets_kept(), [1, 2]);
+    assert_eq!(run.retained_offsets(), [1, 2]);
     run.clean_after(100);
-    assert!(run.offsets_kept().is_empty());
+    assert!(run.retained_offsets().is_empty());
 }
 
 #[test]
@@ -286,7 +289,7 @@ fn append_times_are_stored_from_level_3() {
 
 #[test]
 fn compacted_retention_counts_from_the_later_time() {
-    for (level, kept) in [(2, &[][..]), (3, &[1])] {
+    for (level, retained) in [(2, &[][..]), (3, &[1])] {
         let mut run = Run::at(Level(level));
         run.create(
             "t",
@@ -308,9 +311,9 @@ fn compacted_retention_counts_from_the_later_time() {
             },
         };
         run.operate(Operation::Produce { produce }).unwrap();
-        for (ms, kept) in [(900, &[0, 1][..]), (200, kept), (5000, &[])] {
+        for (ms, retained) in [(900, &[0, 1][..]), (200, retained), (5000, &[])] {
             run.clean_after(ms);
-            assert_eq!(run.offsets_kept(), kept, "level {level}, {ms} ms later");
+            assert_eq!(run.retained_offsets(), retained, "level {level}, {ms} ms later");
         }
     }
 }

@@ -31,7 +31,7 @@ impl Run {
             join("b", Some("box"), &["sticky", "range"]),
             GroupStep::Settle { generation: 0 },
             GroupStep::Assign {
-                by: who("a", 1),
+                by: identity("a", 1),
                 assignments,
             },
         ] {
@@ -56,7 +56,7 @@ fn join(id: &str, instance: Option<&str>, protocols: &[&str]) -> GroupStep {
     }
 }
 
-fn who(id: &str, generation: u32) -> Identity {
+fn identity(id: &str, generation: u32) -> Identity {
     Identity {
         id: id.into(),
         instance: (id == "b").then(|| "box".into()),
@@ -87,15 +87,15 @@ fn rebalance_waits_for_members_and_fences_generation() {
     );
     assert_eq!(run.group(), "Stable 1 a:0 b:1");
     assert_eq!(run.in_group(join("c", None, &["range"])), Ok(2));
-    run.in_group(commit(Some(who("a", 1)), "t", 1)).unwrap();
+    run.in_group(commit(Some(identity("a", 1)), "t", 1)).unwrap();
     run.in_group(GroupStep::Settle { generation: 0 }).unwrap();
     assert_eq!(run.group(), "Joining 1 a:0 b:1 c:");
     run.in_group(GroupStep::Settle { generation: 1 }).unwrap();
     assert_eq!(run.group(), "Assigning 2 b: c:");
     for (by, code) in [
-        (Some(who("a", 1)), Code::UNKNOWN_MEMBER_ID),
-        (Some(who("b", 1)), Code::ILLEGAL_GENERATION),
-        (Some(who("c", 2)), Code::REBALANCE_IN_PROGRESS),
+        (Some(identity("a", 1)), Code::UNKNOWN_MEMBER_ID),
+        (Some(identity("b", 1)), Code::ILLEGAL_GENERATION),
+        (Some(identity("c", 2)), Code::REBALANCE_IN_PROGRESS),
         (None, Code::UNKNOWN_MEMBER_ID),
     ] {
         assert_eq!(run.in_group(commit(by, "t", 1)), Err(code));
@@ -114,7 +114,7 @@ fn static_member_rejoins_without_rebalance() {
     assert_eq!(run.in_group(join("b2", Some("box"), &["range"])), Ok(1));
     assert_eq!(run.group(), "Stable 1 a:0 b2:1");
     assert_eq!(
-        run.in_group(commit(Some(who("b", 1)), "t", 1)),
+        run.in_group(commit(Some(identity("b", 1)), "t", 1)),
         Err(Code::FENCED_INSTANCE_ID)
     );
 }
@@ -125,7 +125,7 @@ fn group_offsets_expire_but_earlier_consumers_remain() {
     run.create("t", 2, &[]);
     let step = commit(None, "t", 2);
     assert_eq!(
-        run.ask_as(
+        run.request_as(
             "eve",
             Operation::Group {
                 group: "g".into(),

@@ -123,13 +123,13 @@ fn revert_restores_dropped_table() {
     run.finalize_tables(1, &[("totals", 1)]);
     run.write_total();
     let change = run.brought_in(2, &[("others", 1)]);
-    let kept = |run: &Run| -> Vec<String> {
-        let kept = run.machine.catalog().kept_tables("notes");
-        kept.map(|(name, _)| name.to_owned()).collect()
+    let retained = |run: &Run| -> Vec<String> {
+        let retained = run.machine.catalog().retained_tables("notes");
+        retained.map(|(name, _)| name.to_owned()).collect()
     };
-    assert_eq!(kept(&run), ["totals"]);
+    assert_eq!(retained(&run), ["totals"]);
     assert_eq!(run.step(change, Step::Revert), "done");
-    assert_eq!(kept(&run), ["others"]);
+    assert_eq!(retained(&run), ["others"]);
     assert_eq!(run.total(), Some(&b"7"[..]));
 }
 
@@ -195,9 +195,9 @@ fn large_table_is_purged_in_batches() {
     }
     run.finalize_tables(2, &[]);
     run.purge_totals();
-    assert!(run.machine.catalog().kept_table("notes", "totals").is_some());
+    assert!(run.machine.catalog().retained_table("notes", "totals").is_some());
     run.purge_totals();
-    assert_eq!(run.machine.catalog().kept_table("notes", "totals"), None);
+    assert_eq!(run.machine.catalog().retained_table("notes", "totals"), None);
     assert!(!run.rows.rows.keys().any(|(table, _)| *table == id));
 }
 
@@ -250,13 +250,18 @@ fn level_raise_recovers_all_same_named_tables() {
     run.raise_level();
     let found = format!("totals-{first}");
     let last = run.machine.catalog().applications["notes"].tables["totals"];
-    let kept: Vec<TableId> = run.machine.catalog().kept_tables("notes").map(|(_, id)| id).collect();
-    assert_eq!(kept.len(), 2, "{kept:?}, active version {last}");
-    assert_eq!(run.machine.catalog().kept_table("notes", &found), Some(first));
+    let retained: Vec<TableId> = run
+        .machine
+        .catalog()
+        .retained_tables("notes")
+        .map(|(_, id)| id)
+        .collect();
+    assert_eq!(retained.len(), 2, "{retained:?}, active version {last}");
+    assert_eq!(run.machine.catalog().retained_table("notes", &found), Some(first));
     assert_eq!(run.plan_blind(9, &found, 1), Some("shape_not_converted"));
     run.finalize_tables(9, &[(&found, 2)]);
     assert_eq!(run.machine.catalog().applications["notes"].tables[&found], first);
-    assert!(run.machine.catalog().kept_table("notes", &found).is_none());
+    assert!(run.machine.catalog().retained_table("notes", &found).is_none());
     // Shapes written under the new name count like those written under the old name.
     run.finalize_tables(10, &[(&found, 3)]);
     assert_eq!(run.plan_blind(11, &found, 2), Some("shape_not_converted"));
@@ -281,7 +286,7 @@ fn application_purge_deletes_retained_tables() {
     run.finalize_tables(2, &[]);
     run.remove("notes", "");
     run.purge();
-    assert!(run.machine.catalog().kept_tables.is_empty());
+    assert!(run.machine.catalog().retained_tables.is_empty());
     assert!(!run.rows.rows.keys().any(|(table, _)| *table >= TableId(16)));
 }
 

@@ -3,7 +3,7 @@
 use super::*;
 
 impl Run {
-    fn knows(&mut self, nonce: u64, name: &str, level: u16) {
+    fn register_with_level(&mut self, nonce: u64, name: &str, level: u16) {
         self.control(Body::RegisterNode(RegisterNode {
             level_max: Level(level),
             ..register(nonce, name)
@@ -26,7 +26,7 @@ impl Run {
 
 /// Raises the level until the cluster has `feature`.
 pub(super) fn enable(run: &mut Run, feature: Feature) {
-    run.knows(11, "a", feature.level().0);
+    run.register_with_level(11, "a", feature.level().0);
     while !run.machine.catalog().has(feature) {
         let next = Level(run.machine.catalog().cluster.level.0 + 1);
         assert_eq!(run.raise(Body::RaiseLevel(next)), Ok(()));
@@ -36,12 +36,12 @@ pub(super) fn enable(run: &mut Run, feature: Feature) {
 #[test]
 fn level_raise_requires_all_members() {
     let mut run = Run::at(Level(1));
-    run.knows(12, "b", 1);
+    run.register_with_level(12, "b", 1);
     assert_eq!(run.blockers([]), None, "no member supports a higher level");
-    run.knows(11, "a", 2);
+    run.register_with_level(11, "a", 2);
     assert_eq!(run.blockers([]), Some(vec![Some(NodeId(2))]));
     assert_eq!(run.raise(Body::RaiseLevel(Level(2))), Err("level_unknown_to_member"));
-    run.knows(12, "b", 2);
+    run.register_with_level(12, "b", 2);
     assert_eq!(run.blockers([]), Some(vec![]));
     assert_eq!(run.raise(Body::RaiseLevel(Level(1))), Err("level_out_of_order"));
     assert_eq!(run.raise(Body::RaiseLevel(Level(2))), Ok(()));
@@ -59,7 +59,7 @@ fn level_raise_requires_all_members() {
 fn held_level_is_reported_as_unsupported() {
     let mut run = Run::at(Level(1));
     for (nonce, name) in [(11, "a"), (12, "b")] {
-        run.knows(nonce, name, 2);
+        run.register_with_level(nonce, name, 2);
     }
     let holding = run.machine.catalog().hold_level();
     assert_eq!(holding.len(), 2);
@@ -75,8 +75,8 @@ fn held_level_is_reported_as_unsupported() {
     assert_eq!(run.machine.catalog().cluster.nodes[&NodeId(2)].holds(), Some(Level(2)));
     // One member is downgraded to the first release, whose registration clears its hold. The other member still holds
     // the level.
-    run.knows(12, "b", 1);
-    run.knows(12, "b", 2);
+    run.register_with_level(12, "b", 1);
+    run.register_with_level(12, "b", 2);
     assert_eq!(run.blockers([]), Some(vec![Some(NodeId(1))]));
     for release in run.machine.catalog().release_level() {
         run.control(Body::RegisterNode(release));
@@ -93,7 +93,7 @@ fn held_level_is_reported_as_unsupported() {
 fn level_raise_can_exclude_a_minority() {
     let mut run = Run::at(Level(1));
     for (nonce, name, level) in [(11, "a", 2), (12, "b", 2), (13, "c", 1)] {
-        run.knows(nonce, name, level);
+        run.register_with_level(nonce, name, level);
     }
     let index = run.machine.applied().next();
     run.machine
@@ -119,7 +119,7 @@ fn level_raise_can_exclude_a_minority() {
 
 #[test]
 fn digest_ignores_failure_messages_from_level_2() {
-    for (level, alike) in [(Level(1), false), (Level(2), true)] {
+    for (level, equal) in [(Level(1), false), (Level(2), true)] {
         let digests = [
             |_: &mut dyn Context| {
                 Err(Misuse::Failed(Failure::new(
@@ -141,7 +141,7 @@ fn digest_ignores_failure_messages_from_level_2() {
             assert_eq!(run.outcome("put", "a one"), "failed application_misuse");
             run.machine.digest()
         });
-        assert_eq!(digests[0] == digests[1], alike, "at level {level}");
+        assert_eq!(digests[0] == digests[1], equal, "at level {level}");
     }
 }
 

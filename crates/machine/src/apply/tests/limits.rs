@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::limits::{
-    ADDRESS_BYTES_MAX, APPLICATIONS_MAX, CHANGES_KEPT_MAX, DOCUMENT_BYTES_MAX, EFFECTS_BYTES_MAX, EVENT_BYTES_MAX,
+    ADDRESS_BYTES_MAX, APPLICATIONS_MAX, CHANGES_RETAINED_MAX, DOCUMENT_BYTES_MAX, EFFECTS_BYTES_MAX, EVENT_BYTES_MAX,
     KEY_BYTES_MAX, MANIFEST_ITEMS_MAX, NODES_MAX, SCAN_BYTES_MAX, SCAN_ROWS_MAX,
 };
 
@@ -59,7 +59,7 @@ fn installed() -> Run {
 #[test]
 fn keys_documents_and_events_are_bounded() {
     let mut run = installed();
-    let acts: [(Act, Act); 3] = [
+    let actions: [(Act, Act); 3] = [
         (
             |context| context.put("notes", &[b'k'; KEY_BYTES_MAX], b""),
             |context| context.put("notes", &[b'k'; KEY_BYTES_MAX + 1], b""),
@@ -73,7 +73,7 @@ fn keys_documents_and_events_are_bounded() {
             |context| context.emit("notes.log", Some(b"kk"), &vec![0; EVENT_BYTES_MAX - 1]),
         ),
     ];
-    for (at, past) in acts {
+    for (at, past) in actions {
         assert_eq!(run.acts(at), "applied ");
         let (rows, events) = (run.rows.rows.clone(), run.rows.events.len());
         assert_eq!(run.acts(past), "failed effects_too_large");
@@ -154,7 +154,7 @@ fn oversized_key_never_reaches_store() {
     });
     let request = Request {
         caller: None,
-        claim: None,
+        idempotency_key: None,
         application: "notes".into(),
         command: "put".into(),
         version: 1,
@@ -366,14 +366,14 @@ fn oldest_finished_changes_are_evicted() {
     let mut run = Run::new();
     let first = run.planned(1, 1, &[]);
     assert_eq!(run.step(first, Step::Abort), "done");
-    for nth in 1..CHANGES_KEPT_MAX {
+    for nth in 1..CHANGES_RETAINED_MAX {
         let change = run.planned(1, 1, &[]);
         assert_eq!(run.step(change, Step::Abort), "done", "{nth}");
     }
-    assert_eq!(run.machine.catalog().changes.len(), CHANGES_KEPT_MAX);
+    assert_eq!(run.machine.catalog().changes.len(), CHANGES_RETAINED_MAX);
     assert!(run.machine.catalog().changes.contains_key(&first));
     let running = run.planned(1, 1, &[]);
-    assert_eq!(run.machine.catalog().changes.len(), CHANGES_KEPT_MAX);
+    assert_eq!(run.machine.catalog().changes.len(), CHANGES_RETAINED_MAX);
     assert!(!run.machine.catalog().changes.contains_key(&first));
     assert!(run.machine.catalog().changes.contains_key(&running));
 }

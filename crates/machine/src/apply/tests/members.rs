@@ -109,23 +109,23 @@ fn demoted_voter_stays_and_dropped_learner_leaves() {
     let beside = |demoted: &[u64], dropped: &[u64], way| MembershipOptions {
         demoted: demoted.iter().copied().map(NodeId).collect(),
         dropped: dropped.iter().copied().map(NodeId).collect(),
-        way,
+        direction: way,
         ..MembershipOptions::default()
     };
     let plan = |run: &mut Run, voters: &[u64], beside: MembershipOptions| {
         let plan = PlanMembers {
             before: run.machine.catalog().voters.clone(),
             voters: voters.iter().copied().map(NodeId).collect(),
-            beside,
+            options: beside,
             ..PlanMembers::default()
         };
         run.control(Body::PlanMembers(plan))
     };
     for (voters, refused) in [
-        (&[1, 2][..], beside(&[1], &[], Way::Joint)),
-        (&[1, 2, 3], beside(&[], &[2], Way::Joint)),
-        (&[1, 2, 3], beside(&[], &[9], Way::Joint)),
-        (&[1, 4], beside(&[], &[], Way::OneStep)),
+        (&[1, 2][..], beside(&[1], &[], PlanDirection::Joint)),
+        (&[1, 2, 3], beside(&[], &[2], PlanDirection::Joint)),
+        (&[1, 2, 3], beside(&[], &[9], PlanDirection::Joint)),
+        (&[1, 4], beside(&[], &[], PlanDirection::OneStep)),
     ] {
         let decision = plan(&mut run, voters, refused);
         assert!(
@@ -139,7 +139,7 @@ fn demoted_voter_stays_and_dropped_learner_leaves() {
             "{decision:?}"
         );
     }
-    let Decision::Planned(change) = plan(&mut run, &[1, 2], beside(&[3], &[4], Way::Joint)) else {
+    let Decision::Planned(change) = plan(&mut run, &[1, 2], beside(&[3], &[4], PlanDirection::Joint)) else {
         panic!("the plan should be accepted");
     };
     run.step(change, Step::Switch);
@@ -160,7 +160,7 @@ fn demoted_voter_stays_and_dropped_learner_leaves() {
     assert_eq!(Catalog::from_bytes(&catalog.to_bytes()).as_ref(), Ok(&*catalog));
     // A registered node that never joined the Raft group can also be dropped.
     run.joins(15, "e");
-    let Decision::Planned(change) = plan(&mut run, &[1, 2], beside(&[], &[5], Way::Joint)) else {
+    let Decision::Planned(change) = plan(&mut run, &[1, 2], beside(&[], &[5], PlanDirection::Joint)) else {
         panic!("the plan should be accepted");
     };
     run.step(change, Step::Switch);
@@ -172,36 +172,42 @@ fn member_attributes_last_until_removal() {
     let mut run = Run::of_four();
     let note = |run: &mut Run, node, what| {
         let node = NodeId(node);
-        run.control(Body::NoteMember(NoteMember { node, what }))
+        run.control(Body::NoteMember(UpdateMember { node, update: what }))
     };
     let is_refused = |decision| matches!(decision, Decision::Refused { .. });
-    assert!(is_refused(note(&mut run, 9, MemberNote::Lead)), "node 9 does not exist");
-    assert!(is_refused(note(&mut run, 4, MemberNote::Lead)), "node 4 is not a voter");
     assert!(
-        is_refused(note(&mut run, 1, MemberNote::Learner { stays: true })),
+        is_refused(note(&mut run, 9, MemberUpdate::Lead)),
+        "node 9 does not exist"
+    );
+    assert!(
+        is_refused(note(&mut run, 4, MemberUpdate::Lead)),
+        "node 4 is not a voter"
+    );
+    assert!(
+        is_refused(note(&mut run, 1, MemberUpdate::Learner { stays: true })),
         "node 1 is a voter"
     );
-    let zone = |bytes| MemberNote::Zone {
+    let zone = |bytes| MemberUpdate::Zone {
         name: "z".repeat(bytes),
     };
     assert!(is_refused(note(&mut run, 1, zone(crate::limits::ZONE_BYTES_MAX + 1))));
     assert!(!is_refused(note(&mut run, 3, zone(crate::limits::ZONE_BYTES_MAX))));
-    assert!(!is_refused(note(&mut run, 3, MemberNote::Drained { is: true })));
+    assert!(!is_refused(note(&mut run, 3, MemberUpdate::Drained { is: true })));
     assert!(run.machine.catalog().is_drained(NodeId(3)));
-    note(&mut run, 2, MemberNote::Lead);
+    note(&mut run, 2, MemberUpdate::Lead);
     assert_eq!(
         run.machine
             .catalog()
             .cluster
             .members
-            .asked_to_lead
+            .leadership_request
             .map(|(_, node)| node),
         Some(NodeId(2))
     );
     let change = run.plan_members([1, 2, 4]).expect("planned");
     run.step(change, Step::Switch);
     run.voters([1, 2, 4], []);
-    assert!(run.machine.catalog().cluster.members.notes.is_empty());
+    assert!(run.machine.catalog().cluster.members.attributes.is_empty());
 }
 
 #[test]
@@ -220,9 +226,9 @@ fn recovery_removes_dead_members_and_starts_epoch() {
     assert_eq!((catalog.epoch(), catalog.changes[&change].stage), (2, Stage::Aborted));
     assert!(catalog.was_removed(NodeId(2)) && !catalog.was_removed(NodeId(4)));
     assert!(
-        catalog.why_removed(NodeId(2)).contains("epoch 2"),
+        catalog.removal_reason(NodeId(2)).contains("epoch 2"),
         "{}",
-        catalog.why_removed(NodeId(2))
+        catalog.removal_reason(NodeId(2))
     );
     assert_eq!(Catalog::from_bytes(&catalog.to_bytes()).as_ref(), Ok(&*catalog));
 }
@@ -238,8 +244,8 @@ fn voter_can_be_added_before_it_exists() {
         let plan = PlanMembers {
             before: run.machine.catalog().voters.clone(),
             voters: [1, 2, 3].map(NodeId).into(),
-            beside: MembershipOptions {
-                way,
+            options: MembershipOptions {
+                direction: way,
                 expected: vec![newcomer],
                 ..MembershipOptions::default()
             },
@@ -249,10 +255,10 @@ fn voter_can_be_added_before_it_exists() {
         run.control(Body::PlanMembers(plan))
     };
     for (name, way) in [
-        ("e", Way::Joint),
-        ("c", Way::BeforeData),
-        ("", Way::BeforeData),
-        (UNNAMED, Way::BeforeData),
+        ("e", PlanDirection::Joint),
+        ("c", PlanDirection::BeforeData),
+        ("", PlanDirection::BeforeData),
+        (UNNAMED, PlanDirection::BeforeData),
     ] {
         let refused = plan(&mut run, name, way);
         assert!(
@@ -271,13 +277,13 @@ fn voter_can_be_added_before_it_exists() {
         NodeId(5),
         "no node was registered"
     );
-    let Decision::Planned(change) = plan(&mut run, "e", Way::BeforeData) else {
+    let Decision::Planned(change) = plan(&mut run, "e", PlanDirection::BeforeData) else {
         panic!("the plan was rejected")
     };
     assert_eq!(run.machine.catalog().cluster.nodes[&NodeId(5)].name, "e");
     run.step(change, Step::Abort);
     assert!(run.machine.catalog().was_removed(NodeId(5)), "the plan was aborted");
-    let Decision::Planned(change) = plan(&mut run, "e", Way::BeforeData) else {
+    let Decision::Planned(change) = plan(&mut run, "e", PlanDirection::BeforeData) else {
         panic!("the plan was rejected")
     };
     run.step(change, Step::Switch);
@@ -309,7 +315,7 @@ fn unnamed_node_replaces_no_member() {
     let founder = run.machine.catalog().cluster.nodes[&NodeId(1)].name.clone();
     assert_eq!(founder, UNNAMED);
     assert_eq!(run.machine.catalog().namesake(NodeId(5)), None);
-    let (node, what) = (NodeId(5), MemberNote::Named);
-    run.control(Body::NoteMember(NoteMember { node, what }));
+    let (node, what) = (NodeId(5), MemberUpdate::Named);
+    run.control(Body::NoteMember(UpdateMember { node, update: what }));
     assert_eq!(run.machine.catalog().namesake(NodeId(5)), Some(NodeId(1)));
 }

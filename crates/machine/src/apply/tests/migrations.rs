@@ -130,7 +130,7 @@ fn failed_row_blocks_import_until_skipped() {
     assert_eq!(run.take(change, ("", "r1"), &rows, Some(7)), "");
     let (stage, one) = run.arrived(change);
     assert_eq!((stage, one.read, one.reached), (Stage::Preparing, 1, None));
-    assert!(one.stuck.is_some_and(|row| !row.why.is_empty()));
+    assert!(one.stuck.is_some_and(|row| !row.reason.is_empty()));
     assert_eq!(run.take(change, ("a", "r1"), &rows[1..], Some(7)), "no_filling");
     let control = ControlMigration {
         change,

@@ -293,7 +293,7 @@ impl Run {
             Ok(Body::LetGo(request)) if self.machine.catalog().is_retired("notes", request.version) => {
                 self.notes.gone.insert(request.version);
             }
-            Ok(Body::PlanApplication(plan) | Body::PlanGuarded(PlanGuarded { plan, .. })) => {
+            Ok(Body::PlanApplication(plan) | Body::PlanGuarded(PlanWithSafeguards { plan, .. })) => {
                 self.notes.gone.remove(&plan.manifest.version);
             }
             _ => {}
@@ -307,14 +307,14 @@ impl Run {
         }
     }
 
-    fn request(&mut self, claim: Option<IdempotencyKey>, command: &str, text: &str) -> Reply {
-        self.request_in(1, claim, command, text)
+    fn request(&mut self, idempotency_key: Option<IdempotencyKey>, command: &str, text: &str) -> Reply {
+        self.request_in(1, idempotency_key, command, text)
     }
 
     fn request_in(&mut self, version: u16, claim: Option<IdempotencyKey>, command: &str, text: &str) -> Reply {
         let request = Request {
             caller: None,
-            claim,
+            idempotency_key: claim,
             application: "notes".into(),
             command: command.into(),
             version,
@@ -477,28 +477,28 @@ fn panic_message_is_returned_from_level_2() {
 
 #[test]
 fn reused_sequence_is_rejected_from_level_2() {
-    for (level, answered) in [(Level(1), "applied"), (Level(2), "sequence_reused")] {
+    for (level, responded) in [(Level(1), "applied"), (Level(2), "sequence_reused")] {
         let mut run = Run::at(level);
         run.switched(1, 1, &[]);
         let Decision::SessionOpened { session, .. } = run.control(Body::OpenSession) else {
             panic!("no session")
         };
-        let claim = Some(IdempotencyKey {
+        let idempotency_key = Some(IdempotencyKey {
             session,
             sequence: Sequence(1),
             settled: Sequence(1),
         });
-        let first = run.request(claim, "put", "a one");
+        let first = run.request(idempotency_key, "put", "a one");
         let rows = run.rows.rows.clone();
-        let other = match run.request(claim, "put", "b two").outcome {
+        let other = match run.request(idempotency_key, "put", "b two").outcome {
             Outcome::Applied(_) => "applied",
             Outcome::Failed(failure) => failure.code().name(),
             other => panic!("{other:?}"),
         };
-        assert_eq!(other, answered);
+        assert_eq!(other, responded);
         assert_eq!(run.rows.rows, rows);
         assert_eq!(
-            run.request(claim, "put", "a one"),
+            run.request(idempotency_key, "put", "a one"),
             first,
             "a retry of the first command"
         );
@@ -512,17 +512,17 @@ fn retry_returns_original_reply_without_effects() {
     let Decision::SessionOpened { session, .. } = run.control(Body::OpenSession) else {
         panic!("no session")
     };
-    let claim = |sequence| {
+    let idempotency_key = |sequence| {
         Some(IdempotencyKey {
             session,
             sequence: Sequence(sequence),
             settled: Sequence(1),
         })
     };
-    let first = run.request(claim(1), "put", "a one");
-    run.request(claim(2), "put", "a two");
+    let first = run.request(idempotency_key(1), "put", "a one");
+    run.request(idempotency_key(2), "put", "a two");
     let rows = run.rows.rows.clone();
-    assert_eq!(run.request(claim(1), "put", "a one"), first);
+    assert_eq!(run.request(idempotency_key(1), "put", "a one"), first);
     assert_eq!(run.rows.rows, rows);
     let stranger = IdempotencyKey {
         session: SessionId(9999),
@@ -679,7 +679,7 @@ fn missing_code_parks_until_available() {
     run.notes.missing = Some("notes");
     let request = Request {
         caller: None,
-        claim: None,
+        idempotency_key: None,
         application: "notes".into(),
         command: "put".into(),
         version: 1,
@@ -702,18 +702,18 @@ fn save_and_load_preserve_digest() {
     let Decision::SessionOpened { session, .. } = run.control(Body::OpenSession) else {
         panic!("no session")
     };
-    let claim = IdempotencyKey {
+    let idempotency_key = IdempotencyKey {
         session,
         sequence: Sequence(1),
         settled: Sequence(1),
     };
-    let first = run.request(Some(claim), "put", "a one");
+    let first = run.request(Some(idempotency_key), "put", "a one");
     run.machine.save(&mut run.rows);
     let loaded = Machine::load(&run.rows).expect("the saved state should load");
     assert_eq!(loaded.digest(), run.machine.digest());
     assert_eq!(loaded.catalog(), run.machine.catalog());
     run.machine = loaded;
-    assert_eq!(run.request(Some(claim), "put", "a one"), first);
+    assert_eq!(run.request(Some(idempotency_key), "put", "a one"), first);
 }
 
 #[test]

@@ -11,12 +11,12 @@ fn plan_of(manifest: Manifest, finalize: bool) -> PlanApplication {
     }
 }
 
-fn ahead(run: &Run, plan: &PlanApplication, safeguards: Safeguards) -> Preview {
+fn preview_of(run: &Run, plan: &PlanApplication, safeguards: Safeguards) -> Preview {
     preview(run.machine.catalog(), plan, &safeguards)
 }
 
 /// Returns the name and verdict of every check that was not met.
-fn remarks(preview: &Preview) -> Vec<(&'static str, Verdict)> {
+fn findings(preview: &Preview) -> Vec<(&'static str, Verdict)> {
     let unmet = preview.checks.iter().filter(|check| check.verdict != Verdict::Met);
     unmet.map(|check| (check.name, check.verdict)).collect()
 }
@@ -74,14 +74,15 @@ fn plan_rejection_matches_first_failed_check() {
         (finalized, ON_TRAP, &["safeguards"]),
         (good.clone(), impatient, &["safeguards"]),
     ] {
-        let preview = ahead(&run, &plan, safeguards.clone());
-        let of: Vec<&str> = remarks(&preview)
+        let preview = preview_of(&run, &plan, safeguards.clone());
+        let of: Vec<&str> = findings(&preview)
             .into_iter()
             .filter(|(_, verdict)| *verdict == Verdict::Refused)
             .map(|(name, _)| name)
             .collect();
         assert_eq!(of, refused);
-        let Decision::Refused { reason, code } = run.control(Body::PlanGuarded(PlanGuarded { plan, safeguards }))
+        let Decision::Refused { reason, code } =
+            run.control(Body::PlanGuarded(PlanWithSafeguards { plan, safeguards }))
         else {
             panic!("the plan was accepted, but the dry run predicted {refused:?}");
         };
@@ -91,15 +92,15 @@ fn plan_rejection_matches_first_failed_check() {
             Some((&reason, Some(code)))
         );
     }
-    let preview = ahead(&run, &good, ON_TRAP);
-    assert_eq!(remarks(&preview), []);
-    let planned = run.control(Body::PlanGuarded(PlanGuarded {
+    let preview = preview_of(&run, &good, ON_TRAP);
+    assert_eq!(findings(&preview), []);
+    let planned = run.control(Body::PlanGuarded(PlanWithSafeguards {
         plan: good.clone(),
         safeguards: ON_TRAP,
     }));
     assert!(matches!(planned, Decision::Planned(_)));
     assert_eq!(
-        remarks(&ahead(&run, &good, ON_TRAP)),
+        findings(&preview_of(&run, &good, ON_TRAP)),
         [("no_other_change", Verdict::Refused)]
     );
 }
@@ -116,8 +117,8 @@ fn missing_module_is_pending() {
         code,
         ..plan_of(Run::manifest(2, 1, &[]), false)
     };
-    let preview = ahead(&run, &plan, ON_TRAP);
-    assert_eq!(remarks(&preview), [("module", Verdict::Pending)]);
+    let preview = preview_of(&run, &plan, ON_TRAP);
+    assert_eq!(findings(&preview), [("module", Verdict::Pending)]);
 }
 
 #[test]
@@ -135,9 +136,9 @@ fn preview_warns_of_removals_and_finalization() {
     bare.queries = vec!["some".into(), "more".into()];
     bare.streams.clear();
     bare.tables.clear();
-    let preview = ahead(&run, &plan_of(bare, true), Safeguards::default());
+    let preview = preview_of(&run, &plan_of(bare, true), Safeguards::default());
     let warned = ["queries", "streams", "way_back", "tables"].map(|name| (name, Verdict::Warning));
-    assert_eq!(remarks(&preview), warned);
+    assert_eq!(findings(&preview), warned);
     let queries = preview.checks.iter().find(|check| check.name == "queries");
     assert!(
         queries.is_some_and(|check| check.what.contains("removes all,")),
@@ -149,13 +150,13 @@ fn preview_warns_of_removals_and_finalization() {
 fn preview_lists_steps_and_revert_conditions() {
     let mut run = Run::new();
     let names = |preview: &Preview| -> Vec<&'static str> { preview.steps.iter().map(|step| step.name).collect() };
-    let install = ahead(&run, &plan_of(Run::manifest(1, 1, &[]), false), Safeguards::default());
+    let install = preview_of(&run, &plan_of(Run::manifest(1, 1, &[]), false), Safeguards::default());
     assert_eq!(
         (install.from, names(&install)),
         (None, vec!["plan", "prepare", "switch"])
     );
     run.switched(1, 1, &[]);
-    let guarded = Safeguards {
+    let safeguard_state = Safeguards {
         confirm_within_ms: Some(600_000),
         revert_on_trap: true,
         refusals_max: None,
@@ -166,7 +167,7 @@ fn preview_lists_steps_and_revert_conditions() {
         thorough: false,
     };
     let reshaping = plan_of(Run::manifest(2, 2, &[1]), false);
-    let upgrade = ahead(&run, &reshaping, guarded);
+    let upgrade = preview_of(&run, &reshaping, safeguard_state);
     assert_eq!(upgrade.from, Some(Version(1)));
     assert_eq!(names(&upgrade), ["plan", "prepare", "switch", "keep", "finalize"]);
     assert!(
@@ -187,13 +188,13 @@ fn preview_lists_steps_and_revert_conditions() {
         verify_data: true,
         ..ON_TRAP
     };
-    let tried = ahead(&run, &plan_of(Run::manifest(2, 1, &[]), false), tried);
+    let tried = preview_of(&run, &plan_of(Run::manifest(2, 1, &[]), false), tried);
     assert_eq!(names(&tried)[2..4], ["verify", "rehearse"]);
     for step in &tried.steps[2..4] {
         // There are two nodes.
         assert!(step.what.contains("on the follower"), "{}", step.what);
     }
-    let final_at_once = ahead(&run, &plan_of(Run::manifest(2, 1, &[]), true), Safeguards::default());
+    let final_at_once = preview_of(&run, &plan_of(Run::manifest(2, 1, &[]), true), Safeguards::default());
     assert_eq!(names(&final_at_once), ["plan", "prepare", "switch"]);
 }
 
@@ -208,19 +209,19 @@ fn breaking_change_requires_recorded_reason() {
         allow_breaking: Some("w".repeat(bytes)),
         ..Safeguards::default()
     };
-    let harmless = ahead(&run, &plan_of(Run::manifest(2, 1, &[]), false), because(3));
+    let harmless = preview_of(&run, &plan_of(Run::manifest(2, 1, &[]), false), because(3));
     let message = harmless.checks.iter().find(|check| check.name == "breaking");
     assert!(message.is_some_and(|check| check.verdict == Verdict::Met && check.what.contains("not needed")));
-    let refused = remarks(&ahead(&run, &plan, Safeguards::default()));
+    let refused = findings(&preview_of(&run, &plan, Safeguards::default()));
     assert!(refused.contains(&("commands", Verdict::Refused)), "{refused:?}");
     for bytes in [0, crate::limits::REASON_BYTES_MAX + 1] {
-        let refused = remarks(&ahead(&run, &plan, because(bytes)));
+        let refused = findings(&preview_of(&run, &plan, because(bytes)));
         assert!(refused.contains(&("safeguards", Verdict::Refused)), "{refused:?}");
     }
-    let allowed = ahead(&run, &plan, because(crate::limits::REASON_BYTES_MAX));
-    let names: Vec<&str> = remarks(&allowed).into_iter().map(|(name, _)| name).collect();
+    let allowed = preview_of(&run, &plan, because(crate::limits::REASON_BYTES_MAX));
+    let names: Vec<&str> = findings(&allowed).into_iter().map(|(name, _)| name).collect();
     assert_eq!(names, ["breaking", "way_back"]);
-    let planned = run.control(Body::PlanGuarded(PlanGuarded {
+    let planned = run.control(Body::PlanGuarded(PlanWithSafeguards {
         plan,
         safeguards: because(3),
     }));

@@ -135,7 +135,7 @@ impl RehearsalRun {
     fn command(&mut self, command: &str, text: &str) -> Outcome {
         let request = Request {
             caller: None,
-            claim: None,
+            idempotency_key: None,
             application: "notes".into(),
             command: command.into(),
             version: 1,
@@ -169,7 +169,7 @@ impl RehearsalRun {
         report
             .blockers
             .first()
-            .map_or_else(|| format!("{:?}", report.due), |blocker| blocker.what.to_string())
+            .map_or_else(|| format!("{:?}", report.due), |blocker| blocker.kind.to_string())
     }
 }
 
@@ -185,7 +185,7 @@ fn plan_rehearsed(run: &mut Run, rehearse: RehearsalPlan) -> Decision {
         rehearse: Some(rehearse),
         ..Safeguards::default()
     };
-    run.plan_guarded(2, 2, false, safeguards)
+    run.plan_with_safeguards(2, 2, false, safeguards)
 }
 
 fn found(commands: u64, differed: u64, digest: u128) -> Findings {
@@ -296,7 +296,7 @@ fn unreadable_round_trip_is_reported() {
         rehearse: Some(plan()),
         ..Safeguards::default()
     };
-    let Decision::Planned(change) = fixture.run.plan_guarded(4, 2, false, safeguards) else {
+    let Decision::Planned(change) = fixture.run.plan_with_safeguards(4, 2, false, safeguards) else {
         panic!("the plan was rejected");
     };
     fixture.run.ready(1, change);
@@ -332,7 +332,10 @@ fn new_tables_start_empty_and_are_not_compared() {
         rehearse: Some(super::rehearsal::plan()),
         ..Safeguards::default()
     };
-    let Decision::Planned(change) = fixture.run.control(Body::PlanGuarded(PlanGuarded { plan, safeguards })) else {
+    let Decision::Planned(change) = fixture
+        .run
+        .control(Body::PlanGuarded(PlanWithSafeguards { plan, safeguards }))
+    else {
         panic!("the plan was rejected");
     };
     fixture.run.ready(1, change);
@@ -531,9 +534,9 @@ fn invalid_rehearsal_plans_and_findings_are_rejected() {
     let window = fixture.open(change, Index(0)).unwrap();
     let sample = |bytes: usize| Sample {
         index: Index(1),
-        place: 0,
+        position: 0,
         command: "put".into(),
-        what: "x".repeat(bytes),
+        description: "x".repeat(bytes),
     };
     let with = |samples| Findings {
         samples,
@@ -604,7 +607,7 @@ fn rehearsed_timer_payloads_are_upcast() {
         code: Code::Native,
         finalize: false,
     };
-    let Decision::Planned(change) = run.control(Body::PlanGuarded(PlanGuarded { plan, safeguards })) else {
+    let Decision::Planned(change) = run.control(Body::PlanGuarded(PlanWithSafeguards { plan, safeguards })) else {
         panic!("the plan was rejected");
     };
     run.ready(1, change);

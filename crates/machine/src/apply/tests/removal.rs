@@ -47,12 +47,12 @@ fn removed_application_retains_data_for_reinstall() {
     };
     let (mut applications, mut converter) = (Notes::default(), Notes::default());
     let read = run.machine.read(&read, &run.rows, &mut applications, &mut converter);
-    let why = read.unwrap_err();
-    assert!(matches!(why, ReadError::ApplicationRemoved { .. }), "{why:?}");
-    let why = why.to_string();
+    let reason = read.unwrap_err();
+    assert!(matches!(reason, ReadError::ApplicationRemoved { .. }), "{reason:?}");
+    let reason = reason.to_string();
     assert!(
-        why.contains("was removed by entry") && why.contains("until it is purged"),
-        "{why}"
+        reason.contains("was removed by entry") && reason.contains("until it is purged"),
+        "{reason}"
     );
     let catalog = run.machine.catalog();
     assert_eq!(Catalog::from_bytes(&catalog.to_bytes()).as_ref(), Ok(&**catalog));

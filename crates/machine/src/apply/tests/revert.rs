@@ -34,14 +34,14 @@ fn within(milliseconds: u64) -> Safeguards {
 }
 
 impl Run {
-    pub(super) fn plan_guarded(
+    pub(super) fn plan_with_safeguards(
         &mut self,
         version: u32,
         shape: u16,
         finalize: bool,
         safeguards: Safeguards,
     ) -> Decision {
-        self.control(Body::PlanGuarded(PlanGuarded {
+        self.control(Body::PlanGuarded(PlanWithSafeguards {
             plan: PlanApplication {
                 manifest: Run::manifest(version, shape, &[1]),
                 code: Code::Native,
@@ -52,10 +52,10 @@ impl Run {
     }
 
     /// Installs version 1, writes a row, and switches to version 2, which writes shape 2.
-    fn guarded(&mut self, safeguards: Safeguards) -> ChangeId {
+    fn upgrade_with_safeguards(&mut self, safeguards: Safeguards) -> ChangeId {
         self.switched(1, 1, &[]);
         self.outcome("put", "a one");
-        let Decision::Planned(change) = self.plan_guarded(2, 2, false, safeguards) else {
+        let Decision::Planned(change) = self.plan_with_safeguards(2, 2, false, safeguards) else {
             panic!("the plan was rejected");
         };
         self.ready(1, change);
@@ -69,7 +69,7 @@ impl Run {
     }
 
     fn reverted(&self, change: ChangeId) -> Option<AutomaticRevert> {
-        self.machine.catalog().guarded[&change].reverted
+        self.machine.catalog().safeguard_states[&change].reverted
     }
 
     fn in_force(&self) -> u32 {
@@ -85,7 +85,7 @@ impl Run {
     fn puts(&mut self, texts: &[&str]) -> Vec<String> {
         let requests = texts.iter().map(|text| Request {
             caller: None,
-            claim: None,
+            idempotency_key: None,
             application: "notes".into(),
             command: "put".into(),
             version: 1,
@@ -106,7 +106,7 @@ impl Run {
 #[test]
 fn trap_reverts_and_old_version_runs_command() {
     let mut run = Run::new();
-    let change = run.guarded(ON_TRAP);
+    let change = run.upgrade_with_safeguards(ON_TRAP);
     let events = run.rows.events.len();
     // The third command traps. The old version runs it and the rest of the entry, reading the rows that the new version
     // wrote.
@@ -116,7 +116,7 @@ fn trap_reverts_and_old_version_runs_command() {
     assert_eq!(run.stored("b"), "four in shape 1");
     assert_eq!(run.rows.events.len(), events + 5, "each command emitted once");
     let index = run.machine.applied();
-    assert_eq!(run.reverted(change), Some(AutomaticRevert { index, place: 2 }));
+    assert_eq!(run.reverted(change), Some(AutomaticRevert { index, position: 2 }));
     assert_eq!((run.stage(change), run.in_force()), (Stage::Reverted, 1));
     let history = &run.machine.catalog().changes[&change].history;
     let what = history.last().unwrap().to_string();
@@ -134,10 +134,10 @@ fn trap_reverts_and_old_version_runs_command() {
 #[test]
 fn trap_on_first_command_reverts_whole_entry() {
     let mut run = Run::new();
-    let change = run.guarded(ON_TRAP);
+    let change = run.upgrade_with_safeguards(ON_TRAP);
     assert_eq!(run.puts(&["a boom", "a two"]), ["one", "boom"]);
     let index = run.machine.applied();
-    assert_eq!(run.reverted(change), Some(AutomaticRevert { index, place: 0 }));
+    assert_eq!(run.reverted(change), Some(AutomaticRevert { index, position: 0 }));
     let history = &run.machine.catalog().applications["notes"].history;
     let before = Index(index.0 - 1);
     assert_eq!(history.last(), Some(&(before, Version(1))));
@@ -146,7 +146,7 @@ fn trap_on_first_command_reverts_whole_entry() {
 #[test]
 fn unrevertible_write_counts_as_trap() {
     let mut run = Run::new();
-    let change = run.guarded(ON_TRAP);
+    let change = run.upgrade_with_safeguards(ON_TRAP);
     assert_eq!(run.outcome("put", "a bad"), "applied one");
     assert_eq!(run.stored("a"), "bad in shape 1");
     assert_eq!(run.stage(change), Stage::Reverted);
@@ -160,7 +160,7 @@ fn unreadable_row_triggers_revert() {
     run.outcome("put", "b two");
     let second = run.switched(2, 2, &[1]);
     assert_eq!(run.step(second, Step::Finalize), "done");
-    let Decision::Planned(change) = run.plan_guarded(4, 2, false, ON_TRAP) else {
+    let Decision::Planned(change) = run.plan_with_safeguards(4, 2, false, ON_TRAP) else {
         panic!("the plan was rejected");
     };
     run.ready(1, change);
@@ -187,7 +187,7 @@ fn revertibility_check_uses_post_revert_converter() {
 #[test]
 fn trap_in_both_versions_does_not_revert() {
     let mut run = Run::new();
-    let change = run.guarded(ON_TRAP);
+    let change = run.upgrade_with_safeguards(ON_TRAP);
     let rows = run.rows.rows.clone();
     assert_eq!(run.outcome("trap", "a two"), "failed application_trapped");
     assert_eq!(run.rows.rows, rows);
@@ -210,7 +210,7 @@ fn refusals_and_new_commands_do_not_revert() {
         code: Code::Native,
         finalize: false,
     };
-    let planned = run.control(Body::PlanGuarded(PlanGuarded {
+    let planned = run.control(Body::PlanGuarded(PlanWithSafeguards {
         plan,
         safeguards: ON_TRAP,
     }));
@@ -232,8 +232,8 @@ fn refusals_and_new_commands_do_not_revert() {
 #[test]
 fn exceeding_refusal_limit_reverts() {
     let mut run = Run::new();
-    let change = run.guarded(after_refusals(2));
-    let refusals = |run: &Run| run.machine.catalog().guarded[&change].refusals;
+    let change = run.upgrade_with_safeguards(after_refusals(2));
+    let refusals = |run: &Run| run.machine.catalog().safeguard_states[&change].refusals;
     let digest = run.machine.digest();
     assert_eq!(run.outcome("put", "a more"), "refused no");
     assert_ne!(run.machine.digest(), digest);
@@ -250,7 +250,7 @@ fn exceeding_refusal_limit_reverts() {
     assert_eq!(run.puts(&["a two", "b more", "b one"]), ["2/one", "", "more"]);
     assert_eq!(run.rows.events.len(), events + 3);
     let index = run.machine.applied();
-    assert_eq!(run.reverted(change), Some(AutomaticRevert { index, place: 1 }));
+    assert_eq!(run.reverted(change), Some(AutomaticRevert { index, position: 1 }));
     assert_eq!((run.stage(change), run.in_force()), (Stage::Reverted, 1));
     let history = &run.machine.catalog().changes[&change].history;
     assert!(
@@ -262,12 +262,12 @@ fn exceeding_refusal_limit_reverts() {
 #[test]
 fn refusal_limit_is_optional_and_bounded() {
     let mut run = Run::new();
-    let change = run.guarded(ON_TRAP);
+    let change = run.upgrade_with_safeguards(ON_TRAP);
     assert_eq!(run.outcome("put", "a more"), "refused no");
-    assert_eq!(run.machine.catalog().guarded[&change].refusals, 0);
+    assert_eq!(run.machine.catalog().safeguard_states[&change].refusals, 0);
     assert_eq!(run.step(change, Step::Revert), "done");
     let too_many = after_refusals(crate::limits::REFUSALS_MAX + 1);
-    let decision = run.plan_guarded(3, 2, false, too_many);
+    let decision = run.plan_with_safeguards(3, 2, false, too_many);
     assert!(matches!(
         decision,
         Decision::Refused {
@@ -275,7 +275,7 @@ fn refusal_limit_is_optional_and_bounded() {
             ..
         }
     ));
-    let decision = run.plan_guarded(3, 2, false, after_refusals(crate::limits::REFUSALS_MAX));
+    let decision = run.plan_with_safeguards(3, 2, false, after_refusals(crate::limits::REFUSALS_MAX));
     assert!(matches!(decision, Decision::Planned(_)));
 }
 
@@ -291,25 +291,25 @@ fn change_without_safeguards_does_not_revert() {
 #[test]
 fn retry_after_revert_returns_original_reply() {
     let mut run = Run::new();
-    run.guarded(ON_TRAP);
+    run.upgrade_with_safeguards(ON_TRAP);
     let Decision::SessionOpened { session, .. } = run.control(Body::OpenSession) else {
         panic!("no session");
     };
-    let claim = IdempotencyKey {
+    let idempotency_key = IdempotencyKey {
         session,
         sequence: Sequence(1),
         settled: Sequence(1),
     };
-    let first = run.request(Some(claim), "put", "a boom");
+    let first = run.request(Some(idempotency_key), "put", "a boom");
     assert_eq!(first.outcome, Outcome::Applied(Bytes::from_static(b"one")));
-    assert_eq!(run.request(Some(claim), "put", "a boom"), first);
+    assert_eq!(run.request(Some(idempotency_key), "put", "a boom"), first);
     assert_eq!(run.stored("a"), "boom in shape 1");
 }
 
 #[test]
 fn unconfirmed_change_reverts_at_deadline() {
     let mut run = Run::new();
-    let change = run.guarded(within(100));
+    let change = run.upgrade_with_safeguards(within(100));
     let switched = run.time;
     run.time = switched + 98;
     assert_eq!(run.puts(&["a two"]), ["2/one"]);
@@ -317,7 +317,7 @@ fn unconfirmed_change_reverts_at_deadline() {
     // The next entry's timestamp equals the deadline.
     assert_eq!(run.puts(&["a three"]), ["two"]);
     let index = run.machine.applied();
-    assert_eq!(run.reverted(change), Some(AutomaticRevert { index, place: 0 }));
+    assert_eq!(run.reverted(change), Some(AutomaticRevert { index, position: 0 }));
     assert_eq!(
         (run.stage(change), run.stored("a")),
         (Stage::Reverted, "three in shape 1".into())
@@ -330,13 +330,13 @@ fn unconfirmed_change_reverts_at_deadline() {
 fn any_entry_after_deadline_triggers_revert() {
     for late in [Body::Tick, Body::OpenSession] {
         let mut run = Run::new();
-        let change = run.guarded(within(100));
+        let change = run.upgrade_with_safeguards(within(100));
         run.time += 100;
         run.control(late);
         assert_eq!((run.stage(change), run.in_force()), (Stage::Reverted, 1));
     }
     let mut run = Run::new();
-    let change = run.guarded(within(100));
+    let change = run.upgrade_with_safeguards(within(100));
     run.time += 100;
     assert_eq!(run.step(change, Step::Confirm), "step_refused", "too late");
 }
@@ -345,7 +345,7 @@ fn any_entry_after_deadline_triggers_revert() {
 fn confirm_or_finalize_cancels_deadline() {
     for (step, again) in [(Step::Confirm, "done"), (Step::Finalize, "step_refused")] {
         let mut run = Run::new();
-        let change = run.guarded(within(100));
+        let change = run.upgrade_with_safeguards(within(100));
         assert_eq!(run.step(change, step), "done");
         run.time += 1000;
         assert_eq!(run.outcome("put", "a two"), "applied 2/one");
@@ -357,7 +357,7 @@ fn confirm_or_finalize_cancels_deadline() {
         );
     }
     let mut run = Run::new();
-    let change = run.guarded(ON_TRAP);
+    let change = run.upgrade_with_safeguards(ON_TRAP);
     assert_eq!(run.step(change, Step::Confirm), "step_refused", "it has no deadline");
 }
 
@@ -366,7 +366,7 @@ fn contradictory_safeguards_are_rejected() {
     let mut run = Run::new();
     run.switched(1, 1, &[]);
     for (finalize, safeguards) in [(true, ON_TRAP), (true, within(1)), (false, within(0))] {
-        let decision = run.plan_guarded(2, 2, finalize, safeguards);
+        let decision = run.plan_with_safeguards(2, 2, finalize, safeguards);
         assert!(
             matches!(
                 decision,
@@ -379,7 +379,7 @@ fn contradictory_safeguards_are_rejected() {
         );
     }
     assert!(matches!(
-        run.plan_guarded(2, 2, true, Safeguards::default()),
+        run.plan_with_safeguards(2, 2, true, Safeguards::default()),
         Decision::Planned(_)
     ));
 }
@@ -387,7 +387,7 @@ fn contradictory_safeguards_are_rejected() {
 #[test]
 fn automatic_revert_survives_restart() {
     let mut runs = [Run::new(), Run::new()];
-    let change = runs.each_mut().map(|run| run.guarded(within(100)))[0];
+    let change = runs.each_mut().map(|run| run.upgrade_with_safeguards(within(100)))[0];
     let [first, second] = &mut runs;
     second.machine.save(&mut second.rows);
     second.machine = Machine::load(&second.rows).unwrap();
@@ -404,7 +404,7 @@ fn automatic_revert_survives_restart() {
 fn automatic_revert_changes_digest() {
     let mut digests = [10, 1_000_000].map(|milliseconds| {
         let mut run = Run::new();
-        run.guarded(within(milliseconds));
+        run.upgrade_with_safeguards(within(milliseconds));
         run.time += 1000;
         run.control(Body::Tick);
         run.machine.digest()
@@ -417,12 +417,15 @@ fn automatic_revert_changes_digest() {
 fn catalog_encoding_is_unchanged_without_safeguards() {
     let mut run = Run::new();
     let bytes = run.machine.catalog().to_bytes();
-    run.guarded(ON_TRAP);
+    run.upgrade_with_safeguards(ON_TRAP);
     let catalog = Catalog::from_bytes(&bytes).unwrap();
-    assert!(catalog.guarded.is_empty());
+    assert!(catalog.safeguard_states.is_empty());
     assert_eq!(catalog.to_bytes(), bytes);
-    let guarded = run.machine.catalog().to_bytes();
-    assert_eq!(&Catalog::from_bytes(&guarded).unwrap(), &**run.machine.catalog());
+    let safeguard_state = run.machine.catalog().to_bytes();
+    assert_eq!(
+        &Catalog::from_bytes(&safeguard_state).unwrap(),
+        &**run.machine.catalog()
+    );
 }
 
 #[test]
@@ -430,7 +433,7 @@ fn thorough_plan_records_revert_cause() {
     let check = |safeguards: Safeguards, last: &str| {
         let message = [true, false].map(|thorough| {
             let mut run = Run::new();
-            let change = run.guarded(Safeguards {
+            let change = run.upgrade_with_safeguards(Safeguards {
                 thorough,
                 ..safeguards.clone()
             });
@@ -442,7 +445,7 @@ fn thorough_plan_records_revert_cause() {
             let history = &catalog.changes[&change].history;
             (
                 history.last().unwrap().to_string(),
-                catalog.guarded[&change].cause.clone(),
+                catalog.safeguard_states[&change].cause.clone(),
             )
         });
         let [(what, cause), (before, nothing)] = message;

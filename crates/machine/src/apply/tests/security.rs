@@ -28,7 +28,7 @@ impl Run {
 
     fn security_blockers(&self, change: ChangeId) -> Vec<String> {
         let report = change::report(self.machine.catalog(), change, TimeMs(self.time));
-        report.blockers.iter().map(|blocker| blocker.what.to_string()).collect()
+        report.blockers.iter().map(|blocker| blocker.kind.to_string()).collect()
     }
 
     fn is_tls_only(&self) -> bool {

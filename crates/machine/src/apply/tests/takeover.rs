@@ -8,7 +8,7 @@ const GREEN: ClusterId = ClusterId(9000);
 const STREAM: &str = "notes.log";
 
 /// Returns two clusters with the same application.
-fn both() -> (Run, Run) {
+fn both_clusters() -> (Run, Run) {
     let (mut blue, mut green) = (Run::with_notes(&[("a", "one")]), Run::of(GREEN, LEVEL_MAX));
     green.switched(1, 1, &[]);
     blue.control(Body::CommitConsumer(CommitConsumer {
@@ -48,7 +48,7 @@ impl Run {
             from: vec!["127.0.0.1:2".into()],
             cluster,
             hold_ms: 5000,
-            left_behind: vec![],
+            excluded: vec![],
         };
         match self.control(Body::PlanTakeover(plan)) {
             Decision::Planned(change) => change,
@@ -56,7 +56,7 @@ impl Run {
         }
     }
 
-    fn step_over(&mut self, change: ChangeId, step: TakeoverStep) -> Result<Index, &'static str> {
+    fn takeover_step(&mut self, change: ChangeId, step: TakeoverStep) -> Result<Index, &'static str> {
         done(self.control(Body::StepTakeover(StepTakeover { change, step })))
     }
 
@@ -73,12 +73,12 @@ impl Run {
                 rows,
                 all: !more,
             };
-            let taken = self.step_over(change, step.clone());
+            let taken = self.takeover_step(change, step.clone());
             if !more || taken.is_err() {
                 return taken;
             }
             assert_eq!(
-                self.step_over(change, step),
+                self.takeover_step(change, step),
                 Err("takeover_passed"),
                 "an earlier leader's"
             );
@@ -90,7 +90,8 @@ impl Run {
     fn opens(&mut self, change: ChangeId, fence: Index) {
         let forced = false;
         while self.machine.catalog().takeover().is_some() {
-            self.step_over(change, TakeoverStep::Open { fence, forced }).unwrap();
+            self.takeover_step(change, TakeoverStep::Open { fence, forced })
+                .unwrap();
         }
     }
 }
@@ -119,7 +120,7 @@ fn done(decision: Decision) -> Result<Index, &'static str> {
     }
 }
 
-fn claim(session: SessionId, sequence: u64) -> Option<IdempotencyKey> {
+fn idempotency_key(session: SessionId, sequence: u64) -> Option<IdempotencyKey> {
     let (sequence, settled) = (Sequence(sequence), Sequence(1));
     Some(IdempotencyKey {
         session,
@@ -130,9 +131,9 @@ fn claim(session: SessionId, sequence: u64) -> Option<IdempotencyKey> {
 
 #[test]
 fn takeover_transfers_sessions_and_consumers() {
-    let (mut blue, mut green) = both();
+    let (mut blue, mut green) = both_clusters();
     let session = blue.session();
-    let first = blue.request(claim(session, 1), "put", "a two");
+    let first = blue.request(idempotency_key(session, 1), "put", "a two");
     assert_eq!(first.outcome, Outcome::Applied("one".into()));
 
     let change = green.takes_over(BLUE);
@@ -140,7 +141,7 @@ fn takeover_transfers_sessions_and_consumers() {
     assert_eq!(blue.fence(change), fence, "a retry returns the same fence");
     let request = Request {
         caller: None,
-        claim: claim(session, 2),
+        idempotency_key: idempotency_key(session, 2),
         application: "notes".into(),
         command: "put".into(),
         version: 1,
@@ -160,11 +161,11 @@ fn takeover_transfers_sessions_and_consumers() {
     let late = TimeMs(green.time + 3_600_000);
     blue.time = late.0;
     blue.control(Body::Tick);
-    green.step_over(change, TakeoverStep::Fenced { fence }).unwrap();
+    green.takeover_step(change, TakeoverStep::Fenced { fence }).unwrap();
     assert_eq!(green.entry(behind.clone()), Ok(Output::Void), "it does not serve yet");
     let open = TakeoverStep::Open { fence, forced: false };
     assert_eq!(
-        green.step_over(change, open.clone()),
+        green.takeover_step(change, open.clone()),
         Err("takeover_passed"),
         "the sessions have not been transferred"
     );
@@ -174,7 +175,7 @@ fn takeover_transfers_sessions_and_consumers() {
         forced: false,
     };
     assert_eq!(
-        green.step_over(change, elsewhere),
+        green.takeover_step(change, elsewhere),
         Err("takeover_passed"),
         "the fence does not match"
     );
@@ -189,11 +190,11 @@ fn takeover_transfers_sessions_and_consumers() {
         blue.hand_over(change, HandoverStep::Lift { fence: Some(fence) }),
         Err("handed_over")
     );
-    green.step_over(change, open).unwrap();
+    green.takeover_step(change, open).unwrap();
     assert!(green.machine.time() >= late);
 
     assert_eq!(
-        green.request(claim(session, 1), "put", "a two"),
+        green.request(idempotency_key(session, 1), "put", "a two"),
         first,
         "the other cluster's reply"
     );
@@ -213,7 +214,7 @@ fn takeover_transfers_sessions_and_consumers() {
 
 #[test]
 fn lifted_fence_cannot_commit() {
-    let (mut blue, mut green) = both();
+    let (mut blue, mut green) = both_clusters();
     let change = green.takes_over(BLUE);
     let fence = blue.fence(change);
     assert_eq!(
@@ -237,7 +238,7 @@ fn lifted_fence_cannot_commit() {
     blue.hand_over(change, HandoverStep::Lift { fence: Some(again) })
         .unwrap();
 
-    green.step_over(change, TakeoverStep::Fenced { fence }).unwrap();
+    green.takeover_step(change, TakeoverStep::Fenced { fence }).unwrap();
     assert_eq!(green.step(change, Step::Abort), "done");
     assert!(
         !green.machine.catalog().serves(),
@@ -245,22 +246,22 @@ fn lifted_fence_cannot_commit() {
     );
     let reason = "it serves on".to_owned();
     green
-        .step_over(change, TakeoverStep::Fail { reason, lifted: true })
+        .takeover_step(change, TakeoverStep::Fail { reason, lifted: true })
         .unwrap();
     assert_eq!(green.outcome("put", "b one"), "applied ");
 }
 
 #[test]
 fn reverse_takeover_replaces_stale_client_state() {
-    let (mut blue, mut green) = both();
+    let (mut blue, mut green) = both_clusters();
     let session = blue.session();
     let change = green.takes_over(BLUE);
     let fence = blue.fence(change);
-    green.step_over(change, TakeoverStep::Fenced { fence }).unwrap();
+    green.takeover_step(change, TakeoverStep::Fenced { fence }).unwrap();
     green.carry_from(&blue, change).unwrap();
     blue.hand_over(change, HandoverStep::Commit { fence }).unwrap();
     green.opens(change, fence);
-    let later = green.request(claim(session, 1), "put", "a four");
+    let later = green.request(idempotency_key(session, 1), "put", "a four");
 
     let back = blue.takes_over(GREEN);
     let addresses = vec!["127.0.0.1:1".to_owned()];
@@ -272,11 +273,11 @@ fn reverse_takeover_replaces_stale_client_state() {
         })
     };
     let fence = done(green.control(step(HandoverStep::Fence { addresses, hold_ms: 1 }))).unwrap();
-    blue.step_over(back, TakeoverStep::Fenced { fence }).unwrap();
+    blue.takeover_step(back, TakeoverStep::Fenced { fence }).unwrap();
     blue.carry_from(&green, back).unwrap();
     done(green.control(step(HandoverStep::Commit { fence }))).unwrap();
     blue.opens(back, fence);
-    assert_eq!(blue.request(claim(session, 1), "put", "a four"), later);
+    assert_eq!(blue.request(idempotency_key(session, 1), "put", "a four"), later);
     assert_eq!(green.machine.catalog().changes[&change].stage, Stage::Reverted);
     assert_eq!(
         blue.machine.digest().rows,
@@ -287,7 +288,7 @@ fn reverse_takeover_replaces_stale_client_state() {
 
 #[test]
 fn takeover_merges_tokens_and_preserves_revocations() {
-    let (mut blue, mut green) = both();
+    let (mut blue, mut green) = both_clusters();
     let change_access = |run: &mut Run, request| {
         let caller = Some(Caller {
             owner: Some(NodeId(1)),
@@ -316,7 +317,7 @@ fn takeover_merges_tokens_and_preserves_revocations() {
     };
     let change = green.takes_over(BLUE);
     let fence = blue.fence(change);
-    green.step_over(change, TakeoverStep::Fenced { fence }).unwrap();
+    green.takeover_step(change, TakeoverStep::Fenced { fence }).unwrap();
     green.carry_from(&blue, change).unwrap();
     assert_eq!(known(&green), "eve", "it has not taken over yet");
     blue.hand_over(change, HandoverStep::Commit { fence }).unwrap();
@@ -330,7 +331,7 @@ fn takeover_merges_tokens_and_preserves_revocations() {
     let step = |step| Body::HandOver(HandOver { to, change: back, step });
     let addresses = vec!["127.0.0.1:1".to_owned()];
     let fence = done(green.control(step(HandoverStep::Fence { addresses, hold_ms: 1 }))).unwrap();
-    blue.step_over(back, TakeoverStep::Fenced { fence }).unwrap();
+    blue.takeover_step(back, TakeoverStep::Fenced { fence }).unwrap();
     blue.carry_from(&green, back).unwrap();
     done(green.control(step(HandoverStep::Commit { fence }))).unwrap();
     blue.opens(back, fence);
@@ -395,9 +396,9 @@ fn copied_events_retain_offsets_and_times() {
 
 #[test]
 fn fence_duration_successors_and_pages_are_bounded() {
-    use crate::limits::{CARRIED_BYTES, CARRIED_REPLY_BYTES_MAX, FENCE_MS_MAX, HEIRS_MAX};
-    let (mut blue, _) = both();
-    for (request, given) in [(FENCE_MS_MAX, FENCE_MS_MAX), (FENCE_MS_MAX + 1, FENCE_MS_MAX)] {
+    use crate::limits::{CLIENT_STATE_PAGE_BYTES, CLIENT_STATE_REPLY_BYTES_MAX, FENCE_MS_MAX, SUCCESSORS_MAX};
+    let (mut blue, _) = both_clusters();
+    for (request, provided) in [(FENCE_MS_MAX, FENCE_MS_MAX), (FENCE_MS_MAX + 1, FENCE_MS_MAX)] {
         let addresses = vec!["127.0.0.1:1".to_owned()];
         let hold_ms = request;
         let fence = HandoverStep::Fence { addresses, hold_ms };
@@ -405,7 +406,7 @@ fn fence_duration_successors_and_pages_are_bounded() {
         let Serving::Fenced { fence } = blue.machine.catalog().cluster.service.serving.clone() else {
             panic!("the cluster should not be serving");
         };
-        assert_eq!(fence.until.0, blue.time + given);
+        assert_eq!(fence.until.0, blue.time + provided);
         blue.hand_over(ChangeId(1), HandoverStep::Lift { fence: None }).unwrap();
     }
 
@@ -417,27 +418,27 @@ fn fence_duration_successors_and_pages_are_bounded() {
         done(blue.control(Body::HandOver(HandOver { to, change, step })))
     };
     // The cluster that requested the fence already counts as a successor.
-    assert!((1..HEIRS_MAX).all(|to| announced(to).is_ok()));
-    assert_eq!(announced(HEIRS_MAX), Err("handover_invalid"));
+    assert!((1..SUCCESSORS_MAX).all(|to| announced(to).is_ok()));
+    assert_eq!(announced(SUCCESSORS_MAX), Err("handover_invalid"));
 
     // Each reply contains the previous document, so the sessions become large.
-    let large = "x".repeat(CARRIED_BYTES / 2);
+    let large = "x".repeat(CLIENT_STATE_PAGE_BYTES / 2);
     let sessions: Vec<SessionId> = (0..3).map(|_| blue.session()).collect();
     for sequence in 1..=6 {
         for session in &sessions {
-            blue.request(claim(*session, sequence), "put", &format!("a {large}"));
+            blue.request(idempotency_key(*session, sequence), "put", &format!("a {large}"));
         }
     }
     let (rows, more) = blue.machine.export_client_state(&[], &blue.rows).unwrap();
     assert!(more && rows.len() == 1, "{} rows", rows.len());
-    assert!(rows[0].value.len() as u64 <= CARRIED_REPLY_BYTES_MAX);
+    assert!(rows[0].value.len() as u64 <= CLIENT_STATE_REPLY_BYTES_MAX);
     let mut sessions = crate::apply::sessions::Sessions::default();
     assert_eq!(sessions.adopt(SessionId(1), &rows[0].value, TimeMs(1)), Ok(()));
 }
 
 #[test]
 fn failed_takeover_discards_staged_state() {
-    let (mut blue, mut green) = both();
+    let (mut blue, mut green) = both_clusters();
     let session = blue.session();
     let change = green.takes_over(BLUE);
     let step = HandoverStep::Fence {
@@ -452,23 +453,23 @@ fn failed_takeover_discards_staged_state() {
     );
 
     let fence = blue.fence(change);
-    green.step_over(change, TakeoverStep::Fenced { fence }).unwrap();
+    green.takeover_step(change, TakeoverStep::Fenced { fence }).unwrap();
     green.carry_from(&blue, change).unwrap();
     let reason = "too slow".to_owned();
     let unsure = TakeoverStep::Fail {
         reason: reason.clone(),
         lifted: false,
     };
-    green.step_over(change, unsure).unwrap();
+    green.takeover_step(change, unsure).unwrap();
     assert!(
         !green.machine.catalog().serves(),
         "the other cluster may have handed over"
     );
     green
-        .step_over(change, TakeoverStep::Fail { reason, lifted: true })
+        .takeover_step(change, TakeoverStep::Fail { reason, lifted: true })
         .unwrap();
     assert_eq!(
-        green.request(claim(session, 1), "put", "a two").outcome,
+        green.request(idempotency_key(session, 1), "put", "a two").outcome,
         Outcome::SessionExpired
     );
     assert_eq!(green.machine.consumers().count(), 0);
@@ -478,14 +479,14 @@ fn failed_takeover_discards_staged_state() {
 
 #[test]
 fn reopening_expires_all_sessions() {
-    let (mut blue, _) = both();
+    let (mut blue, _) = both_clusters();
     let session = blue.session();
     let change = ChangeId(9);
     assert_eq!(blue.hand_over(change, HandoverStep::Reopen), Err("handover_invalid"));
     let fence = blue.fence(change);
     blue.hand_over(change, HandoverStep::Commit { fence }).unwrap();
     blue.hand_over(change, HandoverStep::Reopen).unwrap();
-    let unsure = blue.request(claim(session, 1), "put", "a two");
+    let unsure = blue.request(idempotency_key(session, 1), "put", "a two");
     assert_eq!(
         unsure.outcome,
         Outcome::SessionExpired,
@@ -524,7 +525,7 @@ fn reopening_discards_timers_after_row_expiries() {
 #[test]
 fn recovered_cluster_waits_for_ownership_resolution() {
     let lost = || {
-        let (mut blue, _) = both();
+        let (mut blue, _) = both_clusters();
         let addresses = vec!["127.0.0.1:1".to_owned()];
         blue.hand_over(ChangeId(0), HandoverStep::Announce { addresses })
             .unwrap();
@@ -537,7 +538,7 @@ fn recovered_cluster_waits_for_ownership_resolution() {
         }));
         let request = Request {
             caller: None,
-            claim: None,
+            idempotency_key: None,
             application: "notes".into(),
             command: "put".into(),
             version: 1,
@@ -572,7 +573,7 @@ fn recovered_cluster_waits_for_ownership_resolution() {
 
 #[test]
 fn restored_cluster_must_query_its_successors() {
-    let (mut blue, _) = both();
+    let (mut blue, _) = both_clusters();
     let change = ChangeId(5);
     let fence = blue.fence(change);
     blue.hand_over(change, HandoverStep::Commit { fence }).unwrap();
@@ -599,7 +600,7 @@ fn restored_cluster_must_query_its_successors() {
 
 #[test]
 fn reverse_takeover_tolerates_changed_addresses() {
-    let (mut blue, mut green) = both();
+    let (mut blue, mut green) = both_clusters();
     let change = ChangeId(5);
     let fence = blue.fence(change);
     blue.hand_over(change, HandoverStep::Commit { fence }).unwrap();
@@ -611,7 +612,7 @@ fn reverse_takeover_tolerates_changed_addresses() {
     assert_eq!(blue.hand_over(ChangeId(6), step), Ok(fence));
     green.session();
     let there = green.machine.applied();
-    blue.step_over(back, TakeoverStep::Fenced { fence: there }).unwrap();
+    blue.takeover_step(back, TakeoverStep::Fenced { fence: there }).unwrap();
     assert_eq!(
         blue.machine.catalog().cluster.service.serving,
         Serving::TakingOver { change: back }
@@ -620,9 +621,9 @@ fn reverse_takeover_tolerates_changed_addresses() {
 
 #[test]
 fn migration_from_predecessor_is_rejected() {
-    let (blue, mut green) = both();
+    let (blue, mut green) = both_clusters();
     let (change, fence) = (green.takes_over(BLUE), Index(9));
-    green.step_over(change, TakeoverStep::Fenced { fence }).unwrap();
+    green.takeover_step(change, TakeoverStep::Fenced { fence }).unwrap();
     green.carry_from(&blue, change).unwrap();
     green.opens(change, fence);
     // The predecessor's outdated rows would overwrite those that clients now write to this cluster.
@@ -646,7 +647,7 @@ fn failed_timers_are_transferred() {
         });
         blue.notes.act = Some(|_| {
             let why = Some("x".repeat(2000));
-            Err(Misuse::Failed(Cause::Trapped { why }.into()))
+            Err(Misuse::Failed(Cause::Trapped { reason: why }.into()))
         });
         while blue.failed_timers().len() < 301 {
             blue.run_next();
@@ -660,7 +661,7 @@ fn failed_timers_are_transferred() {
         };
         assert_eq!(done(blue.control(Body::ResolveTimers(cancel))), Err("not_serving"));
         assert!(blue.machine.export_client_state(b"", &blue.rows).unwrap().1);
-        green.step_over(change, TakeoverStep::Fenced { fence }).unwrap();
+        green.takeover_step(change, TakeoverStep::Fenced { fence }).unwrap();
         green.carry_from(&blue, change).unwrap();
         green.opens(change, fence);
         if level == LEVEL_MAX {

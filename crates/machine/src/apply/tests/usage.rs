@@ -9,13 +9,13 @@ fn usage_counts_commands_but_not_retries() {
     let Output::Decision(Decision::SessionOpened { session, .. }) = run.entry(Body::OpenSession).unwrap() else {
         panic!("no session");
     };
-    let claim = Some(IdempotencyKey {
+    let idempotency_key = Some(IdempotencyKey {
         session,
         sequence: Sequence(1),
         settled: Sequence(1),
     });
-    run.request(claim, "put", "a one");
-    run.request(claim, "put", "a one");
+    run.request(idempotency_key, "put", "a one");
+    run.request(idempotency_key, "put", "a one");
     let before = run.machine.time();
     run.outcome("refuse", "a two");
     run.outcome("trap", "a two");

@@ -15,7 +15,7 @@ impl Run {
             verify_data: true,
             ..Safeguards::default()
         };
-        let Decision::Planned(change) = run.plan_guarded(2, 2, false, safeguards) else {
+        let Decision::Planned(change) = run.plan_with_safeguards(2, 2, false, safeguards) else {
             panic!("the plan was rejected");
         };
         (run, change)
@@ -37,8 +37,8 @@ impl Run {
     }
 
     fn verify(&self, change: ChangeId, converter: &mut Notes) -> VerifiedRows {
-        let alike = |one: &[u8], other: &[u8]| one == other;
-        verify_rows(self.machine.catalog(), change, &self.rows, converter, &alike, &|| true).unwrap()
+        let equal = |one: &[u8], other: &[u8]| one == other;
+        verify_rows(self.machine.catalog(), change, &self.rows, converter, &equal, &|| true).unwrap()
     }
 
     fn waits(&self, change: ChangeId) -> Vec<String> {
@@ -46,7 +46,7 @@ impl Run {
         report
             .blockers
             .into_iter()
-            .map(|blocker| blocker.what.to_string())
+            .map(|blocker| blocker.kind.to_string())
             .collect()
     }
 }
@@ -103,7 +103,7 @@ fn failed_rows_require_approval() {
     let rows = run.verify(change, &mut Notes::default());
     assert_eq!((rows.rows, rows.failed), (3, 1));
     assert!(
-        rows.samples[0].key == "c" && rows.samples[0].why.starts_with("notes: row"),
+        rows.samples[0].key == "c" && rows.samples[0].reason.starts_with("notes: row"),
         "{rows:?}"
     );
     // A row that differs after the round trip is reported with both values.
@@ -114,7 +114,7 @@ fn failed_rows_require_approval() {
     let rows = run.verify(change, &mut grown);
     assert_eq!(rows.failed, 3);
     assert!(
-        rows.samples[0].why.contains("to shape 2 and back: one and then xxx"),
+        rows.samples[0].reason.contains("to shape 2 and back: one and then xxx"),
         "{rows:?}"
     );
     run.report_verified(change, 2, rows);
@@ -128,9 +128,9 @@ fn failed_rows_require_approval() {
 fn rows_of_reverted_version_are_verified() {
     let mut run = Run::new();
     run.switched(1, 1, &[]);
-    let taken_back = run.switched(2, 2, &[1]);
+    let reverted = run.switched(2, 2, &[1]);
     run.outcome("put", "a one");
-    assert_eq!(run.step(taken_back, Step::Revert), "done");
+    assert_eq!(run.step(reverted, Step::Revert), "done");
     assert_eq!(run.stored("a"), "2/one in shape 2");
     for (version, failed) in [(5, 0), (9, 1)] {
         let change = run.planned(version, 2, &[1]);

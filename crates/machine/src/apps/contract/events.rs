@@ -309,7 +309,7 @@ mod tests {
 
     #[test]
     fn event_contract_is_validated_against_manifest() {
-        let says = |contract: &EventContract, what: &str| {
+        let message = |contract: &EventContract, what: &str| {
             let report = contract.check(&manifest());
             assert!(
                 report.as_ref().is_err_and(|report| report.0.contains(what)),
@@ -317,24 +317,24 @@ mod tests {
             );
         };
         assert_eq!(contract(3, &[(3, 2), (2, 1)]).check(&manifest()), Ok(()));
-        says(&contract(0, &[]), "at least 1");
-        says(&contract(3, &[(3, 3)]), "lower than the source");
-        says(&contract(3, &[(3, 0)]), "lower than the source");
-        says(&contract(3, &[(4, 1)]), "higher than the emitted");
-        says(&contract(3, &[(3, 1), (3, 2)]), "same source version");
+        message(&contract(0, &[]), "at least 1");
+        message(&contract(3, &[(3, 3)]), "lower than the source");
+        message(&contract(3, &[(3, 0)]), "lower than the source");
+        message(&contract(3, &[(4, 1)]), "higher than the emitted");
+        message(&contract(3, &[(3, 1), (3, 2)]), "same source version");
         let mut other = contract(3, &[(3, 1)]);
         other.downcasts[0].stream = "ledger.none".into();
-        says(&other, "not listed under");
+        message(&other, "not listed under");
         other = contract(3, &[]);
         other.versions.insert("ledger.none".into(), 2);
-        says(&other, "not listed under");
+        message(&other, "not listed under");
         let long: Vec<(u16, u16)> = (1..=1 + limits::UPCASTS_MAX as u16).map(|to| (to + 1, to)).collect();
-        says(&contract(100, &long), "downcasts, which exceeds");
+        message(&contract(100, &long), "downcasts, which exceeds");
         let many = (0..=limits::MANIFEST_ITEMS_MAX).map(|number| (number.to_string(), 2));
         let many = EventContract {
             versions: many.collect(),
             downcasts: vec![],
         };
-        says(&many, "exceed the limit");
+        message(&many, "exceed the limit");
     }
 }

@@ -523,7 +523,7 @@ mod tests {
     #[test]
     fn contract_is_validated_against_manifest() {
         let refusal = |casts: &[(u16, u16)]| contract(casts).check(&manifest(&[2, 4])).err().map(|error| error.0);
-        let says = |casts: &[(u16, u16)], what: &str| {
+        let message = |casts: &[(u16, u16)], what: &str| {
             let report = refusal(casts);
             assert!(
                 report.as_ref().is_some_and(|report| report.contains(what)),
@@ -531,12 +531,12 @@ mod tests {
             );
         };
         assert_eq!(refusal(&[(1, 2), (3, 4)]), None);
-        says(&[(2, 4)], "also accepted directly");
-        says(&[(1, 1)], "lower than the target");
-        says(&[(0, 2)], "lower than the target");
-        says(&[(1, 3)], "does not end at an accepted");
-        says(&[(1, 2), (1, 4)], "same source version");
-        says(&[(3, 4), (5, 2)], "lower than the target");
+        message(&[(2, 4)], "also accepted directly");
+        message(&[(1, 1)], "lower than the target");
+        message(&[(0, 2)], "lower than the target");
+        message(&[(1, 3)], "does not end at an accepted");
+        message(&[(1, 2), (1, 4)], "same source version");
+        message(&[(3, 4), (5, 2)], "lower than the target");
         let mut other = contract(&[(1, 2)]);
         other.upcasts[0].command = "open".into();
         assert!(
@@ -578,7 +578,7 @@ mod tests {
         let many: Vec<(u16, u16)> = (10..=10 + limits::MANIFEST_ITEMS_MAX as u16)
             .map(|from| (from, from + 1))
             .collect();
-        says(&many, "the limit of");
+        message(&many, "the limit of");
         let long: Vec<(u16, u16)> = (10..=10 + limits::UPCASTS_MAX as u16)
             .map(|from| (from, from + 1))
             .collect();

@@ -68,7 +68,7 @@ impl Machine {
             conversion.converted += count;
             conversion.done = (!more).then_some(time);
             for (key, failure) in converted.failed {
-                conversion.note_failure(key, failure.to_string());
+                conversion.record_failure(key, failure.to_string());
             }
             // The progress is part of the digest that the nodes compare. Human-readable reasons are not, from
             // `WordlessDigests` on.

@@ -61,9 +61,9 @@ pub struct Unconverted {
     /// The row's key.
     pub key: Bytes,
     /// A human-readable reason.
-    pub why: String,
+    pub reason: String,
 }
-record!(Unconverted { key, why });
+record!(Unconverted { key, reason });
 
 impl Unconverted {
     /// Creates a record, truncating the reason, which may come from the application and have any length.
@@ -71,7 +71,7 @@ impl Unconverted {
         let max = limits::SAMPLE_BYTES_MAX.min(why.len());
         let end = (0..=max).rev().find(|end| why.is_char_boundary(*end));
         why.truncate(end.unwrap_or(0));
-        Unconverted { key, why }
+        Unconverted { key, reason: why }
     }
 }
 
@@ -127,10 +127,10 @@ impl Conversion {
     }
 
     /// Records a row that could not be converted.
-    pub(crate) fn note_failure(&mut self, key: Bytes, why: String) {
+    pub(crate) fn record_failure(&mut self, key: Bytes, reason: String) {
         self.failed += 1;
         if self.samples.len() < limits::CONVERSION_SAMPLES_MAX {
-            self.samples.push(Unconverted::new(key, why));
+            self.samples.push(Unconverted::new(key, reason));
         }
     }
 }
@@ -146,7 +146,7 @@ pub(crate) fn begin(catalog: &mut Catalog, time: TimeMs, name: &str, from: Optio
         return;
     };
     let earlier = catalog.conversions.get(name);
-    let mut begun = Conversions::new();
+    let mut started = Conversions::new();
     for table in &now.tables {
         let is_other = |version: &ApplicationVersion| {
             let before = catalog.spec_in(&version.manifest, &table.name);
@@ -167,15 +167,15 @@ pub(crate) fn begin(catalog: &mut Catalog, time: TimeMs, name: &str, from: Optio
         let known = earlier.and_then(|conversions| conversions.get(&table.name));
         let is_whole = known.is_none_or(|known| known.done.is_some() && known.failed == 0 && known.to == table.shape);
         match known {
-            Some(known) if !was_other && is_whole => drop(begun.insert(table.name.clone(), known.clone())),
+            Some(known) if !was_other && is_whole => drop(started.insert(table.name.clone(), known.clone())),
             None if !was_other => {}
-            known => drop(begun.insert(table.name.clone(), Conversion::begin(table.shape, time, known))),
+            known => drop(started.insert(table.name.clone(), Conversion::begin(table.shape, time, known))),
         }
     }
-    if begun.is_empty() {
+    if started.is_empty() {
         drop(catalog.conversions.remove(name))
     } else {
-        drop(catalog.conversions.insert(name.to_owned(), begun))
+        drop(catalog.conversions.insert(name.to_owned(), started))
     }
 }
 

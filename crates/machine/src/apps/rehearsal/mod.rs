@@ -269,7 +269,7 @@ impl Findings {
     /// Returns whether the findings are within the size limits that every correct node observes.
     pub(crate) fn is_valid(&self) -> bool {
         let fits = |sample: &Sample| {
-            sample.what.len() <= limits::SAMPLE_BYTES_MAX && sample.command.len() <= limits::NAME_BYTES_MAX
+            sample.description.len() <= limits::SAMPLE_BYTES_MAX && sample.command.len() <= limits::NAME_BYTES_MAX
         };
         self.samples.len() <= limits::REHEARSAL_SAMPLES_MAX && self.samples.iter().all(fits)
     }
@@ -341,18 +341,18 @@ pub struct Sample {
     /// The entry that contains the command.
     pub index: Index,
     /// The command's zero-based position within the entry.
-    pub place: u64,
+    pub position: u64,
     /// The command's name.
     pub command: String,
     /// A human-readable description of both results. Each difference starts with its location, in the syntax of
     /// [`Expected`]. If only the new version failed, it starts with [`Sample::FAILURE`] and the failure's code.
-    pub what: String,
+    pub description: String,
 }
 record!(Sample {
     index,
-    place,
+    position,
     command,
-    what
+    description
 });
 
 impl Sample {
@@ -361,9 +361,9 @@ impl Sample {
 
     /// Returns the locations of the differences that the sample describes.
     fn locations<'s>(&'s self, aspects: &'s [(Aspect, &str)]) -> impl Iterator<Item = &'s str> {
-        let first_words = self.what.split("; ").filter_map(|part| part.split(' ').next());
-        first_words.filter(|place| {
-            let word = place.split_once(':').map(|(word, _)| word);
+        let first_words = self.description.split("; ").filter_map(|part| part.split(' ').next());
+        first_words.filter(|position| {
+            let word = position.split_once(':').map(|(word, _)| word);
             word == Some(Sample::FAILURE) || aspects.iter().any(|(_, known)| word == Some(known))
         })
     }
@@ -381,11 +381,11 @@ impl Sample {
         let rank = |sample: Sample| {
             let mut again = usize::MAX;
             let mut is_failure = false;
-            for place in sample.locations(aspects) {
-                let times = seen.entry((sample.command.clone(), place.to_owned())).or_default();
+            for position in sample.locations(aspects) {
+                let times = seen.entry((sample.command.clone(), position.to_owned())).or_default();
                 again = again.min(*times);
                 *times += 1;
-                is_failure |= place.starts_with(Sample::FAILURE);
+                is_failure |= position.starts_with(Sample::FAILURE);
             }
             ((again, !is_failure), sample)
         };
@@ -490,7 +490,8 @@ mod tests {
         }
         for text in ["", "reply", "reply:", "row:accounts", "rows:/balance"] {
             assert!(
-                text.parse::<Expected>().is_err_and(|why| why.contains("JSON pointer")),
+                text.parse::<Expected>()
+                    .is_err_and(|reason| reason.contains("JSON pointer")),
                 "{text}"
             );
         }
@@ -569,18 +570,18 @@ mod tests {
     fn samples_rank_novel_locations_and_failures_first() {
         let sample = |index: u64, what: &str| Sample {
             index: Index(index),
-            place: 0,
+            position: 0,
             command: "put".into(),
-            what: what.to_owned(),
+            description: what.to_owned(),
         };
-        let alike = (0..20).map(|index| sample(index, "reply:put/fee: 0 → 1; rows:accounts/fee ada: 0 → 1"));
+        let equal = (0..20).map(|index| sample(index, "reply:put/fee: 0 → 1; rows:accounts/fee ada: 0 → 1"));
         let others = [
             sample(20, "rows:accounts/name a b: 1 → 2; reply:put/fee: 0 → 1"),
             sample(21, "failure:migration_failed: applied 1 → row \"a\" trapped; it did"),
             sample(22, "failure:migration_failed: applied 2 → row \"b\" trapped"),
         ];
         let of = |findings: &Findings| findings.samples.iter().map(|it| it.index.0).collect::<Vec<_>>();
-        let (first, later) = (alike.clone().collect::<Vec<_>>(), others.to_vec());
+        let (first, later) = (equal.clone().collect::<Vec<_>>(), others.to_vec());
         let with = |samples| Findings {
             samples,
             ..Findings::default()

@@ -45,10 +45,10 @@ pub(super) fn schedules(
                     .timers
                     .insert(Bytes::copy_from_slice(key), timer.map(StoredTimer::into_json));
             }
-        } else if let Some(place) = expiries.clone().find_map(row_key) {
+        } else if let Some(position) = expiries.clone().find_map(row_key) {
             for (effects, schedule) in [(real, &mut both.0), (new, &mut both.1)] {
                 let at = after(effects)?.and_then(|row| expiry_time(&row.document));
-                schedule.expiries.insert(place.clone(), at);
+                schedule.expiries.insert(position.clone(), at);
             }
         }
     }

@@ -120,7 +120,7 @@ impl Machine {
             wordless: catalog.has(Feature::WordlessDigests),
             change: id,
             index: at.index,
-            place: at.position,
+            position: at.position,
             command: request.command,
             real: old,
             new,
@@ -160,13 +160,13 @@ fn candidate_table_ids(catalog: &Catalog, upgrade: &Upgrade, tables: &Tables<'_>
     let application = catalog.applications.get(&upgrade.application);
     let version = application.and_then(|application| application.versions.get(&upgrade.to));
     let names = version.into_iter().flat_map(|version| &version.manifest.tables);
-    let ids = names.zip(0..).map(|(table, place)| {
-        let kept = || catalog.kept_table(&upgrade.application, &table.name);
+    let ids = names.zip(0..).map(|(table, position)| {
+        let retained = || catalog.retained_table(&upgrade.application, &table.name);
         let moved = catalog.moved_to(&upgrade.application, &table.name);
-        let known = moved.or_else(|| tables.id(&table.name)).or_else(kept);
+        let known = moved.or_else(|| tables.id(&table.name)).or_else(retained);
         (
             table.name.clone(),
-            known.unwrap_or(TableId(PLACEHOLDER_TABLE.0 - place)),
+            known.unwrap_or(TableId(PLACEHOLDER_TABLE.0 - position)),
         )
     });
     ids.collect()
@@ -212,13 +212,13 @@ fn convert_to_previous<'a>(
         else {
             continue;
         };
-        let place = (name.to_owned(), Bytes::copy_from_slice(key));
+        let position = (name.to_owned(), Bytes::copy_from_slice(key));
         let Some(row) = row else {
-            end.rows.insert(place, None);
+            end.rows.insert(position, None);
             continue;
         };
         if row.shape == old.shape {
-            end.rows.insert(place, Some(row.document.clone()));
+            end.rows.insert(position, Some(row.document.clone()));
             continue;
         }
         let down = match context.convert(before, name, key, &row.document, row.shape, old.shape) {
@@ -233,13 +233,13 @@ fn convert_to_previous<'a>(
         };
         if again.as_ref() != Ok(&row.document) {
             lossy.push(LossyDocument {
-                table: place.0.clone(),
-                key: place.1.clone(),
+                table: position.0.clone(),
+                key: position.1.clone(),
                 wrote: row.document.clone(),
                 reads: again,
             });
         }
-        end.rows.insert(place, Some(down));
+        end.rows.insert(position, Some(down));
     }
     Ok((end, lossy))
 }
@@ -280,8 +280,8 @@ fn downcast_events(
 }
 
 fn events_of(effects: &Effects, manifest: &Manifest) -> Vec<EventSeen> {
-    let events = effects.events.iter().map(|(place, (key, value))| {
-        let stream = manifest.streams.get(place).cloned().unwrap_or_default();
+    let events = effects.events.iter().map(|(position, (key, value))| {
+        let stream = manifest.streams.get(position).cloned().unwrap_or_default();
         (stream, key.map(Bytes::copy_from_slice), Bytes::copy_from_slice(value))
     });
     events.collect()
@@ -299,8 +299,8 @@ impl CommandResult<'_> {
         if matches!(self.outcome, Outcome::Applied(_)) {
             end.events = events_of(self.effects, &tables.version.manifest);
             let rows = self.effects.writes.all().filter_map(|(id, key, row)| {
-                let place = (tables.name(id)?.to_owned(), Bytes::copy_from_slice(key));
-                Some((place, row.as_ref().map(|row| row.document.clone())))
+                let position = (tables.name(id)?.to_owned(), Bytes::copy_from_slice(key));
+                Some((position, row.as_ref().map(|row| row.document.clone())))
             });
             end.rows = rows.collect();
         }

@@ -157,10 +157,10 @@ pub(crate) fn record_findings(catalog: &mut Catalog, index: Index, time: TimeMs,
         .found
         .into_values();
     let first = all.next().unwrap_or_default();
-    let mut news = Vec::new();
+    let mut delta = Vec::new();
     if all.any(|other| other.digest != first.digest) {
         rehearsal.divergent_window = Some(report.window);
-        news.push(ChangeEventKind::RehearsedUnlike { window: report.window });
+        delta.push(ChangeEventKind::RehearsedUnlike { window: report.window });
     } else {
         let Findings { differed, trapped, .. } = rehearsal.found;
         rehearsal.until = rehearsal.until.max(Some(closed));
@@ -168,17 +168,17 @@ pub(crate) fn record_findings(catalog: &mut Catalog, index: Index, time: TimeMs,
         let found = &rehearsal.found;
         // The first failure is also recorded in the history. It ranks first among the samples.
         if (differed == 0 && found.differed > 0) || (thorough && trapped == 0 && found.trapped > 0) {
-            news.push(ChangeEventKind::CameOutOtherwise {
+            delta.push(ChangeEventKind::CameOutOtherwise {
                 sample: found.samples.first().cloned(),
             });
         }
         if !before && rehearsal.has_seen_enough(&plan) {
-            news.push(ChangeEventKind::Rehearsed {
+            delta.push(ChangeEventKind::Rehearsed {
                 tally: Tally::of(&rehearsal.found, thorough),
             });
         }
     }
-    for what in news {
+    for what in delta {
         catalog.record_event(id, (index, time), what);
     }
     Decision::Done { index }

@@ -132,7 +132,7 @@ impl fmt::Display for RowTally {
         match first {
             Some(first) => {
                 let key = String::from_utf8_lossy(&first.key);
-                write!(formatter, ", the first {key:?}: {}", first.why)
+                write!(formatter, ", the first {key:?}: {}", first.reason)
             }
             None => Ok(()),
         }
@@ -140,18 +140,18 @@ impl fmt::Display for RowTally {
 }
 
 impl VerifiedRows {
-    fn fail(&mut self, table: &str, key: &[u8], why: String) {
+    fn fail(&mut self, table: &str, key: &[u8], reason: String) {
         self.failed += 1;
         if self.samples.len() < limits::CONVERSION_SAMPLES_MAX {
             let key = Bytes::copy_from_slice(key);
-            self.samples.push(Unconverted::new(key, format!("{table}: {why}")));
+            self.samples.push(Unconverted::new(key, format!("{table}: {reason}")));
         }
     }
 
     /// Returns whether the report is within the size limits that every correct node observes.
     pub(crate) fn is_valid(&self) -> bool {
         let fits = |sample: &Unconverted| {
-            sample.key.len() <= limits::KEY_BYTES_MAX && sample.why.len() <= limits::SAMPLE_BYTES_MAX
+            sample.key.len() <= limits::KEY_BYTES_MAX && sample.reason.len() <= limits::SAMPLE_BYTES_MAX
         };
         self.samples.len() <= limits::CONVERSION_SAMPLES_MAX && self.samples.iter().all(fits)
     }
@@ -184,8 +184,8 @@ pub fn verify_rows(
         return Ok(found);
     };
     // Include retained tables, whose rows become readable again if the new version declares them.
-    let kept = catalog.kept_tables(&upgrade.application);
-    let mut ids: BTreeMap<String, TableId> = kept.map(|(name, id)| (name.to_owned(), id)).collect();
+    let retained = catalog.retained_tables(&upgrade.application);
+    let mut ids: BTreeMap<String, TableId> = retained.map(|(name, id)| (name.to_owned(), id)).collect();
     ids.extend(application.tables.clone());
     let Some(candidate) = Tables::after_upgrade(catalog, upgrade, &ids) else {
         return Ok(found);
@@ -216,7 +216,7 @@ pub fn verify_rows(
             let result = Stop::catch_panic(|| check_round_trip(&mut context, round_trip, key, row, is_equal));
             match result {
                 Ok(None) => {}
-                Ok(Some(why)) => found.fail(&table.name, key, why),
+                Ok(Some(reason)) => found.fail(&table.name, key, reason),
                 Err(stop) => failure = Some(stop),
             }
             drop(context);

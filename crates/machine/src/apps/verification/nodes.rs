@@ -32,9 +32,9 @@ pub fn next_verification(catalog: &Catalog, id: ChangeId, leader: NodeId, now: T
 
 fn is_requested(catalog: &Catalog, id: ChangeId) -> bool {
     catalog
-        .guarded
+        .safeguard_states
         .get(&id)
-        .is_some_and(|guarded| guarded.safeguards.verify_data)
+        .is_some_and(|safeguard_state| safeguard_state.safeguards.verify_data)
 }
 
 /// Assigns the verification to nodes, or rejects the entry.

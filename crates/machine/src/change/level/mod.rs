@@ -49,7 +49,7 @@ pub fn next_level(catalog: &Catalog, without: &BTreeSet<NodeId>, now: TimeMs) ->
         Some(Blocker {
             node: Some(*id),
             since: now,
-            what,
+            kind: what,
         })
     };
     let mut blockers: Vec<Blocker> = members().filter_map(blocker).collect();
@@ -57,7 +57,7 @@ pub fn next_level(catalog: &Catalog, without: &BTreeSet<NodeId>, now: TimeMs) ->
         blockers.push(Blocker {
             node: None,
             since: now,
-            what: BlockerKind::Majority,
+            kind: BlockerKind::Majority,
         });
     }
     Some(NextLevel { level, blockers })
@@ -105,7 +105,7 @@ pub(crate) fn raise(catalog: &mut Catalog, index: Index, time: TimeMs, request: 
         crate::tables::moves::partial::start_search(catalog);
     }
     if !had_tables && catalog.has(Feature::KeptTables) {
-        catalog.find_kept_tables();
+        catalog.find_retained_tables();
     }
     let what = ChangeEventKind::LevelRaised {
         level,

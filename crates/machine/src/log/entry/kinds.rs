@@ -2,16 +2,16 @@
 
 use super::{
     ChangeStep, CommitConsumer, Genesis, GoOnWithout, ModuleChunk, NodeReady, PinConsumer, PlanApplication,
-    PlanGuarded, PurgeApplication, RaiseWithout, RegisterNode, RemoveApplication, RemoveConsumer, ReportDigest,
+    PlanWithSafeguards, PurgeApplication, RaiseWithout, RegisterNode, RemoveApplication, RemoveConsumer, ReportDigest,
     Request, RequestsBy, RunTimers, TrimStreams,
 };
 use crate::log::codec::{Codec, Error, Reader};
 use crate::security::access::{Attributed, ChangeAccess};
 use crate::{
     AssignVerification, ChangeSetting, ControlConversion, ControlMigration, ConvertRows, DropIndex, DropModule,
-    Feature, FillIndex, FillTable, HandOver, ImportEvents, ImportRows, Level, NoteMember, OpenWindow, PlanMembers,
-    PlanMigration, PlanSecurity, PlanTakeover, PurgeTable, Recover, ResolveTimers, RetireVersion, SkipEntry,
-    StepTakeover, SwitchFeed, VerificationReport, WindowReport, kafka,
+    Feature, FillIndex, FillTable, HandOver, ImportEvents, ImportRows, Level, OpenWindow, PlanMembers, PlanMigration,
+    PlanSecurity, PlanTakeover, PurgeTable, Recover, ResolveTimers, RetireVersion, SkipEntry, StepTakeover, SwitchFeed,
+    UpdateMember, VerificationReport, WindowReport, kafka,
 };
 
 /// A property of an entry kind.
@@ -112,7 +112,7 @@ kinds! {
     /// Reports a node's digest at a mark.
     15 ReportDigest(body: ReportDigest) [AnyNode, MayUseReserve];
     /// Like [`Body::PlanApplication`], but with safeguards that monitor the change after its switch.
-    16 PlanGuarded(body: PlanGuarded) [];
+    16 PlanGuarded(body: PlanWithSafeguards) [];
     /// Takes an application out of service.
     17 RemoveApplication(body: RemoveApplication) [MayUseReserve];
     /// Deletes a batch of a removed application's data.
@@ -149,7 +149,7 @@ kinds! {
     /// Plans a change of the set of voters.
     33 PlanMembers(body: PlanMembers) [MayUseReserve, Since(Feature::Members)];
     /// Records information about a member.
-    34 NoteMember(body: NoteMember) [AnyNode, MayUseReserve, Since(Feature::Members)];
+    34 NoteMember(body: UpdateMember) [AnyNode, MayUseReserve, Since(Feature::Members)];
     /// Recovers the cluster from a lost quorum. The entry is written directly to the log of a stopped node.
     35 Recover(body: Recover) [MayUseReserve];
     /// Backfills a batch of rows into an index.

@@ -73,7 +73,7 @@ pub struct Request {
     /// The authenticated client, or `None` if the client presented no credentials.
     pub caller: Option<Arc<Caller>>,
     /// The idempotency key. A request without a key is never retried.
-    pub claim: Option<IdempotencyKey>,
+    pub idempotency_key: Option<IdempotencyKey>,
     /// The application's name.
     pub application: String,
     /// The command's name.
@@ -88,7 +88,7 @@ pub struct Request {
 /// requests.
 impl Codec for Request {
     fn encode(&self, out: &mut Vec<u8>) {
-        self.claim.encode(out);
+        self.idempotency_key.encode(out);
         self.application.encode(out);
         self.command.encode(out);
         self.version.encode(out);
@@ -97,7 +97,7 @@ impl Codec for Request {
     fn decode(reader: &mut Reader<'_>) -> Result<Self, Error> {
         Ok(Request {
             caller: None,
-            claim: Codec::decode(reader)?,
+            idempotency_key: Codec::decode(reader)?,
             application: Codec::decode(reader)?,
             command: Codec::decode(reader)?,
             version: Codec::decode(reader)?,
@@ -206,12 +206,12 @@ record!(PlanApplication {
 
 /// Plans a change of kind `application` with safeguards.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct PlanGuarded {
+pub struct PlanWithSafeguards {
     pub plan: PlanApplication,
     /// The checks and automatic actions of the change.
     pub safeguards: Safeguards,
 }
-record!(PlanGuarded { plan, safeguards });
+record!(PlanWithSafeguards { plan, safeguards });
 
 /// Takes an application out of service, but retains its data.
 #[derive(Debug, Clone, PartialEq, Eq)]

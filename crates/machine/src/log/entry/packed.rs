@@ -44,7 +44,7 @@ impl PackedRequests {
     }
 
     fn callers(&self) -> impl Iterator<Item = Option<&Arc<Caller>>> + Clone {
-        (0..self.count).map(|place| self.callers.get(place)?.as_ref())
+        (0..self.count).map(|position| self.callers.get(position)?.as_ref())
     }
 }
 
@@ -146,8 +146,8 @@ impl Head {
 pub struct RequestView<'a> {
     /// See [`Request::caller`].
     pub caller: Option<Arc<Caller>>,
-    /// See [`Request::claim`].
-    pub claim: Option<IdempotencyKey>,
+    /// See [`Request::idempotency_key`].
+    pub idempotency_key: Option<IdempotencyKey>,
     /// See [`Request::application`].
     pub application: &'a str,
     /// See [`Request::command`].
@@ -188,7 +188,7 @@ impl<'a> RequestView<'a> {
     pub fn read(reader: &mut Reader<'a>) -> Result<Self, Error> {
         Ok(RequestView {
             caller: None,
-            claim: Codec::decode(reader)?,
+            idempotency_key: Codec::decode(reader)?,
             application: reader.text()?,
             command: reader.text()?,
             version: Codec::decode(reader)?,
@@ -201,7 +201,7 @@ impl<'a> RequestView<'a> {
     pub fn to_request(&self) -> Request {
         Request {
             caller: self.caller.clone(),
-            claim: self.claim,
+            idempotency_key: self.idempotency_key,
             application: self.application.to_owned(),
             command: self.command.to_owned(),
             version: self.version,

@@ -7,24 +7,24 @@ use crate::log::codec::{Codec, Reader};
 use crate::{
     AssignVerification, ChangeAccess, ChangeSetting, ClientStateRow, ControlConversion, ControlMigration, ConvertRows,
     DropIndex, DropModule, FillIndex, FillTable, Findings, HandOver, HandoverStep, ImportEvents, ImportRows,
-    ImportedEvent, ImportedRow, MemberNote, MigrationTable, NoteMember, Offset, OpenWindow, PlanMembers, PlanMigration,
+    ImportedEvent, ImportedRow, MemberUpdate, MigrationTable, Offset, OpenWindow, PlanMembers, PlanMigration,
     PlanSecurity, PlanTakeover, PurgeTable, Recover, Requester, RetireVersion, Sample, Security, Setting, Shape,
-    SkipEntry, StepTakeover, SwitchFeed, TableId, TakeoverStep, Unconverted, VerificationReport, VerifiedRows, Version,
-    WindowReport,
+    SkipEntry, StepTakeover, SwitchFeed, TableId, TakeoverStep, Unconverted, UpdateMember, VerificationReport,
+    VerifiedRows, Version, WindowReport,
 };
 
 fn request() -> impl Strategy<Value = Request> {
-    let claim = proptest::option::of((any::<u64>(), any::<u64>(), any::<u64>()));
+    let idempotency_key = proptest::option::of((any::<u64>(), any::<u64>(), any::<u64>()));
     (
-        claim,
+        idempotency_key,
         "[a-z]{1,8}",
         "[a-z]{1,8}",
         any::<u16>(),
         proptest::collection::vec(any::<u8>(), 0..64),
     )
-        .prop_map(|(claim, application, command, version, payload)| Request {
+        .prop_map(|(idempotency_key, application, command, version, payload)| Request {
             caller: None,
-            claim: claim.map(|(session, sequence, settled)| IdempotencyKey {
+            idempotency_key: idempotency_key.map(|(session, sequence, settled)| IdempotencyKey {
                 session: SessionId(session),
                 sequence: Sequence(sequence),
                 settled: Sequence(settled),
@@ -39,7 +39,7 @@ fn request() -> impl Strategy<Value = Request> {
 fn authenticated_request() -> Request {
     Request {
         caller: Some(Arc::new(Caller::named("ada"))),
-        claim: None,
+        idempotency_key: None,
         application: "ledger".into(),
         command: "open".into(),
         version: 1,
@@ -158,7 +158,7 @@ fn of_level_3() -> Vec<Body> {
 
 fn of_upgrades(node: NodeId) -> Vec<Body> {
     vec![
-        Body::PlanGuarded(plan_guarded()),
+        Body::PlanGuarded(plan_with_safeguards()),
         Body::RemoveApplication(RemoveApplication {
             application: "ledger".into(),
             reason: "moved".into(),
@@ -197,7 +197,7 @@ fn of_upgrades(node: NodeId) -> Vec<Body> {
                 failed: 1,
                 samples: vec![Unconverted {
                     key: Bytes::from_static(b"ada"),
-                    why: "it is another one".into(),
+                    reason: "it is another one".into(),
                 }],
             },
         }),
@@ -245,9 +245,9 @@ fn of_administration(node: NodeId) -> Vec<Body> {
             reason: "moved".into(),
             ..PlanMembers::default()
         }),
-        Body::NoteMember(NoteMember {
+        Body::NoteMember(UpdateMember {
             node,
-            what: MemberNote::Zone { name: "east".into() },
+            update: MemberUpdate::Zone { name: "east".into() },
         }),
         Body::Recover(Recover {
             survivor: node,
@@ -351,7 +351,7 @@ fn of_takeovers() -> Vec<Body> {
             from: vec!["127.0.0.1:2".into()],
             cluster: ClusterId(9),
             hold_ms: 5000,
-            left_behind: vec!["ledger.accounts".into()],
+            excluded: vec!["ledger.accounts".into()],
         }),
         Body::StepTakeover(StepTakeover {
             change: ChangeId(80),
@@ -389,9 +389,9 @@ fn of_takeovers() -> Vec<Body> {
 fn rehearsed(node: NodeId) -> WindowReport {
     let sample = Sample {
         index: Index(90),
-        place: 3,
+        position: 3,
         command: "transfer".into(),
-        what: "otherwise".into(),
+        description: "otherwise".into(),
     };
     WindowReport {
         node,
@@ -408,8 +408,8 @@ fn rehearsed(node: NodeId) -> WindowReport {
     }
 }
 
-fn plan_guarded() -> PlanGuarded {
-    PlanGuarded {
+fn plan_with_safeguards() -> PlanWithSafeguards {
+    PlanWithSafeguards {
         plan: PlanApplication {
             manifest: manifest(),
             code: Code::Native,
@@ -450,10 +450,10 @@ proptest! {
     #[test]
     fn packed_requests_match_entry_encoding(
         requests in proptest::collection::vec(request(), 0..8),
-        together in 1..4_usize,
+        batch in 1..4_usize,
         time: u64,
     ) {
-        let packed: Vec<PackedRequests> = requests.chunks(together).map(PackedRequests::from).collect();
+        let packed: Vec<PackedRequests> = requests.chunks(batch).map(PackedRequests::from).collect();
         let bytes = pack(TimeMs(time), packed.iter());
         let entry = Entry { time: TimeMs(time), body: Body::Requests(requests.clone()) };
         prop_assert_eq!(&bytes, &entry.to_bytes());
@@ -467,14 +467,14 @@ proptest! {
     #[test]
     fn callers_round_trip(
         requests in proptest::collection::vec((request(), 0..4_u8), 1..8),
-        together in 1..4_usize,
+        batch in 1..4_usize,
     ) {
         let called = requests.into_iter().map(|(request, who)| Request {
             caller: (who > 0).then(|| Arc::new(Caller::named(format!("{who}")))),
             ..request
         });
         let requests: Vec<Request> = called.chain([self::authenticated_request()]).collect();
-        let packed: Vec<PackedRequests> = requests.chunks(together).map(PackedRequests::from).collect();
+        let packed: Vec<PackedRequests> = requests.chunks(batch).map(PackedRequests::from).collect();
         let bytes = pack(TimeMs(1), packed.iter());
         let entry = Entry { time: TimeMs(1), body: Body::RequestsBy(RequestsBy(requests.clone())) };
         prop_assert_eq!(&bytes, &entry.to_bytes());

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use crate::apply::replace_row;
 use crate::kafka::is_partition;
 use crate::log::codec::Codec;
-use crate::state::machine::{CARRIED_TABLE, Machine, Stop, World};
+use crate::state::machine::{CLIENT_STATE_TABLE, Machine, Stop, World};
 use crate::tables::timers::{TIMER_TABLE, has_failed, key_of, with_failure};
 use crate::{Access, Consumer, Row, SessionId, Shape, StateError, StateRead, limits, record};
 
@@ -125,9 +125,9 @@ impl Machine {
                 }
                 Some((&(SESSION | CONSUMER | TIMER | ACCESS), _)) => None,
                 _ => {
-                    let why =
+                    let reason =
                         "the source cluster has client state that this release does not support: upgrade this cluster";
-                    return Ok(Err(why.to_owned()));
+                    return Ok(Err(reason.to_owned()));
                 }
             };
             if let Some(id) = known {
@@ -139,7 +139,7 @@ impl Machine {
             let document = row.value.clone();
             let shape = Shape(0);
             let row = (row.key.as_ref(), Some(Row { shape, document }));
-            replace_row(&mut self.position.digest, world.txn, CARRIED_TABLE, row.0, row.1)?;
+            replace_row(&mut self.position.digest, world.txn, CLIENT_STATE_TABLE, row.0, row.1)?;
         }
         Ok(Ok(()))
     }
@@ -173,7 +173,7 @@ impl Machine {
                 }
                 _ => {}
             }
-            replace_row(&mut self.position.digest, world.txn, CARRIED_TABLE, &row.key, None)?;
+            replace_row(&mut self.position.digest, world.txn, CLIENT_STATE_TABLE, &row.key, None)?;
         }
         self.timer_next = crate::tables::timers::next_due(&*world.txn)?;
         Ok(all)
@@ -182,7 +182,7 @@ impl Machine {
     /// Deletes all staged state, because the source continues to serve.
     pub(super) fn discard_staged(&mut self, world: &mut World<'_>) -> Result<(), Stop> {
         for row in self.staged_rows(usize::MAX, world)?.0 {
-            replace_row(&mut self.position.digest, world.txn, CARRIED_TABLE, &row.key, None)?;
+            replace_row(&mut self.position.digest, world.txn, CLIENT_STATE_TABLE, &row.key, None)?;
         }
         Ok(())
     }
@@ -190,8 +190,8 @@ impl Machine {
     /// Returns up to `count` staged rows within a size limit, and whether these are all of them.
     fn staged_rows(&self, count: usize, world: &mut World<'_>) -> Result<(Vec<ClientStateRow>, bool), Stop> {
         let (mut rows, mut bytes, mut all) = (Vec::new(), 0, true);
-        world.txn.scan(CARRIED_TABLE, &[], None, false, &mut |key, row| {
-            all = rows.len() < count && (bytes < limits::CARRIED_BYTES || count == usize::MAX);
+        world.txn.scan(CLIENT_STATE_TABLE, &[], None, false, &mut |key, row| {
+            all = rows.len() < count && (bytes < limits::CLIENT_STATE_PAGE_BYTES || count == usize::MAX);
             if all {
                 bytes += key.len() + row.document.len();
                 rows.push(ClientStateRow {
@@ -239,7 +239,7 @@ struct Page {
 impl Page {
     /// Adds a row, or returns `false` if the page is full.
     fn add(&mut self, key: Vec<u8>, value: impl FnOnce() -> Vec<u8>) -> bool {
-        if self.bytes >= limits::CARRIED_BYTES {
+        if self.bytes >= limits::CLIENT_STATE_PAGE_BYTES {
             return false;
         }
         let value = value();

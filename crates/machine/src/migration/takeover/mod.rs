@@ -35,13 +35,13 @@ pub struct PlanTakeover {
     /// The maximum time, in milliseconds, for which the source may remain fenced.
     pub hold_ms: u64,
     /// Human-readable names of the data that the takeover excludes.
-    pub left_behind: Vec<String>,
+    pub excluded: Vec<String>,
 }
 record!(PlanTakeover {
     from,
     cluster,
     hold_ms,
-    left_behind
+    excluded
 });
 
 /// A takeover and its progress.
@@ -53,7 +53,7 @@ pub struct Takeover {
     /// The key of the last client state row that was transferred.
     pub last: Bytes,
     /// Whether all client state has been transferred.
-    pub carried: bool,
+    pub has_client_state: bool,
     /// The reason for a pending abort. Only the source knows whether it has already handed over, so the abort may not
     /// succeed.
     pub giving_up: Option<String>,
@@ -70,7 +70,7 @@ record!(Takeover {
     plan,
     fence,
     last,
-    carried,
+    has_client_state,
     giving_up,
     decided,
     cleared,
@@ -168,18 +168,18 @@ impl Catalog {
 
 /// Plans a takeover, or rejects it.
 pub(crate) fn plan(catalog: &mut Catalog, at: (Index, TimeMs), plan: PlanTakeover) -> Decision {
-    if let Err(why) = check(catalog, &plan) {
-        return refused("takeover_invalid", why);
+    if let Err(reason) = check(catalog, &plan) {
+        return refused("takeover_invalid", reason);
     }
     let what = ChangeEventKind::TakeoverPlanned {
         cluster: plan.cluster,
-        left_behind: plan.left_behind.clone(),
+        excluded: plan.excluded.clone(),
     };
     let takeover = Takeover {
         plan,
         fence: None,
         last: Bytes::new(),
-        carried: false,
+        has_client_state: false,
         giving_up: None,
         decided: false,
         cleared: false,
@@ -252,7 +252,7 @@ pub(crate) fn perform_step(catalog: &mut Catalog, id: ChangeId, step: Step) -> R
         (Step::Abort, Stage::Preparing | Stage::Ready) if takeover.fence.is_some() => {
             // The reason is stored, so its wording is frozen, and is translated for display.
             takeover.giving_up = Some("somebody has given it up".to_owned());
-            Ok(ChangeEventKind::TakeoverGivenUp)
+            Ok(ChangeEventKind::TakeoverAbandoned)
         }
         (Step::Abort, Stage::Preparing | Stage::Ready) => {
             lifecycle::end(catalog, id, Stage::Aborted);
@@ -310,7 +310,7 @@ impl Machine {
             TakeoverStep::Fenced { fence }
                 if takeover.fence.is_none() && catalog.cluster.service.serving.is_unchanged(&takeover.before) =>
             {
-                self.note_fence(id, fence, index);
+                self.record_fence(id, fence, index);
             }
             TakeoverStep::Fenced { fence } if is_known(fence) => {}
             TakeoverStep::Carry {
@@ -319,7 +319,7 @@ impl Machine {
                 after,
                 rows,
                 all,
-            } if takeover.fence.is_some() && !takeover.carried && after == takeover.last => {
+            } if takeover.fence.is_some() && !takeover.has_client_state && after == takeover.last => {
                 // Advance to the source's log time, so that transferred timers stay consistent with it regardless of
                 // the two clusters' clocks.
                 self.advance_time(time);
@@ -328,16 +328,16 @@ impl Machine {
                 }
                 if let Some((_, takeover)) = self.catalog_mut().takeover_mut(id) {
                     takeover.last = rows.last().map(|row| row.key.clone()).unwrap_or(after);
-                    takeover.carried = all;
+                    takeover.has_client_state = all;
                     takeover.predecessors = predecessors;
                 }
             }
-            TakeoverStep::Open { fence, forced } if is_known(fence) && (takeover.carried || forced) => {
+            TakeoverStep::Open { fence, forced } if is_known(fence) && (takeover.has_client_state || forced) => {
                 self.activate_and_open(id, takeover, forced, index, world)?;
             }
             TakeoverStep::Fail { reason, lifted } if !takeover.decided => {
                 if lifted || takeover.fence.is_none() {
-                    self.give_up(id, takeover, reason, index, world)?
+                    self.abandon(id, takeover, reason, index, world)?
                 } else {
                     if let Some((_, takeover)) = self.catalog_mut().takeover_mut(id) {
                         takeover.giving_up.get_or_insert(reason);
@@ -357,7 +357,7 @@ impl Machine {
         Ok(Decision::Done { index })
     }
 
-    fn note_fence(&mut self, id: ChangeId, fence: Index, index: Index) {
+    fn record_fence(&mut self, id: ChangeId, fence: Index, index: Index) {
         let at = (index, self.position.time);
         let catalog = self.catalog_mut();
         catalog.cluster.service.fences += 1;
@@ -409,7 +409,7 @@ impl Machine {
         migration::end_from(catalog, cluster, at);
     }
 
-    fn give_up(
+    fn abandon(
         &mut self,
         id: ChangeId,
         takeover: &Takeover,
@@ -438,7 +438,7 @@ pub(crate) fn report(change: &Change, takeover: &Takeover) -> Report {
     let blocker = Blocker {
         node: None,
         since,
-        what: BlockerKind::OtherCluster {
+        kind: BlockerKind::OtherCluster {
             cluster: takeover.plan.cluster,
             is_fenced: takeover.fence.is_some(),
         },

@@ -86,31 +86,35 @@ impl Body {
             Body::OpenSession => Action::to(Right::See),
             Body::ModuleChunk(_) => Action::to(Right::Change),
             Body::PlanApplication(plan) => Action::with(Right::Change, &plan.manifest.application),
-            Body::PlanGuarded(guarded) => Action::with(Right::Change, &guarded.plan.manifest.application),
-            Body::ChangeStep(asked) => Action::to_control_change(catalog, asked.change),
-            Body::GoOnWithout(asked) => Action::to_control_change(catalog, asked.change),
-            Body::RemoveApplication(asked) => Action::with(Right::Change, &asked.application),
-            Body::PurgeApplication(asked) => Action::with(Right::Change, &asked.application),
-            Body::PurgeTable(asked) => Action::with(Right::Change, &asked.application),
+            Body::PlanGuarded(safeguard_state) => {
+                Action::with(Right::Change, &safeguard_state.plan.manifest.application)
+            }
+            Body::ChangeStep(requested) => Action::to_control_change(catalog, requested.change),
+            Body::GoOnWithout(requested) => Action::to_control_change(catalog, requested.change),
+            Body::RemoveApplication(requested) => Action::with(Right::Change, &requested.application),
+            Body::PurgeApplication(requested) => Action::with(Right::Change, &requested.application),
+            Body::PurgeTable(requested) => Action::with(Right::Change, &requested.application),
             Body::ResolveTimers(request) => Action::with(Right::Change, &request.application),
-            Body::SteerConversion(asked) => Action::with(Right::Change, &asked.application),
-            Body::SwitchFeed(asked) if asked.on => Action::within(Right::Read, &asked.application, &asked.table),
+            Body::SteerConversion(requested) => Action::with(Right::Change, &requested.application),
+            Body::SwitchFeed(requested) if requested.on => {
+                Action::within(Right::Read, &requested.application, &requested.table)
+            }
             // Disabling a feed deletes events that other readers may need.
-            Body::SwitchFeed(asked) => Action::with(Right::Change, &asked.application),
-            Body::CommitConsumer(asked) => Action::within(Right::Consume, &asked.stream, &asked.consumer),
-            Body::PinConsumer(asked) => Action::within(Right::Consume, &asked.stream, &asked.consumer),
-            Body::RemoveConsumer(asked) => Action::within(Right::Consume, &asked.stream, &asked.consumer),
+            Body::SwitchFeed(requested) => Action::with(Right::Change, &requested.application),
+            Body::CommitConsumer(requested) => Action::within(Right::Consume, &requested.stream, &requested.consumer),
+            Body::PinConsumer(requested) => Action::within(Right::Consume, &requested.stream, &requested.consumer),
+            Body::RemoveConsumer(requested) => Action::within(Right::Consume, &requested.stream, &requested.consumer),
             // A takeover also imports the other cluster's roles.
             Body::ChangeAccess(_) | Body::PlanSecurity(_) | Body::PlanTakeover(_) => Action::to(Right::Administer),
-            Body::HandOver(asked) => match asked.step {
+            Body::HandOver(requested) => match requested.step {
                 // After these steps, clients' credentials are forwarded to the other cluster.
                 HandoverStep::Fence { .. } | HandoverStep::Commit { .. } => Action::to(Right::Vouch),
                 HandoverStep::Lift { .. } | HandoverStep::Reopen | HandoverStep::Announce { .. } => {
                     Action::to(Right::Operate)
                 }
             },
-            Body::ChangeTopic(asked) => asked.required_permission(),
-            Body::Asked(asked) => asked.body.required_action(catalog),
+            Body::ChangeTopic(requested) => requested.required_permission(),
+            Body::Asked(requested) => requested.body.required_action(catalog),
             // Entries that clients never request are internal to the members, and require `operate` as well.
             Body::Genesis(_)
             | Body::Requests(_)

@@ -87,7 +87,7 @@ pub(crate) fn change(
         ChangeAccess::RevokeToken { token } => Some(*token),
         _ => None,
     };
-    let is_begun = before.has_administrator();
+    let is_started = before.has_administrator();
     if let Err((code, reason)) = after.apply_change(request, time) {
         return refused(code, reason);
     }
@@ -104,7 +104,7 @@ pub(crate) fn change(
         // An owner creates the first administrator, but is not an administrator itself.
         after.required && !after.has_administrator()
     } else {
-        is_begun && !after.still_administers(by.caller.as_ref(), revoked)
+        is_started && !after.still_administers(by.caller.as_ref(), revoked)
     };
     if is_lost {
         let message = "the change would remove your own administrator access, and could leave the cluster without an \
@@ -152,11 +152,11 @@ impl Access {
             ChangeAccess::RemoveRole { role } => self.remove_role(&role)?,
             ChangeAccess::Allow { to, grant } => self.allow(to, grant)?,
             ChangeAccess::Disallow { to, grant } => self.disallow(&to, &grant)?,
-            ChangeAccess::Give { to, role } => self.give(to, role)?,
+            ChangeAccess::Give { to, role } => self.assign(to, role)?,
             ChangeAccess::Take { from, role } => {
-                let roles = self.given.entry(from.clone()).or_default();
+                let roles = self.assignments.entry(from.clone()).or_default();
                 let is_gone = roles.remove(&role);
-                self.given.retain(|_, roles| !roles.is_empty());
+                self.assignments.retain(|_, roles| !roles.is_empty());
                 if !is_gone {
                     return Err(("access_invalid", format!("{from} does not have the role {role}")));
                 }
@@ -178,14 +178,14 @@ impl Access {
                 check_principal(&principal)?;
                 for role in roles {
                     let name = principal.clone();
-                    self.give(Holder::Principal { name }, role)?;
+                    self.assign(Holder::Principal { name }, role)?;
                 }
                 let made = time;
                 let token = Token {
                     principal,
                     hash,
                     expires,
-                    made,
+                    created: made,
                     scram,
                 };
                 self.tokens.insert(TokenId::of(&hash), token);
@@ -214,17 +214,17 @@ impl Access {
         if self.roles.remove(role).is_none() {
             return Err(unknown_role(role));
         }
-        self.given
+        self.assignments
             .values_mut()
-            .for_each(|roles| roles.retain(|given| *given != role));
-        self.given.retain(|_, roles| !roles.is_empty());
+            .for_each(|roles| roles.retain(|provided| *provided != role));
+        self.assignments.retain(|_, roles| !roles.is_empty());
         Ok(())
     }
 
     fn allow(&mut self, to: Holder, grant: Grant) -> Result<(), Rejection> {
         let role = to.own_role();
         self.roles.entry(role.clone()).or_default().insert(grant);
-        self.give(to, role)
+        self.assign(to, role)
     }
 
     fn disallow(&mut self, to: &Holder, grant: &Grant) -> Result<(), Rejection> {
@@ -238,11 +238,11 @@ impl Access {
         }
     }
 
-    fn give(&mut self, to: Holder, role: String) -> Result<(), Rejection> {
+    fn assign(&mut self, to: Holder, role: String) -> Result<(), Rejection> {
         let (Holder::Principal { name } | Holder::Group { name }) = &to;
         check_principal(name)?;
         self.role(&role).ok_or_else(|| unknown_role(&role))?;
-        self.given.entry(to).or_default().insert(role);
+        self.assignments.entry(to).or_default().insert(role);
         Ok(())
     }
 
@@ -265,8 +265,8 @@ impl Access {
 /// Validates a principal or group name. The rules are lenient because names also come from certificates and identity
 /// providers.
 pub(super) fn check_principal(name: &str) -> Result<(), Rejection> {
-    let is_sound = !name.is_empty() && name.len() <= limits::PRINCIPAL_BYTES_MAX && !name.chars().any(char::is_control);
-    if !is_sound || name == OWNER {
+    let is_valid = !name.is_empty() && name.len() <= limits::PRINCIPAL_BYTES_MAX && !name.chars().any(char::is_control);
+    if !is_valid || name == OWNER {
         let max = limits::PRINCIPAL_BYTES_MAX;
         let message = format!(
             "invalid principal name {name:?}: use 1 to {max} bytes without control characters; {OWNER} is \

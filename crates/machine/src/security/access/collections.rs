@@ -18,9 +18,9 @@ pub const DOCUMENTS: &str = "documents";
 /// The manifest text that distinguishes the built-in application from a user's application of the same name.
 const ABOUT: &str = "Collections of JSON documents, without code of one's own";
 /// The table that stores the files of all collections.
-const PIECES: &str = "pieces";
+const CHUNKS_TABLE: &str = "pieces";
 /// Tables that hold data of all collections. No per-collection grant covers them.
-const SHARED_TABLES: [&str; 2] = ["history", PIECES];
+const SHARED_TABLES: [&str; 2] = ["history", CHUNKS_TABLE];
 /// Hexadecimal digits in the unguessable part of an upload's name.
 const UPLOAD_DIGITS: usize = 32;
 
@@ -97,7 +97,7 @@ impl Catalog {
         let check = Check { catalog: self, caller };
         let result = match command {
             "write" => check.writes(payload),
-            "piece" => check.piece(payload),
+            "piece" => check.check_chunk(payload),
             "clear" => check.command(command, unique_text(payload, "collection").as_deref()),
             _ => check.command(command, None),
         };
@@ -156,7 +156,7 @@ impl Check<'_> {
     /// Requires the permissions that cover every possible `write` payload.
     fn any_write(&self) -> Result<(), Permission<'static>> {
         self.command("write", None)?;
-        self.require(Action::within(Right::Read, DOCUMENTS, PIECES).into())
+        self.require(Action::within(Right::Read, DOCUMENTS, CHUNKS_TABLE).into())
     }
 
     /// The application also accepts arrays in place of objects. Such a payload, or any other that is not understood here,
@@ -194,7 +194,7 @@ impl Check<'_> {
     }
 
     /// A chunk can replace part of a stored file, so it counts as a write to the file's collection.
-    fn piece(&self, payload: &[u8]) -> Result<(), Permission<'static>> {
+    fn check_chunk(&self, payload: &[u8]) -> Result<(), Permission<'static>> {
         let name = payload.split_first();
         let name = name.and_then(|(length, rest)| rest.get(..usize::from(*length)));
         let upload = name.and_then(|name| std::str::from_utf8(name).ok()).unwrap_or_default();
@@ -253,7 +253,9 @@ mod tests {
         let access = &mut catalog.cluster.access;
         let grants = grants.iter().map(|grant| grant.parse().unwrap());
         access.roles.insert("role".into(), grants.collect());
-        access.given.insert(Holder::from("ada"), ["role".to_owned()].into());
+        access
+            .assignments
+            .insert(Holder::from("ada"), ["role".to_owned()].into());
         access.required = true;
         let caller = Caller::named("ada");
         let permission = catalog.permission_to_send(Some(&caller), (DOCUMENTS, command), payload.as_bytes());

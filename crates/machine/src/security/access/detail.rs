@@ -11,26 +11,26 @@ impl Body {
     pub(super) fn detail(&self, catalog: &Catalog) -> String {
         match self {
             Body::PlanApplication(plan) => version(&plan.manifest),
-            Body::PlanGuarded(guarded) => version(&guarded.plan.manifest),
-            Body::ChangeStep(asked) => format!("change {} {}", asked.change, step(asked.step)),
-            Body::GoOnWithout(asked) => format!("change {}", asked.change),
-            Body::RemoveApplication(asked) => asked.application.clone(),
-            Body::PurgeApplication(asked) => asked.application.clone(),
-            Body::PurgeTable(asked) => format!("{}.{}", asked.application, asked.table),
-            Body::SwitchFeed(asked) => {
-                let on = if asked.on { "on" } else { "off" };
-                format!("{}.{} {on}", asked.application, asked.table)
+            Body::PlanGuarded(safeguard_state) => version(&safeguard_state.plan.manifest),
+            Body::ChangeStep(requested) => format!("change {} {}", requested.change, step(requested.step)),
+            Body::GoOnWithout(requested) => format!("change {}", requested.change),
+            Body::RemoveApplication(requested) => requested.application.clone(),
+            Body::PurgeApplication(requested) => requested.application.clone(),
+            Body::PurgeTable(requested) => format!("{}.{}", requested.application, requested.table),
+            Body::SwitchFeed(requested) => {
+                let on = if requested.on { "on" } else { "off" };
+                format!("{}.{} {on}", requested.application, requested.table)
             }
-            Body::ChangeSetting(asked) => match asked.value {
-                Some(value) => format!("{} {value}", asked.setting.name()),
-                None => format!("{} unset", asked.setting.name()),
+            Body::ChangeSetting(requested) => match requested.value {
+                Some(value) => format!("{} {value}", requested.setting.name()),
+                None => format!("{} unset", requested.setting.name()),
             },
             Body::RaiseLevel(level) => format!("level {level}"),
-            Body::RaiseWithout(asked) => format!("level {}", asked.level),
+            Body::RaiseWithout(requested) => format!("level {}", requested.level),
             Body::RegisterNode(node) => node.name.clone(),
-            Body::NoteMember(asked) => format!("node {}", asked.node),
-            Body::SkipEntry(asked) => format!("entry {}", asked.entry),
-            Body::SteerConversion(asked) => asked.application.clone(),
+            Body::NoteMember(requested) => format!("node {}", requested.node),
+            Body::SkipEntry(requested) => format!("entry {}", requested.entry),
+            Body::SteerConversion(requested) => requested.application.clone(),
             Body::ResolveTimers(request) => {
                 format!(
                     "{} {} {}",
@@ -40,8 +40,8 @@ impl Body {
                 )
             }
             Body::PlanMigration(plan) => plan.application.clone(),
-            Body::ChangeAccess(asked) => asked.detail(),
-            Body::ChangeTopic(asked) => asked.detail(),
+            Body::ChangeAccess(requested) => requested.detail(),
+            Body::ChangeTopic(requested) => requested.detail(),
             Body::PlanSecurity(plan) => security(&catalog.cluster.security, &plan.security),
             _ => String::new(),
         }

@@ -134,7 +134,7 @@ pub struct Token {
     /// The expiry time, which each node compares with its own clock. `None` if the token never expires.
     pub expires: Option<TimeMs>,
     /// The log time at which the token was created.
-    pub made: TimeMs,
+    pub created: TimeMs,
     /// The keys that verify the token when it is used as a SCRAM-SHA-256 password.
     pub scram: ScramKeys,
 }
@@ -142,7 +142,7 @@ record!(Token {
     principal,
     hash,
     expires,
-    made,
+    created,
     scram
 });
 
@@ -203,7 +203,7 @@ pub struct Access {
     /// Custom roles, in addition to the built-in ones.
     pub roles: BTreeMap<String, BTreeSet<Grant>>,
     /// The roles assigned to each holder.
-    pub given: BTreeMap<Holder, BTreeSet<String>>,
+    pub assignments: BTreeMap<Holder, BTreeSet<String>>,
     /// The tokens that have not been revoked.
     pub tokens: BTreeMap<TokenId, Token>,
     /// The voters whose owners recently reported that all administrator credentials are lost, with the time of each
@@ -216,7 +216,7 @@ pub struct Access {
 record!(Access {
     required,
     roles,
-    given,
+    assignments,
     tokens,
     claims,
     reclaimed
@@ -284,7 +284,7 @@ impl Access {
         let groups = caller.groups.iter().cloned();
         let holders = std::iter::once(Holder::Principal { name }).chain(groups.map(|name| Holder::Group { name }));
         for to in holders {
-            for role in self.given.get(&to).into_iter().flatten() {
+            for role in self.assignments.get(&to).into_iter().flatten() {
                 if let Some(grant) = self.grants(role).find(|grant| grant.covers(action)) {
                     return Verdict::Granted { to, role, grant };
                 }
@@ -314,8 +314,8 @@ impl Access {
         self.required |= other.required;
         self.roles.extend(other.roles);
         self.tokens.extend(other.tokens);
-        for (to, roles) in other.given {
-            self.given.entry(to).or_default().extend(roles);
+        for (to, roles) in other.assignments {
+            self.assignments.entry(to).or_default().extend(roles);
         }
     }
 
@@ -329,7 +329,7 @@ impl Access {
     /// Returns whether any holder has a role with the `administer` right.
     #[must_use]
     pub fn has_administrator(&self) -> bool {
-        let mut roles = self.given.values().flatten();
+        let mut roles = self.assignments.values().flatten();
         roles.any(|role| self.grants(role).any(|grant| grant.right == Right::Administer))
     }
 }

@@ -1,6 +1,6 @@
 use super::*;
 
-fn access(given: &[(&str, &str)]) -> Access {
+fn access(provided: &[(&str, &str)]) -> Access {
     let mut access = Access {
         required: true,
         ..Access::default()
@@ -8,8 +8,8 @@ fn access(given: &[(&str, &str)]) -> Access {
     let clerk = ["send ledger transfer", "read ledger acc*", "follow ledger.*"].map(|text| text.parse().unwrap());
     access.roles.insert("clerk".into(), clerk.into());
     access.roles.insert("nothing".into(), BTreeSet::new());
-    for (to, role) in given {
-        let roles = access.given.entry(Holder::from(*to)).or_default();
+    for (to, role) in provided {
+        let roles = access.assignments.entry(Holder::from(*to)).or_default();
         roles.insert((*role).to_owned());
     }
     access

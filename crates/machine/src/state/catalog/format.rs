@@ -62,7 +62,7 @@ const PARTS: &[Part] = &[
     field!(table_next),
     field!(cluster.node_next),
     // The remaining parts are optional: see `REQUIRED_PARTS`.
-    field!(guarded),
+    field!(safeguard_states),
     field!(removed),
     field!(rehearsals),
     field!(conversions),
@@ -73,7 +73,7 @@ const PARTS: &[Part] = &[
     contract_field!(schemas),
     contract_field!(differences),
     field!(retired),
-    field!(kept_tables),
+    field!(retained_tables),
     field!(absent),
     OTHER_CHANGES,
     field!(cluster.settings),

@@ -40,7 +40,7 @@ pub struct Catalog {
     /// The next table's id.
     pub table_next: TableId,
     /// The safeguards of changes, and their state.
-    pub guarded: Section<BTreeMap<ChangeId, SafeguardState>>,
+    pub safeguard_states: Section<BTreeMap<ChangeId, SafeguardState>>,
     /// Applications that were removed and are not purged yet.
     pub removed: Section<BTreeMap<String, Removed>>,
     /// Rehearsals that have started.
@@ -56,7 +56,7 @@ pub struct Catalog {
     /// Retired versions, by application. They were once active, and can no longer be called.
     pub retired: Section<BTreeMap<String, BTreeSet<Version>>>,
     /// Retained tables that the active version does not declare, by application.
-    pub kept_tables: Section<BTreeMap<String, BTreeMap<String, TableId>>>,
+    pub retained_tables: Section<BTreeMap<String, BTreeMap<String, TableId>>>,
     /// For each change, the voters that it does not wait for. A voter counts again once it reports.
     pub absent: BTreeMap<ChangeId, BTreeSet<NodeId>>,
     /// Secondary indexes, by application.
@@ -155,13 +155,13 @@ pub struct Module {
     /// The module's size in bytes.
     pub bytes_total: u64,
     /// The number of bytes received so far.
-    pub bytes_here: u64,
+    pub local_bytes: u64,
     /// The log time of the most recent chunk.
     pub since: TimeMs,
 }
 record!(Module {
     bytes_total,
-    bytes_here,
+    local_bytes,
     since
 });
 
@@ -250,14 +250,14 @@ impl Catalog {
             .flat_map(|application| application.tables.values());
         let upgrades = self.upgrades().filter(|(_, _, upgrade)| upgrade.application == name);
         let before = upgrades.flat_map(|(_, _, upgrade)| upgrade.tables_before.values());
-        let kept = self.kept_tables.get(name).into_iter().flat_map(BTreeMap::values);
-        let named = now.chain(before).chain(kept).copied();
+        let retained = self.retained_tables.get(name).into_iter().flat_map(BTreeMap::values);
+        let named = now.chain(before).chain(retained).copied();
         named.chain(self.tables_of_indexes(name)).collect()
     }
 
     /// Returns whether a table is retained for another version, and is not declared by the active one.
     pub(crate) fn keeps_rows(&self, application: &str, table: TableId) -> bool {
-        let kept = self.kept_tables.get(application).into_iter().flatten();
+        let retained = self.retained_tables.get(application).into_iter().flatten();
         let running = self.running_change(application);
         let before = running.into_iter().flat_map(|(_, _, upgrade)| &upgrade.tables_before);
         let mut now = self
@@ -265,7 +265,7 @@ impl Catalog {
             .get(application)
             .into_iter()
             .flat_map(|known| &known.tables);
-        let mut elsewhere = kept.chain(before);
+        let mut elsewhere = retained.chain(before);
         elsewhere.any(|(_, id)| *id == table) && !now.any(|(_, id)| *id == table)
     }
 
@@ -333,7 +333,10 @@ impl Catalog {
     /// Returns the earliest log time at which an unconfirmed change is reverted automatically.
     #[must_use]
     pub fn deadline(&self) -> Option<TimeMs> {
-        self.guarded.values().filter_map(|guarded| guarded.deadline).min()
+        self.safeguard_states
+            .values()
+            .filter_map(|safeguard_state| safeguard_state.deadline)
+            .min()
     }
 
     /// Returns whether any rehearsal window is open.
@@ -351,22 +354,22 @@ impl Catalog {
     /// Returns a change's safeguards, if it has any.
     #[must_use]
     pub fn safeguards(&self, change: ChangeId) -> Option<&Safeguards> {
-        Some(&self.guarded.get(&change)?.safeguards)
+        Some(&self.safeguard_states.get(&change)?.safeguards)
     }
 
     /// Returns the application's revertible change, if that change has safeguards.
     #[must_use]
     pub fn guard_of(&self, application: &str) -> Option<(ChangeId, &SafeguardState)> {
         let id = self.applications.get(application)?.reversible?;
-        Some((id, self.guarded.get(&id)?))
+        Some((id, self.safeguard_states.get(&id)?))
     }
 
     /// Returns whether the change is reverted automatically when its new version traps.
     #[must_use]
     pub fn reverts_on_trap(&self, change: ChangeId) -> bool {
-        self.guarded
+        self.safeguard_states
             .get(&change)
-            .is_some_and(|guarded| guarded.safeguards.revert_on_trap)
+            .is_some_and(|safeguard_state| safeguard_state.safeguards.revert_on_trap)
     }
 
     /// Returns a node's name, or its id if the node is not registered.

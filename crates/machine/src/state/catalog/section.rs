@@ -85,7 +85,7 @@ mod tests {
         let before = Arc::clone(machine.catalog());
         let module = Module {
             bytes_total: 2,
-            bytes_here: 1,
+            local_bytes: 1,
             since: TimeMs(1),
         };
         machine.catalog_mut().modules.insert(Digest([1; 32]), module);

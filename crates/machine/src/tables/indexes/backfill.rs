@@ -100,7 +100,7 @@ fn blocker(indexes: &Indexes, index: &StoredIndex) -> Option<BlockerKind> {
         failed: index.failed,
         first: index.samples.first().cloned(),
     };
-    (index.done.is_none() || ahead.has_violations()).then_some(BlockerKind::Index { ahead })
+    (index.done.is_none() || ahead.has_violations()).then_some(BlockerKind::Index { pending: ahead })
 }
 
 /// The status of a change's new index that is incomplete or has violations.
@@ -146,7 +146,7 @@ impl fmt::Display for PendingIndex {
                 Ok(())
             };
         }
-        let alike = describe_rows(
+        let equal = describe_rows(
             self.duplicates,
             "has the same values as another row",
             "have the same values as other rows",
@@ -156,8 +156,8 @@ impl fmt::Display for PendingIndex {
             "cannot be converted to the table's shape",
             "cannot be converted to the table's shape",
         );
-        let unique = if alike.is_some() { "unique " } else { "" };
-        let kinds: Vec<String> = alike.into_iter().chain(failed).collect();
+        let unique = if equal.is_some() { "unique " } else { "" };
+        let kinds: Vec<String> = equal.into_iter().chain(failed).collect();
         write!(
             formatter,
             "{unique}index {index} of table {table}: {}",
@@ -188,11 +188,11 @@ impl Machine {
         let stored = due.and_then(|due| catalog.indexes.get(name)?.stored.get(&due.index));
         let nothing = BTreeMap::new();
         // An application that is being installed over existing rows has no active version.
-        let to_come = || {
+        let remaining = || {
             let (_, _, upgrade) = catalog.running_change(name)?;
             Tables::after_upgrade(&catalog, upgrade, &nothing)
         };
-        let Some((stored, tables)) = stored.zip(Tables::of(&catalog, name).or_else(to_come)) else {
+        let Some((stored, tables)) = stored.zip(Tables::of(&catalog, name).or_else(remaining)) else {
             let reason =
                 format!("the index batch for {name} is stale: the backfill has changed since the batch was proposed");
             return Ok(refused("no_filling", reason));
@@ -251,17 +251,17 @@ impl Machine {
         if !indexing.expiring.is_subset(&self.catalog.expiring) {
             self.catalog_mut().expiring.extend(indexing.expiring);
         }
-        for (number, news) in indexing.moves {
+        for (number, delta) in indexing.moves {
             let moves = self.catalog_mut().moves.get_mut(name);
             let moving = moves.and_then(|moves| moves.running.as_mut());
             if let Some(one) = moving.and_then(|moving| moving.moves.get_mut(number)) {
-                one.take(news);
+                one.merge(delta);
             }
         }
         let (time, may_rescan) = (self.position.time, self.catalog.has(Feature::UniqueValues));
-        for (id, news) in indexing.news {
+        for (id, delta) in indexing.deltas {
             if let Some(index) = self.stored_index(name, id) {
-                index.take(news);
+                index.merge(delta);
                 if may_rescan && index.needs_samples() {
                     index.rescan(time);
                 }

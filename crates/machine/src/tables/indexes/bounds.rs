@@ -67,17 +67,17 @@ pub(crate) fn range(start: &[u8], end: Option<&[u8]>, fields: usize) -> Option<R
 }
 
 fn parse_bounds(object: &[u8], fields: usize) -> Option<Range<Vec<u8>>> {
-    let mut given = [None; 4];
+    let mut provided = [None; 4];
     let mut members = Items::of(object);
     for member in &mut members {
         let position = MEMBERS.iter().position(|name| member.is_named(name))?;
-        given[position] = Some(member.value);
+        provided[position] = Some(member.value);
     }
     let is_whole = members.reached_end() && json::length(object) == object.trim_ascii_end().len();
-    let [equals, prefix, start, end] = given;
+    let [equals, prefix, start, end] = provided;
     let (count, base) = leading(equals)?;
-    let goes_on = usize::from(prefix.or(start).or(end).is_some());
-    if !is_whole || count.saturating_add(goes_on) > fields {
+    let continues = usize::from(prefix.or(start).or(end).is_some());
+    if !is_whole || count.saturating_add(continues) > fields {
         return None;
     }
     let with = |value: &[u8]| {

@@ -180,8 +180,8 @@ impl StoredIndex {
         self.duplicates + self.failed > 0
     }
 
-    pub(crate) fn take(&mut self, news: ViolationDelta) {
-        news.apply_to(&mut self.duplicates, &mut self.failed, &mut self.samples);
+    pub(crate) fn merge(&mut self, delta: ViolationDelta) {
+        delta.apply_to(&mut self.duplicates, &mut self.failed, &mut self.samples);
     }
 
     /// Makes the leader visit all rows again. The index keeps serving scans meanwhile.

@@ -93,9 +93,13 @@ pub struct RowViolation {
     /// The key of the row with the same values, if this row is a duplicate.
     pub duplicate_of: Option<Bytes>,
     /// A human-readable description of the problem, if this row is not a duplicate.
-    pub why: String,
+    pub reason: String,
 }
-record!(RowViolation { key, duplicate_of, why });
+record!(RowViolation {
+    key,
+    duplicate_of,
+    reason
+});
 
 /// Formats a row count followed by the singular or plural predicate. Returns `None` if the count is zero.
 pub(crate) fn describe_rows(count: u64, one: &str, more: &str) -> Option<String> {
@@ -113,7 +117,7 @@ impl RowViolation {
         let key = String::from_utf8_lossy(&self.key);
         match &self.duplicate_of {
             Some(other) => format!("{key:?} conflicts with {:?}", String::from_utf8_lossy(other)),
-            None => format!("{key:?}: {}", crate::translate(&self.why)),
+            None => format!("{key:?}: {}", crate::translate(&self.reason)),
         }
     }
 
@@ -128,7 +132,7 @@ impl fmt::Display for RowViolation {
         let key = String::from_utf8_lossy(&self.key);
         match &self.duplicate_of {
             Some(like) => write!(formatter, "{key:?}, like {:?}", String::from_utf8_lossy(like)),
-            None => write!(formatter, "{key:?}: {}", self.why),
+            None => write!(formatter, "{key:?}: {}", self.reason),
         }
     }
 }
@@ -195,7 +199,12 @@ pub fn name_of(table: &str, index: &str) -> String {
 pub(crate) fn check(indexes: &[TableIndex], manifest: &Manifest) -> Result<(), Error> {
     let mut of_table = BTreeMap::<&str, BTreeSet<&str>>::new();
     for index in indexes {
-        let refuse = |why: String| Err(Error(format!("index {:?} of table {}: {why}", index.name, index.table)));
+        let refuse = |reason: String| {
+            Err(Error(format!(
+                "index {:?} of table {}: {reason}",
+                index.name, index.table
+            )))
+        };
         if !is_name(&index.name) {
             return refuse("invalid name: use characters from a-z 0-9 - _, starting with a letter".into());
         }
@@ -302,8 +311,8 @@ fn needed<'c>(catalog: &'c Catalog, name: &str) -> Vec<Needed<'c>> {
     };
     let running = catalog.running_change(name);
     let before = running.and_then(|(_, change, upgrade)| upgrade.from.filter(|_| change.stage == Stage::Switched));
-    let to_come = running.filter(|(_, change, _)| change.stage == Stage::Ready);
-    let to_come = to_come.map(|(id, _, upgrade)| (upgrade.to, Some(id)));
+    let remaining = running.filter(|(_, change, _)| change.stage == Stage::Ready);
+    let remaining = remaining.map(|(id, _, upgrade)| (upgrade.to, Some(id)));
     let versions = application
         .active
         .into_iter()
@@ -321,7 +330,7 @@ fn needed<'c>(catalog: &'c Catalog, name: &str) -> Vec<Needed<'c>> {
             })
         })
     };
-    versions.chain(to_come).flat_map(version_needs).collect()
+    versions.chain(remaining).flat_map(version_needs).collect()
 }
 
 impl Catalog {

@@ -23,7 +23,7 @@ const OTHER: u8 = 8;
 /// for a missing value, `null`, and the values in [`OTHER`].
 pub(super) fn put(value: Option<&[u8]>, out: &mut Vec<u8>) -> bool {
     let value = value.map_or(&b"null"[..], |text| &text[..json::length(text)]);
-    let begun = out.len();
+    let started = out.len();
     let encoded = match value {
         b"null" => {
             out.push(NOTHING);
@@ -41,7 +41,7 @@ pub(super) fn put(value: Option<&[u8]>, out: &mut Vec<u8>) -> bool {
         number => put_number(number, out),
     };
     if encoded.is_none() {
-        out.truncate(begun);
+        out.truncate(started);
         out.push(OTHER);
     }
     encoded.is_some()
@@ -138,7 +138,7 @@ fn put_number(number: &[u8], out: &mut Vec<u8>) -> Option<()> {
     }
     let sign = if number.is_negative { NEGATIVE } else { POSITIVE };
     out.push(sign);
-    let begun = out.len();
+    let started = out.len();
     out.extend_from_slice(&point.to_be_bytes());
     // Each byte holds two digits plus 1, so that no byte equals the zero terminator.
     let mut digits = number.digits();
@@ -147,7 +147,7 @@ fn put_number(number: &[u8], out: &mut Vec<u8>) -> Option<()> {
     }
     out.push(0);
     if sign == NEGATIVE {
-        out[begun..].iter_mut().for_each(|byte| *byte = !*byte);
+        out[started..].iter_mut().for_each(|byte| *byte = !*byte);
     }
     Some(())
 }

@@ -66,7 +66,7 @@ fn blocker(moving: &RunningMoves, one: &StoredMove) -> Option<BlockerKind> {
         failed: if moving.approved { 0 } else { one.failed },
         first: one.samples.first().cloned(),
     };
-    (one.done.is_none() || ahead.has_violations()).then_some(BlockerKind::Moved { ahead })
+    (one.done.is_none() || ahead.has_violations()).then_some(BlockerKind::Moved { pending: ahead })
 }
 
 /// The status of a move that is incomplete or has violations.

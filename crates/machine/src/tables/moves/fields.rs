@@ -108,7 +108,7 @@ mod tests {
 
     use super::*;
 
-    fn made(document: Option<&str>, other: Option<&str>, fields: &[&str]) -> Result<String, NotAnObject> {
+    fn built(document: Option<&str>, other: Option<&str>, fields: &[&str]) -> Result<String, NotAnObject> {
         let fields: Vec<String> = fields.iter().map(|field| (*field).to_owned()).collect();
         let output = with_fields_of(
             document.map(str::as_bytes),
@@ -154,7 +154,7 @@ mod tests {
             ),
         ] {
             assert_eq!(
-                made(document, other, fields).as_deref(),
+                built(document, other, fields).as_deref(),
                 Ok(expected),
                 "{document:?} {other:?}"
             );
@@ -164,8 +164,8 @@ mod tests {
     #[test]
     fn only_objects_have_fields() {
         for document in ["5", "[]", "", "{", "{\"a\"}", "{} {}", "{\"a\":1"] {
-            assert_eq!(made(Some(document), None, &["/a"]), Err(NotAnObject), "{document}");
-            assert_eq!(made(None, Some(document), &["/a"]), Err(NotAnObject), "{document}");
+            assert_eq!(built(Some(document), None, &["/a"]), Err(NotAnObject), "{document}");
+            assert_eq!(built(None, Some(document), &["/a"]), Err(NotAnObject), "{document}");
         }
     }
 
@@ -186,9 +186,9 @@ mod tests {
         #[test]
         fn split_fields_round_trip(document in document(), nested in any::<bool>()) {
             let fields: &[&str] = if nested { &["/a/b", "/c"] } else { &["/a"] };
-            let part = made(None, Some(&document), fields).unwrap();
-            let rest = made(Some(&document), None, fields).unwrap();
-            let whole = made(Some(&rest), Some(&part), fields).unwrap();
+            let part = built(None, Some(&document), fields).unwrap();
+            let rest = built(Some(&document), None, fields).unwrap();
+            let whole = built(Some(&rest), Some(&part), fields).unwrap();
             for pointer in ["/a", "/a/b", "/a/c", "/b", "/b/b", "/c", "/c/b"] {
                 let found = |document: &str| {
                     let value = json::find(document.as_bytes(), pointer).map(json::value);
@@ -197,7 +197,7 @@ mod tests {
                 };
                 prop_assert_eq!(found(&whole), found(&document), "{} of {}", pointer, whole);
             }
-            prop_assert_eq!(made(Some(&whole), None, fields).unwrap(), rest);
+            prop_assert_eq!(built(Some(&whole), None, fields).unwrap(), rest);
         }
     }
 }

@@ -145,8 +145,8 @@ impl StoredMove {
         if back { &self.spec.back } else { &self.spec.forward }
     }
 
-    pub(crate) fn take(&mut self, news: ViolationDelta) {
-        news.apply_to(&mut self.clashes, &mut self.failed, &mut self.samples);
+    pub(crate) fn merge(&mut self, delta: ViolationDelta) {
+        delta.apply_to(&mut self.clashes, &mut self.failed, &mut self.samples);
     }
 }
 
@@ -183,16 +183,16 @@ impl RunningMoves {
         let Some((document, from)) = document.zip(self.moves.get(number).map(source)) else {
             return Ok(None);
         };
-        let (mut taken, mut kept) = (Vec::new(), None);
+        let (mut taken, mut retained) = (Vec::new(), None);
         for one in self.moves.iter().filter(|one| source(one) == from) {
             match &one.direction(back).document {
                 Some(MoveProgram::Pick { fields }) => taken.extend(fields.iter().cloned()),
-                Some(MoveProgram::Keep { fields }) => kept = Some(fields),
+                Some(MoveProgram::Keep { fields }) => retained = Some(fields),
                 _ => return Ok(None),
             }
         }
         let rest = with_fields_of(Some(document), None, &taken, true)?;
-        let rest = match kept {
+        let rest = match retained {
             Some(fields) => with_fields_of(None, Some(&rest), fields, true)?,
             None => rest,
         };
@@ -223,7 +223,7 @@ impl Catalog {
             _ => None,
         });
         let now = || self.applications.get(application)?.tables.get(table).copied();
-        other.or_else(now).or_else(|| self.kept_table(application, table))
+        other.or_else(now).or_else(|| self.retained_table(application, table))
     }
 
     /// Returns the target table of that name, if the upcoming version moves rows into it.
@@ -247,9 +247,9 @@ pub(crate) fn settle(catalog: &mut Catalog, name: &str, time: TimeMs) {
     let running = catalog.running_change(name);
     let running = running.map(|(id, change, upgrade)| (id, change.stage, upgrade.from, upgrade.to));
     let known = catalog.moving(name).map(|moving| moving.change);
-    let goes_on = |id: ChangeId, stage: Stage| known == Some(id) && matches!(stage, Stage::Ready | Stage::Switched);
+    let continues = |id: ChangeId, stage: Stage| known == Some(id) && matches!(stage, Stage::Ready | Stage::Switched);
     match running {
-        Some((id, stage, ..)) if goes_on(id, stage) => set_direction(catalog, name, stage == Stage::Switched),
+        Some((id, stage, ..)) if continues(id, stage) => set_direction(catalog, name, stage == Stage::Switched),
         _ if known.is_some() => end(catalog, name),
         _ => {}
     }
@@ -371,10 +371,10 @@ fn end(catalog: &mut Catalog, name: &str) {
     }
     let left = moving.moves.iter().map(|one| if is_final { one.from } else { one.to });
     let left: BTreeSet<TableId> = left.chain([moving.links]).collect();
-    if let Some(kept) = catalog.kept_tables.get_mut(name) {
-        kept.retain(|_, id| !left.contains(id));
+    if let Some(retained) = catalog.retained_tables.get_mut(name) {
+        retained.retain(|_, id| !left.contains(id));
     }
-    catalog.kept_tables.retain(|_, kept| !kept.is_empty());
+    catalog.retained_tables.retain(|_, retained| !retained.is_empty());
     if let Some(feeds) = catalog.feeds.get_mut(name) {
         feeds.retain(|id, _| !left.contains(id));
     }

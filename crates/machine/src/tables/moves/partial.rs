@@ -70,7 +70,7 @@ pub(crate) fn approve(catalog: &mut Catalog, change: ChangeId) -> Option<ChangeE
     let name = catalog.upgrade(change)?.application.clone();
     catalog.moves.get_mut(&name)?.running.as_mut()?.approved = true;
     let text = format!("approved: a revert may restore partial documents ({problem})");
-    Some(ChangeEventKind::Told { text })
+    Some(ChangeEventKind::Text { text })
 }
 
 /// Starts a search for partial rows in the splits that switched before [`Feature::PartialRows`] was enabled.

@@ -113,7 +113,7 @@ pub(crate) fn check(moves: &[TableMove], manifest: &Manifest) -> Result<(), Erro
     let mut seen = BTreeSet::new();
     for one in moves {
         let TableMove { from, to, since, .. } = one;
-        let refuse = |why: String| Err(Error(format!("the move from table {from} to table {to}: {why}")));
+        let refuse = |reason: String| Err(Error(format!("the move from table {from} to table {to}: {reason}")));
         if manifest.table(to).is_none() {
             return refuse(format!("version {} has no table {to}", manifest.version));
         }
@@ -156,9 +156,9 @@ pub(crate) fn check(moves: &[TableMove], manifest: &Manifest) -> Result<(), Erro
 /// Validates the field pointers of a move, and returns the first problem found.
 fn check_fields(fields: &[String]) -> Option<String> {
     // With valid escapes, each pointer has only one spelling, so pointers can be compared as strings.
-    let is_sound = |field: &str| field.split('~').skip(1).all(|rest| rest.starts_with(['0', '1']));
+    let is_valid = |field: &str| field.split('~').skip(1).all(|rest| rest.starts_with(['0', '1']));
     let is_pointer =
-        |field: &&String| field.starts_with('/') && field.len() <= limits::POINTER_BYTES_MAX && is_sound(field);
+        |field: &&String| field.starts_with('/') && field.len() <= limits::POINTER_BYTES_MAX && is_valid(field);
     if let Some(field) = fields.iter().find(|field| !is_pointer(field)) {
         let max = limits::POINTER_BYTES_MAX;
         return Some(format!(
@@ -202,12 +202,12 @@ impl TableMove {
 /// between them.
 fn other_shape(one: &TableMove, before: &Manifest, manifest: &Manifest) -> Option<String> {
     let (from, to) = before.table(&one.from).zip(manifest.table(&one.to))?;
-    let is_made = matches!(
+    let is_created = matches!(
         one.forward.document,
         Some(MoveProgram::Jq { .. } | MoveProgram::Query { .. })
     );
     let is_known = from.shape == to.shape || to.converts.contains(&from.shape);
-    (!is_made && !is_known).then(|| {
+    (!is_created && !is_known).then(|| {
         format!(
             "table {} has shape {}, but table {} has shape {}: add the source shape to the target's `converts`, and \
              handle it in `migrate`",
@@ -277,7 +277,7 @@ pub(crate) fn check_due(catalog: &Catalog, plan: &PlanApplication, safeguards: &
             );
             return Err(refused("rows_unmoved", reason));
         }
-        if catalog.kept_table(name, to).is_some() {
+        if catalog.retained_table(name, to).is_some() {
             let reason = format!(
                 "rows move to table {to}, but a retained table of an earlier version has that name: purge it first \
                  (seachange app purge {name} --table {to} --permanent), or use another table name"

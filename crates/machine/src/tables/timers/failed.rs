@@ -46,7 +46,7 @@ record!(TimerFailure {
 impl TimerFailure {
     pub(super) fn new(previous: Option<TimerFailure>, failure: &Failure, time: TimeMs) -> TimerFailure {
         let panic = if let Failure::Structured(cause) = failure
-            && let Cause::Trapped { why } = &**cause
+            && let Cause::Trapped { reason: why } = &**cause
         {
             why.clone()
         } else {

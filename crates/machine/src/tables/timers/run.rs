@@ -99,7 +99,7 @@ impl Machine {
         };
         let request = RequestView {
             caller: None,
-            claim: None,
+            idempotency_key: None,
             application,
             command: read.command,
             version: read.version,
@@ -137,12 +137,12 @@ impl Machine {
         retry: Option<&TimerFailure>,
         world: &mut World<'_>,
     ) {
-        let (how, why) = match outcome {
+        let (how, reason) = match outcome {
             Outcome::Applied(_) | Outcome::SessionExpired => return,
             Outcome::Refused(reply) => ("refused", String::from_utf8_lossy(reply).into_owned()),
             Outcome::Failed(failure) => ("failed", failure.code().name().to_owned()),
         };
-        let why = quoted(&why);
+        let reason = quoted(&reason);
         let retry = retry.map_or_else(String::new, |failure| {
             format!(
                 ",\"attempts\":{},\"retry_at_ms\":{}",
@@ -150,7 +150,7 @@ impl Machine {
                 failure.retry_at().0
             )
         });
-        let value = format!("{{\"command\":\"{command}\",\"outcome\":\"{how}\",\"why\":{why}{retry}}}");
+        let value = format!("{{\"command\":\"{command}\",\"outcome\":\"{how}\",\"why\":{reason}{retry}}}");
         let stream = failed_timers_of(application);
         self.emit(&stream, (Some(key), value.as_bytes()), EVENT_VERSION_FIRST, world.txn);
     }
@@ -159,7 +159,7 @@ impl Machine {
     fn delete_expired_row(
         &mut self,
         index: Index,
-        place: usize,
+        position: usize,
         application: &str,
         table: TableId,
         key: &[u8],
@@ -171,7 +171,7 @@ impl Machine {
         let Some((tables, name)) = tables.and_then(|tables| tables.name(table).map(|name| (tables, name))) else {
             return Ok(false);
         };
-        let seed = (index.0, place as u64);
+        let seed = (index.0, position as u64);
         let read = &*world.txn;
         let mut context = CommandContext::writing(&tables, read, world.converter, self.position.time, index, seed);
         let mut outcome = match crate::Context::delete(&mut context, name, key) {
@@ -185,7 +185,7 @@ impl Machine {
             let command = EXPIRE;
             let author = WriteOrigin {
                 index,
-                position: place,
+                position,
                 command,
             };
             self.commit_effects(&mut effects, indexing, &tables, &author, world.txn)?;

@@ -85,7 +85,7 @@ pub async fn start(
     .with_level_max(config.level_max);
     let applying = start_applying(&config, &environment, stores, &peers, &applied_state, &lifecycle).await?;
     let leader = LeaderCalls::new(peers, applying.group.clone());
-    let disk_space = DiskSpace::new(config.upkeep.disk_reserve_bytes);
+    let disk_space = DiskSpace::new(config.maintenance.disk_reserve_bytes);
     disk_space.record(lifecycle.free_bytes());
     let handle = start_handle(
         &config,
@@ -112,7 +112,7 @@ pub async fn start(
         register: register_of(&config, identity.nonce),
         attributes: configured_attributes(&config),
         join: config.join,
-        options: config.upkeep,
+        options: config.maintenance,
         retention: config.retention,
     };
     tasks::start(&handle, &applying.shared, applying.applied_bytes, task_config);
@@ -197,7 +197,7 @@ async fn start_applying(
         applied: term_of(&log, shared.machine.applied()),
         members: members.as_ref().map(|row| row.0.clone()),
         retained: retained.clone(),
-        log_keep_entries: config.upkeep.log_keep_entries,
+        log_keep_entries: config.maintenance.log_keep_entries,
         campaigns: lifecycle.votes_from().is_none(),
         metrics: peers.metrics().clone(),
     };
@@ -330,7 +330,7 @@ fn start_handle(
         &applying.shared,
         &config.registry,
         &applying.streams,
-        applying.maintenance.condition(),
+        applying.maintenance.lifecycle(),
         applied_state,
         &applying.clocks,
     );

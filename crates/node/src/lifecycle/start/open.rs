@@ -129,7 +129,7 @@ pub async fn open(
                 rebuilt += 1;
                 let repair = Some(Repair::Rebuild { reason });
                 lifecycle
-                    .update_notes(|notes| notes.repair = repair)
+                    .update_metadata(|metadata| metadata.repair = repair)
                     .map_err(StartError::Store)?;
             }
         }
@@ -159,7 +159,7 @@ fn require_log(context: &RepairContext<'_>) -> Result<(), StartError> {
     let exists =
         log::exists(&*context.environment.disk, &directory).map_err(|error| StartError::Store(error.to_string()))?;
     // A pending full rebuild from the other members may already have deleted the log.
-    if exists || matches!(context.lifecycle.notes().repair, Some(Repair::RebuildAll { .. })) {
+    if exists || matches!(context.lifecycle.metadata().repair, Some(Repair::RebuildAll { .. })) {
         return Ok(());
     }
     Err(lost_log(context))
@@ -224,7 +224,7 @@ async fn check_and_record_address(
     lifecycle: &Lifecycle,
     registered: Option<String>,
 ) -> Result<(), StartError> {
-    let recorded = lifecycle.notes().peers.remove(&identity.node);
+    let recorded = lifecycle.metadata().peers.remove(&identity.node);
     // Earlier releases recorded only the addresses of the other members.
     let before = recorded.or(registered).filter(|before| !before.is_empty());
     if let Some(before) = before.filter(|before| *before != config.peer_address) {
@@ -232,7 +232,7 @@ async fn check_and_record_address(
     }
     let here = config.peer_address.clone();
     lifecycle
-        .update_notes(|notes| drop(notes.peers.insert(identity.node, here)))
+        .update_metadata(|metadata| drop(metadata.peers.insert(identity.node, here)))
         .map_err(StartError::Store)
 }
 
@@ -287,7 +287,9 @@ async fn repair(context: &RepairContext<'_>, identity: &StoredIdentity) -> Resul
     futures::pin_mut!(repairing, dismissed);
     match futures::future::select(repairing, dismissed).await {
         futures::future::Either::Left((done, _)) => done.map_err(StartError::Store),
-        futures::future::Either::Right((why, _)) => Err(StartError::Removed(removal(&why, context.lifecycle.data()))),
+        futures::future::Either::Right((reason, _)) => {
+            Err(StartError::Removed(removal(&reason, context.lifecycle.data())))
+        }
     }
 }
 
@@ -296,18 +298,18 @@ async fn repair(context: &RepairContext<'_>, identity: &StoredIdentity) -> Resul
 async fn wait_for_removal(context: &RepairContext<'_>, hello: &Hello) -> String {
     loop {
         context.environment.sleep(REBUILD_RETRY).await;
-        for address in context.lifecycle.notes().peers.values() {
+        for address in context.lifecycle.metadata().peers.values() {
             let called = peer::connect(context.environment, address, hello).await;
-            let why = called.err().and_then(|error| Dismissed::of(&error));
-            if let Some(why) = why {
-                return why;
+            let reason = called.err().and_then(|error| Dismissed::of(&error));
+            if let Some(reason) = reason {
+                return reason;
             }
         }
     }
 }
 
 async fn run_pending_repair(context: &RepairContext<'_>, hello: &Hello) -> Result<(), String> {
-    match context.lifecycle.notes().repair {
+    match context.lifecycle.metadata().repair {
         None => Ok(()),
         Some(Repair::Install) => {
             let bundle = Bundle::at(&context.lifecycle.data().join(INCOMING));
@@ -316,7 +318,7 @@ async fn run_pending_repair(context: &RepairContext<'_>, hello: &Hello) -> Resul
                 // The existing data is unchanged, and the leader will offer its snapshot again.
                 Err(why) => {
                     warn!(why, "cannot install the received snapshot");
-                    context.lifecycle.update_notes(|notes| notes.repair = None)
+                    context.lifecycle.update_metadata(|metadata| metadata.repair = None)
                 }
             }
         }
@@ -346,7 +348,7 @@ async fn open_stores(config: &Config, context: &RepairContext<'_>) -> Result<Sto
 
 fn open_rest(config: &Config, context: &RepairContext<'_>, log: &Log) -> Result<Stores, OpenError> {
     let (environment, lifecycle) = (context.environment, context.lifecycle);
-    let directory = lifecycle.state_directory(lifecycle.notes().generation);
+    let directory = lifecycle.state_directory(lifecycle.metadata().generation);
     let backend = (context.backend)(&directory).map_err(|error| match error {
         state::Error::Damaged { .. } => OpenError::Damaged(error.to_string()),
         state::Error::Format(error) => other(unusable(&error)),
@@ -400,7 +402,7 @@ fn open_rest(config: &Config, context: &RepairContext<'_>, log: &Log) -> Result<
         first_snapshot(&shared, &streams, log, &snapshot_store)?;
     }
     // Retention must be set up before the Raft library purges any entries.
-    let retained = ReplayRetention::new(log.clone(), snapshot_store, config.upkeep.replay_keep_bytes);
+    let retained = ReplayRetention::new(log.clone(), snapshot_store, config.maintenance.replay_keep_bytes);
     if retained.is_enabled() {
         retained.update(shared.machine.catalog()).map_err(other)?;
     }
@@ -442,7 +444,7 @@ fn first_snapshot(
         members: members.map(|members| members.to_bytes()).unwrap_or_default().into(),
         streams: streams.listing(),
     };
-    match snapshot_store.make(&plan, &*backend.view()) {
+    match snapshot_store.create(&plan, &*backend.view()) {
         Ok(_) => Ok(()),
         Err(StorageProblem::Damaged(reason)) => Err(OpenError::Damaged(reason)),
         Err(error @ (StorageProblem::LogDamaged(_) | StorageProblem::Failed(_))) => Err(other(error)),

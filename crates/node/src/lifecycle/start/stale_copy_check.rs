@@ -65,7 +65,7 @@ pub async fn check(
     let gathering = async {
         let mut warned = false;
         loop {
-            reports.ask_members(environment, identity, &members).await;
+            reports.query_members(environment, identity, &members).await;
             // Followers do not track their leader's log. But a leader saves its term before it leads.
             let forgotten = reports.led.filter(|(term, _)| *term > saved_term);
             let acknowledged = forgotten.map_or(reports.acknowledged, |(_, index)| {
@@ -81,12 +81,12 @@ pub async fn check(
                 );
                 // Both are saved before waiting, because the member that detected the copy may be down at the next start.
                 disk.write_whole(&marker, &[]).map_err(disk_error)?;
-                lifecycle.update_notes(|notes| notes.votes_from = Some(acknowledged))?;
+                lifecycle.update_metadata(|metadata| metadata.votes_from = Some(acknowledged))?;
             }
             if !disk.exists(&marker).map_err(disk_error)? {
                 return Ok::<bool, String>(false);
             }
-            if reports.terms.len() == members.len() || reports.ask_leader(environment, identity, &members).await {
+            if reports.terms.len() == members.len() || reports.query_leader(environment, identity, &members).await {
                 return Ok(true);
             }
             if !std::mem::replace(&mut warned, true) {
@@ -120,13 +120,13 @@ fn other_members(catalog: &Catalog, lifecycle: &Lifecycle, own: NodeId) -> Addre
     // The checkpoint can be older than the node's local metadata, and can list no members at all.
     let registered = catalog.cluster.nodes.iter();
     let registered = registered.map(|(node, member)| (*node, member.peer_address.clone()));
-    let mut members: Addresses = registered.chain(lifecycle.notes().peers).collect();
+    let mut members: Addresses = registered.chain(lifecycle.metadata().peers).collect();
     members.remove(&own);
     members
 }
 
 impl Reports {
-    async fn ask_members(&mut self, environment: &Environment, identity: &StoredIdentity, members: &Addresses) {
+    async fn query_members(&mut self, environment: &Environment, identity: &StoredIdentity, members: &Addresses) {
         let requests = members.values().map(|address| report(environment, address, identity));
         for (node, (acknowledged, probed)) in members.keys().zip(join_all(requests).await) {
             self.acknowledged = self.acknowledged.max(acknowledged.unwrap_or_default());
@@ -139,7 +139,12 @@ impl Reports {
     }
 
     /// Returns whether a leader confirmed its term with a quorum. The leader may have joined after the copy was made.
-    async fn ask_leader(&mut self, environment: &Environment, identity: &StoredIdentity, members: &Addresses) -> bool {
+    async fn query_leader(
+        &mut self,
+        environment: &Environment,
+        identity: &StoredIdentity,
+        members: &Addresses,
+    ) -> bool {
         let requests = members.values().map(|address| async move {
             let leader = call(environment, address, identity, Kind::LeaderAddress, Vec::new()).await;
             let leader = leader.and_then(|leader| String::from_bytes(&leader).ok());

@@ -40,7 +40,7 @@ impl Copier {
                 continue;
             }
             // A migration that replicates back from a successor continues the same stream, so it needs no check.
-            if progress.taken == 0 && job.migration.plan.since.is_none() {
+            if progress.imported == 0 && job.migration.plan.since.is_none() {
                 self.check_prefix(&source, name, local, known).await?;
             }
             let (from, events) = match local.end.0 {

@@ -19,8 +19,8 @@ impl Lags {
     /// Returns the lag of a migration, or `None` if it is not known yet.
     pub fn of(&self, id: ChangeId, migration: &Migration, now: Moment) -> Option<Duration> {
         let requested_at = self.0.lock();
-        let places = 0..migration.plan.tables.len() + migration.plan.streams.len();
-        let lags = places.map(|position| {
+        let positions = 0..migration.plan.tables.len() + migration.plan.streams.len();
+        let lags = positions.map(|position| {
             requested_at
                 .get(&(id, position))
                 .map(|requested_at| now - *requested_at)

@@ -355,8 +355,8 @@ impl Job<'_> {
             let is_next = *position == copied || copied == tables.len() || self.migration.plan.follow;
             progress.stuck.is_none() && is_next
         };
-        let begun = tables.iter().enumerate().take(copied + 1);
-        begun.filter(is_due).map(|(position, _)| position).collect()
+        let started = tables.iter().enumerate().take(copied + 1);
+        started.filter(is_due).map(|(position, _)| position).collect()
     }
 }
 

@@ -11,7 +11,7 @@ use crate::migration::remote;
 /// Returns a message that explains why this cluster cannot take over, if it cannot. Fails if the source does not
 /// respond.
 pub(super) async fn missing(catalog: &Catalog, takeover: &Takeover, source: &Admin) -> Result<Option<String>, Error> {
-    let (cluster, left_behind) = (takeover.plan.cluster, &takeover.plan.left_behind);
+    let (cluster, excluded) = (takeover.plan.cluster, &takeover.plan.excluded);
     let mut missing = Vec::new();
     // The list of streams is linearizable, so its index tells whether the other lists are current.
     let streams = source.streams().await?;
@@ -25,7 +25,7 @@ pub(super) async fn missing(catalog: &Catalog, takeover: &Takeover, source: &Adm
         let name = &application.name;
         let Some(version) = application
             .in_force
-            .filter(|_| name != TRANSFORM && !left_behind.contains(name))
+            .filter(|_| name != TRANSFORM && !excluded.contains(name))
         else {
             continue;
         };
@@ -41,7 +41,7 @@ pub(super) async fn missing(catalog: &Catalog, takeover: &Takeover, source: &Adm
         require_current(tables.index, current)?;
         for table in tables.tables {
             let full = format!("{name}.{}", table.name);
-            if !left_behind.contains(&full) && !is_followed(catalog, cluster, name, &table.name) {
+            if !excluded.contains(&full) && !is_followed(catalog, cluster, name, &table.name) {
                 missing.push(full);
             }
         }
@@ -52,7 +52,7 @@ pub(super) async fn missing(catalog: &Catalog, takeover: &Takeover, source: &Adm
         .partition(|stream| is_partition(&stream.name));
     // Request topics only if partitions exist, because the source may run a release without that API.
     if !partitions.is_empty()
-        && let Some(name) = remaining_topic(source, left_behind, current).await?
+        && let Some(name) = remaining_topic(source, excluded, current).await?
     {
         return Ok(Some(format!(
             "the source has the plain topic {name}, and migrations do not copy plain topics: copy it with Kafka \
@@ -66,7 +66,7 @@ pub(super) async fn missing(catalog: &Catalog, takeover: &Takeover, source: &Adm
     let streams = streams.filter(|stream| stream.name != AUDIT_STREAM);
     for stream in streams.map(|stream| stream.name) {
         let application = stream.split('.').next().unwrap_or_default().to_owned();
-        let is_left = left_behind.contains(&stream) || left_behind.contains(&application);
+        let is_left = excluded.contains(&stream) || excluded.contains(&application);
         let mut migrations = catalog.migrations_from(cluster);
         if !is_left && !migrations.any(|(.., migration)| migration.plan.streams.contains(&stream)) {
             missing.push(stream);
@@ -87,11 +87,11 @@ fn require_current(shown: u64, current: u64) -> Result<(), Error> {
 }
 
 /// Returns the name of a plain topic that was not explicitly left behind.
-async fn remaining_topic(source: &Admin, left_behind: &[String], current: u64) -> Result<Option<String>, Error> {
+async fn remaining_topic(source: &Admin, excluded: &[String], current: u64) -> Result<Option<String>, Error> {
     let list = source.topics().await?;
     require_current(list.index, current)?;
     let mut names = list.topics.into_iter().map(|topic| topic.name);
-    Ok(names.find(|name| !left_behind.contains(name)))
+    Ok(names.find(|name| !excluded.contains(name)))
 }
 
 /// Name of the built-in application that stores collections.
@@ -129,11 +129,11 @@ mod tests {
                 from: Vec::new(),
                 cluster: ClusterId(2),
                 hold_ms: 1,
-                left_behind: Vec::new(),
+                excluded: Vec::new(),
             },
             fence: None,
             last: Default::default(),
-            carried: false,
+            has_client_state: false,
             giving_up: None,
             decided: false,
             cleared: false,

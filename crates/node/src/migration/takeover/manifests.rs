@@ -13,7 +13,7 @@ const DROPPED: &str = "/dropped";
 
 /// Returns the reason to refuse the takeover, if there is one. `source` lists the other cluster's applications.
 pub(super) fn difference(catalog: &Catalog, takeover: &Takeover, source: &[ApplicationInfo]) -> Option<String> {
-    let is_left = |name: &String| takeover.plan.left_behind.contains(name);
+    let is_left = |name: &String| takeover.plan.excluded.contains(name);
     let mut applications = source.iter().filter(|it| it.name != TRANSFORM && !is_left(&it.name));
     if let Some(reason) = applications.find_map(|application| pending_change(catalog, application)) {
         return Some(reason);

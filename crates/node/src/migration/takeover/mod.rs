@@ -35,7 +35,7 @@ enum StepOutcome {
 /// This leader's in-memory state for one takeover.
 struct Attempt {
     id: ChangeId,
-    begun: Moment,
+    started: Moment,
     stalled_since: Option<Moment>,
     /// Time of the last check that the source cluster is still fenced.
     last_checked: Moment,
@@ -67,7 +67,7 @@ impl TakeoverDriver {
                     Some(known) if known.id == id => known,
                     other => other.insert(Attempt {
                         id,
-                        begun: now,
+                        started: now,
                         stalled_since: None,
                         last_checked: now,
                     }),
@@ -116,7 +116,7 @@ impl TakeoverDriver {
                 Err(error) => StepOutcome::Stalled(error.to_string()),
             };
         }
-        if !takeover.carried {
+        if !takeover.has_client_state {
             return self.copy_client_state(catalog, id, takeover, &source).await;
         }
         let mut migrations = catalog.migrations_from(takeover.plan.cluster);
@@ -151,7 +151,7 @@ impl TakeoverDriver {
             Err(error) => return self.handle_source_error(id, error).await,
         }
         let now = self.watch.now();
-        let waited = now - attempt.begun;
+        let waited = now - attempt.started;
         let lags = catalog.migrations_from(takeover.plan.cluster);
         let mut lags = lags.map(|(id, _, migration)| self.lags.of(id, migration, now).unwrap_or(Duration::MAX));
         // A source with continuous writes may never be fully caught up, so the permitted lag grows over time.

@@ -21,7 +21,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 fn request(payload: usize) -> Request {
     Request {
         caller: None,
-        claim: None,
+        idempotency_key: None,
         application: "nobody".into(),
         command: "x".into(),
         version: 1,
@@ -68,7 +68,7 @@ async fn start(directory: &Path) -> Node {
         log: Default::default(),
         state: Default::default(),
         streams: Default::default(),
-        upkeep: Default::default(),
+        maintenance: Default::default(),
         retention: Default::default(),
     };
     let backend = |directory: &Path| {
@@ -150,15 +150,15 @@ fn entry_respects_count_and_size_limits() {
         1,
         "an oversized submission gets its own entry"
     );
-    let together = std::iter::repeat_n((ATOMIC_BATCH_COMMANDS_MAX, 10), most);
-    assert_eq!(how_many_fit(together), most / ATOMIC_BATCH_COMMANDS_MAX);
+    let batch = std::iter::repeat_n((ATOMIC_BATCH_COMMANDS_MAX, 10), most);
+    assert_eq!(how_many_fit(batch), most / ATOMIC_BATCH_COMMANDS_MAX);
 }
 
 #[test]
 fn largest_request_fits_in_an_entry() {
     let request = machine::Request {
         caller: None,
-        claim: Some(machine::IdempotencyKey {
+        idempotency_key: Some(machine::IdempotencyKey {
             session: machine::SessionId(u64::MAX),
             sequence: machine::Sequence(u64::MAX),
             settled: machine::Sequence(u64::MAX),

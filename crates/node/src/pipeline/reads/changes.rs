@@ -19,16 +19,16 @@ impl Reader {
         let since = feed.since;
         // If the feed was disabled and enabled again, the changes in between are missing.
         if wanted.since.is_some_and(|wanted| wanted != since) {
-            return Err(gone(table));
+            return Err(trimmed(table));
         }
         let from = match wanted.from {
             ChangesFrom::Offset(offset) => offset,
             ChangesFrom::End => Offset(u64::MAX),
-            ChangesFrom::Entry(index) if index < since => return Err(gone(table)),
+            ChangesFrom::Entry(index) if index < since => return Err(trimmed(table)),
             ChangesFrom::Entry(index) => self.first_offset_of(&stream, table, index)?,
         };
         let page = match self.streams.read(&stream, from, wanted.bytes_max) {
-            Err(store::streams::Error::Trimmed { .. }) => return Err(gone(table)),
+            Err(store::streams::Error::Trimmed { .. }) => return Err(trimmed(table)),
             page => self.map_stream_result(&stream, page)?,
         };
         let Some(page) = page else {
@@ -42,7 +42,7 @@ impl Reader {
             Ok(TableChange {
                 offset: event.offset,
                 index: change.index,
-                place: change.place,
+                position: change.position,
                 command: change.command,
                 time: event.time,
                 key: event.key.unwrap_or_default(),
@@ -73,7 +73,7 @@ impl Reader {
         let (mut low, mut high) = (extent.start.0, extent.end.0);
         // The first retained entry may be partly trimmed, and all earlier entries are fully trimmed.
         if low > 0 && entry(low)?.is_none_or(|first| index <= first) {
-            return Err(gone(table));
+            return Err(trimmed(table));
         }
         while low < high {
             let middle = low + (high - low) / 2;
@@ -86,8 +86,8 @@ impl Reader {
     }
 }
 
-fn gone(table: &str) -> ReadError {
-    ReadError::ChangesGone {
+fn trimmed(table: &str) -> ReadError {
+    ReadError::ChangesTrimmed {
         table: table.to_owned(),
     }
 }

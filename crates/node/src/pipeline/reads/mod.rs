@@ -46,7 +46,7 @@ enum Job {
     Batches(String, Range<Offset>, usize, ReplySender<BatchPage>),
     Fetch(String, Offset, usize, ReplySender<Fetched>),
     Changes(ChangesRequest, ReplySender<ChangePage>),
-    Carried(Bytes, ReplySender<ClientStatePage>),
+    ClientState(Bytes, ReplySender<ClientStatePage>),
 }
 
 /// The parameters of a read from a stream.
@@ -201,8 +201,8 @@ impl Readers {
     ///
     /// # Errors
     /// See [`ReadError`].
-    pub async fn carried(&self, after: Bytes) -> Result<ClientStatePage, ReadError> {
-        self.dispatch(|reply| Job::Carried(after, reply)).await
+    pub async fn client_state(&self, after: Bytes) -> Result<ClientStatePage, ReadError> {
+        self.dispatch(|reply| Job::ClientState(after, reply)).await
     }
 
     /// Runs a read that may call application code. After a restart or a snapshot installation, that code may still be
@@ -244,7 +244,9 @@ impl Reader {
                 Job::Read(read, now, reply) => drop(reply.send(self.catch_panic(|reader| reader.read(&read, now)))),
                 Job::Events(_, reply) if reply.is_closed() => {}
                 Job::Events(wanted, reply) => drop(reply.send(self.catch_panic(|reader| reader.events(&wanted)))),
-                Job::Carried(after, reply) => drop(reply.send(self.catch_panic(|reader| reader.carried(&after)))),
+                Job::ClientState(after, reply) => {
+                    drop(reply.send(self.catch_panic(|reader| reader.client_state(&after))))
+                }
                 Job::Changes(wanted, reply) => drop(reply.send(self.catch_panic(|reader| reader.changes(&wanted)))),
                 Job::Fetch(stream, from, bytes_max, reply) => {
                     drop(reply.send(self.catch_panic(|reader| reader.fetch(&stream, from, bytes_max))))
@@ -286,10 +288,10 @@ impl Reader {
         })
     }
 
-    fn carried(&mut self, after: &[u8]) -> Result<ClientStatePage, ReadError> {
+    fn client_state(&mut self, after: &[u8]) -> Result<ClientStatePage, ReadError> {
         let shared = self.shared.read();
-        let carried = shared.machine.export_client_state(after, &shared.state);
-        let (rows, more) = carried.map_err(|error| ReadError::Unavailable(error.to_string()))?;
+        let client_state = shared.machine.export_client_state(after, &shared.state);
+        let (rows, more) = client_state.map_err(|error| ReadError::Unavailable(error.to_string()))?;
         let time = shared.machine.time();
         let predecessors = shared.machine.catalog().cluster.service.predecessors.clone();
         Ok(ClientStatePage {
@@ -367,7 +369,7 @@ impl Reader {
             stream: stream.to_owned(),
             offset: event.offset,
             version,
-            why,
+            reason: why,
         };
         let Some(chain) = catalog.downcast_chain(stream, event.version, version) else {
             return Err(unserved(format!(

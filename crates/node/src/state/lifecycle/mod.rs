@@ -32,7 +32,7 @@ pub struct Lifecycle(Arc<Shared>);
 struct Shared {
     disk: Arc<dyn Disk>,
     data: PathBuf,
-    notes: Mutex<NodeMetadata>,
+    metadata: Mutex<NodeMetadata>,
     /// Free disk space in bytes at the last check.
     free: AtomicU64,
     exit_reasons: mpsc::UnboundedSender<ExitReason>,
@@ -47,12 +47,12 @@ impl Lifecycle {
         disk: Arc<dyn Disk>,
         data: &Path,
     ) -> Result<(Lifecycle, mpsc::UnboundedReceiver<ExitReason>), store::format::Error> {
-        let notes = notes::read(&*disk, data)?;
+        let metadata = notes::read(&*disk, data)?;
         let (exit_reasons, receiver) = mpsc::unbounded_channel();
         let shared = Shared {
             disk,
             data: data.to_owned(),
-            notes: Mutex::new(notes),
+            metadata: Mutex::new(metadata),
             free: AtomicU64::new(u64::MAX),
             exit_reasons,
         };
@@ -78,16 +78,16 @@ impl Lifecycle {
     }
 
     /// Returns a copy of the local metadata.
-    pub fn notes(&self) -> NodeMetadata {
-        self.0.notes.lock().clone()
+    pub fn metadata(&self) -> NodeMetadata {
+        self.0.metadata.lock().clone()
     }
 
     /// Updates the local metadata durably.
     ///
     /// # Errors
     /// Fails on an I/O error, in which case the metadata is unchanged.
-    pub fn update_notes(&self, change: impl FnOnce(&mut NodeMetadata)) -> Result<(), String> {
-        let mut current = self.0.notes.lock();
+    pub fn update_metadata(&self, change: impl FnOnce(&mut NodeMetadata)) -> Result<(), String> {
+        let mut current = self.0.metadata.lock();
         let mut changed = current.clone();
         change(&mut changed);
         if *current == changed {
@@ -105,15 +105,15 @@ impl Lifecycle {
 
     /// Returns whether this node, `me`, knows of any other member.
     pub fn knows_others(&self, me: NodeId) -> bool {
-        knows_others(&self.0.notes.lock(), me)
+        knows_others(&self.0.metadata.lock(), me)
     }
 
     /// Stores the other members' addresses, so that they can be reached even if no other data is readable. Keeps the
     /// existing entry for this node, `me`.
     pub fn save_peers(&self, me: NodeId, mut peers: BTreeMap<NodeId, String>) {
-        let noted = self.update_notes(|notes| {
-            peers.extend(notes.peers.remove_entry(&me));
-            notes.peers = peers;
+        let noted = self.update_metadata(|metadata| {
+            peers.extend(metadata.peers.remove_entry(&me));
+            metadata.peers = peers;
         });
         if let Err(error) = noted {
             tracing::warn!(error, "cannot save the members' addresses");
@@ -122,7 +122,7 @@ impl Lifecycle {
 
     /// Returns the index that this node's log must reach before the node may vote.
     pub fn votes_from(&self) -> Option<Index> {
-        self.0.notes.lock().votes_from
+        self.0.metadata.lock().votes_from
     }
 
     /// Reports corrupt data on disk. The node stops serving and restarts to be rebuilt.
@@ -131,7 +131,7 @@ impl Lifecycle {
         let repair = Repair::Rebuild {
             reason: reason.to_owned(),
         };
-        match self.update_notes(|notes| notes.repair = Some(repair)) {
+        match self.update_metadata(|metadata| metadata.repair = Some(repair)) {
             Ok(()) => self.end(ExitReason::Restart(format!(
                 "its data is damaged and must be rebuilt: {reason}"
             ))),
@@ -173,7 +173,7 @@ impl Lifecycle {
     /// Restarts the node to install a received snapshot.
     pub fn install(&self, index: Index) {
         info!(%index, "received a snapshot; restarting to install it");
-        match self.update_notes(|notes| notes.repair = Some(Repair::Install)) {
+        match self.update_metadata(|metadata| metadata.repair = Some(Repair::Install)) {
             Ok(()) => self.end(ExitReason::Restart(format!(
                 "a snapshot at entry {index} must be installed"
             ))),
@@ -236,8 +236,8 @@ pub fn unusable(error: &store::format::Error) -> String {
     }
 }
 
-fn knows_others(notes: &NodeMetadata, me: NodeId) -> bool {
-    notes.peers.keys().any(|node| *node != me)
+fn knows_others(metadata: &NodeMetadata, me: NodeId) -> bool {
+    metadata.peers.keys().any(|node| *node != me)
 }
 
 /// Logs that the log is corrupt or incomplete. Returns the exit message, which is `reason` followed by the remedy.
@@ -267,17 +267,17 @@ pub fn request_rebuild(disk: &Arc<dyn Disk>, data: &Path, reason: &str) -> Resul
         std::io::ErrorKind::WouldBlock => format!("{} is in use: stop the node first", data.display()),
         _ => text(error),
     })?;
-    let mut notes = notes::read(&**disk, data).map_err(|error| unusable(&error))?;
-    if !knows_others(&notes, identity.node) {
+    let mut metadata = notes::read(&**disk, data).map_err(|error| unusable(&error))?;
+    if !knows_others(&metadata, identity.node) {
         return Err(format!(
             "the node in {} knows no other member to rebuild from: restore a backup (seachange restore)",
             data.display()
         ));
     }
-    notes.repair = Some(Repair::RebuildAll {
+    metadata.repair = Some(Repair::RebuildAll {
         reason: reason.to_owned(),
     });
-    notes::write(&**disk, data, &notes).map_err(|error| error.to_string())
+    notes::write(&**disk, data, &metadata).map_err(|error| error.to_string())
 }
 
 #[cfg(test)]

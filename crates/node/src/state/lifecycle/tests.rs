@@ -66,7 +66,7 @@ fn full_disk_causes_restart_even_if_freed() {
     ] {
         let exit_reason = exit_reason(before, now);
         assert!(
-            matches!(&exit_reason, Some(ExitReason::Restart(why)) if why.contains("disk is full")),
+            matches!(&exit_reason, Some(ExitReason::Restart(reason)) if reason.contains("disk is full")),
             "{exit_reason:?}"
         );
     }

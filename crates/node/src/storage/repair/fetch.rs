@@ -13,7 +13,7 @@ use tracing::info;
 
 use super::bundle::{Bundle, INCOMING};
 use crate::limits::{
-    DISK_START_BYTES_MIN, PEER_CALL_TIMEOUT, SNAPSHOT_CHUNK_BYTES, SNAPSHOT_CHUNK_TIMEOUT, SNAPSHOT_MAKE_TIMEOUT,
+    DISK_START_BYTES_MIN, PEER_CALL_TIMEOUT, SNAPSHOT_CHUNK_BYTES, SNAPSHOT_CHUNK_TIMEOUT, SNAPSHOT_CREATE_TIMEOUT,
 };
 use crate::peer::frames::{self, Frame, Hello, Kind};
 use crate::peer::messages::LogEnd;
@@ -101,7 +101,7 @@ impl Source {
         let environment = self.environment.clone();
         let disk = &*environment.disk;
         let response = self
-            .call(Kind::SnapshotHeader, at_least.to_bytes(), SNAPSHOT_MAKE_TIMEOUT)
+            .call(Kind::SnapshotHeader, at_least.to_bytes(), SNAPSHOT_CREATE_TIMEOUT)
             .await?;
         let header = Header::from_bytes(&response).map_err(|error| format!("{}: {error}", self.address))?;
         if header.index < at_least {

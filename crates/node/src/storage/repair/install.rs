@@ -95,7 +95,7 @@ pub async fn install(context: &RepairContext<'_>, bundle: &Bundle, handling: Log
             ));
         }
     }
-    let before = context.lifecycle.notes().generation;
+    let before = context.lifecycle.metadata().generation;
     let generation = before + 1;
     let level = load_state(context, reader, generation)?;
     // Record the level first, so that an older binary does not mistake the new state for corruption.
@@ -104,9 +104,9 @@ pub async fn install(context: &RepairContext<'_>, bundle: &Bundle, handling: Log
     let snapshots = snapshots.map_err(|error| error.to_string())?;
     place_streams(context, &snapshots, bundle, &header)?;
     continue_log(context, header.index, header.term, handling).await?;
-    context.lifecycle.update_notes(|notes| {
-        notes.generation = generation;
-        notes.repair = None;
+    context.lifecycle.update_metadata(|metadata| {
+        metadata.generation = generation;
+        metadata.repair = None;
     })?;
     // Move the snapshot last, because a restart before this point needs the bundle to be intact.
     if bundle.snapshot != snapshots.path(header.index) {

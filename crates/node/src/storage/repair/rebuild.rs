@@ -28,7 +28,7 @@ pub async fn rebuild(context: &RepairContext<'_>, hello: &Hello, reason: &str, a
     if !all && from_local_data(context).await? {
         return Ok(());
     }
-    let mut peers = context.lifecycle.notes().peers;
+    let mut peers = context.lifecycle.metadata().peers;
     peers.remove(&context.identity.node);
     if peers.is_empty() {
         return Err(format!(
@@ -94,16 +94,16 @@ async fn from_local_data(context: &RepairContext<'_>) -> Result<bool, String> {
     if disk.exists(&streams).map_err(text)? {
         disk.remove_dir_all(&streams).map_err(text)?;
     }
-    let before = context.lifecycle.notes().generation;
+    let before = context.lifecycle.metadata().generation;
     let fresh = context.lifecycle.state_directory(before + 1);
     if disk.exists(&fresh).map_err(text)? {
         disk.remove_dir_all(&fresh).map_err(text)?;
     }
     // A partly installed state must not reappear after the local metadata refers to its directory.
     disk.sync_dir(data).map_err(text)?;
-    context.lifecycle.update_notes(|notes| {
-        notes.generation = before + 1;
-        notes.repair = None;
+    context.lifecycle.update_metadata(|metadata| {
+        metadata.generation = before + 1;
+        metadata.repair = None;
     })?;
     disk.remove_dir_all(&context.lifecycle.state_directory(before)).ok();
     Ok(true)
@@ -124,7 +124,9 @@ async fn from_peers(
             // This node may have acknowledged any entry up to the leader's last. It must not vote until it has those
             // entries again.
             let from = context.lifecycle.votes_from().unwrap_or_default().max(log_end.last);
-            context.lifecycle.update_notes(|notes| notes.votes_from = Some(from))?;
+            context
+                .lifecycle
+                .update_metadata(|metadata| metadata.votes_from = Some(from))?;
             let vote = Vote {
                 term: log_end.term,
                 node: Some(log_end.leader),
@@ -133,14 +135,14 @@ async fn from_peers(
             (LogHandling::Discard(vote), Index(1))
         }
     };
-    let mut why = Vec::new();
+    let mut reason = Vec::new();
     for address in peers.values() {
         match from_peer(context, hello, address, handling, at_least).await {
             Ok(()) => return Ok(()),
-            Err(error) => why.push(error),
+            Err(error) => reason.push(error),
         }
     }
-    Err(why.join("; "))
+    Err(reason.join("; "))
 }
 
 async fn from_peer(
@@ -165,7 +167,7 @@ async fn log_end(
     peers: &BTreeMap<NodeId, String>,
 ) -> Result<LogEnd, String> {
     let mut addresses: Vec<String> = peers.values().cloned().collect();
-    let mut why = Vec::new();
+    let mut reason = Vec::new();
     let mut at = 0;
     while let Some(address) = addresses.get(at).cloned() {
         at += 1;
@@ -179,12 +181,12 @@ async fn log_end(
         match attempt.await {
             Ok(Ok(log_end)) => return Ok(log_end),
             Ok(Err((error, leader))) => {
-                why.push(error);
+                reason.push(error);
                 let further = leader.ok().filter(|leader| !addresses.contains(leader));
                 addresses.extend(further);
             }
-            Err(error) => why.push(error),
+            Err(error) => reason.push(error),
         }
     }
-    Err(format!("no leader responded: {}", why.join("; ")))
+    Err(format!("no leader responded: {}", reason.join("; ")))
 }

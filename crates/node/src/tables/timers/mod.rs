@@ -72,8 +72,8 @@ async fn propose(commands: &dyn Commands, metrics: &Metrics, due: TimeMs, entrie
         match decision.map_err(|error| error.to_string())? {
             Decision::Done { index } => {
                 let times = metrics.entries.times(index);
-                let span = times.apply_begun.zip(times.applied);
-                applying += span.map_or(Duration::ZERO, |(begun, ended)| ended - begun);
+                let span = times.apply_started.zip(times.applied);
+                applying += span.map_or(Duration::ZERO, |(started, ended)| ended - started);
             }
             Decision::Refused { reason, .. } => return Err(reason),
             other => return Err(format!("unexpected decision {other:?}")),

@@ -81,13 +81,13 @@ pub fn one_line(text: &str) -> Cow<'_, str> {
     escape(text, |_| false)
 }
 
-fn escape(text: &str, is_kept: fn(char) -> bool) -> Cow<'_, str> {
-    let needs_escape = |character: char| is_control_or_bidi(character) && !is_kept(character);
+fn escape(text: &str, is_retained: fn(char) -> bool) -> Cow<'_, str> {
+    let needs_escape = |character: char| is_control_or_bidi(character) && !is_retained(character);
     if !text.contains(needs_escape) {
         return Cow::Borrowed(text);
     }
     let mark = style::colour_mark();
-    let is_final = is_kept('\n');
+    let is_final = is_retained('\n');
     let mut out = String::with_capacity(text.len() + 16);
     let mut rest = text;
     while let Some(at) = rest.find(needs_escape) {

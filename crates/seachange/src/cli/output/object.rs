@@ -30,10 +30,10 @@ impl JsonObject {
         Ok(self)
     }
 
-    /// Removes the fields whose name does not satisfy `is_kept`.
+    /// Removes the fields whose name does not satisfy `is_retained`.
     #[must_use]
-    pub fn retain(mut self, is_kept: impl Fn(&str) -> bool) -> JsonObject {
-        self.0.retain(|name, _| is_kept(name));
+    pub fn retain(mut self, is_retained: impl Fn(&str) -> bool) -> JsonObject {
+        self.0.retain(|name, _| is_retained(name));
         self
     }
 }

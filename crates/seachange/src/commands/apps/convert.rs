@@ -166,9 +166,9 @@ fn between(first: &[u8], key: &[u8], last: &[u8]) -> f64 {
     if key <= first || key >= last {
         return if key >= last { 1.0 } else { 0.0 };
     }
-    let alike = first.iter().zip(last).take_while(|(one, other)| one == other).count();
+    let equal = first.iter().zip(last).take_while(|(one, other)| one == other).count();
     let tails = [first, key, last].map(|key| {
-        let tail = key.get(alike..).unwrap_or_default();
+        let tail = key.get(equal..).unwrap_or_default();
         tail.get(..CHARACTERS_MAX).unwrap_or(tail)
     });
     // Ignore everything after the first number or word, such as the part of a UUID from its first dash.
@@ -190,8 +190,8 @@ fn between(first: &[u8], key: &[u8], last: &[u8]) -> f64 {
         None => f64::from(*byte),
     };
     let [from, at, to] = tails.map(|tail| {
-        let places = tail.iter().rev().map(digit);
-        places.fold(0.0, |number, digit| (number + digit) / size)
+        let positions = tail.iter().rev().map(digit);
+        positions.fold(0.0, |number, digit| (number + digit) / size)
     });
     ((at - from) / (to - from).max(f64::MIN_POSITIVE)).clamp(0.0, 1.0)
 }

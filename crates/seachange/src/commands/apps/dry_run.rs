@@ -308,14 +308,14 @@ mod tests {
         "#;
         let package = Package::embedded(manifest, b"").unwrap();
         let checks = edge::show_programs(transform::compile_with_builtin(&package.contract().unwrap()));
-        let said: Vec<String> = checks
+        let message: Vec<String> = checks
             .iter()
             .map(|check| format!("{}: {}", check.verdict, check.what))
             .collect();
         expect_test::expect![[r#"
             no: the upcast of command transfer from version 1 to 2 cannot be compiled: line 1, column 6: term is expected before `=`
             yes: the upcast of command transfer from version 2 to 3 compiles"#]]
-        .assert_eq(&said.join("\n"));
+        .assert_eq(&message.join("\n"));
     }
 
     #[test]
@@ -363,7 +363,7 @@ mod tests {
             assert_eq!(check.verdict, verdict, "{}", check.what);
             assert!(check.what.contains(&member.name), "{}", check.what);
         }
-        for (level, linked, said) in [
+        for (level, linked, message) in [
             (1, None, "would wait"),
             (2, None, "proceed without it"),
             (2, Some(&wanted), "would wait"),
@@ -373,7 +373,7 @@ mod tests {
                 ..cluster.clone()
             };
             let check = check_member(&voter, &cluster, None, linked);
-            assert!(check.what.contains(said), "{}", check.what);
+            assert!(check.what.contains(message), "{}", check.what);
         }
         // The node that responds at a member's address must be that member.
         let other = Status {
@@ -384,8 +384,8 @@ mod tests {
             cluster: "another".into(),
             ..cluster.clone()
         };
-        for (checks, answers) in [(&cluster, &other), (&elsewhere, &cluster)] {
-            let check = check_member(&voter, checks, Some(answers), None);
+        for (checks, responses) in [(&cluster, &other), (&elsewhere, &cluster)] {
+            let check = check_member(&voter, checks, Some(responses), None);
             assert_eq!(check.verdict, Verdict::Warning);
             assert!(check.what.contains("the address of n2"), "{}", check.what);
         }

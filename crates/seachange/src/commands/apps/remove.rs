@@ -55,7 +55,7 @@ impl RemoveArguments {
             "{} will stop serving requests, and its data is kept. Remove it?",
             self.app
         );
-        if !self.yes && !confirmation::ask(&question)? {
+        if !self.yes && !confirmation::prompt(&question)? {
             return Err(CliError::failed("nothing was removed", "")
                 .with_code("not_confirmed")
                 .into());

@@ -106,8 +106,8 @@ mod tests {
         let sdk = Path::new(env!("CARGO_MANIFEST_DIR")).join("../sdk");
         let mut there = BTreeSet::new();
         sources(&sdk.join("src"), &mut there);
-        let carried = SOURCES.iter().map(|(path, _)| sdk.join(path));
-        assert_eq!(there, carried.collect());
+        let client_state = SOURCES.iter().map(|(path, _)| sdk.join(path));
+        assert_eq!(there, client_state.collect());
     }
 
     #[test]

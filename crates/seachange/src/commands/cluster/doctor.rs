@@ -65,7 +65,7 @@ impl Arguments {
             .iter()
             .filter_map(|node| diagnose(node, &report.findings))
             .collect();
-        let remarks = remarks(&report, &findings);
+        let remarks = notices(&report, &findings);
         if self.cluster.json {
             output::json(&json!({"nodes": nodes, "findings": findings, "remarks": remarks}))?;
         } else {
@@ -112,13 +112,13 @@ fn diagnose(node: &MemberMetrics, findings: &[HealthFinding]) -> Option<Diagnosi
 }
 
 /// Returns the high latencies of the nodes that have no diagnosis.
-fn remarks(report: &HealthReport, diagnoses: &[Diagnosis]) -> Vec<String> {
+fn notices(report: &HealthReport, diagnoses: &[Diagnosis]) -> Vec<String> {
     let latencies = report.findings.iter().filter(|it| it.code == HealthCode::HighLatency);
     let unexplained = latencies.filter(|finding| diagnoses.iter().all(|it| Some(it.node) != finding.node));
     unexplained.map(|finding| finding.cause.clone()).collect()
 }
 
-fn describe(report: &HealthReport, diagnoses: &[Diagnosis], remarks: Vec<String>) -> String {
+fn describe(report: &HealthReport, diagnoses: &[Diagnosis], notices: Vec<String>) -> String {
     let heading = [
         "id",
         "name",
@@ -162,7 +162,7 @@ fn describe(report: &HealthReport, diagnoses: &[Diagnosis], remarks: Vec<String>
             bytes(node.memory_bytes),
         ]);
     }
-    let summary: Vec<String> = diagnoses.iter().map(|it| it.text.clone()).chain(remarks).collect();
+    let summary: Vec<String> = diagnoses.iter().map(|it| it.text.clone()).chain(notices).collect();
     let summary = match summary[..] {
         [] => "No problems found: no node exceeds a threshold.".to_owned(),
         [..] => summary.join("\n"),

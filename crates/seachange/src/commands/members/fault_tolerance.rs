@@ -9,19 +9,19 @@ use crate::cli::output;
 ///
 /// # Errors
 /// Fails if the plan would be rejected, with the exit code of a rejected plan.
-pub fn show(outlook: &MembersOutlook, json: bool) -> anyhow::Result<()> {
+pub fn show(tolerance: &MembersOutlook, json: bool) -> anyhow::Result<()> {
     if json {
-        output::json(outlook)?
+        output::json(tolerance)?
     } else {
-        output::line(text(outlook))?
+        output::line(text(tolerance))?
     }
-    match &outlook.refused {
+    match &tolerance.refused {
         Some(reason) => Err(CliError::new(Exit::Blocked, format!("the change would be rejected: {reason}"), "").into()),
         None => Ok(()),
     }
 }
 
-fn text(outlook: &MembersOutlook) -> String {
+fn text(tolerance: &MembersOutlook) -> String {
     let row = |step: &MembersStep| {
         let voters = step.voters.iter().map(|voters| voters.join(" ")).collect::<Vec<_>>();
         let may_fail = match step.may_fail {
@@ -30,8 +30,8 @@ fn text(outlook: &MembersOutlook) -> String {
         };
         vec![step.when.clone(), voters.join(" and "), may_fail]
     };
-    let rows: Vec<_> = outlook.steps.iter().map(row).collect();
-    let cautions = outlook.cautions.iter().map(|caution| caution.what.clone());
+    let rows: Vec<_> = tolerance.steps.iter().map(row).collect();
+    let cautions = tolerance.cautions.iter().map(|caution| caution.what.clone());
     std::iter::once(output::columns(&rows))
         .chain(cautions)
         .collect::<Vec<_>>()
@@ -54,7 +54,7 @@ mod tests {
                 .collect(),
             may_fail,
         };
-        let outlook = MembersOutlook {
+        let tolerance = MembersOutlook {
             steps: vec![
                 step("before", &["a b c"], Some(0)),
                 step("during", &["a b c", "a b d"], None),
@@ -70,6 +70,6 @@ mod tests {
                         during  a b c and a b d  unavailable: no quorum\n\
                         after   a b d            1 more may fail\n\
                         mind the zones";
-        assert_eq!(text(&outlook), expected);
+        assert_eq!(text(&tolerance), expected);
     }
 }

@@ -470,8 +470,8 @@ async fn change(
         ..plan(members.clone())?
     };
     if flags.dry_run {
-        let outlook = admin.dry_run_members(&request).await.map_err(explain)?;
-        return fault_tolerance::show(&outlook, cluster.json);
+        let tolerance = admin.dry_run_members(&request).await.map_err(explain)?;
+        return fault_tolerance::show(&tolerance, cluster.json);
     }
     let id = admin.change_members(&request).await.map_err(explain)?.change;
     // Poll a member that remains, because a removed member never learns that the change has ended.

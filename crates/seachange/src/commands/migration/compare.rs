@@ -210,9 +210,9 @@ async fn read_suspects(ours: &mut Side<'_>, theirs: &mut Side<'_>, suspects: &mu
             side.page.pop_front();
             Some(row.document)
         };
-        let alike = take(our, ours) == take(their, theirs);
+        let equal = take(our, ours) == take(their, theirs);
         rows += 1;
-        if !alike {
+        if !equal {
             suspects.push(key);
         }
         if suspects.len() > DIFFERENT_MAX {

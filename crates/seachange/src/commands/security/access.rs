@@ -163,7 +163,7 @@ async fn bootstrap(arguments: BootstrapArguments, environment: &Environment) -> 
         .header("content-type", "application/json")
         .header("authorization", format!("Seachange-Owner {secret}"));
     let admin = cluster.admin(environment)?;
-    let made: TokenMade = admin
+    let created: TokenMade = admin
         .http()
         .send(&request)
         .await
@@ -177,13 +177,13 @@ async fn bootstrap(arguments: BootstrapArguments, environment: &Environment) -> 
             _ => explain(error),
         })?;
     if cluster.json {
-        output::json(&made)
+        output::json(&created)
     } else {
         output::progress(format!(
             "This token makes {principal} an administrator, and is shown only once. Require credentials with \
                      seachange access require."
         ));
-        secret_file::put(write.as_deref(), &made.token)
+        secret_file::put(write.as_deref(), &created.token)
     }
 }
 
@@ -209,7 +209,9 @@ async fn recover(arguments: RecoverArguments, environment: &Environment) -> anyh
     if cluster.json {
         return output::json(&recovery);
     }
-    let AccessRecovery { said, needed, .. } = recovery;
+    let AccessRecovery {
+        said: message, needed, ..
+    } = recovery;
     if recovery.recovered {
         output::line(
             "a majority of the voters has confirmed the recovery: create an administrator here with seachange \
@@ -217,7 +219,7 @@ async fn recover(arguments: RecoverArguments, environment: &Environment) -> anyh
         )
     } else {
         output::line(format!(
-            "{said} of the {needed} required voters have confirmed: run this on another voter's machine within \
+            "{message} of the {needed} required voters have confirmed: run this on another voter's machine within \
                  an hour"
         ))
     }

@@ -109,8 +109,8 @@ impl Command {
                 expires,
                 location,
             }) => {
-                let made = Authority::make(&name, days(expires)?, now_ms).map_err(usage_error)?;
-                location.write("ca", &made)?;
+                let created = Authority::make(&name, days(expires)?, now_ms).map_err(usage_error)?;
+                location.write("ca", &created)?;
                 output::line(format!(
                     "distribute {0}/ca.crt to every node and client; keep {0}/ca.key secret, because anyone who \
                          has it can impersonate any node or client",
@@ -131,8 +131,8 @@ impl Command {
                 expires,
                 location,
             }) => {
-                let made = location.authority(now_ms)?.client(&name, &groups, days(expires)?);
-                location.write(&name, &made.map_err(usage_error)?)?;
+                let created = location.authority(now_ms)?.client(&name, &groups, days(expires)?);
+                location.write(&name, &created.map_err(usage_error)?)?;
                 output::line(format!(
                     "seachange status --ca {0}/ca.crt --certificate {0}/{name}.crt",
                     location.directory.display()
@@ -160,8 +160,8 @@ impl NodeArguments {
         } else {
             &self.hosts
         };
-        let made = issue(&location.authority(now_ms)?, name, hosts, days(self.expires)?);
-        location.write(name, &made.map_err(usage_error)?)?;
+        let created = issue(&location.authority(now_ms)?, name, hosts, days(self.expires)?);
+        location.write(name, &created.map_err(usage_error)?)?;
         Ok(format!(
             "--ca {0}/ca.crt --certificate {0}/{name}.crt",
             location.directory.display()
@@ -183,14 +183,14 @@ impl CertDirectory {
     }
 
     /// Writes a key and a certificate. Existing files are never overwritten, because a lost key cannot be recovered.
-    fn write(&self, name: &str, made: &Made) -> anyhow::Result<()> {
+    fn write(&self, name: &str, created: &Made) -> anyhow::Result<()> {
         let is_file_name = !name.is_empty() && !name.starts_with('.') && !name.contains(['/', '\\', '\0']);
         if !is_file_name {
             let message = format!("{name:?} is not a valid file name");
             return Err(CliError::usage(message, "Use letters and digits.").into());
         }
         std::fs::create_dir_all(&self.directory)?;
-        for (ending, text) in [("key", &made.key), ("crt", &made.certificate)] {
+        for (ending, text) in [("key", &created.key), ("crt", &created.certificate)] {
             let path = self.directory.join(format!("{name}.{ending}"));
             create(&path, text)?;
         }

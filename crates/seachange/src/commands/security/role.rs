@@ -140,8 +140,8 @@ impl Command {
                 (cluster, removed, format!("removed the role {role}"))
             }
             Command::Grant(HolderArguments { role, holder, cluster }) => {
-                let given = cluster.admin(&environment)?.assign_role(&role, &holder, true).await;
-                (cluster, given, format!("{holder} has the role {role}"))
+                let provided = cluster.admin(&environment)?.assign_role(&role, &holder, true).await;
+                (cluster, provided, format!("{holder} has the role {role}"))
             }
             Command::Revoke(HolderArguments { role, holder, cluster }) => {
                 let taken = cluster.admin(&environment)?.assign_role(&role, &holder, false).await;

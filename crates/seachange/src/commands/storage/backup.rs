@@ -95,8 +95,8 @@ async fn take(to: &Path, cluster: &ClusterFlags, environment: &Environment) -> a
         .admin_with_timeout(environment, SNAPSHOT_TIME_MAX)?
         .at(&at)
         .map_err(explain)?;
-    let made = cluster.with_probe(Probe::HasLeader, &at, environment, admin.snapshot());
-    let (address, snapshot) = made.await?;
+    let created = cluster.with_probe(Probe::HasLeader, &at, environment, admin.snapshot());
+    let (address, snapshot) = created.await?;
     waiting.clear();
     let node = cluster.admin(environment)?.at(address).map_err(explain)?;
     let total: u64 = snapshot.files.iter().map(|file| file.bytes).sum();

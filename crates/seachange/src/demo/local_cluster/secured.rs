@@ -17,9 +17,9 @@ const DAYS: u32 = 2;
 /// The files could not be written.
 pub fn certify(directory: &Path, nodes: usize, environment: Environment) -> anyhow::Result<(Vec<String>, Environment)> {
     let now_ms = environment.clock.wall_ms();
-    let write = |name: &str, made: credentials::Made| -> std::io::Result<()> {
-        std::fs::write(directory.join(format!("{name}.crt")), made.certificate)?;
-        std::fs::write(directory.join(format!("{name}.key")), made.key)
+    let write = |name: &str, created: credentials::Made| -> std::io::Result<()> {
+        std::fs::write(directory.join(format!("{name}.crt")), created.certificate)?;
+        std::fs::write(directory.join(format!("{name}.key")), created.key)
     };
     write("ca", Authority::make("local", DAYS, now_ms)?)?;
     let authority = Authority::open(&directory.join("ca.crt"), &directory.join("ca.key"), now_ms)?;

@@ -105,16 +105,16 @@ impl Report {
                 format!("{rows} in {:.1} s, {per_second} per second", moved.seconds),
             )
         });
-        let mut facts = vec![
+        let mut summary = vec![
             fact("resources", grouped(self.resources.into())),
             fact("commands acknowledged", grouped(self.acknowledged)),
             fact("lost", grouped(self.lost)),
             fact("applied twice", grouped(self.doubled)),
         ];
-        facts.extend(moved);
+        summary.extend(moved);
         let digests = if self.digests_equal { "equal" } else { "DIFFERENT" };
-        facts.push(fact("running digest on all nodes", digests.into()));
-        columns(&facts)
+        summary.push(fact("running digest on all nodes", digests.into()));
+        columns(&summary)
     }
 
     fn phases_table(&self) -> String {

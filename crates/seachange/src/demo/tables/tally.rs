@@ -66,13 +66,13 @@ impl Expected {
         };
         for (client, sets) in sent.iter().enumerate() {
             for (number, set) in sets.iter().enumerate() {
-                expected.note(client, number, *set);
+                expected.record(client, number, *set);
             }
         }
         expected
     }
 
-    fn note(&mut self, client: usize, number: usize, set: Set) {
+    fn record(&mut self, client: usize, number: usize, set: Set) {
         let Some(times) = self.resources.get_mut(set.resource as usize) else {
             return;
         };

@@ -190,21 +190,21 @@ async fn timeline(
     let change = plan_rehearsed(&admin).await?;
     let is_ready = |change: &ChangeRecord| change.stage != Stage::Preparing;
     follow(&admin, change, environment, is_ready).await?;
-    timeline.mark_rehearsal_begun(clock.now(), load.counts());
+    timeline.mark_rehearsal_start(clock.now(), load.counts());
     timeline.rehearsed = rehearsed(&admin, change, environment).await?;
-    timeline.mark_rehearsal_over(clock.now(), load.counts());
+    timeline.mark_rehearsal_end(clock.now(), load.counts());
 
     output::progress("switching to ledger 2 under load");
     timeline.mark_switch_requested(clock.now(), load.counts());
     timeline.switch_index = switched(&admin, change, environment).await?;
     environment.sleep(SETTLE).await;
-    timeline.mark_switch_over(clock.now(), load.counts());
+    timeline.mark_switch_end(clock.now(), load.counts());
     output::progress(format!("switched at index {}", output::grouped(timeline.switch_index)));
     environment.sleep(length.mul_f64(0.2)).await;
 
     timeline.mark_killed(clock.now(), load.counts());
     kill_leader(cluster, environment).await?;
-    timeline.mark_kill_over(clock.now(), load.counts());
+    timeline.mark_kill_end(clock.now(), load.counts());
     environment.sleep(length.mul_f64(0.1)).await;
 
     output::progress("finalizing ledger 2, which converts every account to the new shape");
@@ -217,7 +217,7 @@ async fn timeline(
     timeline.mark_broken_requested(clock.now(), load.counts());
     timeline.reverted = try_broken(&admin, environment).await?;
     environment.sleep(SETTLE).await;
-    timeline.mark_broken_over(clock.now(), load.counts());
+    timeline.mark_broken_end(clock.now(), load.counts());
     output::progress(format!(
         "automatically reverted in entry {}",
         output::grouped(timeline.reverted.0)

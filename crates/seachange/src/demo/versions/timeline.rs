@@ -22,16 +22,16 @@ struct Mark {
 pub struct Timeline {
     start: Mark,
     rehearsal_requested: Mark,
-    rehearsal_begun: Mark,
-    rehearsal_over: Mark,
+    rehearsal_start: Mark,
+    rehearsal_end: Mark,
     switch_requested: Mark,
-    switch_over: Mark,
+    switch_end: Mark,
     killed: Mark,
-    kill_over: Mark,
+    kill_end: Mark,
     finalizing: Mark,
     converted: Mark,
     broken_requested: Mark,
-    broken_over: Mark,
+    broken_end: Mark,
     end: Mark,
     /// Index of the switch entry.
     pub switch_index: u64,
@@ -60,16 +60,16 @@ impl Timeline {
         Timeline {
             start: mark,
             rehearsal_requested: mark,
-            rehearsal_begun: mark,
-            rehearsal_over: mark,
+            rehearsal_start: mark,
+            rehearsal_end: mark,
             switch_requested: mark,
-            switch_over: mark,
+            switch_end: mark,
             killed: mark,
-            kill_over: mark,
+            kill_end: mark,
             finalizing: mark,
             converted: mark,
             broken_requested: mark,
-            broken_over: mark,
+            broken_end: mark,
             end: mark,
             switch_index: 0,
             reverted: (0, 0),
@@ -89,13 +89,13 @@ impl Timeline {
     }
 
     /// Marks the time when every node has compiled the new version.
-    pub fn mark_rehearsal_begun(&mut self, at: Moment, counts: Counts) {
-        self.rehearsal_begun = Mark { at, counts };
+    pub fn mark_rehearsal_start(&mut self, at: Moment, counts: Counts) {
+        self.rehearsal_start = Mark { at, counts };
     }
 
     /// Marks the time when the rehearsal has passed.
-    pub fn mark_rehearsal_over(&mut self, at: Moment, counts: Counts) {
-        self.rehearsal_over = Mark { at, counts };
+    pub fn mark_rehearsal_end(&mut self, at: Moment, counts: Counts) {
+        self.rehearsal_end = Mark { at, counts };
     }
 
     /// Marks the time just before the switch.
@@ -104,8 +104,8 @@ impl Timeline {
     }
 
     /// Marks the end of the settling time after the switch.
-    pub fn mark_switch_over(&mut self, at: Moment, counts: Counts) {
-        self.switch_over = Mark { at, counts };
+    pub fn mark_switch_end(&mut self, at: Moment, counts: Counts) {
+        self.switch_end = Mark { at, counts };
     }
 
     /// Marks the time just before the leader is killed.
@@ -114,8 +114,8 @@ impl Timeline {
     }
 
     /// Marks the time when the killed node has restarted and caught up.
-    pub fn mark_kill_over(&mut self, at: Moment, counts: Counts) {
-        self.kill_over = Mark { at, counts };
+    pub fn mark_kill_end(&mut self, at: Moment, counts: Counts) {
+        self.kill_end = Mark { at, counts };
     }
 
     /// Marks the time just before the upgrade is finalized.
@@ -134,8 +134,8 @@ impl Timeline {
     }
 
     /// Marks the end of the settling time after the revert.
-    pub fn mark_broken_over(&mut self, at: Moment, counts: Counts) {
-        self.broken_over = Mark { at, counts };
+    pub fn mark_broken_end(&mut self, at: Moment, counts: Counts) {
+        self.broken_end = Mark { at, counts };
     }
 
     /// Marks the time just before the transfers stop.
@@ -149,9 +149,9 @@ impl Timeline {
         let gap = |from: Mark, to: Mark| sent.acknowledged().longest_gap(from.window(to));
         let steady = [
             (self.start, self.rehearsal_requested),
-            (self.switch_over, self.killed),
-            (self.kill_over, self.finalizing),
-            (self.broken_over, self.end),
+            (self.switch_end, self.killed),
+            (self.kill_end, self.finalizing),
+            (self.broken_end, self.end),
         ];
         let steady = steady
             .into_iter()
@@ -172,14 +172,14 @@ impl Timeline {
             rehearsal: self.rehearsal(sent),
             switch: SwitchReport {
                 index: self.switch_index,
-                gap_ms: gap_ms(gap(self.switch_requested, self.switch_over)),
-                failed: self.switch_over.counts.failed - self.switch_requested.counts.failed,
-                retried: self.switch_over.counts.retried - self.switch_requested.counts.retried,
+                gap_ms: gap_ms(gap(self.switch_requested, self.switch_end)),
+                failed: self.switch_end.counts.failed - self.switch_requested.counts.failed,
+                retried: self.switch_end.counts.retried - self.switch_requested.counts.retried,
             },
             kill: KillReport {
-                gap_ms: gap_ms(gap(self.killed, self.kill_over)),
-                failed: self.kill_over.counts.failed - self.killed.counts.failed,
-                retried: self.kill_over.counts.retried - self.killed.counts.retried,
+                gap_ms: gap_ms(gap(self.killed, self.kill_end)),
+                failed: self.kill_end.counts.failed - self.killed.counts.failed,
+                retried: self.kill_end.counts.retried - self.killed.counts.retried,
             },
             conversion: ConversionReport {
                 rows: self.rows_converted,
@@ -190,9 +190,9 @@ impl Timeline {
             revert: RevertReport {
                 index: self.reverted.0,
                 command: self.reverted.1,
-                gap_ms: gap_ms(gap(self.broken_requested, self.broken_over)),
-                failed: self.broken_over.counts.failed - self.broken_requested.counts.failed,
-                retried: self.broken_over.counts.retried - self.broken_requested.counts.retried,
+                gap_ms: gap_ms(gap(self.broken_requested, self.broken_end)),
+                failed: self.broken_end.counts.failed - self.broken_requested.counts.failed,
+                retried: self.broken_end.counts.retried - self.broken_requested.counts.retried,
             },
             steady: SteadyReport { gap_ms: gap_ms(steady) },
             balance_sum: BalanceSum { before: 0, after: 0 },
@@ -206,14 +206,14 @@ impl Timeline {
     }
 
     fn rehearsal(&self, sent: &Sent<Transfer>) -> RehearsalReport {
-        let (from, to) = (self.rehearsal_requested, self.rehearsal_over);
+        let (from, to) = (self.rehearsal_requested, self.rehearsal_end);
         let seen = sent.acknowledged();
         let pace = |from: Mark, to: Mark| per_second(seen.count_in(from.window(to)) as u64, to.at - from.at);
         RehearsalReport {
             commands: self.rehearsed.commands,
             expected: self.rehearsed.expected,
             differed: self.rehearsed.differed,
-            per_second: pace(self.rehearsal_begun, to),
+            per_second: pace(self.rehearsal_start, to),
             per_second_before: pace(self.start, from),
             gap_ms: gap_ms(seen.longest_gap(from.window(to))),
             failed: to.counts.failed - from.counts.failed,

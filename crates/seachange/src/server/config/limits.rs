@@ -59,7 +59,7 @@ fn limit_in_hours(setting: &Resolved<u64>) -> Result<Option<Duration>, Error> {
 impl Limits {
     /// Returns the options for the node's background maintenance.
     #[must_use]
-    pub fn upkeep(&self) -> MaintenanceOptions {
+    pub fn maintenance(&self) -> MaintenanceOptions {
         MaintenanceOptions {
             snapshot_log_bytes: self.snapshot_log_bytes,
             log_keep_entries: self.log_keep_entries,

@@ -84,11 +84,11 @@ async fn documents_work_without_setup() {
     let (cluster, environment) = cluster(3).await;
     let addresses = cluster.addresses();
     let leader = cluster.leader().await.unwrap();
-    let at = |place: usize| {
+    let at = |position: usize| {
         let options = Options::new(addresses.clone());
         Node {
             http: Http::new(environment.clone(), options).unwrap(),
-            address: addresses[place].clone(),
+            address: addresses[position].clone(),
         }
     };
     // A follower installs the application, creates the collection, and writes.
@@ -172,12 +172,12 @@ async fn documents_work_without_setup() {
     assert_eq!(other.json("GET", "/books/documents/emma", "").await.0, 404);
 
     // Rules that the existing documents violate are rejected, and do not block later changes.
-    let alike = json!({"indexes": [{"name": "year", "fields": ["kind"], "unique": true}]});
+    let equal = json!({"indexes": [{"name": "year", "fields": ["kind"], "unique": true}]});
     for id in ["x", "y"] {
         let path = format!("/books/documents/{id}");
         assert_eq!(node.json("PUT", &path, r#"{"title":"X","kind":"novel"}"#).await.0, 201);
     }
-    let (status, refused) = node.json("PUT", "/books", &alike.to_string()).await;
+    let (status, refused) = node.json("PUT", "/books", &equal.to_string()).await;
     assert_eq!(
         (status, &refused["code"]),
         (409, &json!("document_duplicate")),
@@ -215,7 +215,7 @@ async fn binary_documents_are_stored_up_to_limit() {
     };
     // The data starts with the gzip magic bytes, but must not be decompressed.
     let mut whole: Vec<u8> = (0..BLOB_BYTES_MAX)
-        .map(|place| u8::try_from(place % 251).unwrap())
+        .map(|position| u8::try_from(position % 251).unwrap())
         .collect();
     whole[..2].copy_from_slice(&[0x1f, 0x8b]);
     let written = ask("PUT", "/photo", "image/png", whole.clone()).await;

@@ -116,12 +116,12 @@ async fn rejected_upload_keeps_the_stored_file() {
     let expiry = environment::real::environment().clock.wall_ms() + 1_800_000;
     let path = format!("{CONTRACT}?expires_at_ms={expiry}");
     assert_eq!(node.send(ADMIN, upload(&path, &session, "original")).await.status, 201);
-    let pieces = node.get(PIECES).await["rows"].take();
+    let chunks = node.get(PIECES).await["rows"].take();
     assert_eq!(
         node.send("writer", upload(&path, &session, "tampered")).await.status,
         403
     );
-    assert_eq!(node.get(PIECES).await["rows"], pieces);
+    assert_eq!(node.get(PIECES).await["rows"], chunks);
     let reused = text(&node.send(ADMIN, upload(&path, &session, "tampered")).await);
     assert!(reused.contains("sequence_reused"), "{reused}");
     assert_eq!(download(&node, ADMIN, CONTRACT).await, "original");

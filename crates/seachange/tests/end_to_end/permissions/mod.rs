@@ -85,11 +85,11 @@ impl Secured {
     }
 
     async fn add_token(&mut self, name: &str, roles: &[&str]) {
-        let made = self
+        let created = self
             .admin("POST", "/v1/tokens", &json!({"principal": name, "roles": roles}))
             .await;
         self.tokens
-            .insert(name.to_owned(), made["token"].as_str().unwrap().to_owned());
+            .insert(name.to_owned(), created["token"].as_str().unwrap().to_owned());
     }
 
     /// Adds the principal's token to a request. The principal `anonymous` has none.

@@ -2,7 +2,7 @@
 
 use client::{Http, HttpRequest, Options};
 use environment::Environment;
-use machine::limits::RECENT_VERSIONS_KEPT;
+use machine::limits::RECENT_VERSIONS_RETAINED;
 use seachange::demo::local_cluster::LocalCluster;
 use serde_json::json;
 
@@ -20,7 +20,7 @@ async fn put(cluster: &LocalCluster, environment: &Environment, path: &str, body
 
 /// Creates a unique index over an array, and then changes the collection until a cluster of level 3 archives its first version.
 pub(super) async fn create_links(cluster: &LocalCluster, environment: &Environment) {
-    for versions in 1..=RECENT_VERSIONS_KEPT + 1 {
+    for versions in 1..=RECENT_VERSIONS_RETAINED + 1 {
         let rules = json!({"indexes": [{"name": "url", "fields": ["url"], "unique": true}], "versions": versions});
         assert_eq!(put(cluster, environment, "links", &rules.to_string()).await, 200);
     }

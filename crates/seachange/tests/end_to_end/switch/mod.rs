@@ -64,7 +64,7 @@ impl Load {
         load.running.fetch_add(1, Ordering::Relaxed);
         environment.spawn("load", async move {
             while !load.stop.load(Ordering::Relaxed) {
-                load.note(send().await);
+                load.record(send().await);
             }
             load.running.fetch_sub(1, Ordering::Relaxed);
         });
@@ -80,7 +80,7 @@ impl Load {
         self.done.load(Ordering::Relaxed)
     }
 
-    fn note(&self, outcome: Result<(), client::Error>) {
+    fn record(&self, outcome: Result<(), client::Error>) {
         match outcome {
             Ok(()) => drop(self.done.fetch_add(1, Ordering::Relaxed)),
             Err(error) => self.failed.lock().push(error.to_string()),
@@ -142,8 +142,8 @@ async fn takeover_and_revert_fail_no_request() {
     let switched = at_green.ok(&["migrate", "switch", "--from", &from]);
     assert!(switched.contains("this cluster serves"), "{switched}");
     load.wait_for(100, &environment).await;
-    let place = at_blue.ok(&["consumer", "show", "ledger.transfers", "audit", "--json"]);
-    assert!(place.contains("\"offset\":50"), "{place}");
+    let position = at_blue.ok(&["consumer", "show", "ledger.transfers", "audit", "--json"]);
+    assert!(position.contains("\"offset\":50"), "{position}");
 
     let reverted = at_green.ok(&["migrate", "revert"]);
     assert!(reverted.contains("this cluster serves"), "{reverted}");
@@ -224,8 +224,8 @@ async fn new_collections_are_migrated_in_both_directions() {
     put(&new, "notes/documents/first", json!({"text": "made there"}))
         .await
         .unwrap();
-    let answers = at_blue.fails(1, &["migrate", "reopen"]);
-    assert!(answers.contains("is reachable at"), "{answers}");
+    let responses = at_blue.fails(1, &["migrate", "reopen"]);
+    assert!(responses.contains("is reachable at"), "{responses}");
     at_green.ok(&["migrate", "revert"]);
     let note = at_blue.ok(&["get", "documents", "notes", "first", "--here"]);
     assert!(note.contains("made there"), "{note}");
@@ -268,15 +268,15 @@ async fn backup_before_takeover_needs_forced_reopen() {
     let (at_blue, at_green) = (CommandLine::of(&blue), CommandLine::of(&green));
     let from = blue.addresses()[0].clone();
     at_green.ok(&["migrate", "start", "--from", &from, "--app", "ledger", "--follow"]);
-    let place = tempfile::tempdir().unwrap();
-    let path = |name: &str| place.path().join(name).display().to_string();
+    let position = tempfile::tempdir().unwrap();
+    let path = |name: &str| position.path().join(name).display().to_string();
     at_blue.ok(&["backup", "--to", &path("backup")]);
     at_green.ok(&["migrate", "switch", "--from", &from]);
     at_green.ok(&["send", "ledger", "transfer", TRANSFER]);
     blue.stop().await;
 
     at_green.ok(&["restore", "--from", &path("backup"), "--data", &path("restored")]);
-    let restored = NodeProcess::start(&place.path().join("restored"), "r", None);
+    let restored = NodeProcess::start(&position.path().join("restored"), "r", None);
     let line = CommandLine::at(restored.http().to_owned());
     let wrong = line.fails(1, &["status", "--check"]);
     assert!(wrong.contains("another cluster may have taken over"), "{wrong}");

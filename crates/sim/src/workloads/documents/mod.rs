@@ -127,7 +127,7 @@ impl Document {
             Ok(response) => State::of(&response)?,
             Err(error) if matches!(error.code(), Code::RowNotFound | Code::UnknownTable) => State::default(),
             Err(error) => {
-                context.note(error);
+                context.record_error(error);
                 return Ok(None);
             }
         };
@@ -160,7 +160,7 @@ impl Document {
                 let mut history = self.history.lock();
                 history.latest = history.latest.max(version);
             }
-            Err(error) => context.note(error),
+            Err(error) => context.record_error(error),
         }
         Ok(())
     }

@@ -119,7 +119,7 @@ impl Round<'_> {
                 }
                 is_accepted = is_accepted || self.attempt(&request).await;
             }
-            context.note(format_args!("the drop of {} is incomplete", self.name));
+            context.record_error(format_args!("the drop of {} is incomplete", self.name));
             context.pause().await;
         }
     }
@@ -143,7 +143,7 @@ impl Round<'_> {
     /// Sends a request once. Returns whether it is known to have succeeded.
     async fn attempt(&self, request: &HttpRequest) -> bool {
         let response = self.context.send(request).await;
-        response.inspect_err(|error| self.context.note(error)).is_ok()
+        response.inspect_err(|error| self.context.record_error(error)).is_ok()
     }
 }
 

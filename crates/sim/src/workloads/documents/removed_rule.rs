@@ -149,7 +149,7 @@ impl Round<'_> {
         let response = self.context.send(&request).await;
         let changed = response.and_then(|response| response.json::<CollectionChanged>());
         changed
-            .map_err(|error| self.context.note(error))
+            .map_err(|error| self.context.record_error(error))
             .is_ok_and(|changed| changed.done)
     }
 

@@ -60,7 +60,7 @@ impl From<Finding> for Failure {
 fn tolerate(context: &Context, result: Result<(), Failure>) -> Result<(), Finding> {
     match result {
         Ok(()) => {}
-        Err(Failure::Transient(error)) => context.note(error),
+        Err(Failure::Transient(error)) => context.record_error(error),
         Err(Failure::Violation(finding)) => return Err(finding),
     }
     Ok(())

@@ -103,7 +103,7 @@ async fn install(admin: &Admin, application: &str, is_internal: bool) -> anyhow:
 /// Returns whether the command is known to have been applied.
 async fn submit(context: &Context, client: &Client, application: &str, command: &str, payload: Value) -> bool {
     let reply = client.submit(application, command, 1, payload.to_string()).await;
-    let reply = reply.inspect_err(|error| context.note(error));
+    let reply = reply.inspect_err(|error| context.record_error(error));
     reply.is_ok_and(|reply| reply.outcome == CommandOutcome::Applied)
 }
 
@@ -147,7 +147,7 @@ impl History {
         let alarms = match list(&context.admin, APPLICATION, from).await {
             Ok(alarms) => alarms,
             Err(error) => {
-                context.note(error);
+                context.record_error(error);
                 return Ok(false);
             }
         };
@@ -163,7 +163,7 @@ impl History {
         }
         let pending = alarms.iter().find(|alarm| alarm.is_pending());
         if let Some(alarm) = pending {
-            context.note(format_args!("{alarm:?} has not fired"));
+            context.record_error(format_args!("{alarm:?} has not fired"));
         }
         self.settled_below = pending.map_or(self.next, |alarm| alarm.id);
         Ok(pending.is_none())

@@ -37,7 +37,7 @@ pub(super) async fn run(context: &Context, client: &Client) -> Result<(), Findin
         let overdue = set(context, client, &mut next_id, DELAY_MS).await;
         // If the removal fails, the timer runs on time and the check still holds.
         if let Err(error) = context.admin.remove_app(APPLICATION, None).await {
-            context.note(error);
+            context.record_error(error);
         }
         context.environment.sleep(Duration::from_millis(2 * DELAY_MS)).await;
         let probe = set(context, client, &mut next_id, 0).await;

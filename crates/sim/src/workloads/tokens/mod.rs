@@ -91,10 +91,10 @@ impl<'c> Administrator<'c> {
     async fn bootstrap(context: &'c Context) -> Result<Self, Finding> {
         // The role is granted separately: a lost response must not hold the only administrator's token.
         let create = create_token(ADMINISTRATOR, &[]);
-        let made = context.retry(|| async { as_owner(context, &create).await?.json::<TokenMade>() });
+        let created = context.retry(|| async { as_owner(context, &create).await?.json::<TokenMade>() });
         let administrator = Administrator {
             context,
-            secret: made.await.token,
+            secret: created.await.token,
             is_enforced: context.successor.is_none(),
         };
         let grant = HttpRequest::put(holder_path("admin", ADMINISTRATOR), "");
@@ -147,10 +147,10 @@ impl<'c> Administrator<'c> {
             // Each attempt has its own principal, because a late one would grant the role again.
             let principal = format!("user-{:x}", self.context.below(u64::MAX));
             let response = self.attempt(&create_token(&principal, roles)).await?;
-            if let Ok(made) = response.and_then(|response| response.json::<TokenMade>()) {
+            if let Ok(created) = response.and_then(|response| response.json::<TokenMade>()) {
                 return Ok(Token {
-                    id: made.id,
-                    secret: made.token,
+                    id: created.id,
+                    secret: created.token,
                     principal,
                     access: if has_role { Access::Granted } else { Access::Denied },
                 });
@@ -178,7 +178,7 @@ impl<'c> Administrator<'c> {
             ensure(rejection(error).is_none(), VALID_TOKENS, || {
                 format!("the administrator's {} {}: {error}", request.method, request.path)
             })?;
-            self.context.note(error);
+            self.context.record_error(error);
         }
         Ok(response)
     }
@@ -215,9 +215,9 @@ impl<'c> Administrator<'c> {
         let Ok(response) = self.context.send(&request).await else {
             return Ok(());
         };
-        let answers = serde_json::Deserializer::from_slice(&response.body).into_iter::<BatchAnswer>();
+        let responses = serde_json::Deserializer::from_slice(&response.body).into_iter::<BatchAnswer>();
         let applied = |answer: &BatchAnswer| answer.index.is_some() && answer.code != Some(Code::EntrySkipped);
-        for answer in answers.flatten().filter(applied) {
+        for answer in responses.flatten().filter(applied) {
             let is_denied = answer.code == Some(Code::PermissionDenied);
             ensure(is_denied == (answer.line == 2), COLLECTIONS, || format!("{answer:?}"))?;
         }
@@ -238,7 +238,7 @@ impl<'c> Administrator<'c> {
                 Err(error) if error.code() == Code::RowNotFound => None,
                 Err(error) if rejection(&error).is_some() => rejection(&error),
                 Err(error) => {
-                    self.context.note(error);
+                    self.context.record_error(error);
                     continue;
                 }
             };

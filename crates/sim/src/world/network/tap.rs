@@ -16,7 +16,7 @@ const HEADER_BYTES: usize = 4 + 4 + 1 + 8;
 const APPEND: u8 = 10;
 const VOTE: u8 = 11;
 const APPEND_STREAM: u8 = 14;
-const ANSWER: u8 = 100;
+const RESPONSE: u8 = 100;
 const FAILED: u8 = 101;
 
 /// A Raft message, at the moment when its sender has written its last byte.
@@ -135,12 +135,12 @@ impl Tap {
 
     fn response(&mut self, kind: u8, id: u64, body: &[u8]) -> Result<Option<Message>, Error> {
         let request = match &mut self.stream {
-            _ if !matches!(kind, ANSWER | FAILED) => None,
+            _ if !matches!(kind, RESPONSE | FAILED) => None,
             Some(stream) => stream.pop_front(),
             None => self.calls.remove(&id),
         };
         let reader = &mut Reader::new(body);
-        match request.filter(|_| kind == ANSWER) {
+        match request.filter(|_| kind == RESPONSE) {
             None => Ok(None),
             Some(Request::Vote { term, candidate }) => {
                 vote(reader)?;

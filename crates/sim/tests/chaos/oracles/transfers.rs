@@ -67,8 +67,8 @@ fn exactly_once<'a>(sent: &'a [Transfer], events: &[Event]) -> anyhow::Result<By
             sent == (&event.from, &event.to, event.amount),
             "{transfer:?} was applied as {event:?}"
         );
-        if let Outcome::NotApplied(why) = &transfer.outcome {
-            bail!("{transfer:?} was applied although its reply reported that nothing was done: {why}");
+        if let Outcome::NotApplied(reason) = &transfer.outcome {
+            bail!("{transfer:?} was applied although its reply reported that nothing was done: {reason}");
         }
     }
     for transfer in sent {

@@ -177,9 +177,9 @@ async fn queued_appends_share_one_sync() {
     assert_eq!(*order.lock(), (2..=60).map(|index| (index, true)).collect::<Vec<_>>());
     assert_eq!(log.flushed(), Some(Index(60)));
     assert_eq!(disk.syncs(&current) - before, 2);
-    let measures = log.metrics();
-    assert_eq!((measures.sync.count(), measures.write.count()), (3, 3));
-    assert!(measures.bytes.get() > 60 * 100, "{measures:?}");
+    let metrics = log.metrics();
+    assert_eq!((metrics.sync.count(), metrics.write.count()), (3, 3));
+    assert!(metrics.bytes.get() > 60 * 100, "{metrics:?}");
     assert_eq!(log.segment_count(), 1);
     log.shutdown().await;
 }

@@ -18,7 +18,7 @@ const FJALL_VERSION: u8 = 3;
 /// fjall returns operating system errors as values, and panics only while it decodes bytes in memory or finds a lock
 /// poisoned by such a panic. A panic therefore means damage, whatever its message says. `call` must not run the caller's
 /// code, whose panics say nothing about the store.
-pub(super) fn guarded<T>(directory: &Path, call: impl FnOnce() -> fjall::Result<T>) -> Result<T, Error> {
+pub(super) fn catch_panics<T>(directory: &Path, call: impl FnOnce() -> fjall::Result<T>) -> Result<T, Error> {
     match catch_unwind(AssertUnwindSafe(call)) {
         Ok(result) => result.map_err(|error| classify(directory, &error)),
         Err(panic) => {
@@ -91,7 +91,7 @@ mod tests {
     use super::*;
 
     fn is_damaged(call: impl FnOnce() -> fjall::Result<()>) -> bool {
-        matches!(guarded(Path::new("nowhere"), call), Err(Error::Damaged { .. }))
+        matches!(catch_panics(Path::new("nowhere"), call), Err(Error::Damaged { .. }))
     }
 
     #[test]

@@ -29,7 +29,7 @@ use crate::limits::{
     FJALL_BLOB_STALE_RATIO, FJALL_CACHE_BYTES, FJALL_FILES_MAX, FJALL_FILES_OPEN, FJALL_MEMTABLE_BYTES,
     FJALL_SEPARATION_BYTES,
 };
-use errors::guarded;
+use errors::catch_panics;
 use files::KnownFiles;
 use watch::{Bounds, Watch};
 
@@ -81,14 +81,14 @@ impl FjallBackend {
     /// # Errors
     /// See [`Error`].
     pub fn open(directory: &Path, options: FjallOptions) -> Result<FjallBackend, Error> {
-        let (database, rows) = guarded(directory, || {
+        let (database, rows) = catch_panics(directory, || {
             let database = recover_database(directory, options)?;
             let rows = open_rows(&database, directory)?;
             Ok((database, rows))
         })?;
-        match guarded(directory, || rows.get(FORMAT_KEY))? {
+        match catch_panics(directory, || rows.get(FORMAT_KEY))? {
             Some(found) => STATE.check(&found, directory)?,
-            None if guarded(directory, || rows.is_empty())? => guarded(directory, || {
+            None if catch_panics(directory, || rows.is_empty())? => catch_panics(directory, || {
                 rows.insert(FORMAT_KEY, STATE.prefix())?;
                 database.persist(PersistMode::SyncAll)
             })?,
@@ -223,7 +223,7 @@ fn to_row(directory: &Path, value: &[u8]) -> Result<Row, Error> {
 
 /// Returns the next key and value of `range`.
 fn next_item(directory: &Path, range: &mut fjall::Iter, reverse: bool) -> Result<Option<fjall::KvPair>, Error> {
-    guarded(directory, || {
+    catch_panics(directory, || {
         let next = if reverse { range.next_back() } else { range.next() };
         next.map(fjall::Guard::into_inner).transpose()
     })
@@ -235,7 +235,7 @@ fn scan_range(
     reverse: bool,
     visit: &mut dyn FnMut(&[u8], &Row) -> bool,
 ) -> Result<(), Error> {
-    let mut range = guarded(directory, || Ok(range()))?;
+    let mut range = catch_panics(directory, || Ok(range()))?;
     while let Some((key, value)) = next_item(directory, &mut range, reverse)? {
         let key = key.get(TABLE_BYTES..).unwrap_or_default();
         if !visit(key, &to_row(directory, &value)?) {
@@ -265,7 +265,7 @@ fn stored_row(row: &Row, stored: &mut Vec<u8>) {
 
 impl Backend for FjallBackend {
     fn get(&self, table: TableId, key: &[u8]) -> Result<Option<Row>, Error> {
-        let found = guarded(&self.directory, || self.rows.get(&*FullKey::new(table, key)))?;
+        let found = catch_panics(&self.directory, || self.rows.get(&*FullKey::new(table, key)))?;
         found.map(|value| to_row(&self.directory, &value)).transpose()
     }
 
@@ -297,10 +297,10 @@ impl Backend for FjallBackend {
             return Ok(());
         }
         let bounds = bounds(table, start, end);
-        let mut range = guarded(&self.directory, || Ok(self.rows.range(bounds.clone())))?;
+        let mut range = catch_panics(&self.directory, || Ok(self.rows.range(bounds.clone())))?;
         let mut watch = Watch::new(&self.rows, bounds, reverse);
         loop {
-            let (removed, item) = guarded(&self.directory, || watch.step(&mut range))?;
+            let (removed, item) = catch_panics(&self.directory, || watch.step(&mut range))?;
             let Some((key, value)) = item else {
                 visit(removed, None);
                 return Ok(());
@@ -322,7 +322,7 @@ impl Backend for FjallBackend {
             in_order && self.rows.l0_table_count() < FJALL_FILES_MAX
         };
         let as_files = is_large && may_be_files();
-        guarded(&self.directory, || {
+        catch_panics(&self.directory, || {
             if as_files {
                 self.write_files(batch)
             } else {
@@ -351,7 +351,7 @@ impl Backend for FjallBackend {
 impl StateRead for FjallView {
     fn get(&self, table: TableId, key: &[u8]) -> Result<Option<Row>, StateError> {
         let key = FullKey::new(table, key);
-        let found = guarded(&self.directory, || self.snapshot.get(&self.rows, &*key))?;
+        let found = catch_panics(&self.directory, || self.snapshot.get(&self.rows, &*key))?;
         Ok(found.map(|value| to_row(&self.directory, &value)).transpose()?)
     }
 
@@ -373,7 +373,7 @@ impl StateRead for FjallView {
 
 impl View for FjallView {
     fn rows(&self, visit: &mut dyn FnMut(TableId, &[u8], &Row) -> bool) -> Result<(), Error> {
-        let mut all = guarded(&self.directory, || Ok(self.snapshot.iter(&self.rows)))?;
+        let mut all = catch_panics(&self.directory, || Ok(self.snapshot.iter(&self.rows)))?;
         while let Some((key, value)) = next_item(&self.directory, &mut all, false)? {
             let Some((table, key)) = key.split_first_chunk::<TABLE_BYTES>() else {
                 // Skip the format marker.

@@ -69,7 +69,7 @@ fn next(range: &mut fjall::Iter, reverse: bool) -> Option<fjall::Guard> {
     reason = "the simulator has another backend, and the timing affects no result"
 )]
 fn timed(range: &mut fjall::Iter, reverse: bool) -> (Duration, Option<fjall::Guard>) {
-    let begun = Instant::now();
+    let started = Instant::now();
     let found = next(range, reverse);
-    (begun.elapsed(), found)
+    (started.elapsed(), found)
 }

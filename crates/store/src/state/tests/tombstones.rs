@@ -5,7 +5,9 @@ use std::ops::Bound;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use super::*;
-use crate::limits::{FJALL_STEP_REMOVED, FJALL_STEP_SLOW, STATE_GAP_ROWS_MIN, STATE_GAPS_MAX, STATE_SCAN_NOTED_ROWS};
+use crate::limits::{
+    FJALL_STEP_REMOVED, FJALL_STEP_SLOW, STATE_GAP_ROWS_MIN, STATE_GAPS_MAX, STATE_SCAN_RECORDED_ROWS,
+};
 
 /// A backend that keeps a tombstone for each deleted row and skips tombstones one at a time, like an LSM tree.
 pub(super) struct TombstoneBackend {
@@ -208,7 +210,7 @@ fn gaps_have_minimum_size_and_bounded_count() {
         // A long scan records only the gaps near its start.
         assert_eq!(first(&state, 0, false, usize::MAX).len() as u32 % rows, 0);
         let at_once = if removed == step - 1 {
-            STATE_SCAN_NOTED_ROWS - 1
+            STATE_SCAN_RECORDED_ROWS - 1
         } else {
             0
         };

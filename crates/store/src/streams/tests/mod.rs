@@ -276,7 +276,7 @@ async fn invalid_end_position_is_rejected() {
             file,
             offset,
             holds,
-            wanted,
+            requested: wanted,
         } => {
             assert_eq!(
                 (file, offset, holds, wanted),
@@ -673,7 +673,7 @@ async fn large_entry_is_split_into_batches() {
         }
         (0..5).for_each(|offset| txn.emit(STREAM, event(offset, 9, STREAM_BATCH_BYTES / 2).view()));
         txn.append_events(TimeMs(9), &mut streams).unwrap();
-        let batches = streams.tails[STREAM].pending.iter().map(|piece| piece.next.0);
+        let batches = streams.tails[STREAM].pending.iter().map(|chunk| chunk.next.0);
         assert_eq!(batches.collect::<Vec<_>>(), ends);
     }
 }

@@ -87,8 +87,8 @@ async fn trim_deletes_only_fully_trimmed_segments() {
         streams.remove_trimmed(&trimmed).run().unwrap();
         assert_eq!(bases(&disk), all[first..], "from {start}");
         let extent = streams.reader().spans().remove(STREAM).unwrap();
-        let kept: Vec<u64> = extent.segments.iter().map(|segment| segment.base.0).collect();
-        assert_eq!(kept, all[first..]);
+        let retained: Vec<u64> = extent.segments.iter().map(|segment| segment.base.0).collect();
+        assert_eq!(retained, all[first..]);
         assert_eq!(from_start(&streams.reader()), expected(start..300));
     }
     // Appending continues normally.
@@ -157,7 +157,7 @@ async fn listing_postpones_segment_deletion() {
     let (disk, mut streams) = filled();
     let environment = disk.environment();
     let all = bases(&disk);
-    let looked_at = streams.listing();
+    let examined = streams.listing();
     trim(&mut streams, all[2] + 1);
     let listing = streams.listing();
     let named = listing
@@ -168,10 +168,10 @@ async fn listing_postpones_segment_deletion() {
     drop(listing);
     let trimmed = streams.trimmed();
     streams.remove_trimmed(&trimmed).run().unwrap();
-    looked_at.check(&*environment.disk).unwrap();
+    examined.check(&*environment.disk).unwrap();
     streams.remove_postponed().run().unwrap();
     assert_eq!(bases(&disk), all, "the listing is still in use");
-    drop(looked_at);
+    drop(examined);
     streams.remove_postponed().run().unwrap();
     assert_eq!(bases(&disk), all[2..]);
 }

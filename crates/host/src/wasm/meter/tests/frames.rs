@@ -172,26 +172,26 @@ impl Generated {
 
     /// Emits a loop or block with random parameter and result counts.
     fn nested(&mut self, stack_height: u64, nesting: u32) -> u64 {
-        let (taken, given) = (self.arity().min(stack_height), self.arity());
+        let (taken, provided) = (self.arity().min(stack_height), self.arity());
         let is_loop = self.below(2) == 0;
         let kind = if is_loop { "loop" } else { "block" };
         self.put(&format!(
             "({kind} (param {}) (result {})",
             self.types(taken),
-            self.types(given)
+            self.types(provided)
         ));
         let steps = self.below(6);
         let inner = self.steps(taken, steps, nesting);
         if is_loop {
             let inner = self.fill(inner, taken);
             self.put("(br_if 0 (global.get $go))");
-            self.settle(inner, given);
+            self.settle(inner, provided);
         } else {
-            self.settle(inner, given);
+            self.settle(inner, provided);
             self.put("(br_if 0 (global.get $go))");
         }
         self.put(")");
-        stack_height - taken + given
+        stack_height - taken + provided
     }
 
     /// Pushes values until the stack holds at least `wanted`.

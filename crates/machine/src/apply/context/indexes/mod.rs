@@ -21,7 +21,7 @@ pub(crate) struct Indexing {
     /// Rows written since the indexes were last updated.
     written: Vec<(TableId, Bytes)>,
     /// Unique index entries that this command has claimed.
-    taken: BTreeSet<(TableId, Bytes)>,
+    claimed: BTreeSet<(TableId, Bytes)>,
     /// Whether the row comes from another cluster.
     is_import: bool,
     /// Changes to parts of split rows, by move and by key in the original table.
@@ -29,7 +29,7 @@ pub(crate) struct Indexing {
     /// Rows that conflict with a written row in a unique index, and may have expired.
     conflicts: Vec<(TableId, Bytes)>,
     /// Changes to the failure and duplicate counts of indexes, by the id of the index's storage table.
-    pub(crate) news: BTreeMap<TableId, ViolationDelta>,
+    pub(crate) deltas: BTreeMap<TableId, ViolationDelta>,
     /// Written rows that a move must propagate to another version's tables.
     pub(super) moved: Vec<(TableId, Bytes)>,
     /// Rows to propagate again, each with its move's number, because a conflicting row has vacated their target key.
@@ -54,15 +54,15 @@ struct ResolvedIndex<'a> {
 
 impl<'a> CommandContext<'a> {
     /// Records a written row. Indexes are updated before the next index scan, or at the end of the command.
-    pub(super) fn note_write(&mut self, table: TableId, key: &[u8]) {
-        self.note_indexed(table, key);
+    pub(super) fn record_write(&mut self, table: TableId, key: &[u8]) {
+        self.record_indexed(table, key);
         if self.tables.is_move_source(table) {
             let indexing = self.indexing.get_or_insert_default();
             indexing.moved.push((table, Bytes::copy_from_slice(key)));
         }
     }
 
-    pub(super) fn note_indexed(&mut self, table: TableId, key: &[u8]) {
+    pub(super) fn record_indexed(&mut self, table: TableId, key: &[u8]) {
         if self.tables.indexes().is_some_and(|indexes| indexes.has_index_on(table)) {
             let indexing = self.indexing.get_or_insert_default();
             indexing.written.push((table, Bytes::copy_from_slice(key)));
@@ -148,8 +148,8 @@ impl<'a> CommandContext<'a> {
         // Reporting an update costs a copy of the catalog, and an active index can have duplicates indefinitely.
         let is_sampled = || index.needs_samples() || index.samples.iter().any(|sample| sample.refers_to(key));
         let affects_samples = index.has_violations() && (!self.has_fingerprints() || is_sampled());
-        if affects_samples || indexing.is_some_and(|indexing| indexing.news.contains_key(&id)) {
-            self.news(id).forget(key);
+        if affects_samples || indexing.is_some_and(|indexing| indexing.deltas.contains_key(&id)) {
+            self.delta_of(id).forget(key);
         }
         if let Some(before) = before {
             self.remove_entry(id, index, key, &before)?;
@@ -175,9 +175,9 @@ impl<'a> CommandContext<'a> {
         Ok(())
     }
 
-    fn news(&mut self, id: TableId) -> &mut ViolationDelta {
+    fn delta_of(&mut self, id: TableId) -> &mut ViolationDelta {
         let indexing = self.indexing.get_or_insert_default();
-        indexing.news.entry(id).or_default()
+        indexing.deltas.entry(id).or_default()
     }
 
     fn write_index(&mut self, id: TableId, key: &[u8], document: Option<Bytes>) {
@@ -189,7 +189,7 @@ impl<'a> CommandContext<'a> {
 
     fn remove_entry(&mut self, id: TableId, index: &StoredIndex, key: &[u8], before: &Listing) -> Result<(), Misuse> {
         if before.is_unconvertible() {
-            self.news(id).failed -= 1;
+            self.delta_of(id).failed -= 1;
             return Ok(());
         }
         self.write_index(id, &before.value_key(key), None);
@@ -208,12 +208,12 @@ impl<'a> CommandContext<'a> {
         reason: Option<String>,
     ) -> Result<(), Misuse> {
         if now.is_unconvertible() {
-            let news = self.news(id);
-            news.failed += 1;
-            news.add_sample(RowViolation {
+            let delta = self.delta_of(id);
+            delta.failed += 1;
+            delta.add_sample(RowViolation {
                 key: Bytes::copy_from_slice(key),
                 duplicate_of: None,
-                why: Unconverted::new(Bytes::new(), reason.unwrap_or_default()).why,
+                reason: Unconverted::new(Bytes::new(), reason.unwrap_or_default()).reason,
             });
             return Ok(());
         }
@@ -256,8 +256,8 @@ impl<'a> CommandContext<'a> {
     /// the upcoming one.
     fn reader_of(&self, table: &str, shape: Shape) -> Option<&'a ApplicationVersion> {
         let tables = self.tables;
-        let to_come = tables.catalog.filled_for(&tables.version.manifest.application);
-        let mut versions = std::iter::once(tables.version).chain(tables.before).chain(to_come);
+        let remaining = tables.catalog.filled_for(&tables.version.manifest.application);
+        let mut versions = std::iter::once(tables.version).chain(tables.before).chain(remaining);
         versions.find(|version| version.manifest.table(table).is_some_and(|spec| spec.shape == shape))
     }
 
@@ -284,13 +284,13 @@ impl<'a> CommandContext<'a> {
     /// Returns the refusal for a command that violates a unique index, if it does.
     fn duplicate(&self) -> Result<Option<Bytes>, Misuse> {
         let stored = self.tables.indexes().map(|indexes| &indexes.stored);
-        let news = self.indexing.iter().flat_map(|indexing| &indexing.news);
-        for (id, news) in news.filter(|(_, news)| !news.growth.is_empty()) {
+        let delta = self.indexing.iter().flat_map(|indexing| &indexing.deltas);
+        for (id, delta) in delta.filter(|(_, delta)| !delta.growth.is_empty()) {
             let index = stored.and_then(|stored| stored.get(id));
             let Some(index) = index.filter(|index| self.is_enforced(index)) else {
                 continue;
             };
-            let Some(rows) = self.violation(news) else {
+            let Some(rows) = self.violation(delta) else {
                 continue;
             };
             let (name, table) = (&index.spec.name, &index.spec.table);
@@ -355,19 +355,19 @@ impl<'a> CommandContext<'a> {
             Box::new(found.into_iter().take(limit))
         };
         let (mut pairs, mut bytes) = (Vec::new(), 0);
-        for (place, length) in ordered {
+        for (position, length) in ordered {
             if bytes >= limits::SCAN_BYTES_MAX {
                 more = true;
                 break;
             }
-            let (place, key) = position_of(&place, &length.document);
+            let (position, key) = position_of(&position, &length.document);
             // The row should exist, because it was written together with its index entry.
             let Some(row) = self.row(resolved.rows_of, &key)? else {
                 continue;
             };
             let document = self.in_shape(resolved.table, &key, &row, resolved.shape)?;
-            bytes += place.len() + document.len();
-            pairs.push((place, document));
+            bytes += position.len() + document.len();
+            pairs.push((position, document));
         }
         Ok((pairs, more))
     }

@@ -36,21 +36,21 @@ impl CommandContext<'_> {
             let sample = |like| RowViolation {
                 key: Bytes::copy_from_slice(key),
                 duplicate_of: Some(like),
-                why: String::new(),
+                reason: String::new(),
             };
             let live = self.first_live(id, index, key, &prefix, like.clone())?;
-            let news = self.news(id);
-            news.duplicates += 1;
-            news.add_sample(sample(like));
+            let delta = self.delta_of(id);
+            delta.duplicates += 1;
+            delta.add_sample(sample(like));
             if let Some(live) = live {
-                let growth = news.growth.entry(prefix).or_default();
+                let growth = delta.growth.entry(prefix).or_default();
                 growth.rows += 1;
                 growth.sample = Some(sample(live));
             }
         }
-        self.indexing.get_or_insert_default().taken.insert((id, taken));
-        if let Some(place) = now.fingerprint_key(key) {
-            self.write_index(id, &place, Some(Bytes::new()));
+        self.indexing.get_or_insert_default().claimed.insert((id, taken));
+        if let Some(position) = now.fingerprint_key(key) {
+            self.write_index(id, &position, Some(Bytes::new()));
         }
         Ok(())
     }
@@ -63,21 +63,21 @@ impl CommandContext<'_> {
         key: &[u8],
         before: &Listing,
     ) -> Result<(), Misuse> {
-        if let Some(place) = before.fingerprint_key(key) {
-            self.write_index(id, &place, None);
+        if let Some(position) = before.fingerprint_key(key) {
+            self.write_index(id, &position, None);
         }
         let Some(prefix) = before.unique_prefix() else {
             return Ok(());
         };
         let indexing = self.indexing.get_or_insert_default();
-        let was_taken = indexing.taken.remove(&(id, [&prefix, key].concat().into()));
+        let was_taken = indexing.claimed.remove(&(id, [&prefix, key].concat().into()));
         let Some(like) = self.find_duplicate(id, before)? else {
             return Ok(());
         };
-        self.news(id).duplicates -= 1;
+        self.delta_of(id).duplicates -= 1;
         let was_live = was_taken || !self.was_expired(index.rows_of, key)?;
         if was_live && self.first_live(id, index, key, &prefix, like)?.is_some() {
-            self.news(id).growth.entry(prefix).or_default().rows -= 1;
+            self.delta_of(id).growth.entry(prefix).or_default().rows -= 1;
         }
         Ok(())
     }
@@ -106,7 +106,7 @@ impl CommandContext<'_> {
         }
         loop {
             let entry = (id, Bytes::from([prefix, &like].concat()));
-            let is_taken = self.indexing.as_ref().is_some_and(|it| it.taken.contains(&entry));
+            let is_taken = self.indexing.as_ref().is_some_and(|it| it.claimed.contains(&entry));
             if is_taken || !self.was_expired(index.rows_of, &like)? {
                 return Ok(Some(like));
             }
@@ -120,24 +120,24 @@ impl CommandContext<'_> {
 
     /// Returns the key of a row that has the same values. Rows that this command has written come first.
     fn find_duplicate(&self, id: TableId, listing: &Listing) -> Result<Option<Bytes>, Misuse> {
-        let Some(places) = listing.unique_prefix().map(prefix_range) else {
+        let Some(positions) = listing.unique_prefix().map(prefix_range) else {
             return Ok(None);
         };
-        let [start, end] = [&places.start, &places.end].map(|bound| (id, Bytes::copy_from_slice(bound)));
-        let taken = self.indexing.as_ref().map(|indexing| &indexing.taken);
-        if let Some((_, place)) = taken.and_then(|taken| taken.range(start..end).next()) {
-            return Ok(Some(place.slice(places.start.len()..)));
+        let [start, end] = [&positions.start, &positions.end].map(|bound| (id, Bytes::copy_from_slice(bound)));
+        let taken = self.indexing.as_ref().map(|indexing| &indexing.claimed);
+        if let Some((_, position)) = taken.and_then(|taken| taken.range(start..end).next()) {
+            return Ok(Some(position.slice(positions.start.len()..)));
         }
-        self.last_stored(id, &places.start, &places.end)
+        self.last_stored(id, &positions.start, &positions.end)
     }
 
     /// Returns the key of the last row before `end` that is stored under `prefix` and that this command has not moved.
     fn last_stored(&self, id: TableId, prefix: &[u8], end: &[u8]) -> Result<Option<Bytes>, Misuse> {
         let mut found = None;
         // Rows are indexed in ascending order, so a reverse scan passes fewer entries that the command has freed.
-        let mut visit = |place: &[u8], _: &Row| {
-            let key = || Bytes::copy_from_slice(place.get(prefix.len()..).unwrap_or_default());
-            found = self.effects.writes.get(id, place).is_none().then(key);
+        let mut visit = |position: &[u8], _: &Row| {
+            let key = || Bytes::copy_from_slice(position.get(prefix.len()..).unwrap_or_default());
+            found = self.effects.writes.get(id, position).is_none().then(key);
             found.is_none()
         };
         self.state.scan(id, prefix, Some(end), true, &mut visit)?;
@@ -166,9 +166,9 @@ impl CommandContext<'_> {
             return Ok(());
         }
         let stored = self.state.get(index.rows_of, key)?;
-        let own = std::mem::take(&mut self.news(id).growth);
+        let own = std::mem::take(&mut self.delta_of(id).growth);
         let listed = self.index_row(id, index, key, stored.as_ref());
-        self.news(id).growth = own;
+        self.delta_of(id).growth = own;
         match listed {
             // A stored row that cannot be converted must remain replaceable.
             Ok(()) | Err(Misuse::Failed(_)) => Ok(()),
@@ -187,33 +187,33 @@ impl CommandContext<'_> {
         let like = self
             .find_duplicate(id, &Listing(listing.document))?
             .filter(|like| like != key);
-        let news = self.news(id);
+        let delta = self.delta_of(id);
         if like.is_some()
             && !index
                 .samples
                 .iter()
-                .chain(&news.samples)
+                .chain(&delta.samples)
                 .any(|sample| sample.refers_to(key))
         {
-            news.add_sample(RowViolation {
+            delta.add_sample(RowViolation {
                 key: Bytes::copy_from_slice(key),
                 duplicate_of: like,
-                why: String::new(),
+                reason: String::new(),
             });
         }
         Ok(())
     }
 
     /// Describes the rows by which the command violates a unique index, if it does.
-    pub(super) fn violation(&self, news: &ViolationDelta) -> Option<String> {
+    pub(super) fn violation(&self, delta: &ViolationDelta) -> Option<String> {
         let sample = if self.has_fingerprints() {
             let is_import = self.indexing.as_ref().is_some_and(|indexing| indexing.is_import);
             let is_exempt = |prefix: &[u8]| is_import && Listing::is_fingerprint_prefix(prefix);
-            let mut values = news.growth.iter();
+            let mut values = delta.growth.iter();
             let (_, growth) = values.find(|(prefix, growth)| growth.rows > 0 && !is_exempt(prefix))?;
             growth.sample.as_ref()
-        } else if news.duplicates > 0 {
-            news.samples.iter().find(|sample| sample.duplicate_of.is_some())
+        } else if delta.duplicates > 0 {
+            delta.samples.iter().find(|sample| sample.duplicate_of.is_some())
         } else {
             return None;
         };

@@ -53,7 +53,7 @@ impl<'a> DirectedMove<'a> {
             from: from.name.to_owned(),
             to: to.name.to_owned(),
             key: Bytes::copy_from_slice(key),
-            why,
+            reason: why,
         };
         Misuse::Failed(Cause::Unmoved { row }.into())
     }
@@ -101,12 +101,12 @@ impl<'a> CommandContext<'a> {
             }
         }
         self.check_parts(moving)?;
-        let news = self.indexing.iter().flat_map(|indexing| &indexing.moves);
-        let clash = news.into_iter().find(|(_, news)| back && news.duplicates > 0);
-        let Some((number, news)) = clash else {
+        let delta = self.indexing.iter().flat_map(|indexing| &indexing.moves);
+        let clash = delta.into_iter().find(|(_, delta)| back && delta.duplicates > 0);
+        let Some((number, delta)) = clash else {
             return Ok(());
         };
-        let sample = news.samples.first();
+        let sample = delta.samples.first();
         let key = sample.map(|sample| sample.key.clone()).unwrap_or_default();
         let text = sample.map_or_else(String::new, RowViolation::to_string);
         let directed = DirectedMove {
@@ -124,31 +124,31 @@ impl<'a> CommandContext<'a> {
         keys: impl IntoIterator<Item = &'k Bytes>,
     ) -> Result<(), Misuse> {
         let own = std::mem::take(&mut self.effects.bytes);
-        let carried = keys.into_iter().try_for_each(|key| self.propagate_row(directed, key));
-        let carried = carried.and_then(|()| {
+        let client_state = keys.into_iter().try_for_each(|key| self.propagate_row(directed, key));
+        let client_state = client_state.and_then(|()| {
             while let Some((number, key)) = self.indexing.as_mut().and_then(|indexing| indexing.again.pop()) {
                 self.propagate_row(directed.with(number), &key)?;
             }
             self.index_writes(false)
         });
         self.effects.bytes = own;
-        carried
+        client_state
     }
 
     fn propagate_row(&mut self, directed: DirectedMove<'a>, key: &[u8]) -> Result<(), Misuse> {
-        let carried = if self.effects.bytes > limits::EFFECTS_BYTES_MAX {
+        let client_state = if self.effects.bytes > limits::EFFECTS_BYTES_MAX {
             Err(directed.failed_with(key, "too much was written at once: write the row again, by itself"))
         } else {
             self.try_propagate(directed, key)
         };
-        match carried {
+        match client_state {
             Err(misuse) if directed.back => Err(misuse),
             Err(Misuse::Stop(stop)) => Err(Misuse::Stop(stop)),
             Err(Misuse::Failed(failure)) => {
-                self.leave_out(directed, key)?;
-                self.note_moved(directed, key, Some(&failure))
+                self.skip_row(directed, key)?;
+                self.record_moved(directed, key, Some(&failure))
             }
-            Ok(()) => self.note_moved(directed, key, None),
+            Ok(()) => self.record_moved(directed, key, None),
         }
     }
 
@@ -168,12 +168,12 @@ impl<'a> CommandContext<'a> {
             }
             if let Some(place) = &place {
                 if let Some((_, rival)) = self.conflicting_row(directed, place)? {
-                    let news = self.news_of(directed);
-                    news.duplicates += 1;
-                    news.add_sample(RowViolation {
+                    let delta = self.delta_of(directed);
+                    delta.duplicates += 1;
+                    delta.add_sample(RowViolation {
                         key: Bytes::copy_from_slice(key),
                         duplicate_of: Some(rival),
-                        why: String::new(),
+                        reason: String::new(),
                     });
                 }
                 self.link(directed, key, place, true);
@@ -192,16 +192,16 @@ impl<'a> CommandContext<'a> {
             return self.put_moved(directed, key, None, place);
         };
         // The conflicting row now has one competitor fewer for the key, so it is propagated again.
-        let news = self.news_of(directed);
-        news.duplicates -= 1;
-        news.forget(key);
+        let delta = self.delta_of(directed);
+        delta.duplicates -= 1;
+        delta.forget(key);
         self.indexing.get_or_insert_default().again.push(rival);
         Ok(())
     }
 
     /// Removes the earlier result of a row that can no longer be moved. Otherwise, the stale result would appear to be
     /// current.
-    fn leave_out(&mut self, directed: DirectedMove<'a>, key: &[u8]) -> Result<(), Misuse> {
+    fn skip_row(&mut self, directed: DirectedMove<'a>, key: &[u8]) -> Result<(), Misuse> {
         let left = if directed.stored_move().is_linked {
             match self.linked_key(directed, key)? {
                 Some(place) => self.vacate(directed, key, &place),
@@ -231,7 +231,7 @@ impl<'a> CommandContext<'a> {
                 format!("its key there would have {bytes} bytes: 1 to {max} are allowed"),
             ));
         }
-        self.note_part(directed, key, place, document.is_some())?;
+        self.record_part(directed, key, place, document.is_some())?;
         let (_, target) = directed.sides();
         // The reader is the version that owns the target table.
         let reader = self
@@ -266,7 +266,7 @@ impl<'a> CommandContext<'a> {
         let shape = target.shape;
         let row = document.map(|document| Row { shape, document });
         self.effects.writes.insert(target.id, place, row);
-        self.note_indexed(target.id, place);
+        self.record_indexed(target.id, place);
         self.copy_expiry(directed.stored_move(), directed.back, key, place)
     }
 
@@ -358,17 +358,17 @@ impl<'a> CommandContext<'a> {
             }
         };
         let is_part = matches!(program, MoveProgram::Pick { .. });
-        let failed = |why: NotAnObject| directed.failed_with(key, why.to_string());
+        let failed = |reason: NotAnObject| directed.failed_with(key, reason.to_string());
         let dropped = directed.moving.dropped_field(directed.number, directed.back, document);
         if let Some(field) = dropped.map_err(failed)? {
-            let why = format!(
+            let reason = format!(
                 "no move takes along its field {field}: name it under `fields`, or make the document by a program"
             );
-            return Err(directed.failed_with(key, why));
+            return Err(directed.failed_with(key, reason));
         }
-        let made = with_fields_of(base, from, fields, is_part).map_err(failed)?;
-        let is_nothing = made == b"{}" && (base.is_none() || is_part);
-        Ok((!is_nothing).then(|| made.into()))
+        let created = with_fields_of(base, from, fields, is_part).map_err(failed)?;
+        let is_nothing = created == b"{}" && (base.is_none() || is_part);
+        Ok((!is_nothing).then(|| created.into()))
     }
 
     /// Runs a move's program. Returns its output, or `None` if the output is null.
@@ -412,7 +412,7 @@ impl<'a> CommandContext<'a> {
             }
             Ok(document) => Ok(Some(document)),
             Err(TransformError::Stop(stop)) => Err(Misuse::Stop(stop)),
-            Err(TransformError::Failed(why)) => Err(directed.failed(key, why)),
+            Err(TransformError::Failed(reason)) => Err(directed.failed(key, reason)),
         }
     }
 
@@ -459,11 +459,11 @@ impl<'a> CommandContext<'a> {
             new: Bytes::copy_from_slice(new),
         };
         for place in pair.keys(directed.stored_move().to) {
-            self.note_link(directed.moving.links, &place, is_there);
+            self.record_link(directed.moving.links, &place, is_there);
         }
     }
 
-    fn note_link(&mut self, links: TableId, place: &[u8], is_there: bool) {
+    fn record_link(&mut self, links: TableId, place: &[u8], is_there: bool) {
         let row = is_there.then(|| Row {
             shape: Shape(0),
             document: Bytes::new(),
@@ -472,44 +472,44 @@ impl<'a> CommandContext<'a> {
         self.effects.writes.insert(links, place, row);
     }
 
-    /// Records whether a row was moved. `why` is the failure, if any.
-    fn note_moved(&mut self, directed: DirectedMove<'a>, key: &[u8], why: Option<&Failure>) -> Result<(), Misuse> {
-        let news = self.indexing.iter().flat_map(|indexing| &indexing.moves);
-        let is_clean = directed.stored_move().failed == 0 && news.into_iter().all(|(_, news)| news.failed == 0);
-        if why.is_none() && (directed.back || is_clean) {
+    /// Records whether a row was moved. `reason` is the failure, if any.
+    fn record_moved(&mut self, directed: DirectedMove<'a>, key: &[u8], reason: Option<&Failure>) -> Result<(), Misuse> {
+        let delta = self.indexing.iter().flat_map(|indexing| &indexing.moves);
+        let is_clean = directed.stored_move().failed == 0 && delta.into_iter().all(|(_, delta)| delta.failed == 0);
+        if reason.is_none() && (directed.back || is_clean) {
             return Ok(());
         }
         let place = links::failed(directed.number, key);
         let had_failed = self.row(directed.moving.links, &place)?.is_some();
-        if why.is_none() && !had_failed {
+        if reason.is_none() && !had_failed {
             return Ok(());
         }
         let indexing = self.indexing.get_or_insert_default();
-        let news = indexing.moves.entry(directed.number).or_default();
-        news.failed += i64::from(why.is_some()) - i64::from(had_failed);
+        let delta = indexing.moves.entry(directed.number).or_default();
+        delta.failed += i64::from(reason.is_some()) - i64::from(had_failed);
         if had_failed {
-            news.forget(key);
+            delta.forget(key);
         }
-        if let Some(failure) = why {
-            let why = match failure {
+        if let Some(failure) = reason {
+            let reason = match failure {
                 Failure::Structured(cause) => match &**cause {
-                    Cause::Unmoved { row } => row.why.to_string(),
+                    Cause::Unmoved { row } => row.reason.to_string(),
                     other => other.to_string(),
                 },
                 Failure::Message { text, .. } => text.clone(),
             };
-            news.add_sample(RowViolation {
+            delta.add_sample(RowViolation {
                 key: Bytes::copy_from_slice(key),
                 duplicate_of: None,
-                why: Unconverted::new(Bytes::new(), why).why,
+                reason: Unconverted::new(Bytes::new(), reason).reason,
             });
         }
-        self.note_link(directed.moving.links, &place, why.is_some());
+        self.record_link(directed.moving.links, &place, reason.is_some());
         Ok(())
     }
 
     /// Returns the counters for key conflicts. Conflicts are attributed to the first move that has the same target.
-    fn news_of(&mut self, directed: DirectedMove<'_>) -> &mut ViolationDelta {
+    fn delta_of(&mut self, directed: DirectedMove<'_>) -> &mut ViolationDelta {
         let first = (0..directed.number).find(|first| directed.moving.clash(*first, directed.number));
         let indexing = self.indexing.get_or_insert_default();
         indexing.moves.entry(first.unwrap_or(directed.number)).or_default()
@@ -553,7 +553,7 @@ fn run_query(
         &mut NoContext,
     ) {
         Ok(CallOutcome::Done(document)) => Ok(document),
-        Ok(CallOutcome::Refused(why)) => Err(TransformError::message(String::from_utf8_lossy(&why))),
+        Ok(CallOutcome::Refused(reason)) => Err(TransformError::message(String::from_utf8_lossy(&reason))),
         Ok(CallOutcome::Trapped(Trap::Stop(stop) | Trap::Misuse(Misuse::Stop(stop)))) => {
             Err(TransformError::Stop(stop))
         }

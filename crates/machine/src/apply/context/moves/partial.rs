@@ -17,7 +17,7 @@ pub(crate) enum PartChange {
 
 impl<'a> CommandContext<'a> {
     /// Records that the part under `key` is being propagated back to the row `place` of the original table.
-    pub(super) fn note_part(
+    pub(super) fn record_part(
         &mut self,
         directed: DirectedMove<'a>,
         key: &[u8],
@@ -89,19 +89,19 @@ impl<'a> CommandContext<'a> {
         if self.row(directed.moving.links, &mark)?.is_some() == is_missing {
             return Ok(());
         }
-        self.note_link(directed.moving.links, &mark, is_missing);
+        self.record_link(directed.moving.links, &mark, is_missing);
         let indexing = self.indexing.get_or_insert_default();
-        let news = indexing.moves.entry(directed.number).or_default();
+        let delta = indexing.moves.entry(directed.number).or_default();
         if is_missing {
-            news.failed += 1;
-            news.add_sample(RowViolation {
+            delta.failed += 1;
+            delta.add_sample(RowViolation {
                 key: place.clone(),
                 duplicate_of: None,
-                why: format!("its part in table {} is missing", directed.stored_move().spec.to),
+                reason: format!("its part in table {} is missing", directed.stored_move().spec.to),
             });
         } else {
-            news.failed -= 1;
-            news.forget(place);
+            delta.failed -= 1;
+            delta.forget(place);
         }
         Ok(())
     }

@@ -57,7 +57,7 @@ fn switch_with(run: &mut Run, tables: &[&str], config: &str, safeguards: Safegua
         contract: Some(Box::new(contract)),
         ..safeguards
     };
-    let decision = run.control(Body::PlanGuarded(PlanGuarded { plan, safeguards }));
+    let decision = run.control(Body::PlanGuarded(PlanWithSafeguards { plan, safeguards }));
     let Decision::Planned(change) = decision else {
         panic!("{decision:?}");
     };
@@ -75,7 +75,7 @@ fn command(run: &mut Run, act: Act) {
     run.notes.act = Some(act);
     let request = Request {
         caller: None,
-        claim: None,
+        idempotency_key: None,
         application: DOCUMENTS.into(),
         command: "put".into(),
         version: 1,

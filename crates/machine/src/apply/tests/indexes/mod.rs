@@ -22,7 +22,7 @@ impl Run {
             indexes: indexes.to_vec(),
             ..Contract::default()
         };
-        self.control(Body::PlanGuarded(PlanGuarded {
+        self.control(Body::PlanGuarded(PlanWithSafeguards {
             plan: PlanApplication {
                 manifest: Run::manifest(version, shape, converts),
                 code: Code::Native,
@@ -56,7 +56,7 @@ impl Run {
 
     pub(super) fn blocked_by(&self, change: ChangeId) -> Vec<String> {
         let report = crate::change::report(self.machine.catalog(), change, self.machine.time());
-        report.blockers.iter().map(|blocker| blocker.what.to_string()).collect()
+        report.blockers.iter().map(|blocker| blocker.kind.to_string()).collect()
     }
 
     /// Returns the row keys that an index scan yields.
@@ -72,7 +72,7 @@ impl Run {
         let (mut applications, mut converter) = (Notes::default(), Notes::default());
         match self.machine.read(&read, &self.rows, &mut applications, &mut converter) {
             Ok(ReadValue::Pairs { pairs, .. }) => {
-                let key = |(place, _): &(Bytes, Bytes)| String::from_utf8_lossy(row_key(place)).into_owned();
+                let key = |(position, _): &(Bytes, Bytes)| String::from_utf8_lossy(row_key(position)).into_owned();
                 pairs.iter().map(key).collect()
             }
             other => vec![format!("{other:?}")],
@@ -158,7 +158,7 @@ fn index_scan_sees_own_writes() {
         context.delete("notes", b"a")?;
         let wanted = br#"{"equals":["Ada"]}"#;
         let found = context.scan("notes/owner", wanted, Some(wanted), 10, false)?;
-        let keys: Vec<&[u8]> = found.iter().map(|(place, _)| row_key(place)).collect();
+        let keys: Vec<&[u8]> = found.iter().map(|(position, _)| row_key(position)).collect();
         assert_eq!(keys, [b"b"]);
         context.put("notes", b"b", br#"{"owner":"Bob"}"#)?;
         assert_eq!(context.scan("notes/owner", wanted, Some(wanted), 10, true)?, []);
@@ -250,7 +250,7 @@ fn unique_violations_trigger_automatic_revert() {
         code: Code::Native,
         finalize: false,
     };
-    let Decision::Planned(change) = run.control(Body::PlanGuarded(PlanGuarded { plan, safeguards })) else {
+    let Decision::Planned(change) = run.control(Body::PlanGuarded(PlanWithSafeguards { plan, safeguards })) else {
         panic!("the plan was rejected");
     };
     run.ready(1, change);
@@ -276,8 +276,8 @@ fn duplicates_are_counted_per_row() {
     fn rows(from: u8, to: u8) -> impl Iterator<Item = [u8; 2]> {
         (from..to).map(|row| [b'k', row])
     }
-    let alike = write(|context| rows(0, 30).try_for_each(|key| context.put("notes", &key, br#"{"mail":1}"#)));
-    assert_eq!(alike, 29);
+    let equal = write(|context| rows(0, 30).try_for_each(|key| context.put("notes", &key, br#"{"mail":1}"#)));
+    assert_eq!(equal, 29);
     let moved = write(|context| rows(0, 20).try_for_each(|key| context.put("notes", &key, br#"{"mail":2}"#)));
     assert_eq!(moved, 28);
     let gone = write(|context| rows(10, 30).try_for_each(|key| context.delete("notes", &key)));
@@ -378,14 +378,14 @@ fn invalid_index_declarations_are_rejected() {
     };
     let good = index("owner", "/owner", false);
     assert_eq!(check(std::slice::from_ref(&good)), Ok(()));
-    let says = |indexes: &[TableIndex], what: &str| {
+    let message = |indexes: &[TableIndex], what: &str| {
         let refused = check(indexes).expect_err(what);
         assert!(refused.contains(what), "{refused}");
     };
-    says(&[good.clone(), good.clone()], "has the same name");
-    says(&[index("Owner", "/owner", false)], "invalid name");
-    says(&[index("owner", "owner", false)], "JSON pointer");
-    says(
+    message(&[good.clone(), good.clone()], "has the same name");
+    message(&[index("Owner", "/owner", false)], "invalid name");
+    message(&[index("owner", "owner", false)], "JSON pointer");
+    message(
         &[TableIndex {
             table: "x".into(),
             ..good.clone()
@@ -397,15 +397,15 @@ fn invalid_index_declarations_are_rejected() {
         ..good.clone()
     };
     assert_eq!(check(&[fields(crate::limits::INDEX_FIELDS_MAX)]), Ok(()));
-    says(&[fields(crate::limits::INDEX_FIELDS_MAX + 1)], "must have between");
-    says(&[fields(0)], "must have between");
+    message(&[fields(crate::limits::INDEX_FIELDS_MAX + 1)], "must have between");
+    message(&[fields(0)], "must have between");
     let many = |count: usize| -> Vec<TableIndex> {
         (0..count)
             .map(|number| index(&format!("i{number}"), "/a", false))
             .collect()
     };
     assert_eq!(check(&many(crate::limits::INDEXES_OF_TABLE_MAX)), Ok(()));
-    says(&many(crate::limits::INDEXES_OF_TABLE_MAX + 1), "is limited to");
+    message(&many(crate::limits::INDEXES_OF_TABLE_MAX + 1), "is limited to");
 }
 
 proptest! {
@@ -419,8 +419,8 @@ proptest! {
         let mut run = Run::at(Level(2));
         run.switched(1, 1, &[]);
         let mut change = None;
-        for (place, (key, value, act)) in steps.into_iter().enumerate() {
-            if place == planned_at {
+        for (position, (key, value, act)) in steps.into_iter().enumerate() {
+            if position == planned_at {
                 change = Some(run.prepared((2, 1, &[]), &[index("v", "/v", true), index("w", "/w", false)]));
             }
             match act {
@@ -432,8 +432,8 @@ proptest! {
         while run.fill(3) {}
         run.check_indexes();
         if let Some(change) = change {
-            let alike = run.stored_indexes().iter().any(|(_, index)| index.duplicates > 0);
-            prop_assert_eq!(run.step(change, Step::Switch) == "done", !alike);
+            let equal = run.stored_indexes().iter().any(|(_, index)| index.duplicates > 0);
+            prop_assert_eq!(run.step(change, Step::Switch) == "done", !equal);
         }
     }
 }

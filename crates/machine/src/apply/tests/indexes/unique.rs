@@ -156,12 +156,12 @@ fn migration_imports_only_formerly_permitted_duplicates() {
 fn with_expired_duplicates(expired: &[&str]) -> Run {
     let mut run = with_duplicates(3);
     while run.fill(2) {}
-    let acts: [(&str, Act); 3] = [
+    let actions: [(&str, Act); 3] = [
         ("k00", |context| context.put("/until/notes", b"k00", b"5000")),
         ("k01", |context| context.put("/until/notes", b"k01", b"5000")),
         ("k02", |context| context.put("/until/notes", b"k02", b"5000")),
     ];
-    for (_, act) in acts.into_iter().filter(|(key, _)| expired.contains(key)) {
+    for (_, act) in actions.into_iter().filter(|(key, _)| expired.contains(key)) {
         run.notes.act = Some(act);
         assert_eq!(run.outcome("put", ""), "applied ");
     }

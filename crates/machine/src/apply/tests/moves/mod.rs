@@ -16,7 +16,7 @@ pub(super) fn move_query(query: &str, payload: &[u8]) -> CallOutcome {
         String::from_utf8_lossy(value).into_owned()
     };
     let is_gone = field("/document") == "null";
-    let made = match query.trim_start_matches("move-") {
+    let created = match query.trim_start_matches("move-") {
         "color" if field("/document/color") == "null" => "null".to_owned(),
         "color" => format!(r#"{{"color":{}}}"#, field("/document/color")),
         "rest" if is_gone => "null".to_owned(),
@@ -39,7 +39,7 @@ pub(super) fn move_query(query: &str, payload: &[u8]) -> CallOutcome {
         "without-id" => note(&field("/document/owner"), "null"),
         other => panic!("no query {other}"),
     };
-    CallOutcome::Done(made.into())
+    CallOutcome::Done(created.into())
 }
 
 fn note(owner: &str, color: &str) -> String {
@@ -103,7 +103,7 @@ fn plan_of(tables: &[&str], moves: Vec<TableMove>, finalize: bool) -> Body {
         moves,
         ..Contract::default()
     };
-    Body::PlanGuarded(PlanGuarded {
+    Body::PlanGuarded(PlanWithSafeguards {
         plan: PlanApplication {
             manifest,
             code: Code::Native,
@@ -233,7 +233,7 @@ fn split_and_revert_preserve_concurrent_writes() {
         ("e", r#"{"owner":"Fay","color":"white"}"#),
     ]);
     assert_eq!(run.table("notes"), back);
-    assert!(run.machine.catalog().kept_tables.is_empty());
+    assert!(run.machine.catalog().retained_tables.is_empty());
     run.empty_tables();
     assert_eq!(run.tables_with_rows().len(), 1);
     assert_eq!(run.machine.digest().rows, run.summed());
@@ -327,7 +327,7 @@ fn finalized_move_needs_no_reverse_program() {
     let change = run.plan_moves(&["colors"], moves, true);
     while run.move_rows(1) {}
     assert_eq!(run.step(change, Step::Switch), "done");
-    assert!(run.machine.catalog().kept_tables.is_empty());
+    assert!(run.machine.catalog().retained_tables.is_empty());
     run.empty_tables();
     assert_eq!(run.tables_with_rows().len(), 1);
     assert_eq!(run.table("colors"), documents(&[("a", r#"{"color":1}"#)]));
@@ -607,16 +607,16 @@ proptest! {
         let mut wanted = BTreeMap::<String, Vec<String>>::new();
         for (key, document) in run.table("notes") {
             let owner = json::text(json::value(json::find(document.as_bytes(), "/owner").unwrap())).unwrap().into_owned();
-            let made = format!(r#"{{"id":"{key}","owner":"{}"}}"#, String::from_utf8_lossy(&owner));
-            wanted.entry(String::from_utf8(owner).unwrap()).or_default().push(made);
+            let created = format!(r#"{{"id":"{key}","owner":"{}"}}"#, String::from_utf8_lossy(&owner));
+            wanted.entry(String::from_utf8(owner).unwrap()).or_default().push(created);
         }
         let moving = run.machine.catalog().moving("notes").unwrap();
         let clashes: usize = wanted.values().map(|rows| rows.len() - 1).sum();
         prop_assert_eq!(moving.moves[0].clashes, clashes as u64);
         let there = run.documents_in(moving.moves[0].to);
         prop_assert_eq!(there.keys().collect::<Vec<_>>(), wanted.keys().collect::<Vec<_>>());
-        for (place, document) in &there {
-            prop_assert!(wanted[place].contains(document), "{} at {}", document, place);
+        for (position, document) in &there {
+            prop_assert!(wanted[position].contains(document), "{} at {}", document, position);
         }
         prop_assert_eq!(run.machine.digest().rows, run.summed());
     }

@@ -96,9 +96,9 @@ fn whole_rows_need_no_approval() {
         (&[DELETE_COLOR, restore_color], &[("a", WHOLE)]),
         (&[without_color], &[("a", WHOLE), ("b", "{}")]),
     ];
-    for (acts, expected) in cases {
+    for (actions, expected) in cases {
         let (mut run, change) = switched(Level(3), split_by_fields(), Safeguards::default());
-        acts.iter().for_each(|act| apply(&mut run, *act));
+        actions.iter().for_each(|act| apply(&mut run, *act));
         assert_eq!(run.step(change, Step::Revert), "done");
         assert_eq!(run.table("notes"), documents(expected));
         assert!(!has_warning(&run, change));
@@ -121,9 +121,9 @@ fn automatic_revert_records_partial_rows() {
 
 #[test]
 fn level_raise_finds_earlier_partial_rows() {
-    for (acts, outcome) in [(&[DELETE_MAIN][..], "step_refused"), (&[], "done")] {
+    for (actions, outcome) in [(&[DELETE_MAIN][..], "step_refused"), (&[], "done")] {
         let (mut run, change) = switched(Level(2), split_by_fields(), Safeguards::default());
-        acts.iter().for_each(|act| apply(&mut run, *act));
+        actions.iter().for_each(|act| apply(&mut run, *act));
         assert_eq!(run.machine.catalog().moving("notes").unwrap().moves[0].failed, 0);
         enable(&mut run, Feature::PartialRows);
         assert_eq!(run.step(change, Step::Revert), "step_refused", "the search is running");

@@ -23,7 +23,7 @@ const HOLDS: u8 = 6;
 /// The table that stores the earlier versions of all documents, under `COLLECTION/…`.
 const HISTORY: &str = "history";
 /// The table that stores the file chunks of all documents.
-const PIECES: &str = "pieces";
+const CHUNKS_TABLE: &str = "pieces";
 /// Changes that a hold lists separately. This affects expiry times, so changing it requires a new level.
 const CHANGES_MAX: usize = 16;
 
@@ -41,7 +41,7 @@ enum Scope<'c> {
 impl<'c> Scope<'c> {
     fn of_row(table: &'c str, key: &'c [u8]) -> Option<Scope<'c>> {
         Some(match table {
-            PIECES => Scope::Files,
+            CHUNKS_TABLE => Scope::Files,
             HISTORY => Scope::Versions(std::str::from_utf8(key.split(|byte| *byte == b'/').next()?).ok()?),
             collection => Scope::Documents(collection),
         })

@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::{HISTORY, HOLDS, Hold, PIECES, RuleChange, Scope, effective_expiry, has_holds, number, parse_number};
+use super::{CHUNKS_TABLE, HISTORY, HOLDS, Hold, RuleChange, Scope, effective_expiry, has_holds, number, parse_number};
 use crate::apply::{Tables, expiry_time};
 use crate::log::codec::Codec;
 use crate::state::machine::{Machine, Stop, World, decode};
@@ -121,7 +121,7 @@ impl Machine {
         };
         let (known, mut active) = (known.unwrap_or_else(|| self.legacy_rules()), BTreeMap::new());
         let names = tables.version.manifest.tables.iter().map(|table| table.name.as_str());
-        for name in names.filter(|name| ![HISTORY, PIECES].contains(name)) {
+        for name in names.filter(|name| ![HISTORY, CHUNKS_TABLE].contains(name)) {
             let (now, before) = (
                 Rules::parse(config.get(name).copied().unwrap_or_default()),
                 known.get(name),
@@ -153,7 +153,7 @@ impl Machine {
             }
             active.insert(name.to_owned(), Rules { legacy, ..now });
         }
-        let is_dropped = |name: &str| tables.id(name).is_none() && catalog.kept_table(DOCUMENTS, name).is_some();
+        let is_dropped = |name: &str| tables.id(name).is_none() && catalog.retained_table(DOCUMENTS, name).is_some();
         for (name, mut rules) in known.into_iter().filter(|(name, _)| is_dropped(name)) {
             rules.is_dropped = true;
             active.insert(name, rules);
@@ -255,7 +255,7 @@ impl Machine {
                 // kept table, so its hold ends.
                 self.cancel_recomputation(scope, world)?;
                 let mut has_rows = false;
-                if let Some(table) = catalog.kept_table(DOCUMENTS, collection) {
+                if let Some(table) = catalog.retained_table(DOCUMENTS, collection) {
                     world.txn.scan(table, b"", None, false, &mut |_, _| {
                         has_rows = true;
                         false

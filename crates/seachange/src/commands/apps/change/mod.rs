@@ -93,9 +93,9 @@ pub struct StepArguments {
     pub cluster: ClusterFlags,
 }
 
-fn change_id(given: &str) -> Result<u64, &'static str> {
+fn change_id(provided: &str) -> Result<u64, &'static str> {
     let not_a_number = "a change id is a number; seachange change list shows the ids";
-    given.parse().map_err(|_| not_a_number)
+    provided.parse().map_err(|_| not_a_number)
 }
 
 impl Command {

@@ -24,7 +24,7 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(5);
 #[derive(Debug)]
 pub struct Watch {
     environment: Environment,
-    shown: OutputMode,
+    output_mode: OutputMode,
     give_up_when_stuck: bool,
     /// Whether the change is known to exist, because a record of it was received or its plan was acknowledged.
     is_known: bool,
@@ -75,7 +75,7 @@ impl Watch {
     pub fn new(shown: OutputMode, environment: &Environment) -> Watch {
         Watch {
             environment: environment.clone(),
-            shown,
+            output_mode: shown,
             give_up_when_stuck: false,
             is_known: false,
             events_shown: 0,
@@ -126,7 +126,7 @@ impl Watch {
                     }
                     self.show_blockers(&now)?;
                     // A rehearsal's progress does not always produce a record, so keep polling.
-                    if self.shown == OutputMode::Lines && now.rehearsal.is_some() && now.switch_index.is_none() {
+                    if self.output_mode == OutputMode::Lines && now.rehearsal.is_some() && now.switch_index.is_none() {
                         continue;
                     }
                     records.next().await.map_err(|error| self.stopped(change, error))?
@@ -159,7 +159,7 @@ impl Watch {
     }
 
     fn show(&mut self, record: &ChangeRecord) -> anyhow::Result<()> {
-        match self.shown {
+        match self.output_mode {
             OutputMode::Nothing => {}
             OutputMode::Json => output::json(record)?,
             OutputMode::Lines => {
@@ -185,7 +185,7 @@ impl Watch {
     }
 
     fn show_blockers(&mut self, record: &ChangeRecord) -> anyhow::Result<()> {
-        if self.shown != OutputMode::Lines {
+        if self.output_mode != OutputMode::Lines {
             return Ok(());
         }
         for blocker in &record.blockers {

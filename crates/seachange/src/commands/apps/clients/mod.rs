@@ -193,9 +193,9 @@ name = "total"
         for language in [Language::Python, Language::Typescript, Language::Rust] {
             let text = written(language);
             let mark = if language == Language::Python { "#" } else { "//" };
-            let told = text.lines().filter(|line| line.contains("*/ \"\"\""));
+            let reported = text.lines().filter(|line| line.contains("*/ \"\"\""));
             let mut count = 0;
-            for line in told {
+            for line in reported {
                 assert!(line.trim_start().starts_with(mark), "{line}");
                 count += 1;
             }

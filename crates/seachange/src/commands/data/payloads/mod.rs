@@ -192,15 +192,11 @@ mod tests {
     pub(super) fn read_as(bytes: &[u8], expected: &ReadOptions) -> Result<(String, Vec<String>), Unreadable> {
         let mut payloads = Payloads::open(Box::new(Cursor::new(bytes.to_vec())), expected)?;
         let mut read = Vec::new();
-        while let Some(Payload {
-            position: place,
-            content,
-        }) = payloads.next_payload()?
-        {
+        while let Some(Payload { position, content }) = payloads.next_payload()? {
             let content = content.map(|content| String::from_utf8(content).unwrap());
             read.push(match content {
-                Ok(content) => format!("{place} {content}"),
-                Err(why) => format!("{place} ! {why}"),
+                Ok(content) => format!("{position} {content}"),
+                Err(reason) => format!("{position} ! {reason}"),
             });
         }
         Ok((payloads.description().to_owned(), read))

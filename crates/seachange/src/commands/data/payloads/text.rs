@@ -20,7 +20,7 @@ pub(super) struct Text<R> {
     buffer: Vec<u8>,
     consumed: usize,
     valid: usize,
-    has_begun: bool,
+    has_started: bool,
     /// Number of newlines in the validated text.
     lines: u64,
     bytes: Arc<AtomicU64>,
@@ -34,7 +34,7 @@ impl<R: Read> Text<R> {
             buffer: Vec::new(),
             consumed: 0,
             valid: 0,
-            has_begun: false,
+            has_started: false,
             lines: 0,
             bytes,
         }
@@ -56,11 +56,11 @@ impl<R: Read> Text<R> {
             };
             self.bytes
                 .fetch_add((self.buffer.len() - before) as u64, Ordering::Relaxed);
-            if !self.has_begun {
+            if !self.has_started {
                 if !is_end && self.buffer.len() < BOM.len() && BOM.starts_with(&self.buffer) {
                     continue;
                 }
-                self.has_begun = true;
+                self.has_started = true;
                 if self.buffer.starts_with(BOM) {
                     self.buffer.drain(..BOM.len());
                 }

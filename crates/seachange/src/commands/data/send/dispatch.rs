@@ -126,12 +126,12 @@ impl Dispatch {
             Ok(payload) => {
                 self.in_flight.insert(line, bytes);
                 self.bytes_in_flight += bytes;
-                let claim = Claim {
+                let idempotency_key = Claim {
                     session,
                     sequence: line,
                     settled: settled.min(line),
                 };
-                Some(Next::Send(claim, payload.into()))
+                Some(Next::Send(idempotency_key, payload.into()))
             }
             Err(reason) => Some(Next::Reject(line, reason)),
         }
@@ -207,12 +207,12 @@ impl Remainder {
 mod tests {
     use super::*;
 
-    fn lines(places: impl IntoIterator<Item = u64>) -> Vec<Payload> {
+    fn lines(positions: impl IntoIterator<Item = u64>) -> Vec<Payload> {
         let payload = |line| Payload {
             position: line,
             content: Ok(b"{}".to_vec()),
         };
-        places.into_iter().map(payload).collect()
+        positions.into_iter().map(payload).collect()
     }
 
     fn dispatch(selection: &str, session: Option<u64>) -> Dispatch {
@@ -222,7 +222,11 @@ mod tests {
     fn sent(dispatch: &mut Dispatch) -> Vec<(u64, u64, u64)> {
         let sent = std::iter::from_fn(|| dispatch.next());
         sent.map(|next| match next {
-            Next::Send(claim, _) => (claim.session, claim.sequence, claim.settled),
+            Next::Send(idempotency_key, _) => (
+                idempotency_key.session,
+                idempotency_key.sequence,
+                idempotency_key.settled,
+            ),
             Next::Reject(line, _) => (0, line, 0),
         })
         .collect()

@@ -94,17 +94,17 @@ impl Plan {
         } else {
             "no acknowledged commands are lost".to_owned()
         };
-        let kept = match last.saturating_sub(self.committed) {
+        let retained = match last.saturating_sub(self.committed) {
             0 => String::new(),
-            kept => format!(
+            retained => format!(
                 "\nthe plan keeps {} entries that may never have been acknowledged: {} to {}",
-                output::grouped(kept),
+                output::grouped(retained),
                 output::grouped(self.committed + 1),
                 output::grouped(*last)
             ),
         };
         format!(
-            "the cluster continues from the log of {name}, without {}\n{lost}{kept}\nif a majority of those \
+            "the cluster continues from the log of {name}, without {}\n{lost}{retained}\nif a majority of those \
                  members still runs anywhere, it keeps accepting commands: make sure that they are destroyed or \
                  permanently isolated",
             destroyed.join(" and ")

@@ -118,7 +118,7 @@ impl Differences {
         }
         let OutcomesDiffer {
             index,
-            place,
+            position: place,
             application,
             command,
             real,

@@ -151,13 +151,13 @@ struct Failed {
 }
 
 impl Failed {
-    fn of(step: &Step, place: usize, failure: &Failure) -> Failed {
+    fn of(step: &Step, position: usize, failure: &Failure) -> Failed {
         // The entry was applied, so it can be decoded.
         let requests = RequestView::all(&step.payload).ok().flatten().unwrap_or_default();
-        let request = requests.get(place);
+        let request = requests.get(position);
         Failed {
             index: step.index,
-            position: place,
+            position,
             application: request.map_or_else(String::new, |request| request.application.to_owned()),
             command: request.map_or_else(String::new, |request| request.command.to_owned()),
             failure: failure.clone(),
@@ -251,7 +251,7 @@ impl Arguments {
         let mut last_events = VecDeque::new();
         let mut tally = Tally::default();
         if replay.applied() > Index(0) {
-            for proof in replay.proofs_here() {
+            for proof in replay.current_proofs() {
                 // The starting snapshot trivially matches its own digest, so it is not counted.
                 if proof.witness != Witness::Snapshot {
                     tally.record_proof(proof);
@@ -263,11 +263,11 @@ impl Arguments {
         taking.start_if_due(&replay)?;
         while let Some(step) = replay.step().map_err(|error| explain(&error))? {
             tally.record_step(&step);
-            taking.note(&step, &replay)?;
+            taking.record(&step, &replay)?;
             show.step(&step, from.unwrap_or_default())?;
             self.keep_events(step, &mut last_events);
         }
-        let not_reached = archive.said_behind(replay.applied());
+        let not_reached = archive.reported_after(replay.applied());
         show.end(&tally, &replay, not_reached, seconds(environment, started))?;
         if let Some(package) = &self.package {
             // The comparison also checks its final digests against production.
@@ -443,7 +443,7 @@ pub fn explain(error: &Error) -> CliError {
         ),
         Error::Damaged { whose, .. } => ("unreadable", corruption_remedy(*whose)),
         Error::Unreadable(_) => ("unreadable", ""),
-        Error::Copy(_) | Error::NotWhole { .. } => ("copy_failed", "Copy the data again, or from another member."),
+        Error::Copy(_) | Error::Incomplete { .. } => ("copy_failed", "Copy the data again, or from another member."),
         Error::CopyDisk(_) => (
             "copy_failed",
             "Free some disk space, or use another directory: with --keep, or with TMPDIR for a temporary copy.",

@@ -57,9 +57,9 @@ impl<'a> Recorder<'a> {
     }
 
     /// Records an entry that was just applied.
-    pub fn note(&mut self, step: &Step, replay: &Replay) -> anyhow::Result<()> {
+    pub fn record(&mut self, step: &Step, replay: &Replay) -> anyhow::Result<()> {
         match &mut self.recording {
-            Some(recording) => Ok(recording.note(step).map_err(|error| explain(&error))?),
+            Some(recording) => Ok(recording.record(step).map_err(|error| explain(&error))?),
             None => self.start_if_due(replay),
         }
     }

@@ -41,11 +41,11 @@ impl Printer {
                 output::grouped(copied.snapshot_bytes)
             ),
         };
-        let kept = keep
+        let retained = keep
             .map(|keep| format!("; saved in {}", keep.display()))
             .unwrap_or_default();
         output::line(format!(
-            "copied from {} at {address}: {snapshot}{} entries up to entry {}{kept}",
+            "copied from {} at {address}: {snapshot}{} entries up to entry {}{retained}",
             copied.name,
             output::grouped(entries),
             output::grouped(copied.last.0)
@@ -108,8 +108,8 @@ impl Printer {
                 "change": rule.change.map(|change| change.0),
                 "version_before": number(rule.before),
                 "version_after": number(rule.after),
-                "place": rule.place,
-                "detail": rule.what,
+                "place": rule.position,
+                "detail": rule.description,
             }));
         }
         let whose = match (rule.change, rule.application.as_str()) {
@@ -125,7 +125,7 @@ impl Printer {
         output::line(format!(
             "entry {}:{whose}{versions} {}",
             output::grouped(rule.index.0),
-            rule.what
+            rule.description
         ))
     }
 
@@ -154,7 +154,7 @@ impl Printer {
             return output::json(&json!({
                 "what": "first_command",
                 "index": first.index.0,
-                "place": first.place,
+                "place": first.position,
                 "application": first.application,
                 "version": first.version.0,
                 "command": first.command,
@@ -166,7 +166,7 @@ impl Printer {
             output::grouped(first.index.0),
             first.version,
             first.application,
-            first.place,
+            first.position,
             first.command,
             outcome(&first.outcome)
         ))
@@ -181,7 +181,7 @@ impl Printer {
             Witness::Node { node, .. } => ("node", Some(node.0)),
             Witness::Snapshot => ("snapshot", None),
             Witness::Checkpoint => ("checkpoint", None),
-            Witness::Asked => ("asked", None),
+            Witness::Requested => ("asked", None),
         };
         output::json(&json!({
             "what": "digest",
@@ -230,14 +230,14 @@ impl Printer {
         ))?;
         if let Some(Failed {
             index,
-            position: place,
+            position,
             application,
             command,
             failure,
         }) = &tally.first_failed
         {
             output::line(format!(
-                "first failure: entry {}, command {place}, {command} of {application}: {}: {}",
+                "first failure: entry {}, command {position}, {command} of {application}: {}: {}",
                 output::grouped(index.0),
                 failure.code().name(),
                 failure.message()

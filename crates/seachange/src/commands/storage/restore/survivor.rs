@@ -77,7 +77,7 @@ async fn take_snapshot(environment: &Environment, node: &dyn Cluster, to: &Path)
             Err(ReadError::Unconfirmed(_)) if environment.clock.now() < deadline => {
                 environment.sleep(RETRY_INTERVAL).await
             }
-            made => break made.context("cannot take a snapshot of the node's copy")?,
+            created => break created.context("cannot take a snapshot of the node's copy")?,
         }
     };
     for file in &snapshot.files {
