@@ -5,7 +5,7 @@ use std::path::Path;
 use sim::explore::run_all;
 use sim::script::{Action, Event, NodeSelector, Script, Statement};
 
-const TAKEOVER: &str = "two-clusters-part-while-one-takes-over.txt";
+const TAKEOVER: &str = "partition-during-cutover.txt";
 
 #[test]
 fn takeover_survives_partition_at_every_step() {
@@ -27,7 +27,7 @@ fn takeover_survives_power_loss_at_every_step() {
 
 #[test]
 fn replacement_survives_partition_at_every_step() {
-    let scenario = "a-replacement-while-the-network-splits.txt";
+    let scenario = "replacement-during-partition.txt";
     check(scenario, &Event::MEMBERS, |fault| vec![fault.clone()]);
 }
 

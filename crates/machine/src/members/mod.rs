@@ -6,7 +6,7 @@
 
 mod fault_tolerance;
 mod newcomers;
-mod notes;
+mod attributes;
 mod recovery;
 mod registration;
 
@@ -22,8 +22,8 @@ use crate::{
 
 pub use fault_tolerance::{Caution, FaultTolerance, FaultTolerancePhase, When, may_fail};
 pub use newcomers::Newcomer;
-pub(crate) use notes::update_member;
-pub use notes::{MemberAttributes, MemberCatalog, MemberUpdate, UpdateMember};
+pub(crate) use attributes::update_member;
+pub use attributes::{MemberAttributes, MemberCatalog, MemberUpdate, UpdateMember};
 pub(crate) use recovery::recover;
 pub use recovery::{Recover, Recovered};
 pub(crate) use registration::{found, register};

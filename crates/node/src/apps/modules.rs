@@ -16,7 +16,7 @@ use tracing::{info, warn};
 use crate::background::{LeaderGate, Proposer, StateWatch};
 use crate::metrics::Metrics;
 use crate::state::applied_state::AppliedSummary;
-use crate::state::shared::SharedState;
+use crate::state::shared_state::SharedState;
 use crate::storage::maintenance::Maintenance;
 
 /// Delay before retrying a version that could not be prepared. The failure may have been local and transient.

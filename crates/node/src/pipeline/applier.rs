@@ -23,7 +23,7 @@ use crate::raft::{self, Applied, Batch, Committed, CommittedPayload, Queue, Resp
 use crate::state::applied_state::{AppliedState, AppliedSummary};
 use crate::state::progress::Progress;
 use crate::state::quarantine::Quarantine;
-use crate::state::shared::SharedState;
+use crate::state::shared_state::SharedState;
 use crate::storage::applier_message::{ApplierMessage, RowsAsOf};
 use crate::storage::checkpoint::{self, Done, MembersRow, Plan};
 use crate::storage::snapshots::{SnapshotStore, StorageProblem};

@@ -11,7 +11,7 @@ use store::log::Log;
 use super::handle::Handle;
 use crate::metrics::{EntryTimes, FAILURES, Metrics};
 use crate::raft::Queue;
-use crate::state::shared::SharedState;
+use crate::state::shared_state::SharedState;
 
 /// Maximum time that a scrape waits for the state lock, which a slow command can hold for a long time.
 const STATE_LOCK_TIMEOUT: Duration = Duration::from_millis(20);

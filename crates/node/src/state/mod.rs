@@ -5,4 +5,4 @@ pub(crate) mod clocks;
 pub(crate) mod lifecycle;
 pub(crate) mod progress;
 pub(crate) mod quarantine;
-pub(crate) mod shared;
+pub(crate) mod shared_state;

@@ -16,7 +16,7 @@ use store::streams::{Listing, Removal, Streams, SyncJob};
 use tracing::warn;
 
 use super::snapshots::StorageProblem;
-use crate::state::shared::SharedState;
+use crate::state::shared_state::SharedState;
 
 /// Key of the membership row. Node-local rows are not part of the state machine or of any digest.
 const MEMBERS_KEY: &[u8] = b"members";

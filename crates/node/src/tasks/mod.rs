@@ -32,7 +32,7 @@ use crate::migration::takeover::TakeoverDriver;
 use crate::migration::{availability, ownership, rollback};
 use crate::security::tls;
 use crate::service::handle::Handle;
-use crate::state::shared::SharedState;
+use crate::state::shared_state::SharedState;
 use crate::storage::maintenance::MaintenanceOptions;
 use crate::streams::retention::{Retention, Trims};
 use crate::tables::{backfill, timers};

@@ -1,6 +1,6 @@
 //! One run: executes a script in a new simulated world, checked by all oracles.
 
-mod acts;
+mod actions;
 mod checks;
 mod feed_check;
 mod final_checks;

@@ -17,12 +17,12 @@
 //! The header above `---` configures the cluster, and the statements follow it. The expected output of a `show`
 //! statement is recorded below that statement, indented.
 
-mod act;
+mod action;
 mod event;
 mod read;
 mod write;
 
-pub use act::{Action, Area, NodeSelector, Port};
+pub use action::{Action, Area, NodeSelector, Port};
 pub use event::{Event, UnknownEvent};
 pub use read::Error;
 

@@ -8,7 +8,7 @@ pub mod copied;
 mod error;
 pub mod fault;
 pub mod identity;
-pub mod notes;
+pub mod metadata;
 
 use std::io::ErrorKind;
 use std::path::Path;
@@ -16,7 +16,7 @@ use std::path::Path;
 pub use copied::{COPIED_FILE, Copied, ReportedDigest};
 pub use error::Error;
 pub use identity::{IDENTITY_FILE, StoredIdentity};
-pub use notes::{METADATA_FILE, NodeMetadata, Repair};
+pub use metadata::{METADATA_FILE, NodeMetadata, Repair};
 
 /// The identifying prefix of one kind of file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -20,7 +20,7 @@ mod indexes;
 mod internal;
 mod kafka;
 mod kafka_groups;
-mod kept_tables;
+mod retained_tables;
 mod level;
 mod limits;
 mod members;

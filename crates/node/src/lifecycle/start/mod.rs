@@ -37,7 +37,7 @@ use crate::state::clocks::Clocks;
 use crate::state::lifecycle::{Lifecycle, unusable};
 use crate::state::progress::Progress;
 use crate::state::quarantine::Quarantine;
-use crate::state::shared::SharedState;
+use crate::state::shared_state::SharedState;
 use crate::storage::applier_message::ApplierMessage;
 use crate::storage::checkpoint::{self, MembersRow};
 use crate::storage::copies::Copies;

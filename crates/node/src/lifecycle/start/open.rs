@@ -21,7 +21,7 @@ use crate::members::recovery;
 use crate::peer;
 use crate::peer::frames::{Dismissed, Hello};
 use crate::state::lifecycle::{ExitReason, Lifecycle, removal, report_log_damage, unusable};
-use crate::state::shared::SharedState;
+use crate::state::shared_state::SharedState;
 use crate::storage::checkpoint::{self, Plan};
 use crate::storage::repair::{Bundle, INCOMING, LogHandling, OpenBackend, RepairContext, install, rebuild};
 use crate::storage::replay_retention::ReplayRetention;

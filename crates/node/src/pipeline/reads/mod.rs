@@ -23,7 +23,7 @@ use crate::limits::{DOWNCAST_PAGE_FUEL, READERS, READS_WAITING_MAX};
 use crate::state::applied_state::AppliedState;
 use crate::state::clocks::Clocks;
 use crate::state::lifecycle::Lifecycle;
-use crate::state::shared::SharedState;
+use crate::state::shared_state::SharedState;
 
 /// The longest that a linearizable read waits for log time to reach the expiry of a row. If the log does not advance, as on a full disk,
 /// the read then treats the row as expired.

@@ -12,7 +12,7 @@ use crate::background::StateWatch;
 use crate::limits::EXECUTOR_INTERVAL;
 use crate::metrics::Metrics;
 use crate::state::clocks::Clocks;
-use crate::state::shared::SharedState;
+use crate::state::shared_state::SharedState;
 
 /// Timers counted under one lock of the state, during which nothing is applied.
 const PAGE_TIMERS: u64 = 2048;

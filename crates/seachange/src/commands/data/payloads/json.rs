@@ -3,7 +3,7 @@ use std::collections::BTreeSet;
 use client::wire::limits::COMMAND_BYTES_MAX;
 use serde::de::IgnoredAny;
 
-use super::whole::whole_numbers;
+use super::whole_numbers::whole_numbers;
 use super::{Payload, Source, Types, Unreadable, too_large};
 
 /// Reads concatenated JSON values, or the elements of one top-level array. Values may span lines.

@@ -3,7 +3,7 @@ use std::io::{BufRead, Read};
 
 use client::wire::limits::COMMAND_BYTES_MAX;
 
-use super::whole::whole_numbers;
+use super::whole_numbers::whole_numbers;
 use super::{Payload, Source, Types, Unreadable, too_large};
 
 /// Reads one payload per line, skipping blank lines.

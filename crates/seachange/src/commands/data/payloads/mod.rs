@@ -8,7 +8,7 @@ mod json;
 mod lines;
 mod table;
 mod text;
-mod whole;
+mod whole_numbers;
 
 use std::fmt;
 use std::io::{BufRead, BufReader, Cursor, Read};
