@@ -167,7 +167,10 @@ mod tests {
         let exempt = "[\"crates/edge/src/limits.rs\"]\nB_MAX = \"the size of a buffer\"\n";
         assert_eq!(problems(exempt, "A_MAX; held_max").len(), 0);
         let found = problems(exempt, "A_MAX; B_MAX; held_max");
-        assert!(found.len() == 1 && found[0].contains("take it out"), "{found:?}");
+        assert!(
+            found.len() == 1 && found[0].contains("remove the exemption"),
+            "{found:?}"
+        );
         assert!(Limits::new("[\"a\"]\nB_MAX = \"\"\n").is_err());
     }
 }

@@ -170,7 +170,7 @@ mod tests {
 
     #[test]
     fn private_paths_are_found_in_binary_files() {
-        let text = format!("\0{}somebody/x\u{7f}", PRIVATE_PATHS[0]);
+        let text = format!("\0{}user/x\u{7f}", PRIVATE_PATHS[0]);
         assert_eq!(check_private_paths("a.wasm", text.as_bytes()).len(), 1);
         assert_eq!(check_private_paths("a.md", b"GET /v1/status"), Vec::<String>::new());
     }

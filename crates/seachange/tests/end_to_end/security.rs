@@ -261,7 +261,7 @@ async fn jwt_contexts_and_access_recovery_work() {
     let eve = AuthenticatedCli::new(&cluster, &[("--ca", &ca), ("--token-file", &token)]);
     assert!(
         eve.ok(&["access", "show"])
-            .starts_with("You are eve@id.example, of audit.")
+            .starts_with("You are eve@id.example, a member of audit.")
     );
     eve.fails(&["settings", "set", "scan-seconds", "60"], "permission_denied");
 

@@ -49,6 +49,10 @@ async fn json_routes_reject_other_media_types() {
         if template.contains("/documents") || template == "/v1/access/recover" {
             continue;
         }
+        // Release 0.2.0 accepted any media type on these routes.
+        if template.contains("/consumers/") || template.ends_with("/trim") || template.ends_with("/reopen") {
+            continue;
+        }
         let fill = |part| match part {
             "{step}" => "abort",
             "{name}" => "scan-seconds",

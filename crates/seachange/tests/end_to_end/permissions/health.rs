@@ -81,6 +81,10 @@ async fn successor_receives_no_credentials() {
         assert_eq!(response.status, 200, "{}", text(&response));
         response.json::<Value>().unwrap()
     };
+    #[expect(
+        clippy::disallowed_methods,
+        reason = "the test reads the raw bytes that the node sends"
+    )]
     let successor = TcpListener::bind("127.0.0.1:0").unwrap();
     let (address, id) = (
         successor.local_addr().unwrap(),

@@ -150,7 +150,7 @@ async fn deep_schemas_duplicates_and_versions_survive_the_upgrade() {
     assert!(becomes_true(&environment, || line.run(&["level", "raise"]).code == 0).await);
     let show = || line.ok(&["app", "show", "documents"]);
     assert!(
-        becomes_true(&environment, || show().contains(r#""b", like "a""#)).await,
+        becomes_true(&environment, || show().contains(r#""b" conflicts with "a""#)).await,
         "{}",
         show()
     );
