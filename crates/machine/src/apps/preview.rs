@@ -93,7 +93,7 @@ pub fn preview(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safeguard
         let what = "the cluster has no voters yet, so the change cannot switch".to_owned();
         checks.push(warning("voters", what));
     }
-    let moved = moves::planned(catalog, plan, safeguards).into_iter();
+    let moved = moves::planned(catalog, plan, safeguards.moves()).into_iter();
     let moves = moved.map(|one| (one.from.clone(), one.to.clone())).collect();
     Preview {
         moves,
@@ -346,22 +346,15 @@ fn steps(
     safeguards: &Safeguards,
 ) -> Vec<PreviewStep> {
     let manifest = &plan.manifest;
-    let (name, to) = (&manifest.application, manifest.version);
+    let to = manifest.version;
     let step = |name, what: String, undo: &str| PreviewStep {
         name,
         what,
         undo: undo.to_owned(),
     };
-    let what = match before {
-        Some(before) => format!(
-            "one log entry plans the upgrade of {name} from version {} to version {to}",
-            before.version
-        ),
-        None => format!("one log entry plans the installation of {name} version {to}"),
-    };
     let abort = "abort the change, which has had no effect yet";
     let mut steps = vec![
-        step("plan", what, abort),
+        step("plan", describe_plan(before, manifest), abort),
         step("prepare", describe_preparation(catalog, to), abort),
     ];
     steps.extend(describe_moves(catalog, plan, safeguards).map(|what| step("move", what, abort)));
@@ -417,6 +410,17 @@ fn steps(
     steps
 }
 
+fn describe_plan(before: Option<&Manifest>, manifest: &Manifest) -> String {
+    let (name, to) = (&manifest.application, manifest.version);
+    match before {
+        Some(before) => format!(
+            "one log entry plans the upgrade of {name} from version {} to version {to}",
+            before.version
+        ),
+        None => format!("one log entry plans the installation of {name} version {to}"),
+    }
+}
+
 /// Describes the nodes on which a version is tested, as [`super::next_window`] chooses them.
 fn describe_test_nodes(catalog: &Catalog) -> &'static str {
     match catalog.voters.union(&catalog.learners).count() {
@@ -453,7 +457,7 @@ fn describe_preparation(catalog: &Catalog, to: Version) -> String {
 
 /// Describes the table moves before and after the switch.
 fn describe_moves(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safeguards) -> Option<String> {
-    let moved = moves::planned(catalog, plan, safeguards);
+    let moved = moves::planned(catalog, plan, safeguards.moves());
     let pairs: Vec<String> = moved.iter().map(|one| format!("{} to {}", one.from, one.to)).collect();
     let then = if plan.finalize {
         "the source rows are deleted after the switch"

@@ -197,6 +197,21 @@ fn unsecured(formatter: &mut fmt::Formatter<'_>, node: &NamedNode, reason: &str)
     }
 }
 
+fn write_unreported(
+    formatter: &mut fmt::Formatter<'_>,
+    node: &NamedNode,
+    version: Version,
+    waited_s: u64,
+    without: Option<ChangeId>,
+) -> fmt::Result {
+    write!(
+        formatter,
+        "{node} has not reported that it can run version {version} after {waited_s} s; it may be compiling, lagging or \
+         down: start it{}, or abort the change",
+        without.map(|change| or_without(change, node)).unwrap_or_default()
+    )
+}
+
 /// Describes the blocker and its remedy.
 impl fmt::Display for BlockerKind {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -211,14 +226,7 @@ impl fmt::Display for BlockerKind {
                 version,
                 waited_s,
                 without,
-            } => {
-                write!(
-                    formatter,
-                    "{node} has not reported that it can run version {version} after {waited_s} s; it may be \
-                     compiling, lagging or down: start it{}, or abort the change",
-                    without.map(|change| or_without(change, node)).unwrap_or_default()
-                )
-            }
+            } => write_unreported(formatter, node, *version, *waited_s, *without),
             BlockerKind::SameModule => formatter.write_str(
                 "the voters produced different instrumented modules: run the same binary on all voters, or abort the \
                  change",

@@ -74,12 +74,7 @@ pub(crate) async fn send_rows(
         reached: requested.all.then_some(Index(0)),
     });
     propose(api, request, body, false, |index| {
-        let catalog = api.cluster.catalog();
-        let change = catalog.changes.get(&ChangeId(id)).map(|change| &change.subject);
-        let now = match change {
-            Some(Subject::Migration(migration)) => migration.tables.get(position).cloned().unwrap_or_default(),
-            _ => TableProgress::default(),
-        };
+        let now = table_progress(&api.cluster.catalog(), ChangeId(id), position);
         MigrationRowsTaken {
             index: index.0,
             taken: now.read.saturating_sub(before.read),
@@ -87,6 +82,14 @@ pub(crate) async fn send_rows(
         }
     })
     .await
+}
+
+/// Returns the progress of the migration's table at `position`, or no progress if the migration no longer exists.
+fn table_progress(catalog: &machine::Catalog, id: ChangeId, position: usize) -> TableProgress {
+    match catalog.changes.get(&id).map(|change| &change.subject) {
+        Some(Subject::Migration(migration)) => migration.tables.get(position).cloned().unwrap_or_default(),
+        _ => TableProgress::default(),
+    }
 }
 
 /// The row for a document that is new or differs from the stored one.
