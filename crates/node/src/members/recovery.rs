@@ -9,7 +9,7 @@ use environment::{Environment, FileLock};
 use machine::log::codec::Codec;
 use machine::{Body, Catalog, ClusterId, Entry, Index, Level, Machine, NodeId, Recover, StateDigest, Term, TimeMs};
 use store::format::identity::{self, StoredIdentity};
-use store::format::notes;
+use store::format::metadata;
 use store::log::{Identity, Log, LogOptions, Record, Vote};
 use store::state::{Backend, Error as BackendError, State, StateOptions};
 
@@ -77,7 +77,7 @@ impl DataDirectory {
             std::io::ErrorKind::WouldBlock => format!("{} is in use: stop the node first", data.display()),
             _ => format!("{}: {error}", data.display()),
         })?;
-        let metadata = notes::read(disk, data).map_err(|error| unusable(&error))?;
+        let metadata = metadata::read(disk, data).map_err(|error| unusable(&error))?;
         if metadata.repair.is_some() || metadata.votes_from.is_some() {
             return Err(format!(
                 "the node in {} was being rebuilt from the other members: it lacks entries that it had \

@@ -9,7 +9,7 @@ use environment::Disk;
 use environment::channel::mpsc;
 use machine::{Index, NodeId};
 use parking_lot::Mutex;
-use store::format::notes::{self, NodeMetadata, Repair};
+use store::format::metadata::{self, NodeMetadata, Repair};
 use tracing::{error, info};
 
 use crate::limits::DISK_START_BYTES_MIN;
@@ -47,7 +47,7 @@ impl Lifecycle {
         disk: Arc<dyn Disk>,
         data: &Path,
     ) -> Result<(Lifecycle, mpsc::UnboundedReceiver<ExitReason>), store::format::Error> {
-        let metadata = notes::read(&*disk, data)?;
+        let metadata = metadata::read(&*disk, data)?;
         let (exit_reasons, receiver) = mpsc::unbounded_channel();
         let shared = Shared {
             disk,
@@ -93,7 +93,7 @@ impl Lifecycle {
         if *current == changed {
             return Ok(());
         }
-        notes::write(&*self.0.disk, &self.0.data, &changed).map_err(|error| error.to_string())?;
+        metadata::write(&*self.0.disk, &self.0.data, &changed).map_err(|error| error.to_string())?;
         *current = changed;
         Ok(())
     }
@@ -267,7 +267,7 @@ pub fn request_rebuild(disk: &Arc<dyn Disk>, data: &Path, reason: &str) -> Resul
         std::io::ErrorKind::WouldBlock => format!("{} is in use: stop the node first", data.display()),
         _ => text(error),
     })?;
-    let mut metadata = notes::read(&**disk, data).map_err(|error| unusable(&error))?;
+    let mut metadata = metadata::read(&**disk, data).map_err(|error| unusable(&error))?;
     if !knows_others(&metadata, identity.node) {
         return Err(format!(
             "the node in {} knows no other member to rebuild from: restore a backup (seachange restore)",
@@ -277,7 +277,7 @@ pub fn request_rebuild(disk: &Arc<dyn Disk>, data: &Path, reason: &str) -> Resul
     metadata.repair = Some(Repair::RebuildAll {
         reason: reason.to_owned(),
     });
-    notes::write(&**disk, data, &metadata).map_err(|error| error.to_string())
+    metadata::write(&**disk, data, &metadata).map_err(|error| error.to_string())
 }
 
 #[cfg(test)]

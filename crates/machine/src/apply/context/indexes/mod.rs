@@ -149,7 +149,7 @@ impl<'a> CommandContext<'a> {
         let is_sampled = || index.needs_samples() || index.samples.iter().any(|sample| sample.refers_to(key));
         let affects_samples = index.has_violations() && (!self.has_fingerprints() || is_sampled());
         if affects_samples || indexing.is_some_and(|indexing| indexing.deltas.contains_key(&id)) {
-            self.delta_of(id).forget(key);
+            self.index_delta(id).forget(key);
         }
         if let Some(before) = before {
             self.remove_entry(id, index, key, &before)?;
@@ -175,7 +175,7 @@ impl<'a> CommandContext<'a> {
         Ok(())
     }
 
-    fn delta_of(&mut self, id: TableId) -> &mut ViolationDelta {
+    fn index_delta(&mut self, id: TableId) -> &mut ViolationDelta {
         let indexing = self.indexing.get_or_insert_default();
         indexing.deltas.entry(id).or_default()
     }
@@ -189,7 +189,7 @@ impl<'a> CommandContext<'a> {
 
     fn remove_entry(&mut self, id: TableId, index: &StoredIndex, key: &[u8], before: &Listing) -> Result<(), Misuse> {
         if before.is_unconvertible() {
-            self.delta_of(id).failed -= 1;
+            self.index_delta(id).failed -= 1;
             return Ok(());
         }
         self.write_index(id, &before.value_key(key), None);
@@ -208,7 +208,7 @@ impl<'a> CommandContext<'a> {
         reason: Option<String>,
     ) -> Result<(), Misuse> {
         if now.is_unconvertible() {
-            let delta = self.delta_of(id);
+            let delta = self.index_delta(id);
             delta.failed += 1;
             delta.add_sample(RowViolation {
                 key: Bytes::copy_from_slice(key),

@@ -39,7 +39,7 @@ impl CommandContext<'_> {
                 reason: String::new(),
             };
             let live = self.first_live(id, index, key, &prefix, like.clone())?;
-            let delta = self.delta_of(id);
+            let delta = self.index_delta(id);
             delta.duplicates += 1;
             delta.add_sample(sample(like));
             if let Some(live) = live {
@@ -74,10 +74,10 @@ impl CommandContext<'_> {
         let Some(like) = self.find_duplicate(id, before)? else {
             return Ok(());
         };
-        self.delta_of(id).duplicates -= 1;
+        self.index_delta(id).duplicates -= 1;
         let was_live = was_taken || !self.was_expired(index.rows_of, key)?;
         if was_live && self.first_live(id, index, key, &prefix, like)?.is_some() {
-            self.delta_of(id).growth.entry(prefix).or_default().rows -= 1;
+            self.index_delta(id).growth.entry(prefix).or_default().rows -= 1;
         }
         Ok(())
     }
@@ -166,9 +166,9 @@ impl CommandContext<'_> {
             return Ok(());
         }
         let stored = self.state.get(index.rows_of, key)?;
-        let own = std::mem::take(&mut self.delta_of(id).growth);
+        let own = std::mem::take(&mut self.index_delta(id).growth);
         let listed = self.index_row(id, index, key, stored.as_ref());
-        self.delta_of(id).growth = own;
+        self.index_delta(id).growth = own;
         match listed {
             // A stored row that cannot be converted must remain replaceable.
             Ok(()) | Err(Misuse::Failed(_)) => Ok(()),
@@ -187,7 +187,7 @@ impl CommandContext<'_> {
         let like = self
             .find_duplicate(id, &Listing(listing.document))?
             .filter(|like| like != key);
-        let delta = self.delta_of(id);
+        let delta = self.index_delta(id);
         if like.is_some()
             && !index
                 .samples

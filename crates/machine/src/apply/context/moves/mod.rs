@@ -168,7 +168,7 @@ impl<'a> CommandContext<'a> {
             }
             if let Some(place) = &place {
                 if let Some((_, rival)) = self.conflicting_row(directed, place)? {
-                    let delta = self.delta_of(directed);
+                    let delta = self.move_delta(directed);
                     delta.duplicates += 1;
                     delta.add_sample(RowViolation {
                         key: Bytes::copy_from_slice(key),
@@ -192,7 +192,7 @@ impl<'a> CommandContext<'a> {
             return self.put_moved(directed, key, None, place);
         };
         // The conflicting row now has one competitor fewer for the key, so it is propagated again.
-        let delta = self.delta_of(directed);
+        let delta = self.move_delta(directed);
         delta.duplicates -= 1;
         delta.forget(key);
         self.indexing.get_or_insert_default().again.push(rival);
@@ -509,7 +509,7 @@ impl<'a> CommandContext<'a> {
     }
 
     /// Returns the counters for key conflicts. Conflicts are attributed to the first move that has the same target.
-    fn delta_of(&mut self, directed: DirectedMove<'_>) -> &mut ViolationDelta {
+    fn move_delta(&mut self, directed: DirectedMove<'_>) -> &mut ViolationDelta {
         let first = (0..directed.number).find(|first| directed.moving.clash(*first, directed.number));
         let indexing = self.indexing.get_or_insert_default();
         indexing.moves.entry(first.unwrap_or(directed.number)).or_default()
