@@ -26,7 +26,7 @@ pub fn steps(page: &str) -> Vec<(usize, Step)> {
             expected,
         };
         match language {
-            "sh" => steps.extend(block.map(|(number, line)| (number, command(line, None)))),
+            "sh" => steps.extend(block.map(|(number, line)| (number, command(line.trim(), None)))),
             "console" => {
                 for (number, line) in block {
                     if let Some(text) = line.strip_prefix("$ ") {
@@ -61,7 +61,7 @@ mod tests {
             text: "k = 1\n".to_owned(),
         };
         assert_eq!(
-            steps("Text\n```sh\na\n```\n```console\n$ b\nout\n$ c\n```\n  ```toml\n  k = 1\n  ```\n"),
+            steps("Text\n```sh\n  a\n```\n```console\n$ b\nout\n$ c\n```\n  ```toml\n  k = 1\n  ```\n"),
             [
                 (3, command("a", None)),
                 (6, command("b", Some(vec!["out".to_owned()]))),
