@@ -217,6 +217,27 @@ pub(crate) fn from_failure_code(code: FailureCode) -> Code {
     }
 }
 
+/// Converts a refusal by the `documents` application to an API error.
+pub(crate) fn from_documents_refusal(reply: &[u8]) -> ApiError {
+    #[derive(serde::Deserialize)]
+    struct Refused {
+        code: String,
+        reason: String,
+    }
+    let Ok(Refused { code, reason }) = serde_json::from_slice(reply) else {
+        return wrong_value();
+    };
+    let code = match code.as_str() {
+        "changed" | "exists" => Code::PreconditionFailed,
+        "unknown_document" => Code::RowNotFound,
+        "dropped" => Code::UnknownTable,
+        "too_large" => Code::TooLarge,
+        "duplicate" => Code::DocumentDuplicate,
+        _ => Code::DocumentInvalid,
+    };
+    ApiError::new(code, format!("{reason}; the request had no effect"))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -8,6 +8,8 @@
 //! [`gateway::serve`] runs a proxy on the same listener code. It needs only the addresses of a cluster.
 
 mod apps;
+mod assemble;
+mod blobs;
 mod cluster;
 mod codes;
 mod documents;
@@ -18,6 +20,7 @@ mod kafka;
 pub mod limits;
 mod members;
 mod migration;
+mod principal;
 mod routing;
 mod security;
 mod server;
@@ -26,10 +29,11 @@ mod streams;
 mod tables;
 mod telemetry;
 
+pub use apps::checks::{CompiledPrograms, ModuleCheck, ProgramCheck};
+pub use assemble::{Edge, EdgeOptions, KafkaPort};
 pub use documents::collections::Documents;
 pub use limits::Limits;
 pub use security::authenticator::AuthOptions;
-pub use server::edge::{CompiledPrograms, Edge, EdgeOptions, KafkaPort, ModuleCheck, ProgramCheck};
 pub use server::listener::{Drained, EdgeHandle};
 pub use telemetry::{Endpoint, EntryTimes, EntryTimesOf, ExtraMetrics, InvalidEndpoint, ObserveOptions};
 

@@ -7,13 +7,13 @@ use axum::Json;
 use axum::extract::{Request, State};
 use axum::response::Response;
 use client::wire::{
-    Code, MemberList, MemberNoted, MemberRequest, MembersCaution, MembersOutlook, MembersRequest, MembersStep, Planned,
+    Code, Member, MemberList, MemberNoted, MemberRequest, MembersCaution, MembersOutlook, MembersRequest, MembersStep,
+    Planned,
 };
 use machine::{
-    Body, Catalog, MemberUpdate, MembershipOptions, Newcomer, NodeId, PlanDirection, PlanMembers, UpdateMember,
+    Body, Catalog, MemberUpdate, MembershipOptions, Newcomer, NodeId, PlanDirection, PlanMembers, Status, UpdateMember,
 };
 
-use crate::cluster::status;
 use crate::codes::{self, ApiError};
 use crate::http::Api;
 use crate::http::body;
@@ -35,12 +35,12 @@ problems!(ChangeProblems: WRITE, &[Code::ChangeRefused]);
     responses((status = 200, description = "The members, ordered by id.", body = MemberList), Problems),
 )]
 pub(super) async fn list(State(api): State<Arc<Api>>) -> Json<MemberList> {
-    let status = status::of_node(&api);
+    let status = api.cluster.status();
     Json(MemberList {
-        index: status.applied,
-        term: status.term,
-        leader: status.leader,
-        members: status.members,
+        index: status.applied.0,
+        term: status.term.0,
+        leader: status.leader.map(|leader| leader.0),
+        members: show(&status, &api.cluster.catalog()),
     })
 }
 
@@ -211,6 +211,30 @@ fn expected(names: &[String]) -> Result<Vec<Newcomer>, ApiError> {
         .iter()
         .map(|named| read(named).ok_or_else(|| refused(named)))
         .collect()
+}
+
+/// Converts the members in a node's status to their wire form.
+pub(crate) fn show(status: &Status, catalog: &Catalog) -> Vec<Member> {
+    let members = status.members.iter().map(|member| {
+        let known = catalog.cluster.nodes.get(&member.node);
+        let attributes = catalog.member_attributes(member.node);
+        Member {
+            node: member.node.0,
+            name: catalog.node_name(member.node),
+            http_address: known.map(|node| node.http_address.clone()).unwrap_or_default(),
+            peer_address: known.map(|node| node.peer_address.clone()).unwrap_or_default(),
+            voter: member.voter,
+            leader: status.leader == Some(member.node),
+            matched: member.matched.map(|index| index.0),
+            binary: known.map(|node| node.binary.clone()).unwrap_or_default(),
+            zone: attributes.zone,
+            learner: attributes.learner,
+            drained: attributes.drained,
+            lacks_bytes: member.lacks_bytes,
+            caught_up_in_seconds: member.caught_up_in_ms.map(|ms| ms.div_ceil(1000)),
+        }
+    });
+    members.collect()
 }
 
 /// Resolves member names or ids to node ids. Unknown, ambiguous and duplicate names are rejected.

@@ -264,8 +264,8 @@ fn number(header: &str, value: &HeaderValue) -> Result<u64, ApiError> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::principal::PRINCIPAL_HEADER;
     use crate::routing::forward::FORWARDED_HEADER;
-    use crate::security::authenticate::PRINCIPAL_HEADER;
 
     struct Example(String, Option<IdempotencyKey>);
 

@@ -12,6 +12,7 @@ pub mod change;
 pub mod kafka;
 pub mod limits;
 pub mod log;
+pub mod manifest;
 pub mod members;
 pub mod migration;
 mod ports;
@@ -37,11 +38,10 @@ pub use apply::reply::{Outcome, Reply};
 pub use apply::skip::{SkipEntry, Skipped, skip_in};
 pub use apps::PurgeTable;
 pub use apps::archive::{ArchiveSummary, ArchivedVersion};
-pub use apps::contract::events::{Downcast, DowncastChain, EVENT_VERSION_FIRST, EventContract, apply_downcasts};
+pub use apps::contract::events::{Downcast, DowncastChain, EventContract, apply_downcasts};
 pub use apps::contract::{CommandSchema, Contract, TRANSFORM, TransformError, Upcast, compiles, transform};
 pub use apps::conversion::{ControlConversion, Conversion, Conversions, ConvertRows, Unconverted, next_batch};
 pub use apps::gc::{DropModule, RetireVersion};
-pub use apps::manifest::Manifest;
 pub use apps::rehearsal::{
     Aspect, DeclaredDifference, Expected, Findings, OpenWindow, Rehearsal, RehearsalPlan, Sample, Window, WindowReport,
 };
@@ -63,17 +63,18 @@ pub use change::{
 pub use change::{PlanSecurity, Security, SecurityChange};
 pub use log::digest::{RowHash, StateDigest};
 pub use log::entry::{
-    Body, ChangeStep, Code, CommitConsumer, ENTRY_FORMAT, Entry, Genesis, GoOnWithout, IdempotencyKey, ModuleChunk,
-    NodeReady, PackedRequests, PinConsumer, PlanApplication, PlanWithSafeguards, PurgeApplication, RaiseWithout,
-    Readiness, RegisterNode, RemoveApplication, RemoveConsumer, ReportDigest, Request, RequestView, RequestWithCaller,
-    RequestsBy, RunTimers, Step, TrimStreams, pack,
+    Body, ChangeStep, Code, CommitConsumer, ENTRY_FORMAT, Entry, Genesis, GoOnWithout, HandOver, HandoverStep,
+    IdempotencyKey, ModuleChunk, NodeReady, PackedRequests, PinConsumer, PlanApplication, PlanWithSafeguards,
+    PurgeApplication, RaiseWithout, Readiness, RegisterNode, RemoveApplication, RemoveConsumer, ReportDigest, Request,
+    RequestView, RequestWithCaller, RequestsBy, RunTimers, Step, TrimStreams, pack,
 };
 pub use log::history::HistoryId;
 pub use log::ids::{
     ChangeId, ClusterId, Digest, GroupId, Index, Level, MeterNumber, NodeId, Offset, Sequence, SessionId, Shape,
     TableId, Term, TimeMs, Version,
 };
-pub use migration::cutover::{Fence, HandOver, HandoverStep, Service, Serving, Successors};
+pub use manifest::{DOCUMENTS, EVENT_VERSION_FIRST, Manifest};
+pub use migration::cutover::{Fence, Service, Serving, Successors};
 pub use ports::{
     ATOMIC_BATCH_BYTES_MAX, ATOMIC_BATCH_COMMANDS_MAX, Applications, BatchPage, Call, CallError, CallOutcome,
     ChangePage, ChangesFrom, ChangesRequest, ClientStatePage, Cluster, Commands, Consistency, Context, Copies, CopyId,
@@ -84,8 +85,8 @@ pub use ports::{
 };
 pub use ports::{Schedule, TimerBacklog};
 pub use security::access::{
-    ANONYMOUS, AUDIT_STREAM, Access, Action, Attributed, BUILT_IN, Caller, ChangeAccess, DOCUMENTS, Grant, Holder,
-    OWNER, ParseGrantError, Pattern, Permission, Requester, Right, ScramKeys, Token, TokenId, Verdict, upload_name,
+    ANONYMOUS, AUDIT_STREAM, Access, Action, Attributed, BUILT_IN, Caller, ChangeAccess, Grant, Holder, OWNER,
+    ParseGrantError, Pattern, Permission, Requester, Right, ScramKeys, Token, TokenId, Verdict, upload_name,
 };
 pub use state::catalog::{Application, ApplicationVersion, Catalog, ClusterCatalog, Module, Node, Removed, Section};
 pub use state::checkpoint_meta::{CheckpointMeta, RowSums};

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use environment::{Environment, real, timeout};
 use host::{NativeApplication, Registry};
-use machine::apps::manifest::CommandSpec;
+use machine::manifest::CommandSpec;
 use machine::{
     Body, Cluster, Code, CommitConsumer, Decision, Manifest, Offset, Outcome, PlanApplication, ReadError, Request,
     SubmitError, TrimStreams, Version,

@@ -54,7 +54,7 @@ proptest! {
         let (config, peak) = peak_bytes(|| Config::of_text(&text));
         prop_assert!(peak <= (64 << 10) + 256 * text.len(), "{peak} for {}", text.len());
         if let Ok(config) = config {
-            prop_assert!(machine::apps::manifest::is_name(&config.name));
+            prop_assert!(machine::manifest::is_name(&config.name));
             prop_assert!(config.insecure_network || config.http.is_loopback() && config.peer.is_loopback());
         }
     }

@@ -2,7 +2,6 @@
 
 pub mod cli;
 pub mod commands;
-pub mod demo;
 pub mod server;
 
 // Release 0.2.0 exported these modules from the crate root.
@@ -15,6 +14,7 @@ pub use self::{
     demo::{acknowledgements, bench, local_cluster},
     server::{assemble, config, departed, log, metrics as watched, owner, running},
 };
+pub use commands::demo;
 pub use host::NativeApplication;
 pub use machine::Version;
 pub use server::running::Running;

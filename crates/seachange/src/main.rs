@@ -6,9 +6,8 @@ use std::num::NonZero;
 use std::process::ExitCode;
 
 use seachange::cli::exit::{Exit, exit_of};
-use seachange::cli::{output, style};
+use seachange::cli::{log, output, style};
 use seachange::commands::{self, OutputOptions};
-use seachange::server::log;
 
 fn main() -> ExitCode {
     allocator::tune();

@@ -18,6 +18,7 @@ use machine::{
     Stage, Upgrade,
 };
 
+use super::redact;
 use super::rehearsal;
 pub(crate) use super::service::step_named;
 use super::service::{self, StepChange, StepResponse};
@@ -31,8 +32,7 @@ use crate::http::openapi::problems::{ANY, WRITE, problems};
 use crate::http::{Api, Now};
 use crate::limits::{DOCUMENT_BODY_BYTES_MAX, FOLLOW_PAUSE};
 use crate::members;
-use crate::security::authenticate::principal_of;
-use crate::security::redact;
+use crate::principal::principal_of;
 use crate::service::{Call, Written};
 use crate::tables::conversion;
 

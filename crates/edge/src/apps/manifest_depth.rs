@@ -5,7 +5,6 @@ use machine::{Catalog, Contract};
 use serde_json::Value;
 
 use crate::codes::ApiError;
-use crate::documents::collections;
 use crate::limits::MANIFEST_DEPTH_MAX;
 
 /// Rejects a command schema or `config` value that is too deep, unless the application already has one as deep under that name.
@@ -33,7 +32,7 @@ pub(crate) fn check(catalog: &Catalog, manifest: &Manifest) -> Result<(), ApiErr
         }
     }
     // The collection routes limit new schemas themselves, because a migration must copy older ones unchanged.
-    if manifest.application == collections::APPLICATION {
+    if manifest.application == machine::DOCUMENTS {
         return Ok(());
     }
     manifest.config.iter().try_for_each(|(name, value)| {

@@ -2,6 +2,7 @@
 
 pub(crate) mod batch;
 pub(crate) mod changes;
+pub(crate) mod checks;
 pub(crate) mod commands;
 pub(crate) mod convert;
 pub(crate) mod dry_run;
@@ -10,6 +11,7 @@ pub(crate) mod manifest_depth;
 pub(crate) mod modules;
 pub(crate) mod programs;
 pub(crate) mod queries;
+mod redact;
 pub(crate) mod rehearsal;
 pub(crate) mod removal;
 pub(crate) mod service;

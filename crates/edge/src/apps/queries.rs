@@ -15,9 +15,9 @@ use crate::http::body::Media;
 use crate::http::extract::{UrlPath, UrlQuery};
 use crate::http::openapi::problems::{CALL, READ, problems};
 use crate::http::{Api, consistency};
-use crate::migration::cutover_redirect;
-use crate::migration::successor;
+use crate::routing::cutover_redirect;
 use crate::routing::forward::Forward;
+use crate::routing::successor;
 
 problems!(Problems: READ, CALL, &[Code::UnknownQuery, Code::TooLarge, Code::UnsupportedMediaType]);
 

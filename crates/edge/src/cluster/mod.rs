@@ -4,6 +4,7 @@ pub(crate) mod copies;
 pub(crate) mod entries;
 pub(crate) mod health;
 pub(crate) mod level;
+pub(crate) mod metrics;
 pub(crate) mod settings;
 pub(crate) mod snapshots;
 pub(crate) mod status;

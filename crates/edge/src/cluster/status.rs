@@ -8,7 +8,7 @@ use axum::extract::{RawQuery, State};
 use axum::http::{HeaderName, StatusCode, header};
 use bytes::Bytes;
 use client::wire;
-use client::wire::{Code, Health, HealthCode, Member, Readiness};
+use client::wire::{Code, Health, HealthCode, Readiness};
 use environment::timeout;
 use futures::FutureExt;
 use machine::{Consistency, FAILED_TIMERS, Feature, Index, Read, ReadError, ReadValue, Setting, Version};
@@ -16,6 +16,7 @@ use machine::{Consistency, FAILED_TIMERS, Feature, Index, Read, ReadError, ReadV
 use crate::http::Api;
 use crate::http::openapi::problems::{ANY, problems};
 use crate::limits::{READY_LAG_MAX, READY_TIME_MAX};
+use crate::members;
 
 /// The maximum number of failed timers that are counted per application.
 const FAILED_TIMERS_COUNT_MAX: usize = 1_000;
@@ -87,25 +88,7 @@ async fn failed_timers(api: &Api) -> Result<Vec<wire::FailedTimers>, ReadError> 
 pub(crate) fn of_node(api: &Api) -> wire::Status {
     let status = api.cluster.status();
     let catalog = api.cluster.catalog();
-    let members = status.members.iter().map(|member| {
-        let known = catalog.cluster.nodes.get(&member.node);
-        let attributes = catalog.member_attributes(member.node);
-        Member {
-            node: member.node.0,
-            name: catalog.node_name(member.node),
-            http_address: known.map(|node| node.http_address.clone()).unwrap_or_default(),
-            peer_address: known.map(|node| node.peer_address.clone()).unwrap_or_default(),
-            voter: member.voter,
-            leader: status.leader == Some(member.node),
-            matched: member.matched.map(|index| index.0),
-            binary: known.map(|node| node.binary.clone()).unwrap_or_default(),
-            zone: attributes.zone,
-            learner: attributes.learner,
-            drained: attributes.drained,
-            lacks_bytes: member.lacks_bytes,
-            caught_up_in_seconds: member.caught_up_in_ms.map(|ms| ms.div_ceil(1000)),
-        }
-    });
+    let members = members::show(&status, &catalog);
     let clients = api.router.observer.metrics.clients.count().into_iter();
     let clients = clients.map(|(binary, connections)| wire::ConnectedClients { binary, connections });
     wire::Status {
@@ -125,7 +108,7 @@ pub(crate) fn of_node(api: &Api) -> wire::Status {
         clock_off_ms: status.clock_off_ms,
         level: status.level.0,
         level_faults: catalog.faults().map(str::to_owned).collect(),
-        members: members.collect(),
+        members,
         epoch: catalog.epoch(),
         lost_behind: catalog
             .cluster

@@ -72,7 +72,7 @@ pub(crate) async fn watch(
         last_sent: api.environment.clock.now(),
         api,
         form,
-        caller: crate::security::authenticate::principal_of(&headers).caller,
+        caller: crate::principal::principal_of(&headers).caller,
         kinds,
         since,
         sent: SentState::default(),

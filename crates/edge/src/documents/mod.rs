@@ -30,7 +30,7 @@ use crate::http::json::parse;
 use crate::http::openapi::problems::{CALL, READ, WRITE, problems};
 use crate::http::{Api, INDEX_HEADER, consistency};
 use crate::service::RequestContext;
-use crate::tables::{self, blobs};
+use crate::{blobs, tables};
 
 /// The expiry time of the document that was read, in milliseconds since the Unix epoch.
 const EXPIRES_HEADER: HeaderName = HeaderName::from_static("seachange-expires-at-ms");
@@ -386,7 +386,7 @@ async fn write_one(
         DocumentHow::Delete => (None, None),
         DocumentHow::Create | DocumentHow::Replace if body::check_media(&headers, Media::Json).is_err() => {
             let permit = blobs::admit(api, &headers).await?;
-            let upload = blobs::receive(api, APPLICATION, request).await?;
+            let upload = blobs::receive(api, APPLICATION, Some(collection), request).await?;
             (None, Some((upload, permit)))
         }
         DocumentHow::Create | DocumentHow::Replace | DocumentHow::Merge => (Some(read_json(api, request).await?), None),

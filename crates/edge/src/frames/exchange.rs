@@ -14,14 +14,14 @@ use futures::StreamExt;
 use futures::future::poll_fn;
 use futures::stream::FuturesUnordered;
 
+use super::Frames;
 use super::batcher::{CommandBatcher, Job};
 use super::handlers::Responses;
 use super::pipe::Pipe;
-use super::{CONNECTION, Frames, error_frame};
 use crate::codes::ApiError;
 use crate::limits;
 use crate::security::authenticator::AuthenticatedClient;
-use crate::server::error::ConnectionError;
+use crate::server::error::{CONNECTION, ConnectionError, error_frame};
 
 /// The state of the connection's input side.
 enum InputState {

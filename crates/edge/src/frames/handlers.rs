@@ -11,10 +11,11 @@ use machine::{
 };
 
 use super::batcher::{Commands, Job};
-use super::{Frames, SUBMIT, error_frame};
+use super::{Frames, SUBMIT};
 use crate::codes::{self, ApiError};
-use crate::migration::successor;
+use crate::routing::successor;
 use crate::security::authenticator::AuthenticatedClient;
+use crate::server::error::error_frame;
 use crate::telemetry::CompletedCommand;
 
 /// Responses, each paired with the correlation id of its request.

@@ -5,10 +5,9 @@ use client::wire::frames::{FromClient, FromServer, Hello, HelloAnswer, VERSION_M
 use environment::{Stream, timeout};
 
 use super::pipe::{self, Pipe};
-use super::{CONNECTION, error_frame};
 use crate::codes::ApiError;
 use crate::security::authenticator::AuthenticatedClient;
-use crate::server::error::ConnectionError;
+use crate::server::error::{CONNECTION, ConnectionError, error_frame};
 use crate::server::listener::Server;
 
 /// A binary protocol connection whose handshake has succeeded.

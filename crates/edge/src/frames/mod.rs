@@ -13,24 +13,21 @@ mod relay;
 use std::sync::Arc;
 
 use client::wire::Code;
-use client::wire::frames::{ErrorAnswer, FromServer, Hello, HelloAnswer};
+use client::wire::frames::{Hello, HelloAnswer};
 use client::wire::limits::HELLO_ADDRESSES_MAX;
 use environment::{BoxFuture, Stream, timeout};
 use machine::{Action, Cluster, ClusterId, Right};
 
 use crate::codes::ApiError;
 use crate::limits::CATCH_UP_TIME_MAX;
-use crate::migration::successor;
 use crate::routing::router::Router;
+use crate::routing::successor;
 use crate::security::authenticator::{AuthenticatedClient, Authenticator, TransportInfo};
 use crate::server::connection::Backend;
 use crate::server::error::ConnectionError;
 use crate::server::listener::Server;
 use crate::telemetry::RouteMetrics;
 use handshake::FramedConnection;
-
-/// The correlation id of frames that apply to the whole connection.
-const CONNECTION: u64 = 0;
 
 /// The route labels of the request types, for metrics and traces.
 const SUBMIT: &str = "frames/submit";
@@ -172,20 +169,4 @@ impl Frames {
             lost_behind: recoveries.last().map_or(0, |last| last.request.held.0),
         })
     }
-}
-
-/// Encodes the rejection of a connection as its first and only frame.
-pub(crate) fn encode_connection_error(refusal: &ApiError) -> Vec<u8> {
-    let mut frame = Vec::new();
-    // A short message always fits in a frame. If encoding failed, the connection would close without an explanation.
-    let _ = error_frame(refusal).encode(CONNECTION, &mut frame);
-    frame
-}
-
-fn error_frame(refusal: &ApiError) -> FromServer {
-    FromServer::Error(ErrorAnswer {
-        code: refusal.0.code,
-        detail: refusal.0.detail.clone(),
-        leader_http: refusal.0.leader_http.clone(),
-    })
 }

@@ -10,12 +10,11 @@ use environment::{Stream, timeout};
 use futures::future::{Either, select};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use super::CONNECTION;
 use super::handshake::FramedConnection;
 use super::pipe::Pipe;
 use crate::routing::proxy::Upstream;
 use crate::security::authenticator;
-use crate::server::error::ConnectionError;
+use crate::server::error::{CONNECTION, ConnectionError};
 use crate::server::listener::Server;
 
 /// The interval for rechecking the credentials of a client whose connection is relayed.

@@ -112,3 +112,11 @@ fn is_json_patch_format(media: &str) -> bool {
     );
     name.contains("json-patch") || (is_patch && media.contains("json"))
 }
+
+/// Marks a response as the last on its connection, with `Connection: close`.
+pub(crate) fn with_connection_close(mut response: Response) -> Response {
+    response
+        .headers_mut()
+        .insert(header::CONNECTION, HeaderValue::from_static("close"));
+    response
+}

@@ -31,6 +31,8 @@ use machine::{
 };
 use serde::Serialize;
 
+use crate::apps::checks::{ModuleCheck, ProgramCheck};
+use crate::assemble::EdgeOptions;
 use crate::cluster::status;
 use crate::codes::{self, ApiError};
 use crate::documents::collections::Documents;
@@ -39,7 +41,6 @@ use crate::migration::access_cutover;
 use crate::routing::forward::Forward;
 use crate::routing::router::{PendingWrite, Routed, Router};
 use crate::security::authenticator::Authenticator;
-use crate::server::edge::{EdgeOptions, ModuleCheck, ProgramCheck};
 use crate::server::listener::Server;
 use crate::server::stop::Stop;
 use crate::server::workers::Workers;

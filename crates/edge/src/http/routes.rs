@@ -13,11 +13,12 @@ use super::openapi::{docs, errors};
 use super::problem::{no_such_method, no_such_path};
 use super::{Api, openapi, origin_check};
 use crate::apps::{batch, changes, commands, dry_run, internal_commands, modules, queries, removal, sessions, usage};
-use crate::cluster::{copies, entries, health, level, settings, snapshots, status, watch};
+use crate::cluster::{copies, entries, health, level, metrics, settings, snapshots, status, watch};
 use crate::documents::collections;
 use crate::documents::collections::APPLICATION as DOCUMENTS;
 use crate::kafka::topic_routes;
-use crate::migration::{cutover_redirect, handover, migrations, takeovers};
+use crate::migration::{handover, migrations, takeovers};
+use crate::routing::cutover_redirect;
 use crate::security::audit::Operation;
 use crate::security::route_permission::RoutePermission;
 use crate::security::route_permission::RoutePermission::{
@@ -25,9 +26,9 @@ use crate::security::route_permission::RoutePermission::{
 };
 use crate::security::{access, authenticate, authorize, roles, tls, tokens};
 use crate::streams::consumers;
-use crate::tables::{blobs, conversion, indexes, table_feed, timers};
+use crate::tables::{conversion, indexes, table_feed, timers};
 use crate::telemetry::routes;
-use crate::{apps, documents, members, streams, tables};
+use crate::{apps, blobs, documents, members, streams, tables};
 
 macro_rules! routes {
     ($($method:ident $path:literal => $module:ident::$handler:ident, $permission:expr;)*) => {
@@ -48,7 +49,7 @@ macro_rules! routes {
 routes! {
     get "/" => docs::start, Public;
     get "/healthz" => status::alive, Public;
-    get "/metrics" => routes::metrics, To(See);
+    get "/metrics" => metrics::metrics, To(See);
     get "/readyz" => status::ready, Public;
     get "/v1/access" => access::show, To(See);
     put "/v1/access" => access::set, Audited(&To(Administer), Operation::SetAccess);
@@ -161,7 +162,7 @@ routes! {
     post "/v1/topics/{topic}" => topic_routes::create, With(Create, "{topic}");
     patch "/v1/topics/{topic}" => topic_routes::alter, With(Manage, "{topic}");
     delete "/v1/topics/{topic}" => topic_routes::delete, With(Manage, "{topic}");
-    get "/v1/traces" => routes::traces, To(See);
+    get "/v1/traces" => metrics::traces, To(See);
     post "/v1/verify" => snapshots::verify, To(Operate);
     get "/v1/watch" => watch::watch, To(See);
 }

@@ -26,17 +26,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use environment::measure::Rarely;
-use environment::{Environment, timeout};
+use environment::{BoxFuture, Environment, Stream, timeout};
 use kafka::messages::ByTopic;
 use machine::kafka::{Code, KafkaError};
 use machine::{Body, Catalog, Cluster, Decision, NodeId, SubmitError, Topics};
 
-pub(crate) use connection::serve;
-
 use self::coordinator::Coordinator;
 use crate::limits::{CATCH_UP_TIME_MAX, Limits};
 use crate::migration::access_cutover;
-use crate::security::authenticator::Authenticator;
+use crate::security::authenticator::{Authenticator, TransportInfo};
+use crate::server::connection::KafkaBackend;
+use crate::server::error::ConnectionError;
 use crate::server::listener::Server;
 use crate::server::stop::Stop;
 use crate::server::workers::Workers;
@@ -90,13 +90,6 @@ impl Broker {
         environment.spawn("kafka-packer", batcher::run(broker.clone(), waiting));
         environment.spawn("kafka-coordinator", coordinator::run(broker.clone()));
         broker
-    }
-
-    /// Logs why a connection was closed, because the Kafka protocol cannot tell the client. Rate-limited.
-    pub fn log_closed(&self, peer: SocketAddr, reason: &str) {
-        if let Some(also) = self.rejection_log.happened(self.environment.clock.now()) {
-            tracing::warn!(%peer, reason, also_since_the_last_line = also, "a connection to the Kafka port was closed");
-        }
     }
 
     /// Logs why a request was rejected, for cases in which clients display only an error code. Rate-limited.
@@ -161,6 +154,22 @@ impl Broker {
             };
             code.with_reason(error.to_string())
         })
+    }
+}
+
+impl KafkaBackend for Broker {
+    fn serve(
+        self: Arc<Self>,
+        stream: Box<dyn Stream>,
+        transport: TransportInfo,
+    ) -> BoxFuture<'static, Result<(), ConnectionError>> {
+        Box::pin(async move { connection::serve(&self, stream, transport).await })
+    }
+
+    fn log_closed(&self, peer: SocketAddr, reason: &str) {
+        if let Some(also) = self.rejection_log.happened(self.environment.clock.now()) {
+            tracing::warn!(%peer, reason, also_since_the_last_line = also, "a connection to the Kafka port was closed");
+        }
     }
 }
 

@@ -1,10 +1,8 @@
 //! Migration from another cluster, and the cutover between two clusters.
 
 pub(crate) mod access_cutover;
-pub(crate) mod cutover_redirect;
 pub(crate) mod handover;
 pub(crate) mod migrations;
 mod remote;
 mod service;
-pub(crate) mod successor;
 pub(crate) mod takeovers;

@@ -15,16 +15,13 @@ use machine::{Body, Caller, Catalog, Feature, Requester};
 
 use super::proxy::{self, HOPS_HEADER};
 use crate::codes::ApiError;
-use crate::security::authenticate;
-use crate::security::authenticate::PRINCIPAL_HEADER;
+use crate::principal::{PRINCIPAL_HEADER, principal_of};
+use crate::telemetry::routes::TRACE_REQUESTED_BY_NODE;
 use crate::telemetry::{Parent, RequestTimings};
 
 /// Marks a request that a node has forwarded. The receiver does not forward it again, which prevents a loop between two
 /// nodes that each consider the other the leader.
 pub(crate) const FORWARDED_HEADER: HeaderName = HeaderName::from_static("seachange-forwarded");
-
-/// The trace header's value when a forwarding node requests the stage timings to merge them into its own trace.
-pub(crate) const TRACE_REQUESTED_BY_NODE: &str = "node";
 
 /// A buffered HTTP write request that can be handled locally or forwarded.
 #[derive(Clone)]
@@ -115,7 +112,7 @@ impl Forward {
 
     /// Returns the principal that sent the request.
     pub fn principal(&self) -> Requester {
-        authenticate::principal_of(&self.headers)
+        principal_of(&self.headers)
     }
 
     /// Returns the authenticated caller, if the cluster's level supports recording callers in the log.

@@ -1,5 +1,7 @@
 //! Routes writes to the leader, and proxies requests to another cluster.
 
+pub(crate) mod cutover_redirect;
 pub(crate) mod forward;
 pub(crate) mod proxy;
 pub(crate) mod router;
+pub(crate) mod successor;

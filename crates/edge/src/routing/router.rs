@@ -20,7 +20,7 @@ use super::forward::{Destination, Forward, Forwarded};
 use crate::codes::{self, ApiError};
 use crate::http::INDEX_HEADER;
 use crate::limits::{self, Limits};
-use crate::migration::successor;
+use crate::routing::successor;
 use crate::telemetry::{Observer, RequestTimings};
 
 /// The maximum apply lag, in entries, at which a node still reports the leader's decision itself. Its own state then

@@ -12,7 +12,6 @@ use client::wire::{
 };
 use machine::{Action, Body, Caller, ChangeAccess, Grant, Holder, Verdict};
 
-use super::authenticate;
 use super::authenticator;
 use crate::codes::ApiError;
 use crate::http::Api;
@@ -22,6 +21,7 @@ use crate::http::extract::{Parameters, UrlQuery};
 use crate::http::json::parse;
 use crate::http::openapi::problems::{ANY, WRITE, problems};
 use crate::limits::DOCUMENT_BODY_BYTES_MAX;
+use crate::principal::principal_of;
 use crate::routing::forward::Forward;
 
 problems!(ShowProblems: ANY, &[Code::Unavailable]);
@@ -34,7 +34,7 @@ problems!(pub(crate) ChangeProblems: WRITE, &[Code::ChangeRefused]);
 )]
 pub(crate) async fn show(State(api): State<Arc<Api>>, headers: HeaderMap) -> Result<Json<AccessInfo>, ApiError> {
     let (index, catalog) = api.fresh_catalog().await?;
-    let principal = authenticate::principal_of(&headers);
+    let principal = principal_of(&headers);
     let groups = principal.caller.iter().flat_map(|caller| caller.groups.iter().cloned());
     Ok(Json(AccessInfo {
         index: index.0,

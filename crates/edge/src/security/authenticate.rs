@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use axum::extract::{Request, State};
-use axum::http::{HeaderMap, HeaderName, HeaderValue, header};
+use axum::http::{HeaderMap, HeaderValue, header};
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use client::wire::Code;
@@ -17,13 +17,10 @@ use super::revocation::while_allowed;
 use super::route_permission::{RequestTarget, RoutePermission};
 use crate::codes::ApiError;
 use crate::http::Api;
+use crate::http::headers::with_connection_close;
+use crate::principal::{PRINCIPAL_HEADER, encode_principal};
 use crate::routing::forward::FORWARDED_HEADER;
 use crate::routing::proxy::HOPS_HEADER;
-use crate::server::connection::with_connection_close;
-
-/// The header that names the principal. This middleware sets it for the handlers on this node. An incoming value is
-/// trusted only from cluster members.
-pub(crate) const PRINCIPAL_HEADER: HeaderName = HeaderName::from_static("seachange-asker");
 
 /// Authenticates the caller, and rejects the request if the caller lacks permission.
 pub(crate) async fn sign_in(State(api): State<Arc<Api>>, mut request: Request, next: Next) -> Response {
@@ -123,7 +120,7 @@ async fn authenticate(
 
 /// Names the request's principal, replacing every value that the client sent.
 pub(crate) fn set_principal(headers: &mut HeaderMap, principal: &Requester) -> Result<(), ApiError> {
-    let value = HeaderValue::from_str(&authenticator::encode_principal(principal));
+    let value = HeaderValue::from_str(&encode_principal(principal));
     let value = value.map_err(|error| ApiError::new(Code::Internal, error.to_string()))?;
     headers.insert(PRINCIPAL_HEADER, value);
     Ok(())
@@ -131,11 +128,4 @@ pub(crate) fn set_principal(headers: &mut HeaderMap, principal: &Requester) -> R
 
 pub(crate) fn authorization(headers: &HeaderMap) -> Option<&str> {
     headers.get(header::AUTHORIZATION)?.to_str().ok()
-}
-
-/// Returns the principal of a request that has passed this middleware.
-pub(crate) fn principal_of(headers: &HeaderMap) -> Requester {
-    let claimed = headers.get(PRINCIPAL_HEADER).and_then(|claimed| claimed.to_str().ok());
-    let principal = claimed.and_then(authenticator::decode_principal);
-    principal.unwrap_or_else(|| authenticator::anonymous(String::new()))
 }

@@ -13,17 +13,17 @@ use axum::http::Method;
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
-use machine::apps::manifest::is_name;
+use machine::manifest::is_name;
 use machine::{Action, Caller, Catalog, ChangeId, DOCUMENTS, Permission, Requester, Right};
 
 use super::audit::{self, Operation, Rejection};
-use super::authenticate;
 use super::authenticator;
 use super::authenticator::AuthenticatedClient;
 use super::route_permission::{RequestTarget, RoutePermission};
 use crate::codes::ApiError;
 use crate::documents::collections;
 use crate::http::Api;
+use crate::principal::principal_of;
 
 /// Rejects a request unless the client has the permission that follows from its path.
 pub(crate) async fn authorize(api: &Api, route: &RequestTarget, client: &AuthenticatedClient) -> Result<(), ApiError> {
@@ -42,10 +42,7 @@ pub(crate) async fn authorize_locally(State(api): State<Arc<Api>>, request: Requ
     if !RoutePermission::of(&request).is_checked_locally() {
         return next.run(request).await;
     }
-    let (route, principal) = (
-        RequestTarget::of(&request),
-        authenticate::principal_of(request.headers()),
-    );
+    let (route, principal) = (RequestTarget::of(&request), principal_of(request.headers()));
     let caller = principal.caller.as_ref();
     let mut catalog = api.cluster.catalog();
     if !missing(&route, &catalog, caller).is_empty() {

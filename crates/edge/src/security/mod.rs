@@ -5,7 +5,6 @@ pub(crate) mod audit;
 pub(crate) mod authenticate;
 pub(crate) mod authenticator;
 pub(crate) mod authorize;
-pub(crate) mod redact;
 pub(crate) mod revocation;
 pub(crate) mod roles;
 pub(crate) mod route_permission;

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 
-use axum::http::{HeaderValue, Version, header};
+use axum::http::{Version, header};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use client::wire::Code;
@@ -21,16 +21,16 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tracing::debug;
 
 use super::connection_limit::ConnectionSlot;
-use super::error::ConnectionError;
+use super::error::{ConnectionError, encode_connection_error};
 use super::listener::Server;
 use super::sniff::{self, Protocol};
 use super::timer::EnvironmentTimer;
 use super::unread_body::UnreadBody;
 use crate::codes::ApiError;
-use crate::kafka::Broker;
+use crate::http::headers::with_connection_close;
 use crate::security::authenticator::TransportInfo;
 use crate::telemetry::Counted;
-use crate::{frames, http, kafka, limits};
+use crate::{http, limits};
 
 /// The behavior in which a node and a gateway differ, apart from their HTTP routes.
 pub(crate) trait Backend: Send + Sync {
@@ -43,6 +43,19 @@ pub(crate) trait Backend: Send + Sync {
         stream: Box<dyn Stream>,
         transport: TransportInfo,
     ) -> BoxFuture<'_, Result<(), ConnectionError>>;
+}
+
+/// The handler of connections to the Kafka port.
+pub(crate) trait KafkaBackend: Send + Sync {
+    /// Serves an admitted connection after its TLS handshake, if any. An error contains the reason that the server closed it.
+    fn serve(
+        self: Arc<Self>,
+        stream: Box<dyn Stream>,
+        transport: TransportInfo,
+    ) -> BoxFuture<'static, Result<(), ConnectionError>>;
+
+    /// Logs why a connection was closed, because the Kafka protocol cannot tell the client. Rate-limited.
+    fn log_closed(&self, peer: SocketAddr, reason: &str);
 }
 
 /// The state shared by all connections.
@@ -95,7 +108,7 @@ pub(crate) async fn serve(
     stream: Box<dyn Stream>,
     peer: SocketAddr,
     slot: Arc<ConnectionSlot>,
-    broker: Option<Arc<Broker>>,
+    broker: Option<Arc<dyn KafkaBackend>>,
 ) {
     let (server, requires_credentials) = (&context.server, context.backend.requires_credentials());
     let Some(transport) = server.security.register_connection(peer, requires_credentials) else {
@@ -187,7 +200,7 @@ async fn serve_detected_protocol(
 
 async fn serve_kafka(
     server: &Server,
-    broker: &Arc<Broker>,
+    broker: &Arc<dyn KafkaBackend>,
     mut stream: Box<dyn Stream>,
     mut transport: TransportInfo,
     slot: &ConnectionSlot,
@@ -209,7 +222,7 @@ async fn serve_kafka(
         }
         _ => Box::new(stream),
     };
-    kafka::serve(broker, stream, transport).await
+    broker.clone().serve(stream, transport).await
 }
 
 /// Performs the TLS handshake, and records the client's certificate in `transport`. A failure is recorded as a rejected connection.
@@ -267,7 +280,7 @@ async fn serve_frames(
     if !slot.is_acquired()
         && let Err(refusal) = server.admit(slot).await
     {
-        write_and_close(server, stream, &frames::encode_connection_error(&refusal)).await;
+        write_and_close(server, stream, &encode_connection_error(&refusal)).await;
         return Err(refusal.into());
     }
     context.backend.serve_frames(stream, transport).await
@@ -383,14 +396,6 @@ fn for_http_10(mut response: Response) -> Response {
     {
         *response.version_mut() = Version::HTTP_10;
     }
-    response
-}
-
-/// Marks a response as the last on its connection, with `Connection: close`.
-pub(crate) fn with_connection_close(mut response: Response) -> Response {
-    response
-        .headers_mut()
-        .insert(header::CONNECTION, HeaderValue::from_static("close"));
     response
 }
 

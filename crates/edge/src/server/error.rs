@@ -5,6 +5,8 @@ use std::io;
 use client::wire::Problem;
 use client::wire::frames::FrameError;
 
+use client::wire::frames::{ErrorAnswer, FromServer};
+
 use crate::codes::ApiError;
 
 /// The reason that a connection ended early. It is only logged.
@@ -31,4 +33,23 @@ impl From<ApiError> for ConnectionError {
     fn from(error: ApiError) -> Self {
         ConnectionError::Rejected(error.0)
     }
+}
+
+/// The correlation id of frames that apply to the whole connection.
+pub(crate) const CONNECTION: u64 = 0;
+
+/// Encodes the rejection of a connection as its first and only frame.
+pub(crate) fn encode_connection_error(refusal: &ApiError) -> Vec<u8> {
+    let mut frame = Vec::new();
+    // A short message always fits in a frame. If encoding failed, the connection would close without an explanation.
+    let _ = error_frame(refusal).encode(CONNECTION, &mut frame);
+    frame
+}
+
+pub(crate) fn error_frame(refusal: &ApiError) -> FromServer {
+    FromServer::Error(ErrorAnswer {
+        code: refusal.0.code,
+        detail: refusal.0.detail.clone(),
+        leader_http: refusal.0.leader_http.clone(),
+    })
 }

@@ -9,10 +9,9 @@ use environment::{Environment, Listener, timeout};
 use futures::FutureExt;
 use tracing::{Instrument, debug_span};
 
-use super::connection::{self, ConnectionContext};
+use super::connection::{self, ConnectionContext, KafkaBackend};
 use super::connection_limit::{ConnectionSlots, SlotLimits};
 use super::stop::Stop;
-use crate::kafka::Broker;
 use crate::limits::{self, Limits};
 use crate::security::authenticator::{AuthOptions, TransportSecurity};
 use crate::telemetry::EdgeMetrics;
@@ -122,7 +121,11 @@ impl EdgeHandle {
 }
 
 /// Accepts connections until the server stops. They use the Kafka protocol if `broker` is set.
-pub(crate) fn accept(context: &Arc<ConnectionContext>, listener: Box<dyn Listener>, broker: Option<Arc<Broker>>) {
+pub(crate) fn accept(
+    context: &Arc<ConnectionContext>,
+    listener: Box<dyn Listener>,
+    broker: Option<Arc<dyn KafkaBackend>>,
+) {
     let name = if broker.is_some() {
         "kafka-accept"
     } else {
@@ -140,7 +143,7 @@ pub(crate) fn accept(context: &Arc<ConnectionContext>, listener: Box<dyn Listene
 struct Acceptor {
     server: Arc<Server>,
     context: Arc<ConnectionContext>,
-    broker: Option<Arc<Broker>>,
+    broker: Option<Arc<dyn KafkaBackend>>,
     limit_log: Rarely,
 }
 

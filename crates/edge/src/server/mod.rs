@@ -2,7 +2,6 @@
 
 pub(crate) mod connection;
 pub(crate) mod connection_limit;
-pub(crate) mod edge;
 pub(crate) mod error;
 pub(crate) mod listener;
 pub(crate) mod sniff;

@@ -1,14 +1,13 @@
 //! `GET /v1/apps/{app}/tables`, `GET …/tables/{table}/rows` and `…/rows/{key}`
 
-pub(crate) mod blobs;
 pub(crate) mod conversion;
 pub(crate) mod feed_cursor;
 pub(crate) mod indexes;
 pub(crate) mod moves;
 pub(crate) mod service;
+pub(crate) mod spec;
 pub(crate) mod table_feed;
 pub(crate) mod timers;
-pub(crate) mod upload;
 
 use std::sync::Arc;
 
@@ -23,7 +22,6 @@ use machine::limits::SCAN_ROWS_MAX;
 use machine::{Consistency, Read, ReadValue, RowHash, Shape, TableId};
 
 use self::service::{after_prefix, plain};
-use crate::apps::convert;
 use crate::codes::{self, ApiError};
 use crate::http::cursor;
 use crate::http::cursor::Range;
@@ -67,8 +65,8 @@ pub(super) async fn list(
             Ok(Json(TableList {
                 index: index.0,
                 version: version.manifest.version.0,
-                tables: tables.map(convert::show_table).collect(),
-                indexes: convert::show_indexes(contract),
+                tables: tables.map(spec::show_table).collect(),
+                indexes: spec::show_indexes(contract),
                 application,
             }))
         }

@@ -1,22 +1,18 @@
-//! `GET /metrics`, `GET /v1/traces`, and the middleware that records metrics and traces for every request.
+//! The middleware that records metrics and traces for every request.
 
 use std::sync::Arc;
 
-use axum::Json;
 use axum::extract::{MatchedPath, Request, State};
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, header};
 use axum::middleware::Next;
-use axum::response::{IntoResponse, Response};
-use client::wire::{TRACE_HEADER, Trace, TraceList};
+use axum::response::Response;
+use client::wire::{TRACE_HEADER, Trace};
 use environment::Environment;
 use tracing::{Instrument, debug, debug_span};
 
 use super::{CompletedCommand, EdgeMetrics, Parent, RequestTimings};
-use crate::cluster::status;
 use crate::http::date::http_date;
-use crate::http::openapi::problems::{ANY, problems};
 use crate::http::{Api, index_of};
-use crate::routing::forward::TRACE_REQUESTED_BY_NODE;
 
 /// The media type of the Prometheus text format.
 pub(crate) const PAGE_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
@@ -24,36 +20,10 @@ pub(crate) const PAGE_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 /// after a recovery.
 const EPOCH: HeaderName = HeaderName::from_static("seachange-epoch");
 const TRACE: HeaderName = HeaderName::from_static(TRACE_HEADER);
+/// The trace header's value when a forwarding node requests the stage timings to merge them into its own trace.
+pub(crate) const TRACE_REQUESTED_BY_NODE: &str = "node";
 /// The path segment that identifies a command route.
 const COMMANDS: &str = "/commands";
-
-problems!(NoProblems: ANY);
-
-/// Get this node's metrics
-///
-/// Returns the metrics in the Prometheus text format. docs/reference/metrics.md describes each metric.
-#[utoipa::path(
-    get, path = "/metrics", tag = "cluster", operation_id = "metrics",
-    responses((status = 200, description = "The metrics.", body = String, content_type = "text/plain"), NoProblems),
-)]
-pub(crate) async fn metrics(State(api): State<Arc<Api>>) -> Response {
-    let confirmed = status::confirmed(&api).await;
-    let is_leader_confirmed = confirmed.is_ok();
-    let ready = status::not_ready(&api, confirmed).await.is_none();
-    let page = api.router.observer.page(is_leader_confirmed, ready);
-    ([(header::CONTENT_TYPE, PAGE_TYPE)], page).into_response()
-}
-
-/// List traces of recent commands
-///
-/// Returns the most recent and the slowest traces, each with its stage timings.
-#[utoipa::path(
-    get, path = "/v1/traces", tag = "cluster", operation_id = "list_traces",
-    responses((status = 200, description = "The traces.", body = TraceList), NoProblems),
-)]
-pub(crate) async fn traces(State(api): State<Arc<Api>>) -> Json<TraceList> {
-    Json(api.router.observer.traces())
-}
 
 /// Middleware that records metrics and traces for every request, and adds the `Date` and epoch headers.
 pub(crate) async fn observe(State(api): State<Arc<Api>>, mut request: Request, next: Next) -> Response {
@@ -148,7 +118,7 @@ impl TraceRequester {
 fn names_of(path: &str) -> (String, String) {
     let mut parts = path.split('/').skip(3).step_by(2);
     let mut name = || {
-        let part = parts.next().filter(|part| machine::apps::manifest::is_name(part));
+        let part = parts.next().filter(|part| machine::manifest::is_name(part));
         part.unwrap_or_default().to_owned()
     };
     (name(), name())

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use environment::channel::{Notify, Semaphore};
-use machine::apps::manifest::{CommandSpec, TableSpec};
+use machine::manifest::{CommandSpec, TableSpec};
 use machine::{
     Application, ApplicationVersion, BatchPage, Body, Catalog, Change, ChangeEvent, ChangeEventKind, ChangeId,
     ChangePage, ChangesRequest, ClusterId, Code, Commands, Consistency, Consumer, Consumers, Copies, CopyId,

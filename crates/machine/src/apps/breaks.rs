@@ -128,7 +128,7 @@ pub fn tables_dropped<'c>(
     plan: &PlanApplication,
     safeguards: &Safeguards,
 ) -> Vec<(&'c str, Option<TimeMs>)> {
-    let moved = moves::planned(catalog, plan, safeguards);
+    let moved = moves::planned(catalog, plan, safeguards.moves());
     let ids = catalog.applications.get(&plan.manifest.application);
     let tables = active_manifest(catalog, plan)
         .into_iter()

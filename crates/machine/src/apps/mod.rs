@@ -8,7 +8,6 @@ pub(crate) mod contract;
 pub(crate) mod conversion;
 mod force;
 pub(crate) mod gc;
-pub mod manifest;
 mod plan;
 mod preconditions;
 mod preview;

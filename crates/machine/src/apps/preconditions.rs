@@ -452,7 +452,7 @@ fn check_code(catalog: &Catalog, plan: &PlanApplication, _: &Safeguards) -> Resu
 /// Checks the version's table moves. Replay cannot override this check, because a forced version has no phase in which
 /// to move rows.
 fn check_moves(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safeguards) -> Result<(), Decision> {
-    moves::check_due(catalog, plan, safeguards)
+    moves::check_due(catalog, plan, safeguards.moves())
 }
 
 /// Checks that the new version can read every shape in which rows of its existing tables may be stored.
@@ -461,7 +461,7 @@ fn check_shapes(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safeguar
     let Some(application) = catalog.applications.get(&manifest.application) else {
         return Ok(());
     };
-    let moved = moves::planned(catalog, plan, safeguards);
+    let moved = moves::planned(catalog, plan, safeguards.moves());
     for table in &manifest.tables {
         let is_retained = catalog.retained_table(&manifest.application, &table.name).is_some();
         if !is_retained && !application.tables.contains_key(&table.name) {

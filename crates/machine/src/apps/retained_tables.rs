@@ -7,8 +7,8 @@
 
 use std::collections::BTreeMap;
 
-use super::manifest::TableSpec;
 use crate::apply::refusal::refused;
+use crate::manifest::TableSpec;
 use crate::state::machine::{Machine, Stop, World};
 use crate::{
     Catalog, Change, Decision, Feature, Index, Manifest, Read, TableId, Upgrade, Version, change, limits, record,

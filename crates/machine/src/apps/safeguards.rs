@@ -4,7 +4,7 @@
 use std::fmt;
 
 use crate::log::codec::{Codec, Error, Reader, put_varint};
-use crate::{Contract, Failure, Index, RehearsalPlan, TimeMs, limits, record, truncate_middle};
+use crate::{Contract, Failure, Index, RehearsalPlan, TableMove, TimeMs, limits, record, truncate_middle};
 
 /// The safeguards requested in a plan. Each field is encoded with its own tag, so a binary that does not know a tag
 /// parks instead of ignoring the field.
@@ -41,6 +41,11 @@ impl Safeguards {
     #[must_use]
     pub fn is_none(&self) -> bool {
         *self == Safeguards::default()
+    }
+
+    /// Returns the table moves that the version's contract declares.
+    pub(crate) fn moves(&self) -> &[TableMove] {
+        self.contract.as_ref().map_or(&[], |contract| &contract.moves)
     }
 
     /// Returns whether any safeguard can revert the change automatically.

@@ -20,7 +20,7 @@ impl Record {
     #[must_use]
     pub fn command(&self) -> Option<&str> {
         let name = std::str::from_utf8(self.header("command").or(self.key.as_deref())?).ok();
-        name.filter(|name| crate::apps::manifest::is_name(name))
+        name.filter(|name| crate::manifest::is_name(name))
     }
 
     fn as_command<'a>(

@@ -20,6 +20,7 @@ pub(crate) mod samples;
 mod source;
 mod topic;
 
+pub use crate::streams::is_partition;
 pub use append_times::AppendTimes;
 pub use cleaning::Cleaning;
 pub use code::{Code, KafkaError, OperationResult};
@@ -29,7 +30,7 @@ pub use group::{Group, Identity, Member, Phase};
 pub use groups::group_permission;
 pub use operation::{Committed, GroupStep, Operation, Produce, ProducePayload, Record, Request, Sequenced};
 pub use rows::State;
-pub use source::{COMMANDS, Source, is_partition, replies_of};
+pub use source::{COMMANDS, Source, replies_of};
 pub use topic::{ChangeTopic, Topic, TopicStep};
 
 use crate::log::codec::Codec;

@@ -15,13 +15,6 @@ pub fn replies_of(application: &str) -> String {
     format!("{application}{REPLIES}")
 }
 
-/// Returns whether a stream is a partition of a plain topic. The names of partitions start with a digit, and all other
-/// stream names start with a letter.
-#[must_use]
-pub fn is_partition(stream: &str) -> bool {
-    stream.starts_with(|first: char| first.is_ascii_digit())
-}
-
 /// The object that a topic name refers to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Source<'a> {

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use crate::kafka::is_partition;
+use super::is_partition;
 use crate::state::machine::{CONSUMER_PREFIX, SYSTEM_TABLE};
 use crate::{Offset, Row, StateError, StateRead, TimeMs, limits, record};
 
@@ -116,7 +116,7 @@ impl ConsumerStore {
         if known.is_none() && is_partition(stream) {
             return Err(unknown_consumer(stream, name));
         }
-        if known.is_none() && !crate::apps::manifest::is_name(name) {
+        if known.is_none() && !crate::manifest::is_name(name) {
             let reason = format!(
                 "invalid consumer name {name:?}: use 1 to {} characters from a-z 0-9 - _, starting with a letter",
                 limits::NAME_BYTES_MAX

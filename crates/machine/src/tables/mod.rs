@@ -1,5 +1,6 @@
 //! Secondary indexes, table migrations, change feeds and timers.
 
+pub(crate) mod batch;
 pub(crate) mod feeds;
 pub(crate) mod indexes;
 pub(crate) mod json;

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use environment::timeout;
 use futures::StreamExt;
 use host::{NativeApplication, Registry};
-use machine::apps::manifest::CommandSpec;
+use machine::manifest::CommandSpec;
 use machine::{Body, Code, Consistency, Decision, Manifest, Offset, PlanApplication, Read, ReadValue, Version};
 use node::{ExitReason, StartError};
 use sdk::{Application, Command, Context, Refusal, Reply};

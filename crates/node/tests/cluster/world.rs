@@ -10,7 +10,7 @@ use bytes::Bytes;
 use environment::{Clock, Environment, Moment, real, timeout};
 use futures::future::BoxFuture;
 use host::{NativeApplication, Registry};
-use machine::apps::manifest::{CommandSpec, TableSpec};
+use machine::manifest::{CommandSpec, TableSpec};
 use machine::{
     Body, Catalog, ChangeId, Cluster, Code, Consistency, Decision, Index, Manifest, Outcome, PlanApplication, Read,
     ReadValue, Request, Shape, Stage, Status, SubmitError, Version,

@@ -7,7 +7,7 @@ use credentials::{Files, Keeper, Plaintext, SecureNetwork};
 use environment::Environment;
 
 use super::exit::CliError;
-use crate::server::config::home;
+use crate::cli::home;
 
 /// The environment variable that contains a token. It is used if no token file is given.
 const TOKEN: &str = "SEACHANGE_TOKEN";

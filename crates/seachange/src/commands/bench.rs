@@ -9,8 +9,8 @@ use crate::cli::credentials::Credentials;
 use crate::cli::interrupt::unless_interrupted;
 use crate::cli::output;
 use crate::cli::quantity::seconds_within;
-use crate::demo::bench;
-use crate::demo::bench::Plan;
+use crate::commands::demo::bench;
+use crate::commands::demo::bench::Plan;
 
 /// The subcommands of `bench`.
 #[derive(Debug, clap::Subcommand)]

@@ -74,7 +74,7 @@ impl Command {
         let mut all = Contexts::load()?;
         match self {
             Command::Add(AddArguments { name, at }) => {
-                if !machine::apps::manifest::is_name(&name) {
+                if !machine::manifest::is_name(&name) {
                     let what = format!("{name:?} is not a valid context name");
                     return Err(CliError::usage(what, "Use a-z 0-9 - _, starting with a letter.").into());
                 }

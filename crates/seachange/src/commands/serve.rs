@@ -211,7 +211,7 @@ pub(super) fn start_log(levels: &LogLevels, json: bool, environment: &Environmen
             "Specify a level (error, warn, info, debug, trace), or levels per component, such as info,node=debug.";
         CliError::usage(format!("invalid --log {directives:?}: {error}"), remedy)
     })?;
-    let log = crate::server::log::start(environment, json);
+    let log = crate::cli::log::start(environment, json);
     let lines = tracing_subscriber::fmt()
         .with_env_filter(filter)
         // The subscriber would write its internal errors directly to standard error.

@@ -16,8 +16,7 @@ use store::state::{Backend, FjallBackend, FjallOptions, StateOptions};
 use store::streams::StreamOptions;
 
 use super::config::{Address, Config};
-use super::{metrics, owner};
-use crate::commands::apps::package;
+use super::{documents, metrics, owner};
 
 /// The time that running requests have to complete when the node stops.
 const DRAIN_LIMIT: Duration = Duration::from_secs(5);
@@ -203,7 +202,7 @@ pub async fn assemble(
         module_check: Some(Arc::new(check)),
         program_check: Some(program_check),
         linked,
-        documents: documents(),
+        documents: documents::for_edge(),
         binary: env!("CARGO_PKG_VERSION").to_owned(),
         meter,
         auth: auth_options(config, &environment, &tls)?,
@@ -289,12 +288,6 @@ fn with_tls(config: &Config, environment: Environment) -> Result<(Environment, O
     };
     let environment = SecureNetwork::around(environment, Some(tls.clone()), plaintext, None);
     Ok((environment, Some(tls)))
-}
-
-fn documents() -> Option<edge::Documents> {
-    let [level_2, current] = package::documents().ok()?;
-    let internal_commands = package::documents_manifest().ok()?.internal_commands;
-    Some(edge::Documents::new(level_2, current).with_internal_commands(internal_commands))
 }
 
 /// Returns the names and versions of the native applications in the binary.

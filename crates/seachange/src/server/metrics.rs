@@ -12,7 +12,7 @@ use environment::{Environment, Moment};
 use node::{Node, Observed};
 
 use super::config::Config;
-use super::log;
+use crate::cli::log;
 
 /// The source of the metrics that the edge does not collect itself.
 struct NodeMetricsSource {

@@ -3,8 +3,8 @@
 pub mod assemble;
 pub mod config;
 pub mod departed;
+pub(crate) mod documents;
 pub(crate) mod gateway;
-pub mod log;
 pub mod metrics;
 pub mod owner;
 pub mod running;
@@ -14,6 +14,7 @@ use std::path::PathBuf;
 use environment::Environment;
 use host::NativeApplication;
 
+pub use crate::cli::log;
 use config::{Config, Flags};
 use running::Running;
 

@@ -2,8 +2,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use client::wire::BatchCommand;
-use machine::apps::manifest::is_name;
 use machine::limits::COMMAND_BYTES_MAX;
+use machine::manifest::is_name;
 use machine::{Caller, IdempotencyKey, Request, Sequence};
 
 use crate::codes::ApiError;

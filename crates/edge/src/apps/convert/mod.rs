@@ -6,16 +6,15 @@
 mod moves;
 mod schema;
 
-use std::collections::BTreeMap;
-
 use client::wire::{self, CodeSource, Named, VersionInfo};
-use machine::apps::manifest::{CommandSpec, TableSpec};
+use machine::manifest::{CommandSpec, TableSpec};
 use machine::{
     ApplicationVersion, CommandSchema, Contract, DeclaredDifference, Digest, Downcast, EVENT_VERSION_FIRST,
     EventContract, Manifest, MeterNumber, Shape, TableIndex, Upcast, Version,
 };
 
 use crate::codes::ApiError;
+use crate::tables::spec::{show_indexes, show_table};
 
 /// Converts a manifest to the form stored in the log. The state machine validates it.
 pub(crate) fn read_manifest(manifest: wire::Manifest) -> Manifest {
@@ -248,38 +247,5 @@ fn show_stream(name: &str, events: Option<&EventContract>) -> wire::StreamSpec {
         name: name.to_owned(),
         event_version: events.map_or(EVENT_VERSION_FIRST, |events| events.version_of(name)),
         downcasts: downcasts.collect(),
-    }
-}
-
-/// Converts a table to its wire form. Its indexes are returned separately by [`show_indexes`].
-pub(crate) fn show_table(table: &TableSpec) -> wire::TableSpec {
-    wire::TableSpec {
-        name: table.name.clone(),
-        shape: table.shape.0,
-        converts: table.converts.iter().map(|shape| shape.0).collect(),
-        indexes: Vec::new(),
-    }
-}
-
-/// Returns the secondary indexes, by table name.
-pub(crate) fn show_indexes(contract: Option<&Contract>) -> BTreeMap<String, Vec<wire::IndexSpec>> {
-    let mut indexes = BTreeMap::<String, Vec<wire::IndexSpec>>::new();
-    for index in contract.into_iter().flat_map(|contract| &contract.indexes) {
-        let of_table = indexes.entry(index.table.clone()).or_default();
-        of_table.push(show_index(index));
-    }
-    indexes
-}
-
-fn show_index(index: &TableIndex) -> wire::IndexSpec {
-    // Strip the leading slash, which `indexes_of` restores when it parses a manifest.
-    let field = |pointer: &String| match pointer.strip_prefix('/') {
-        Some(field) if !field.starts_with('/') => field.to_owned(),
-        Some(_) | None => pointer.clone(),
-    };
-    wire::IndexSpec {
-        name: index.name.clone(),
-        fields: index.fields.iter().map(field).collect(),
-        unique: index.unique,
     }
 }

@@ -3,7 +3,7 @@
 use axum::http::Method;
 use bytes::Bytes;
 use client::wire::{Code, CommandOutcome, CommandReply};
-use machine::apps::manifest::is_name;
+use machine::manifest::is_name;
 use machine::{DOCUMENTS, IdempotencyKey, Outcome, Reply};
 
 use crate::codes::{self, ApiError};

@@ -10,9 +10,9 @@ use serde_json::{Map, Value};
 
 use super::manifest::has;
 use super::{APPLICATION, expiry};
-use crate::apps::convert;
 use crate::codes::ApiError;
 use crate::http::Api;
+use crate::tables::spec;
 
 /// The prefix of the configuration members that tell the module which collections have an index.
 const INDEXED: &str = "/indexed/";
@@ -108,10 +108,10 @@ impl Documents {
             return Ok(None);
         };
         let contract = catalog.contract(APPLICATION, active.manifest.version);
-        let mut indexes = convert::show_indexes(contract);
+        let mut indexes = spec::show_indexes(contract);
         let tables = active.manifest.tables.iter().map(|table| TableSpec {
             indexes: indexes.remove(&table.name).unwrap_or_default(),
-            ..convert::show_table(table)
+            ..spec::show_table(table)
         });
         let mut config = parse_config(contract.map_or("", |contract| &contract.config))?;
         // Timers are set once, when their version becomes active.

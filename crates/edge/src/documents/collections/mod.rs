@@ -28,6 +28,7 @@ use self::expiry::ExpiryImpact;
 use self::manifest::{check_name, collections_of, rules_of, unknown};
 use self::service::Changed;
 use super::preconditions;
+use crate::blobs::CHUNKS_TABLE;
 use crate::codes::ApiError;
 use crate::http::Api;
 use crate::http::body;
@@ -37,7 +38,6 @@ use crate::http::json::parse;
 use crate::http::openapi::problems::{ANY, WRITE, problems};
 use crate::limits::DOCUMENT_BODY_BYTES_MAX;
 use crate::service::RequestContext;
-use crate::tables::blobs::CHUNKS_TABLE;
 
 /// The application that owns the collections.
 pub(crate) const APPLICATION: &str = "documents";

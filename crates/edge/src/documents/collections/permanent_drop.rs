@@ -20,7 +20,6 @@ use super::service::{Changed, change, plan, require_module};
 use super::{APPLICATION, HISTORY, expiry, upgrade};
 use crate::apps::service::{Command, read_plan, submit};
 use crate::codes::{self, ApiError};
-use crate::documents::service::error_from_refusal;
 use crate::http::Api;
 use crate::limits::REROUTE_PAUSE;
 use crate::service::RequestContext;
@@ -241,7 +240,7 @@ async fn clear_page(api: &Api, context: &RequestContext, name: &str) -> Result<b
     let command = Command::new(APPLICATION, "clear", json!({"collection": name}).to_string());
     let reply = submit(api, context.call(command)?).await?.into_result().await?;
     if reply.outcome == CommandOutcome::Refused {
-        return Err(error_from_refusal(&reply.reply));
+        return Err(codes::from_documents_refusal(&reply.reply));
     }
     Ok(&*reply.reply != b"false")
 }

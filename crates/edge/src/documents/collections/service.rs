@@ -12,7 +12,6 @@ use crate::apps;
 use crate::apps::service::{Module, StepChange};
 use crate::codes::{self, ApiError};
 use crate::documents::input;
-use crate::documents::service::error_from_refusal;
 use crate::http::Api;
 use crate::limits::REROUTE_PAUSE;
 use crate::service::RequestContext;
@@ -280,7 +279,7 @@ pub(super) async fn read_query<T: DeserializeOwned>(api: &Api, query: Read) -> R
     match api.read(query, Consistency::Linearizable).await?.value {
         ReadValue::Reply(reply) => serde_json::from_slice(&reply)
             .map_err(|error| ApiError::new(Code::Internal, format!("cannot read the reply to a query: {error}"))),
-        ReadValue::Refused(reason) => Err(error_from_refusal(&reason)),
+        ReadValue::Refused(reason) => Err(codes::from_documents_refusal(&reason)),
         ReadValue::Document(_) | ReadValue::Pairs { .. } | ReadValue::Usage(_) => Err(codes::wrong_value()),
     }
 }

@@ -209,27 +209,6 @@ async fn show_rows(api: &Api, collection: &str, page: Rows) -> Result<DocumentLi
     })
 }
 
-/// Converts a refusal by the `documents` application to an API error.
-pub(crate) fn error_from_refusal(reply: &[u8]) -> ApiError {
-    #[derive(Deserialize)]
-    struct Refused {
-        code: String,
-        reason: String,
-    }
-    let Ok(Refused { code, reason }) = serde_json::from_slice(reply) else {
-        return codes::wrong_value();
-    };
-    let code = match code.as_str() {
-        "changed" | "exists" => Code::PreconditionFailed,
-        "unknown_document" => Code::RowNotFound,
-        "dropped" => Code::UnknownTable,
-        "too_large" => Code::TooLarge,
-        "duplicate" => Code::DocumentDuplicate,
-        _ => Code::DocumentInvalid,
-    };
-    ApiError::new(code, format!("{reason}; the request had no effect"))
-}
-
 /// Reports a missing `documents` application or table as an unknown collection.
 pub(super) fn as_unknown_collection(error: ApiError, collection: &str) -> ApiError {
     match error.code() {

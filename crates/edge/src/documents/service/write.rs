@@ -10,14 +10,14 @@ use machine::{Cause, Consistency, Failure, Index};
 use serde::Serialize;
 use serde_json::Value;
 
-use super::{as_unknown_collection, error_from_refusal, first_write, read_row};
+use super::{as_unknown_collection, first_write, read_row};
 use crate::apps::service::{Command, submit};
+use crate::blobs::upload::Upload;
 use crate::codes::{self, ApiError};
 use crate::documents::collections::{self, APPLICATION, manifest, schema};
 use crate::documents::input;
 use crate::http::Api;
 use crate::service::RequestContext;
-use crate::tables::upload::Upload;
 
 /// Applies the writes atomically, and creates the collection if necessary. A `file` is the content of the only write.
 pub(crate) async fn write(
@@ -164,7 +164,7 @@ fn explain_refusal(reply: &[u8], writes: &[DocumentWrite]) -> ApiError {
         let detail = "the document changed during the upload: read it again; the request had no effect";
         return ApiError::new(Code::PreconditionFailed, detail);
     }
-    error_from_refusal(reply)
+    codes::from_documents_refusal(reply)
 }
 
 #[cfg(test)]

@@ -6,8 +6,9 @@
 use client::wire::Code;
 use machine::{Action, Caller, Feature, Node, Requester, Right};
 
-use super::{AuthenticatedClient, Authenticator, TransportInfo, TransportSecurity, bearer, decode_principal};
+use super::{AuthenticatedClient, Authenticator, TransportInfo, TransportSecurity, bearer};
 use crate::codes::ApiError;
+use crate::principal::decode_principal;
 
 impl Authenticator {
     /// Returns the caller that `header` names, if the connection has a member's certificate.

@@ -15,14 +15,15 @@ use std::sync::Arc;
 
 use client::wire::Code;
 use credentials::{Jwts, Keeper, TokenText};
+use data_encoding::HEXLOWER;
 use environment::Environment;
-use machine::log::codec::Codec;
 use machine::{
     ANONYMOUS, Action, Caller, Catalog, Cluster, Digest, Feature, OWNER, Requester, Right, TimeMs, Token, TokenId,
     Verdict,
 };
 
 use crate::codes::ApiError;
+use crate::principal::encode_principal;
 pub(crate) use quotas::{QuotaPermit, Quotas};
 pub(crate) use sasl::{MECHANISMS, Sasl, SaslStep};
 use transport::invalid_credentials;
@@ -415,30 +416,9 @@ pub(crate) fn permission_error(principal: &Requester, permission: &Action<'_>) -
     ApiError::new(Code::PermissionDenied, detail)
 }
 
-/// Encodes a principal in hexadecimal, for a header that only nodes read.
-pub(crate) fn encode_principal(principal: &Requester) -> String {
-    let bytes = principal.to_bytes();
-    let digits = bytes.iter().flat_map(|byte| [byte >> 4, byte & 0xf]);
-    digits.filter_map(|digit| char::from_digit(digit.into(), 16)).collect()
-}
-
 /// Encodes a principal for a relay to send in place of a token.
 pub(crate) fn relay_token(principal: &Requester) -> String {
     format!("{RELAYED_PREFIX}{}", encode_principal(principal))
-}
-
-pub(crate) fn decode_principal(text: &str) -> Option<Requester> {
-    let digits = text.as_bytes().chunks(2).map(|pair| {
-        let pair = std::str::from_utf8(pair).ok()?;
-        u8::from_str_radix(pair, 16).ok()
-    });
-    let bytes: Option<Vec<u8>> = digits.collect();
-    Requester::from_bytes(&bytes?).ok()
-}
-
-/// Returns the anonymous principal.
-pub(crate) fn anonymous(from: String) -> Requester {
-    Requester { caller: None, from }
 }
 
 /// Returns the principal's name, or `ANONYMOUS` if it has no credentials.

@@ -7,7 +7,7 @@ mod rejections;
 mod space;
 mod traps;
 
-use machine::apps::manifest::Manifest;
+use machine::manifest::Manifest;
 use machine::{Applications, Call, CallError, CallOutcome, Code, Digest, MeterNumber, Shape, Version};
 
 use crate::testing::Memory;

@@ -20,7 +20,6 @@ mod indexes;
 mod internal;
 mod kafka;
 mod kafka_groups;
-mod retained_tables;
 mod level;
 mod limits;
 mod members;
@@ -29,6 +28,7 @@ mod moves;
 mod preview;
 mod rehearsal;
 mod removal;
+mod retained_tables;
 mod revert;
 mod scan;
 mod security;
@@ -43,8 +43,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
-use crate::apps::manifest::{CommandSpec, TableSpec};
 use crate::log::codec::Codec;
+use crate::manifest::{CommandSpec, TableSpec};
 use crate::*;
 
 #[derive(Default, Clone)]

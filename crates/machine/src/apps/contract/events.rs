@@ -4,11 +4,8 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use crate::apps::manifest::Error;
+use crate::manifest::{EVENT_VERSION_FIRST, Error};
 use crate::{ApplicationVersion, Applications, Catalog, Manifest, TransformError, limits, record, transform};
-
-/// The event version of a stream that declares none.
-pub const EVENT_VERSION_FIRST: u16 = 1;
 
 /// A version's declarations about the events that it emits.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]

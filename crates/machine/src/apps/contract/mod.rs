@@ -10,9 +10,9 @@ use std::collections::BTreeSet;
 
 use bytes::Bytes;
 
-use super::manifest::Error;
 use crate::apply::NoContext;
 use crate::log::codec::Codec;
+use crate::manifest::Error;
 use crate::tables::{indexes, json, moves};
 use crate::{
     ApplicationVersion, Applications, Call, CallOutcome, Catalog, DeclaredDifference, Digest, EventContract, Feature,
@@ -443,7 +443,7 @@ impl Catalog {
 mod tests {
     use super::*;
     use crate::Expected;
-    use crate::apps::manifest::CommandSpec;
+    use crate::manifest::CommandSpec;
 
     fn manifest(versions: &[u16]) -> Manifest {
         Manifest {

@@ -7,15 +7,8 @@ use crate::apply::refusal::refused;
 use crate::apply::{CommandContext, Effects, Indexing, Tables, replace_row};
 use crate::log::codec::Codec;
 use crate::state::machine::{Machine, Stop, World};
-use crate::{ConvertRows, Decision, Failure, Feature, Index, Misuse, Row, StateError, StateRead, TableId, limits};
-
-/// The rows that one entry examines.
-#[derive(Default)]
-pub(crate) struct RowBatch {
-    pub(crate) rows: Vec<(Bytes, Row)>,
-    /// Whether more rows follow.
-    pub(crate) more: bool,
-}
+use crate::tables::batch::next_rows;
+use crate::{ConvertRows, Decision, Failure, Feature, Index, Misuse, Row, TableId, limits};
 
 /// The result of converting a batch.
 #[derive(Default)]
@@ -131,32 +124,4 @@ impl Machine {
         world.converter.end_entry();
         Ok(converted)
     }
-}
-
-/// Returns up to `rows` rows after the key `after`, within the limits of one entry.
-pub(crate) fn next_rows(
-    state: &dyn StateRead,
-    table: TableId,
-    after: &[u8],
-    rows: u64,
-) -> Result<RowBatch, StateError> {
-    let max = usize::try_from(rows).unwrap_or(usize::MAX);
-    let max = max.min(limits::CONVERT_ROWS_MAX);
-    let mut start = after.to_vec();
-    if !start.is_empty() {
-        // Appending a zero byte gives the smallest key after it.
-        start.push(0);
-    }
-    let mut found = RowBatch::default();
-    let mut bytes = 0;
-    state.scan(table, &start, None, false, &mut |key, row| {
-        found.more = found.rows.len() == max || bytes >= limits::CONVERT_BYTES_MAX;
-        if found.more {
-            return false;
-        }
-        bytes += key.len() + row.document.len();
-        found.rows.push((Bytes::copy_from_slice(key), row.clone()));
-        true
-    })?;
-    Ok(found)
 }

@@ -9,11 +9,9 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use super::manifest::TableSpec;
 use crate::apply::refusal::refused;
+use crate::manifest::TableSpec;
 use crate::{ApplicationVersion, Catalog, Decision, Feature, Index, Shape, TimeMs, Version, limits, record};
-
-pub(crate) use batch::next_rows;
 
 /// The conversions of an application, by table.
 pub type Conversions = BTreeMap<String, Conversion>;

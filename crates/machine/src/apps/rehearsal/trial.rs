@@ -8,8 +8,9 @@ use super::schedule::schedules;
 use crate::apply::{
     CommandContext, CommandPosition, CommandResult, Effects, Tables, command_outcome, required_upcasts, upcast_payload,
 };
-use crate::apps::contract::events::{EVENT_VERSION_FIRST, apply_downcasts};
+use crate::apps::contract::events::apply_downcasts;
 use crate::log::entry::RequestView;
+use crate::manifest::EVENT_VERSION_FIRST;
 use crate::state::machine::{Machine, Stop, World};
 use crate::{
     ApplicationVersion, Call, Catalog, ChangeId, Failure, FailureCode, Feature, Index, LossyDocument, Manifest, Misuse,

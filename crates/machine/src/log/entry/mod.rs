@@ -1,6 +1,7 @@
 //! Log entries. An encoded entry consists of a format byte, the number of its kind, a timestamp and a body.
 
 mod callers;
+mod handover;
 mod kinds;
 mod packed;
 mod streams;
@@ -19,6 +20,7 @@ use crate::{
 };
 
 pub use callers::{RequestWithCaller, RequestsBy};
+pub use handover::{HandOver, HandoverStep};
 pub use kinds::Body;
 pub(crate) use packed::Head;
 pub use packed::{PackedRequests, RequestView, pack};

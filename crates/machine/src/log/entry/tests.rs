@@ -52,12 +52,12 @@ pub(crate) fn manifest() -> Manifest {
         application: "ledger".into(),
         version: Version(2),
         about: "an example".into(),
-        commands: vec![crate::apps::manifest::CommandSpec {
+        commands: vec![crate::manifest::CommandSpec {
             name: "open".into(),
             versions: vec![1],
         }],
         queries: vec!["total".into()],
-        tables: vec![crate::apps::manifest::TableSpec {
+        tables: vec![crate::manifest::TableSpec {
             name: "accounts".into(),
             shape: Shape(2),
             converts: vec![Shape(1)],

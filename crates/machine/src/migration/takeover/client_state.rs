@@ -8,9 +8,9 @@ use std::ops::Bound;
 use bytes::Bytes;
 
 use crate::apply::replace_row;
-use crate::kafka::is_partition;
 use crate::log::codec::Codec;
 use crate::state::machine::{CLIENT_STATE_TABLE, Machine, Stop, World};
+use crate::streams::is_partition;
 use crate::tables::timers::{TIMER_TABLE, has_failed, key_of, with_failure};
 use crate::{Access, Consumer, Row, SessionId, Shape, StateError, StateRead, limits, record};
 

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use super::{ANONYMOUS, Access, Action, Grant, Holder, OWNER, Requester, Right, ScramKeys, Token, TokenId, grant};
 use crate::apply::refusal::refused;
-use crate::apps::manifest::is_name;
 use crate::log::codec::Codec;
+use crate::manifest::is_name;
 use crate::{Catalog, Decision, Digest, Index, TimeMs, limits};
 
 /// A change to the access control state.

@@ -8,13 +8,11 @@
 use std::borrow::Cow;
 
 use super::{Action, Caller, Grant, Right};
-use crate::apps::manifest::is_name;
+use crate::manifest::{DOCUMENTS, is_name};
 use crate::tables::json;
 use crate::tables::json::Items;
 use crate::{Catalog, Digest, Feature, Request};
 
-/// The name of the built-in application that stores collections.
-pub const DOCUMENTS: &str = "documents";
 /// The manifest text that distinguishes the built-in application from a user's application of the same name.
 const ABOUT: &str = "Collections of JSON documents, without code of one's own";
 /// The table that stores the files of all collections.

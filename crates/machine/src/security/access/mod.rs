@@ -18,7 +18,7 @@ pub(crate) use audit::foreign_session;
 pub use audit::{AUDIT_STREAM, Attributed, Requester};
 pub use change::ChangeAccess;
 pub(crate) use change::change;
-pub use collections::{DOCUMENTS, Permission, upload_name};
+pub use collections::{Permission, upload_name};
 pub use grant::{BUILT_IN, Grant, ParseGrantError, Pattern, Right};
 
 use crate::log::codec::{Codec, Error, Reader};

@@ -8,9 +8,9 @@ use bytes::Bytes;
 use super::{Indexes, RowViolation, StoredIndex, describe_rows};
 use crate::apply::refusal::refused;
 use crate::apply::{CommandContext, Effects, Indexing, Tables, replace_row};
-use crate::apps::conversion::next_rows;
 use crate::log::codec::Codec;
 use crate::state::machine::{Machine, Stop, World};
+use crate::tables::batch::next_rows;
 use crate::{BlockerKind, Catalog, ChangeId, Decision, Feature, Index, Misuse, TableId, TimeMs, limits, record};
 
 /// Backfills the next batch of a table's rows into an index.

@@ -18,7 +18,7 @@ use std::fmt;
 use bytes::Bytes;
 
 use super::moves;
-use crate::apps::manifest::{Error, is_name};
+use crate::manifest::{Error, is_name};
 use crate::{ApplicationVersion, Catalog, ChangeId, Manifest, Shape, Stage, TableId, TimeMs, Version, limits, record};
 
 pub use backfill::{DropIndex, FillIndex, PendingIndex, next_drop, next_fill};

@@ -7,9 +7,9 @@ use bytes::Bytes;
 use super::RunningMoves;
 use crate::apply::refusal::refused;
 use crate::apply::{CommandContext, DirectedMove, Tables};
-use crate::apps::conversion::next_rows;
 use crate::log::codec::Codec;
 use crate::state::machine::{Machine, Stop, World};
+use crate::tables::batch::next_rows;
 use crate::tables::indexes::{RowViolation, describe_rows};
 use crate::{BlockerKind, Catalog, ChangeId, Decision, Index, Misuse, StoredMove, record};
 

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use crate::apps::manifest::Error;
-use crate::{Catalog, Decision, Manifest, PlanApplication, Safeguards, Version, limits, record, variants};
+use crate::manifest::Error;
+use crate::{Catalog, Decision, Manifest, PlanApplication, Version, limits, record, variants};
 
 use super::due;
 use crate::apply::refusal::refused;
@@ -235,9 +235,8 @@ fn check_removed(catalog: &Catalog, name: &str, declared: &[TableMove]) -> Resul
 
 /// Validates a plan's moves against the active version. No rows may be lost silently, and every move must be reversible
 /// unless the plan finalizes automatically.
-pub(crate) fn check_due(catalog: &Catalog, plan: &PlanApplication, safeguards: &Safeguards) -> Result<(), Decision> {
+pub(crate) fn check_due(catalog: &Catalog, plan: &PlanApplication, declared: &[TableMove]) -> Result<(), Decision> {
     let name = &plan.manifest.application;
-    let declared = safeguards.contract.as_ref().map_or(&[][..], |contract| &contract.moves);
     let Some(before) = catalog
         .active_version(name)
         .map(|version| &version.manifest)
@@ -302,10 +301,9 @@ pub(crate) fn check_due(catalog: &Catalog, plan: &PlanApplication, safeguards: &
 pub(crate) fn planned<'s>(
     catalog: &'s Catalog,
     plan: &PlanApplication,
-    safeguards: &'s Safeguards,
+    declared: &'s [TableMove],
 ) -> Vec<&'s TableMove> {
     let name = &plan.manifest.application;
-    let declared = safeguards.contract.as_ref().map_or(&[][..], |contract| &contract.moves);
     let before = catalog.active_version(name).map(|version| version.manifest.version);
     before.map_or_else(Vec::new, |before| due(catalog, name, before, declared))
 }

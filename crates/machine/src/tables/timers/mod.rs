@@ -23,7 +23,7 @@ pub use version::{TIMER_VERSION_PREFIX, timer_command};
 pub(crate) use version::{highest_version, with_version};
 
 use super::json;
-use crate::apps::manifest::is_name;
+use crate::manifest::is_name;
 use crate::state::machine::{Machine, Stop, World};
 use crate::{Feature, Outcome, Request, TableId, TimeMs};
 

@@ -13,12 +13,13 @@ pub use client::health::format::grouped;
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use serde::Serialize;
 use serde::de::IgnoredAny;
+use unicode_width::UnicodeWidthStr;
 
 pub use self::object::JsonObject;
 use super::exit;
 use super::style;
 use super::style::Highlight;
-use crate::server::log;
+use crate::cli::log;
 
 /// Writes escaped text and a newline to standard output.
 ///
@@ -240,11 +241,13 @@ pub fn columns(rows: &[Vec<String>]) -> String {
     let count = rows.iter().map(Vec::len).max().unwrap_or(0);
     let width = |column: usize| {
         let cells = rows.iter().filter_map(|row| row.get(column));
-        cells.map(|cell| cell.chars().count()).max().unwrap_or(0)
+        cells.map(|cell| cell.width()).max().unwrap_or(0)
     };
     let widths: Vec<usize> = (0..count).map(width).collect();
     let line = |row: &Vec<String>| {
-        let cells = row.iter().zip(&widths).map(|(cell, width)| format!("{cell:<width$}"));
+        // `format!` pads by characters, but a character occupies zero, one or two terminal columns.
+        let pad = |(cell, width): (&String, &usize)| format!("{cell}{}", " ".repeat(width - cell.width()));
+        let cells = row.iter().zip(&widths).map(pad);
         cells.collect::<Vec<_>>().join("  ").trim_end().to_owned()
     };
     let lines = rows.iter().map(line).enumerate().map(|(at, line)| match at {
@@ -296,6 +299,14 @@ const DATE_MS_MAX: u64 = 253_402_300_799_000;
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn columns_align_wide_and_combining_characters() {
+        let rows = [["KEY", "N"], ["日本語", "1"], ["e\u{301}", "2"], ["abcd", "3"]];
+        let table = columns(&rows.map(|row| row.map(str::to_owned).to_vec()));
+        let lines: Vec<&str> = table.lines().skip(1).collect();
+        assert_eq!(lines, ["日本語  1", "e\u{301}       2", "abcd    3"]);
+    }
 
     #[test]
     fn thousands_are_grouped() {

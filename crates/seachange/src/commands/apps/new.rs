@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
-use machine::apps::manifest::is_name;
+use machine::manifest::is_name;
 
 use super::sdk_sources;
 use crate::cli::exit::CliError;

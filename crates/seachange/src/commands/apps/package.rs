@@ -17,6 +17,7 @@ use node::replay::Candidate;
 use super::change_progress::contact_lost;
 use crate::cli::connection::{explain, explain_plan};
 use crate::cli::exit::CliError;
+pub use crate::server::documents::documents;
 
 /// One version of an application, as supplied by its author: a manifest and its code.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -236,29 +237,6 @@ impl Package {
         };
         ExtendedPlanRequest::new(plan, self.internal_commands.clone())
     }
-}
-
-/// Returns the manifest and module of the `documents` application: first the frozen ones of level 2, then the current ones.
-///
-/// # Errors
-/// An embedded manifest is invalid.
-pub fn documents() -> anyhow::Result<[(Manifest, bytes::Bytes); 2]> {
-    let level_2 = (
-        Manifest::from_toml(include_str!("../../../../../apps/documents/level-2/manifest.toml"))?,
-        bytes::Bytes::from_static(include_bytes!("../../../../../apps/documents/level-2/documents.wasm")),
-    );
-    let current = (
-        documents_manifest()?.manifest,
-        bytes::Bytes::from_static(include_bytes!("../../../../../apps/documents/documents.wasm")),
-    );
-    Ok([level_2, current])
-}
-
-/// Returns the current manifest of the `documents` application, with its internal commands.
-pub(crate) fn documents_manifest() -> anyhow::Result<ExtendedManifest> {
-    Ok(ExtendedManifest::from_toml(include_str!(
-        "../../../../../apps/documents/manifest.toml"
-    ))?)
 }
 
 /// Installs or upgrades the built-in application that runs the transform programs of manifests, unless it is up to

@@ -16,7 +16,7 @@ use machine::{Digest, TokenId};
 use crate::cli::connection::{admin_at, explain};
 use crate::cli::credentials::Credentials;
 use crate::cli::exit::CliError;
-use crate::server::config::home;
+use crate::cli::home;
 
 /// Timeout for asking the cluster in `--at` for its tokens. An estimate does not need that cluster to exist.
 const PROBE_TIME_MAX: Duration = Duration::from_secs(2);

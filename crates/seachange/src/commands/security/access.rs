@@ -10,8 +10,8 @@ use environment::Environment;
 
 use crate::cli::connection::{ClusterFlags, explain};
 use crate::cli::exit::CliError;
+use crate::cli::home;
 use crate::cli::{output, secret_file};
-use crate::server::config::home;
 use crate::server::owner;
 
 /// The subcommands of `access`.

@@ -8,8 +8,8 @@ use environment::Environment;
 use serde::Serialize;
 
 use crate::cli::exit::CliError;
+use crate::cli::home;
 use crate::cli::{output, quantity};
-use crate::server::config::home;
 
 const DAY_HOURS: u64 = 24;
 const DAY_MS: u64 = 24 * 3600 * 1000;
@@ -149,7 +149,7 @@ impl NodeArguments {
     /// Writes the certificate and key, and returns the command-line flags that use them.
     fn issue(&self, issue: Issue, now_ms: u64) -> anyhow::Result<String> {
         let NodeArguments { name, location, .. } = self;
-        if !machine::apps::manifest::is_name(name) {
+        if !machine::manifest::is_name(name) {
             let message =
                 format!("{name:?} is not a valid node or gateway name: use a-z 0-9 - _, starting with a letter");
             return Err(CliError::usage(message, "").into());

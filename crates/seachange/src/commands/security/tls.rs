@@ -12,8 +12,8 @@ use machine::PlanSecurity;
 
 use crate::cli::connection::{ClusterFlags, explain};
 use crate::cli::exit::{CliError, Exit};
+use crate::cli::home;
 use crate::cli::output;
-use crate::server::config::home;
 
 /// Poll interval while waiting for a change.
 const POLL_INTERVAL: Duration = Duration::from_millis(300);

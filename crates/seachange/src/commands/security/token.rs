@@ -7,8 +7,8 @@ use environment::Environment;
 
 use crate::cli::connection::{ClusterFlags, explain};
 use crate::cli::exit::CliError;
+use crate::cli::home;
 use crate::cli::{output, quantity, secret_file};
-use crate::server::config::home;
 
 /// Commands of `token`.
 #[derive(Debug, clap::Subcommand)]

@@ -11,9 +11,9 @@ use store::{durable, streams};
 
 use crate::cli::connection::{ClusterFlags, Probe, explain};
 use crate::cli::exit::CliError;
+use crate::cli::home;
 use crate::cli::output;
 use crate::cli::output::Progress;
-use crate::server::config::home;
 
 /// Flags of `backup`.
 #[derive(Debug, clap::Args)]

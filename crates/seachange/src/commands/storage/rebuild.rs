@@ -6,8 +6,8 @@ use environment::Environment;
 use serde_json::json;
 
 use crate::cli::exit::CliError;
+use crate::cli::home;
 use crate::cli::output;
-use crate::server::config::home;
 
 /// Flags of `rebuild`.
 #[derive(Debug, clap::Args)]

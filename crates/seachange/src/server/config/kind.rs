@@ -6,7 +6,7 @@ use clap::Arg;
 use clap::builder::BoolishValueParser;
 use serde::{Deserialize, Deserializer};
 
-use super::home;
+use crate::cli::home;
 use crate::cli::quantity;
 
 /// The value type of a setting.

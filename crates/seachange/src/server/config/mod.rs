@@ -6,7 +6,6 @@ mod file;
 #[cfg(test)]
 mod guide;
 /// Expansion of a leading `~` that the shell did not expand.
-pub mod home;
 mod jwt;
 mod kind;
 mod limits;
@@ -19,6 +18,7 @@ use std::time::Duration;
 
 use credentials::{Files, JwtRules, PeerNames};
 
+pub use crate::cli::home;
 pub use address::{Address, InvalidAddress};
 pub use jwt::JwtFlags;
 pub use limits::{Limits, LimitsFlags};
@@ -232,7 +232,7 @@ impl Config {
     }
 
     fn check(&self) -> Result<(), Error> {
-        if !machine::apps::manifest::is_name(&self.name) {
+        if !machine::manifest::is_name(&self.name) {
             return Err(Error::Name(self.name.clone()));
         }
         let listening = [

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use client::wire::{CommandSpec, Manifest};
-use machine::apps::manifest::is_name;
+use machine::manifest::is_name;
 use serde_json::Value;
 
 use super::syntax::pascal;

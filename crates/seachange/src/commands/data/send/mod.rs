@@ -19,8 +19,8 @@ use environment::Environment;
 use super::payloads::Format;
 use crate::cli::connection::{ClusterFlags, explain};
 use crate::cli::exit::CliError;
+use crate::cli::home;
 use crate::cli::output;
-use crate::server::config::home;
 use blobs::BlobArgument;
 use selection::Selection;
 

@@ -13,8 +13,8 @@ use environment::Environment;
 use store::state::{Backend, Error as BackendError, FjallBackend, FjallOptions};
 
 use crate::cli::exit::CliError;
+use crate::cli::home;
 use crate::cli::output;
-use crate::server::config::home;
 pub use plan::Plan;
 pub use survivor::Survivor;
 

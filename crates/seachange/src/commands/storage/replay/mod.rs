@@ -21,9 +21,9 @@ use serde_json::json;
 use store::state::{Backend, FjallBackend, FjallOptions};
 
 use crate::cli::exit::CliError;
+use crate::cli::home;
 use crate::cli::interrupt::unless_interrupted;
 use crate::cli::output;
-use crate::server::config::home;
 pub use compare::Differences;
 use record::Recorder;
 use show::Printer;

@@ -13,9 +13,9 @@ use serde_json::json;
 
 use self::staging::Staging;
 use crate::cli::exit::CliError;
+use crate::cli::home;
 use crate::cli::output;
 use crate::commands::members::recover::{backend, warnings};
-use crate::server::config::home;
 
 /// Flags of `restore`.
 #[derive(Debug, clap::Args)]

@@ -3,8 +3,8 @@
 
 use std::collections::HashMap;
 
-use crate::demo::load::End;
-use crate::demo::resources::{Properties, Resource};
+use crate::commands::demo::load::End;
+use crate::commands::demo::resources::{Properties, Resource};
 
 /// One `set` command. Each client sets its own property to the number of the command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -7,6 +7,8 @@ use client::Client;
 use client::wire::CommandOutcome;
 use environment::Environment;
 use environment::channel::oneshot;
+use rand::rngs::SmallRng;
+use rand::{RngExt, SeedableRng};
 
 use super::acknowledgements::Acknowledgements;
 use crate::cli::connection::client_at;
@@ -188,22 +190,17 @@ impl Sender {
     }
 }
 
-/// A non-cryptographic pseudorandom number generator (xorshift).
-pub struct Random(u64);
+/// A non-cryptographic pseudorandom number generator.
+pub struct Random(SmallRng);
 
 impl Random {
     /// Returns a generator with a distinct seed for each client.
     pub fn of(client: usize) -> Random {
-        // Any seed works except zero.
-        Random(0x9e37_79b9_7f4a_7c15 ^ (client as u64 + 1))
+        Random(SmallRng::seed_from_u64(client as u64))
     }
 
     /// Returns a number less than `limit`.
     pub fn below(&mut self, limit: u32) -> u32 {
-        self.0 ^= self.0 << 13;
-        self.0 ^= self.0 >> 7;
-        self.0 ^= self.0 << 17;
-        let below = (self.0 >> 32) % u64::from(limit.max(1));
-        u32::try_from(below).unwrap_or(0)
+        self.0.random_range(0..limit.max(1))
     }
 }

@@ -3,6 +3,7 @@
 
 pub mod acknowledgements;
 pub mod bench;
+mod command;
 pub mod ledger;
 mod load;
 pub mod local_cluster;
@@ -21,6 +22,7 @@ use environment::Environment;
 use crate::cli::connection::explain;
 use crate::cli::output;
 use crate::commands::apps::change_progress::{OutputMode, Watch};
+pub use command::{Arguments, Scene};
 use local_cluster::LocalCluster;
 
 pub use versions::{OPENING_BALANCE, Plan, report, run, tally};

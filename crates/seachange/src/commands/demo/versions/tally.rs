@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use crate::demo::ledger::{self, Account, Transferred};
-pub use crate::demo::load::End;
+use crate::commands::demo::ledger::{self, Account, Transferred};
+pub use crate::commands::demo::load::End;
 
 /// A transfer that a client sent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -112,7 +112,7 @@ fn wrong_balances(expected: &BTreeMap<String, i64>, accounts: &BTreeMap<String, 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::demo::ledger::{FEES, account_id, transfer_id};
+    use crate::commands::demo::ledger::{FEES, account_id, transfer_id};
 
     const SWITCH: u64 = 10;
 

@@ -14,8 +14,8 @@ pub const FEES: &str = "fees";
 /// The embedded package is invalid.
 pub fn ledger_1() -> anyhow::Result<Package> {
     Package::embedded(
-        include_str!("../../../../apps/ledger-1/manifest.toml"),
-        include_bytes!("../../../../apps/ledger-1/ledger.wasm"),
+        include_str!("../../../../../apps/ledger-1/manifest.toml"),
+        include_bytes!("../../../../../apps/ledger-1/ledger.wasm"),
     )
 }
 
@@ -25,8 +25,8 @@ pub fn ledger_1() -> anyhow::Result<Package> {
 /// The embedded package is invalid.
 pub fn ledger_2() -> anyhow::Result<Package> {
     Package::embedded(
-        include_str!("../../../../apps/ledger-2/manifest.toml"),
-        include_bytes!("../../../../apps/ledger-2/ledger.wasm"),
+        include_str!("../../../../../apps/ledger-2/manifest.toml"),
+        include_bytes!("../../../../../apps/ledger-2/ledger.wasm"),
     )
 }
 
@@ -36,8 +36,8 @@ pub fn ledger_2() -> anyhow::Result<Package> {
 /// The embedded package is invalid.
 pub fn ledger_3() -> anyhow::Result<Package> {
     Package::embedded(
-        include_str!("../../../../apps/ledger-3/manifest.toml"),
-        include_bytes!("../../../../apps/ledger-3/ledger.wasm"),
+        include_str!("../../../../../apps/ledger-3/manifest.toml"),
+        include_bytes!("../../../../../apps/ledger-3/ledger.wasm"),
     )
 }
 

@@ -3,6 +3,12 @@
 use crate::log::codec::Codec;
 use crate::{Shape, Version, limits, record};
 
+/// The event version of a stream that declares none.
+pub const EVENT_VERSION_FIRST: u16 = 1;
+
+/// The name of the built-in application that stores collections.
+pub const DOCUMENTS: &str = "documents";
+
 /// A command that a version accepts.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CommandSpec {

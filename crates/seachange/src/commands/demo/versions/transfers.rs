@@ -1,8 +1,8 @@
 //! The load script that sends transfers between accounts.
 
 use super::tally::Transfer;
-use crate::demo::ledger::{TransferCommand, account_id, transfer_id};
-use crate::demo::load::{End, NextCommand, Random, Script};
+use crate::commands::demo::ledger::{TransferCommand, account_id, transfer_id};
+use crate::commands::demo::load::{End, NextCommand, Random, Script};
 
 /// Maximum amount of one transfer, in cents.
 const AMOUNT_MAX: u32 = 100;

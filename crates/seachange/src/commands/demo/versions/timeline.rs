@@ -7,8 +7,8 @@ use super::report::{
     gap_ms, per_second,
 };
 use super::tally::Transfer;
-use crate::demo::acknowledgements::Window;
-use crate::demo::load::{Counts, End, Sent};
+use crate::commands::demo::acknowledgements::Window;
+use crate::commands::demo::load::{Counts, End, Sent};
 
 /// A point in time, with the clients' cumulative counts.
 #[derive(Debug, Clone, Copy)]

@@ -12,10 +12,11 @@ use futures::stream::FuturesUnordered;
 
 use super::{Histogram, Plan};
 use crate::cli::connection::client_at;
-use crate::demo::acknowledgements::Acknowledgements;
+use crate::commands::demo::acknowledgements::Acknowledgements;
+use crate::commands::demo::load::Random;
 
 /// The number of keys over which the writes are spread.
-const KEYS: u64 = 1_000_000;
+const KEYS: u32 = 1_000_000;
 /// The maximum number of commands in flight per session. A higher concurrency uses more connections.
 const IN_FLIGHT_MAX: u32 = client::limits::IN_FLIGHT_MAX as u32;
 
@@ -67,7 +68,7 @@ impl Load {
                 environment: environment.clone(),
                 batch: plan.batch.min(in_flight),
                 bytes: plan.bytes as usize,
-                random: 0x9e37_79b9_7f4a_7c15 ^ (u64::from(number) + 1),
+                random: Random::of(number as usize),
             };
             environment.spawn("bench", async move {
                 let _ = done.send(sender.run(in_flight).await);
@@ -110,7 +111,7 @@ struct Sender {
     environment: Environment,
     batch: u32,
     bytes: usize,
-    random: u64,
+    random: Random,
 }
 
 impl Sender {
@@ -154,11 +155,8 @@ impl Sender {
 
     /// Returns a payload that consists of a random key and padding.
     fn payload(&mut self) -> Bytes {
-        self.random ^= self.random << 13;
-        self.random ^= self.random >> 7;
-        self.random ^= self.random << 17;
         let mut payload = BytesMut::with_capacity(self.bytes);
-        payload.put_slice(format!("{:016x}", (self.random >> 16) % KEYS).as_bytes());
+        payload.put_slice(format!("{:016x}", self.random.below(KEYS)).as_bytes());
         payload.resize(self.bytes, b'.');
         payload.freeze()
     }

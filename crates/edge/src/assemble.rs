@@ -3,11 +3,9 @@
 use std::sync::Arc;
 
 use environment::{Environment, Listener};
-use machine::{Catalog, Cluster, Contract, MeterNumber, Topics, TransformError, Version};
+use machine::{Cluster, MeterNumber, Topics, Version};
 
-use super::connection::ConnectionContext;
-use super::listener::{self, EdgeHandle, Server};
-use super::workers::Workers;
+use crate::apps::checks::{ModuleCheck, ProgramCheck};
 use crate::documents::collections;
 use crate::frames::Frames;
 use crate::http::{self, Api};
@@ -15,17 +13,10 @@ use crate::kafka::Broker;
 use crate::limits::Limits;
 use crate::routing::router::Router;
 use crate::security::authenticator::{AuthOptions, Authenticator};
+use crate::server::connection::ConnectionContext;
+use crate::server::listener::{self, EdgeHandle, Server};
+use crate::server::workers::Workers;
 use crate::telemetry::{ObserveOptions, Observer};
-
-/// Validates a module's bytes before they are written to the log. An error contains a stable code and a human-readable
-/// message.
-pub type ModuleCheck = Arc<dyn Fn(&[u8]) -> Result<(), (String, String)> + Send + Sync>;
-
-/// A human-readable description of each program in a manifest, with the result of compiling it.
-pub type CompiledPrograms = Vec<(String, Result<(), TransformError>)>;
-
-/// Compiles a manifest's programs in the same way that every node does before the switch.
-pub type ProgramCheck = Arc<dyn Fn(&Catalog, &Contract) -> CompiledPrograms + Send + Sync>;
 
 /// The configuration of a node's client-facing servers.
 #[derive(Clone)]

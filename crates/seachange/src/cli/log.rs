@@ -158,7 +158,7 @@ impl Log {
     fn line_of(&self, level: &str, text: &str) -> Vec<u8> {
         let now = UNIX_EPOCH + Duration::from_millis(self.0.clock.wall_ms());
         let now = humantime::format_rfc3339_micros(now);
-        let target = module_path!();
+        let target = "seachange::server::log";
         let line = if self.0.json {
             json!({
                 "timestamp": now.to_string(), "level": level, "fields": {"message": text}, "target": target,

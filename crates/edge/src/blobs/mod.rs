@@ -1,6 +1,8 @@
 //! `POST /v1/apps/{app}/blobs` and `GET …/tables/{table}/rows/{key}/blobs/{field}`: large binary values, which are sent
 //! to the application and read back in chunks.
 
+pub(crate) mod upload;
+
 use std::sync::Arc;
 
 use axum::Json;
@@ -15,15 +17,14 @@ use environment::timeout;
 use machine::{Index, Read, ReadValue, SubmitError};
 use serde::Deserialize;
 
-use super::service;
-use super::upload::Upload;
+use self::upload::Upload;
 use crate::codes::{self, ApiError};
 use crate::http::body::BodyOptions;
 use crate::http::extract::{UrlPath, UrlQuery, path_bytes};
 use crate::http::openapi::problems::{CALL, READ, WRITE, problems};
 use crate::http::{Api, consistency};
-use crate::security::route_permission::RequestTarget;
 use crate::service::{RequestContext, idempotency_key};
+use crate::tables::service;
 
 /// The application table that stores the chunks.
 pub(crate) const CHUNKS_TABLE: &str = "pieces";
@@ -55,7 +56,7 @@ pub(crate) async fn store(
         request.headers_mut().remove(name);
     }
     let _permit = admit(&api, request.headers()).await?;
-    let upload = receive(&api, &application, request).await?;
+    let upload = receive(&api, &application, None, request).await?;
     upload.store(&api, &context, &application).await?;
     Ok(Json(upload.blob))
 }
@@ -139,13 +140,18 @@ pub(crate) async fn admit<'a>(api: &'a Api, headers: &HeaderMap) -> Result<impl 
 }
 
 /// Reads the request body as an upload. It stores nothing.
-pub(crate) async fn receive(api: &Api, application: &str, request: Request) -> Result<Upload, ApiError> {
+pub(crate) async fn receive(
+    api: &Api,
+    application: &str,
+    collection: Option<&str>,
+    request: Request,
+) -> Result<Upload, ApiError> {
     let expected = BodyOptions {
         bytes_max: BLOB_BYTES_MAX,
         what: "a blob",
         as_is: true,
     };
-    let (route, key) = (RequestTarget::of(&request), idempotency_key(request.headers()));
+    let key = idempotency_key(request.headers());
     let media = request
         .headers()
         .get(header::CONTENT_TYPE)
@@ -154,7 +160,7 @@ pub(crate) async fn receive(api: &Api, application: &str, request: Request) -> R
     let media = media.filter(|media| *media != "application/x-www-form-urlencoded");
     let media = media.unwrap_or("application/octet-stream").to_owned();
     let request = api.buffer_request_with(request, expected).await?;
-    Upload::new(api, application, route.collection(), media, key?, request).await
+    Upload::new(api, application, collection, media, key?, request).await
 }
 
 /// Builds a response that streams a blob. Its headers make a browser download the content instead of executing it.

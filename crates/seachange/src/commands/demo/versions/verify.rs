@@ -9,9 +9,9 @@ use client::wire::Row;
 use environment::Environment;
 
 use crate::cli::connection::{admin_at, explain};
-use crate::demo::each_row;
-use crate::demo::ledger::{Account, Transferred};
-use crate::demo::local_cluster::LocalCluster;
+use crate::commands::demo::each_row;
+use crate::commands::demo::ledger::{Account, Transferred};
+use crate::commands::demo::local_cluster::LocalCluster;
 
 /// The cluster's final state.
 pub struct FinalState {

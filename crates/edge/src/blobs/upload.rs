@@ -8,7 +8,6 @@ use machine::{Digest, FailureCode, IdempotencyKey, Outcome, Reply, Sequence, upl
 
 use crate::apps::service::{Command, submit};
 use crate::codes::{self, ApiError};
-use crate::documents::service::error_from_refusal;
 use crate::http::Api;
 use crate::limits::CHUNK_BYTES;
 use crate::routing::forward::Forward;
@@ -65,7 +64,7 @@ impl Upload {
             let reply = async { submit(api, context.call(command)?).await?.into_result().await };
             let reply = reply.await.map_err(add_blob_support_hint)?;
             if reply.outcome == CommandOutcome::Refused {
-                return Err(error_from_refusal(&reply.reply));
+                return Err(codes::from_documents_refusal(&reply.reply));
             }
         }
         Ok(())

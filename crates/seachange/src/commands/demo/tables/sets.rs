@@ -1,8 +1,8 @@
 //! The load script that sets properties of resources.
 
 use super::tally::{Set, property_of};
-use crate::demo::load::{End, NextCommand, Random, Script};
-use crate::demo::resources::{SetProperty, resource_id};
+use crate::commands::demo::load::{End, NextCommand, Random, Script};
+use crate::commands::demo::resources::{SetProperty, resource_id};
 
 /// The script of one client. Each command sets the client's own property of a random resource to the command's number.
 pub struct Sets {

@@ -8,8 +8,8 @@ use crate::cli::exit::CliError;
 use crate::cli::interrupt::{interrupted, unless_interrupted};
 use crate::cli::output;
 use crate::cli::quantity::seconds_within;
-use crate::demo::local_cluster::LocalCluster;
-use crate::demo::{self, side_by_side, tables};
+use crate::commands::demo::local_cluster::LocalCluster;
+use crate::commands::demo::{self, side_by_side, tables};
 
 /// The scenarios of the demo.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]

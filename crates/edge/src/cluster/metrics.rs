@@ -1,0 +1,42 @@
+//! `GET /metrics` and `GET /v1/traces`
+
+use std::sync::Arc;
+
+use axum::Json;
+use axum::extract::State;
+use axum::http::header;
+use axum::response::{IntoResponse, Response};
+use client::wire::TraceList;
+
+use super::status;
+use crate::http::Api;
+use crate::http::openapi::problems::{ANY, problems};
+use crate::telemetry::routes::PAGE_TYPE;
+
+problems!(NoProblems: ANY);
+
+/// Get this node's metrics
+///
+/// Returns the metrics in the Prometheus text format. docs/reference/metrics.md describes each metric.
+#[utoipa::path(
+    get, path = "/metrics", tag = "cluster", operation_id = "metrics",
+    responses((status = 200, description = "The metrics.", body = String, content_type = "text/plain"), NoProblems),
+)]
+pub(crate) async fn metrics(State(api): State<Arc<Api>>) -> Response {
+    let confirmed = status::confirmed(&api).await;
+    let is_leader_confirmed = confirmed.is_ok();
+    let ready = status::not_ready(&api, confirmed).await.is_none();
+    let page = api.router.observer.page(is_leader_confirmed, ready);
+    ([(header::CONTENT_TYPE, PAGE_TYPE)], page).into_response()
+}
+
+/// List traces of recent commands
+///
+/// Returns the most recent and the slowest traces, each with its stage timings.
+#[utoipa::path(
+    get, path = "/v1/traces", tag = "cluster", operation_id = "list_traces",
+    responses((status = 200, description = "The traces.", body = TraceList), NoProblems),
+)]
+pub(crate) async fn traces(State(api): State<Arc<Api>>) -> Json<TraceList> {
+    Json(api.router.observer.traces())
+}
