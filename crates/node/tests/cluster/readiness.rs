@@ -108,7 +108,7 @@ async fn rebuilt_voter_does_not_count_until_it_votes() {
     lifecycle
         .update_metadata(|metadata| metadata.votes_from = Some(Index(1_000_000)))
         .unwrap();
-    await_readiness(&world, &c, Err("cannot vote until")).await;
+    await_readiness(&world, &c, Err("does not vote until")).await;
     assert!(!drain(&world, &[&a, &b, &c], &b).await);
     lifecycle
         .update_metadata(|metadata| metadata.votes_from = Some(Index(1)))
