@@ -12,7 +12,8 @@ use crate::{NativeApplication, Registry};
 /// dropped by [`end_entry`](Applications::end_entry), and a single instance is dropped when it traps.
 pub struct Host {
     registry: Registry,
-    /// The loaded code, by application name. In the entry at which a version switches, one application has two items.
+    /// The loaded code, by application name. An application has two items during the entry that activates its new
+    /// version.
     live: BTreeMap<String, Vec<Live>>,
     fuel_spent: u64,
     total_fuel_spent: u64,
@@ -30,8 +31,8 @@ enum Runtime {
     Wasm(Box<Instances>),
 }
 
-/// The instances of one module. Queries and conversions use separate instances, because not every node runs the same
-/// ones, so their effects on guest memory must not be visible to commands.
+/// The instances of one module. Queries and conversions use separate instances, because nodes do not all run the same
+/// queries and conversions, so their effects on guest memory must not be visible to commands.
 struct Instances {
     module: Arc<Module>,
     // Boxed, because each call moves its instance out and back in.

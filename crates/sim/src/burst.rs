@@ -1,4 +1,5 @@
-//! Short-lived clients that each stay with one node, so that a node that is cut off keeps receiving requests.
+//! Short-lived clients that each send all their requests to one node, so that a partitioned node keeps receiving
+//! requests.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -11,7 +12,7 @@ use environment::Environment;
 use crate::clients::{Shared, read_index};
 use crate::world::{Nanos, Rng};
 
-/// Short, so that a client does not spend the whole burst waiting for one response.
+/// The deadline of one request. It is short, so that a client does not spend the whole burst waiting for one response.
 const DEADLINE: Duration = Duration::from_millis(400);
 /// Longest pause between two requests.
 const PAUSE_MICROSECONDS_MAX: u64 = 200_000;

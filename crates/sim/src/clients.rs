@@ -34,7 +34,8 @@ pub struct Shared {
     pub stop: AtomicBool,
     /// Addresses of the nodes.
     pub addresses: Vec<String>,
-    /// The number of registers. It grows with the clients, because checking is exponential in the operations that overlap.
+    /// The number of registers. It grows with the number of clients, because the cost of the linearizability check is
+    /// exponential in the number of overlapping operations.
     pub registers: u64,
 }
 

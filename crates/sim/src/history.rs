@@ -37,7 +37,7 @@ pub struct History {
     pub acknowledged: u64,
     /// The highest log index of an acknowledged command.
     pub written: u64,
-    /// A read that missed an acknowledged command, until the run reports it.
+    /// A description of a read that missed an acknowledged command. It is stored until the run reports it.
     pub stale_read: Option<String>,
     /// The number of failed requests, by error code.
     pub errors: BTreeMap<String, u64>,

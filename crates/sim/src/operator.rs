@@ -21,7 +21,8 @@ const APPLICATIONS: [&str; 2] = ["ledger", "bench"];
 /// The deadline for one operator request.
 const REQUEST_DEADLINE: Duration = Duration::from_secs(60);
 
-/// When the operator polls all nodes: the deadline for each node, and the pause between rounds.
+/// The interval at which the operator polls all nodes. It is both the deadline for each node's response and the pause
+/// between rounds.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 const POISON: &str = "application = \"poison\"\nversion = 1\n\n[[commands]]\nname = \"drink\"\n";
@@ -38,7 +39,7 @@ pub struct Operator {
 /// An operator's decision about a change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Step {
-    /// Allow the change to switch regardless of its rehearsal's findings.
+    /// Allow the change to take effect regardless of its rehearsal's findings.
     Approve,
     /// Revert the change.
     Revert,
@@ -46,7 +47,7 @@ pub enum Step {
     Finalize,
     /// Confirm the change, so that it is not reverted at its deadline.
     Confirm,
-    /// Abort the change before its switch.
+    /// Abort the change before it takes effect.
     Abort,
 }
 
@@ -64,8 +65,7 @@ pub fn package(application: &str, version: u32) -> anyhow::Result<Package> {
 ///
 /// All nodes in a process share a compiled module while one of them holds it. Otherwise every seed would compile it again.
 ///
-/// # Errors
-/// The module does not compile.
+/// # Errors Fails if the module does not compile.
 pub fn keep_compiled(package: &Package) -> anyhow::Result<()> {
     static REGISTRY: LazyLock<Registry> = LazyLock::new(|| Registry::new(Vec::new()));
     if let PackagedCode::Module(bytes) = &package.code {
@@ -123,7 +123,7 @@ fn ledger_4() -> anyhow::Result<Package> {
     Ok(package)
 }
 
-/// Returns version 5 of the ledger, which is version 2 with a move of all account fields to a new table of the same
+/// Returns version 5 of the ledger, which is like version 2 but moves all account fields to a new table of the same
 /// name.
 fn ledger_5() -> anyhow::Result<Package> {
     let mut package = ledger_2()?;

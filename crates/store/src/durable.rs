@@ -1,7 +1,8 @@
 //! Makes existing files and directories durable.
 //!
 //! A name is durable only after its directory was synced, and that also applies to the name of a directory. A process
-//! cannot tell which syncs its predecessor completed, so these functions do not depend on who created a file.
+//! cannot tell which syncs the previous process completed, so these functions sync regardless of which process created
+//! a file.
 
 use std::io::{self, ErrorKind};
 use std::ops::Range;
@@ -75,8 +76,7 @@ pub fn sync_tree(disk: &dyn Disk, directory: &Path) -> io::Result<()> {
 /// another fsync succeeds without writing them. Only a new write makes them dirty again. The caller must validate the
 /// contents afterwards, because a page that was already evicted is rewritten with its old contents.
 ///
-/// # Errors
-/// The disk failed.
+/// # Errors Returns any I/O error.
 pub fn rewrite(file: &dyn File, range: Range<u64>) -> io::Result<()> {
     let mut at = range.start;
     while at < range.end {

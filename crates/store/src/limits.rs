@@ -10,7 +10,8 @@ pub const LOG_SEGMENT_BYTES_MIN: u32 = 4 << 10;
 pub const LOG_SEGMENT_BYTES_MAX: u32 = 1 << 30;
 /// The default size of the log's in-memory cache of recent records.
 pub const LOG_CACHE_BYTES: usize = 64 << 20;
-/// The size at which the log writer stops adding appends to the current round.
+/// The size at which the log writer stops adding appends to the current round (a batch that is written with one write
+/// and one sync).
 pub const LOG_ROUND_BYTES: usize = 16 << 20;
 /// The maximum size of a record's payload.
 pub const LOG_RECORD_BYTES_MAX: usize = 256 << 20;
@@ -28,7 +29,7 @@ pub const SLOW_WARNING_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The default size of the state's row cache, excluding rows that have not yet been written.
 pub const STATE_CACHE_BYTES: usize = 256 << 20;
-/// The checkpoint size above which its memory is freed instead of being reused for a later checkpoint.
+/// The size above which a checkpoint's memory is freed instead of being reused for a later checkpoint.
 pub const STATE_SPARE_BYTES_MAX: usize = 64 << 20;
 /// The minimum length of a run of deleted rows that is cached as a gap, which later scans seek past. A seek costs about
 /// as much as stepping over this many rows.
@@ -37,7 +38,7 @@ pub const STATE_GAP_ROWS_MIN: u64 = 16;
 pub const STATE_GAPS_MAX: usize = 1024;
 /// The number of rows after which a scan stops recording gaps. A long scan is slow in any case.
 pub const STATE_SCAN_RECORDED_ROWS: usize = 64;
-/// The duration of one fjall iterator step that indicates that it has passed many deleted rows.
+/// The minimum duration of one fjall iterator step from which the step is assumed to have skipped many deleted rows.
 pub const FJALL_STEP_SLOW: Duration = Duration::from_micros(30);
 /// The number of steps at the start of a scan that are timed.
 pub const FJALL_STEPS_WATCHED: usize = 32;

@@ -102,7 +102,7 @@ struct Differences<'a, 'j> {
     /// The error of the first condition that could not be evaluated.
     condition_error: Option<String>,
     reported: Vec<String>,
-    /// The number of leading reported items that are failures of only the new version.
+    /// The number of items at the start of the report that describe failures of only the new version.
     failures: usize,
     more: usize,
     as_expected: usize,
@@ -302,8 +302,8 @@ impl Differences<'_, '_> {
         }
     }
 
-    /// Records a failure of only the new version. Such a failure can never be expected, because it would immediately
-    /// revert the version.
+    /// Records a failure of only the new version. Such a failure can never be expected, because it would cause the
+    /// version to be reverted immediately.
     fn fail(&mut self, failure: &Failure, instead: &str) {
         if self.failures == REPORTED_MAX {
             self.more += 1;

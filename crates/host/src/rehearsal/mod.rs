@@ -108,8 +108,8 @@ impl Rehearser for RehearsalHost {
         self.open.get(&change).is_some_and(|open| {
             open.window == window
                 && !open.has_gap
-                // The choice depends only on the count and the position, so that all nodes of the window rehearse the
-                // same commands.
+                // The choice depends only on the count and the position, so that all nodes that take part in the window
+                // rehearse the same commands.
                 && open.findings.commands < limits::REHEARSED_IN_WINDOW_MAX
                 && is_sampled(index, position, open.plan.one_in)
         })
@@ -183,7 +183,8 @@ impl Judge {
         }
     }
 
-    /// Returns whether a rehearsal would count the trial as equal, or as a difference that the new version declares.
+    /// Returns whether a rehearsal would accept the trial: its two results are equal, or differ only in ways that the
+    /// new version declares.
     ///
     /// # Errors
     /// Fails if a local problem on this node prevents the evaluation of a condition.

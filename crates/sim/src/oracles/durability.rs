@@ -1,4 +1,5 @@
-//! Checks each durability guarantee against the disks at the moment when it is given, without waiting for a crash.
+//! Checks each durability guarantee against the contents of the disks at the moment when a node gives it, without
+//! waiting for a crash.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,7 +18,8 @@ pub type Voters = Vec<BTreeSet<NodeId>>;
 pub struct Commit {
     /// Its index and term.
     pub entry: (Index, Term),
-    /// The configurations that can have committed it: the one at the entry, and those appended after it.
+    /// The Raft configurations under which the entry may have been committed: the one that was active at the entry, and
+    /// those appended after it.
     pub configurations: Vec<Voters>,
 }
 
@@ -27,7 +29,8 @@ pub struct Durability {
     logs: BTreeMap<Number, DurableLog>,
     /// The newest commit of each cluster, by founder.
     commits: BTreeMap<Number, Commit>,
-    /// Members, with their cluster's founder, whose log the script has damaged. They count as holding every entry.
+    /// The members whose log the script has damaged, each with its cluster's founder. The checks assume that they hold
+    /// every entry.
     damaged: BTreeSet<(Number, NodeId)>,
     /// Machines whose log cannot be read to its end because the script has flipped a bit in it.
     corrupted: BTreeSet<Number>,
@@ -36,7 +39,7 @@ pub struct Durability {
 }
 
 impl Durability {
-    /// Returns what a machine would find after a power loss now.
+    /// Returns the log and the vote that would remain on a machine's disk if it lost power now.
     pub fn log(&mut self, machine: &Machine) -> &DurableLog {
         let log = self.logs.entry(machine.number).or_default();
         log.refresh(&machine.disk);
@@ -63,8 +66,7 @@ impl Durability {
 
     /// Checks that a successful append or a granted vote is on the sender's disk.
     ///
-    /// # Errors
-    /// The promise would not survive a power loss.
+    /// # Errors Fails if the acknowledged entry or the vote would not survive a power loss.
     pub fn check_message(&mut self, sender: &Machine, message: Message) -> Result<(), Finding> {
         let number = sender.number;
         if self.corrupted.contains(&number) {
@@ -117,8 +119,7 @@ impl Durability {
 
     /// Checks that a newly committed entry is on the disks of a quorum.
     ///
-    /// # Errors
-    /// The entry would not survive a power loss.
+    /// # Errors Fails if the entry would not survive a power loss.
     pub fn check_commit(&mut self, fleet: &Fleet, founder: Number, commit: Commit) -> Result<(), Finding> {
         let damaged = self.damaged.iter().filter(|(cluster, _)| *cluster == founder);
         let mut holders: BTreeSet<NodeId> = damaged.map(|(_, node)| *node).collect();
@@ -144,7 +145,8 @@ impl Durability {
         Ok(())
     }
 
-    /// Checks the newest commit of each cluster again. Its holders also hold every earlier entry.
+    /// Checks the newest commit of each cluster again. This is sufficient, because a node that holds that entry also
+    /// holds every earlier entry.
     ///
     /// # Errors
     /// See [`Durability::check_commit`].

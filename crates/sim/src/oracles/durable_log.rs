@@ -23,7 +23,7 @@ const TAG_PURGE: u8 = 3;
 pub struct DurableLog {
     /// The disk's epoch, directory version and sync count at the last refresh.
     seen: Option<(u64, u64, u64)>,
-    /// Inode numbers by sequence number.
+    /// The inode number of each segment, by the segment's sequence number.
     segments: BTreeMap<u64, u64>,
     vote_file: Option<u64>,
     /// The position after the last frame that was read.
@@ -36,7 +36,7 @@ pub struct DurableLog {
     pub node: Option<NodeId>,
     /// The term and the candidate of the vote.
     pub vote: (Term, NodeId),
-    /// The vote before that one, which remains in the other slot of the vote file.
+    /// The previous vote, which remains in the other slot of the vote file.
     pub previous_vote: Option<(Term, NodeId)>,
 }
 

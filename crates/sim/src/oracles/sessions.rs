@@ -1,4 +1,4 @@
-//! No session id is issued twice in a run, even if a recovery loses the entry that first issued it.
+//! Checks that no session id is issued twice in a run, even if a recovery loses the entry that first issued it.
 
 use std::collections::BTreeMap;
 
@@ -24,8 +24,7 @@ impl IssuedSessions {
 
     /// Checks the ids recorded so far.
     ///
-    /// # Errors
-    /// The first id that was issued twice.
+    /// # Errors Reports the first id that was issued twice.
     pub fn check(&self) -> Result<(), Finding> {
         match &self.violation {
             Some(what) => Err(("unique session ids", what.clone())),

@@ -1,5 +1,5 @@
-//! Invariants against acting on stale state: a leader that is replaying proposes no background work, and a takeover that has
-//! completed never fences a cluster again.
+//! Checks that nodes do not act on stale state: a leader that is replaying its log proposes no background work, and a
+//! takeover that has completed never fences a cluster again.
 
 use std::collections::BTreeMap;
 
@@ -18,19 +18,18 @@ const READ_BYTES: usize = 1 << 20;
 pub struct Staleness {
     /// The highest applied index that was checked, by cluster.
     applied: BTreeMap<ClusterId, Index>,
-    /// The last change under which the first cluster handed over to the second.
+    /// For each pair of clusters, the id of the last change in which the first cluster handed over to the second.
     handed_over: BTreeMap<(ClusterId, ClusterId), ChangeId>,
     /// The term and last index at which each node's log was checked.
     checked: BTreeMap<Number, (Term, Index)>,
-    /// A recovery loses entries, after which change ids may repeat.
+    /// Whether a cluster has been recovered. A recovery can lose entries, after which change ids may repeat.
     recovered: bool,
 }
 
 impl Staleness {
     /// Checks a node after one of its steps.
     ///
-    /// # Errors
-    /// An invariant is violated.
+    /// # Errors Reports a violated invariant.
     pub fn check(&mut self, machine: &Machine) -> Result<(), Finding> {
         let shown = machine.observed.lock();
         let (Some(cluster), Some(log)) = (&shown.cluster, &shown.log) else {
@@ -94,7 +93,7 @@ impl Staleness {
     }
 }
 
-/// Returns whether only a background task of the leader proposes this entry in a simulation.
+/// Returns whether this is a kind of entry that, in a simulation, only the leader's background tasks propose.
 fn is_background_work(body: &Body) -> bool {
     matches!(
         body,

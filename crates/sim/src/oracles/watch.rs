@@ -108,8 +108,8 @@ impl Watch {
         })
     }
 
-    /// Returns the last committed entry, with the configurations that can have committed it. A leader uses a
-    /// configuration as soon as it appends it, so these include the ones appended after the entry.
+    /// Returns the last committed entry, with the configurations under which it may have been committed. A leader uses
+    /// a configuration as soon as it appends it, so these include the ones appended after the entry.
     fn last_commit(&self, log: &Log) -> Commit {
         let entry = self.log.last_key_value().map(|(index, (term, ..))| (*index, *term));
         let entry = entry.unwrap_or_default();

@@ -1,7 +1,7 @@
-//! Short plans that aim faults at the moments when a consensus protocol is most fragile.
+//! Short plans that inject faults at the moments when a consensus protocol is most likely to fail.
 //!
-//! Independent random faults rarely coincide within one election timeout. An episode is a sequence of faults in which each
-//! waits for the event that the previous one provokes. Nodes, durations and variants are still random.
+//! Independent random faults rarely coincide within one election timeout. An episode is a sequence of faults in which
+//! each fault is triggered by an event that the previous fault causes. Nodes, durations and variants are still random.
 
 use machine::LEVEL_MAX;
 
@@ -26,7 +26,7 @@ const BACKGROUND: [Fault; 9] = [
     Fault::Trim,
 ];
 
-/// Returns the script of a seed that consists of episodes, and `None` for all other seeds.
+/// Returns the script for `seed` if that seed selects a plan of episodes, and `None` otherwise.
 pub fn plan(seed: u64) -> Option<Script> {
     let mut rng = Rng::new(seed, "episodes");
     if !rng.per_mille(500) {
@@ -44,7 +44,8 @@ pub fn plan(seed: u64) -> Option<Script> {
         statements: Vec::new(),
     };
     if has_older_copy {
-        // First, and without other faults: only a running leader can detect the copy.
+        // The episode that restores an older copy of a data directory runs first and without other faults, because only
+        // a running leader can detect the copy.
         if rng.per_mille(800) {
             episodes.replace_founder_as_leader();
         }
@@ -60,10 +61,10 @@ pub fn plan(seed: u64) -> Option<Script> {
             Episodes::late_responses,
             Episodes::late_responses,
         ];
-        // The others need followers that can elect a leader.
+        // All episodes but the first two need enough followers to elect a new leader, and thus at least three nodes.
         episodes.run(all[rng.index(if nodes < 3 { 2 } else { all.len() })]);
     }
-    // Level 1 does not detect older copies.
+    // A cluster at level 1 does not detect a node that restarts from an older copy of its data directory.
     let level = rng.between(1 + u64::from(has_older_copy), LEVEL_MAX.0.into());
     Some(Script {
         seed,
@@ -115,7 +116,8 @@ impl Episodes {
         self.add_action(Action::Heal);
     }
 
-    /// Followers elect a new leader while entries of the old one wait for their disks.
+    /// Makes the followers elect a new leader while the old leader's entries are still waiting to be synced to their
+    /// disks.
     fn stalled_election(&mut self) {
         for who in self.some_of(self.followers()) {
             let ms = self.rng.between(900, 2500);
@@ -141,7 +143,8 @@ impl Episodes {
         self.wait(0, 300);
     }
 
-    /// The followers' responses reach a leader only after it has been replaced, while clients keep reading from it.
+    /// Delays the followers' responses until the leader has been replaced, while clients keep reading from the old
+    /// leader.
     fn late_responses(&mut self) {
         let delay = self.rng.between(1000, 2200);
         self.burst(2 * u64::from(self.nodes), delay + 300, 20);
@@ -159,7 +162,7 @@ impl Episodes {
         self.wait(delay, delay + 200);
     }
 
-    /// A sync fails, the process restarts on the same page cache, and more entries are acknowledged.
+    /// Makes a sync fail and restarts the process without clearing the page cache. More entries are then acknowledged.
     fn failed_sync(&mut self) {
         for _ in 0..self.rng.between(1, 3) {
             let failing = self.some_of(self.all());
@@ -180,7 +183,7 @@ impl Episodes {
         }
     }
 
-    /// Nodes crash just after an event such as an acknowledgement or a vote.
+    /// Crashes nodes just after an event such as an acknowledgement or a vote.
     fn crash_after_event(&mut self) {
         let event = [
             Event::Ack,
@@ -213,7 +216,7 @@ impl Episodes {
         self.wait(100, 200);
         self.add_actions([Action::Kill(copy), Action::Copy(copy), Action::Start(copy)]);
         self.statements.push(Statement::Until(Condition::Applying(copy)));
-        // With the shorter log, the node cannot win the election.
+        // Withhold entries from this node, so that its log is too short for it to win the election.
         self.add_action(Action::Withhold(LEADER, copy));
         self.burst(6, 1, 20);
         self.wait(20, 60);

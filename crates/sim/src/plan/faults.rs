@@ -1,4 +1,4 @@
-//! The kinds of fault. Each expands to one or more acts, usually including one that ends the fault.
+//! The kinds of fault. Each expands to one or more script actions, usually including one that ends the fault.
 
 use machine::LEVEL_MAX;
 
@@ -90,7 +90,7 @@ impl Fault {
         Fault::ALL.into_iter().filter(|kind| !is_spared(kind)).collect()
     }
 
-    /// The kinds that are drawn from a separate random stream.
+    /// The kinds of fault that are drawn from a separate random number generator.
     pub const CHANGES: [Fault; 4] = [Fault::Rehearse, Fault::Unconfirmed, Fault::Convert, Fault::Poison];
 }
 
@@ -158,7 +158,7 @@ impl Plan {
         }
     }
 
-    /// Schedules an act at `at`, and the act that ends it at `end`.
+    /// Schedules the action `begins` at time `at`, and the action `ends`, which undoes it, at time `end`.
     fn between(&mut self, at: Nanos, begins: Action, end: Nanos, ends: Action) {
         self.push(at, begins);
         self.push(end, ends);
@@ -183,7 +183,8 @@ impl Plan {
         self.between(at, action, end, Action::HealLink(from, to));
     }
 
-    /// Crashes the node of the next such event, at once or when its message has just arrived.
+    /// Crashes the node at which a randomly chosen kind of event next occurs, either immediately or just after the
+    /// node's message has arrived.
     fn crash_on_event(&mut self, at: Nanos, end: Nanos) {
         let event = Event::CONSENSUS[self.rng.index(Event::CONSENSUS.len())];
         let crash = [Action::PowerLoss, Action::Kill][self.rng.index(2)](NodeSelector::EventNode);
@@ -265,7 +266,7 @@ impl Plan {
         }
     }
 
-    /// Flips a bit on the disk of a victim.
+    /// Flips a bit on the disk of one of the nodes that are allowed to lose durable data.
     fn flip(&mut self, at: Nanos, end: Nanos) {
         let victim = self.rng.pick(&self.victims).copied();
         let Some((victim, area)) = victim.zip(self.rng.pick(&Area::ALL).copied()) else {

@@ -66,7 +66,7 @@ fn sizes(rng: &mut Rng) -> Sizes {
         snapshot_log_bytes: [4 << 10, 32 << 10, 256 << 10][rng.index(3)],
         log_keep_entries: [0, 20, 500][rng.index(3)],
         scan_seconds: [5, 20, 600][rng.index(3)],
-        // Usually zero, because retention would prevent almost all purging.
+        // The limit is often zero, because retaining the log for replay would prevent almost all purging.
         replay_keep_bytes: [0, 0, 512 << 10, 64 << 20][rng.index(4)],
     }
 }
@@ -136,8 +136,8 @@ impl Plan {
         }
     }
 
-    /// Draws changes with safeguards, and an entry that crashes every node. They use a separate random stream, so that
-    /// they do not affect the rest of a seed's plan.
+    /// Draws changes with safeguards, and an entry that crashes every node. They use a separate random number
+    /// generator, so that they do not affect the rest of a seed's plan.
     fn draw_changes(&mut self, seed: u64) {
         let rng = std::mem::replace(&mut self.rng, Rng::new(seed, "changes"));
         if self.rng.per_mille(400) {
@@ -242,8 +242,8 @@ impl Plan {
         self.rng = rng;
     }
 
-    /// Removes disk faults after the cluster has started to expect a voter that is not running, or has been recovered
-    /// without half of its nodes. Any further loss could destroy committed data.
+    /// Removes the disk faults that are scheduled after the cluster has planned to add a voter that is not running, or
+    /// has been recovered without half of its nodes. Any further loss could destroy committed data.
     fn spare_disks(&mut self) {
         let is_at_its_limit = |action: &Action| matches!(action, Action::Expect | Action::RecoverWithout(_));
         let from = self

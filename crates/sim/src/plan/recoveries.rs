@@ -7,7 +7,7 @@ use crate::world::{MILLISECOND, Rng};
 /// The survivor is always the founder, because the nodes that replace the lost ones join through it.
 const SURVIVOR: NodeSelector = NodeSelector::Node(FIRST);
 
-/// Returns the script of a seed that belongs to this family, and `None` for all other seeds.
+/// Returns the script for `seed` if that seed selects a recovery plan, and `None` otherwise.
 pub fn plan(seed: u64) -> Option<Script> {
     let mut rng = Rng::new(seed, "lossy recovery");
     if !rng.per_mille(60) {
@@ -43,7 +43,7 @@ pub fn plan(seed: u64) -> Option<Script> {
     })
 }
 
-/// Returns acts after which the survivor receives no more entries.
+/// Returns actions after which the survivor receives no more entries.
 fn lag(rng: &mut Rng, nodes: Number) -> Vec<Action> {
     let others = (FIRST + 1..=nodes).map(NodeSelector::Node);
     match rng.below(4) {

@@ -9,7 +9,7 @@ use crate::fleet::Number;
 use crate::script::{Action, Condition, Event, NodeSelector, Script, Statement};
 use crate::world::{MILLISECOND, Nanos, Rng, SECOND};
 
-/// Returns the script of a seed that has two clusters, and `None` for all other seeds.
+/// Returns the script for `seed` if that seed selects a plan with two clusters, and `None` otherwise.
 pub fn plan(seed: u64) -> Option<Script> {
     let mut rng = Rng::new(seed, "two clusters");
     if !rng.per_mille(150) {
@@ -101,7 +101,8 @@ impl Plan {
         }
     }
 
-    /// The slowest compilation outlasts an election, so a restarted node leads while it is parked.
+    /// Draws the time that nodes take to compile a module. The longest time exceeds the duration of an election, so a
+    /// restarted node can become leader while it is still parked.
     fn draw_compile_times(&mut self) {
         let ms = [0, 800, 1500, 2500][self.rng.index(4)];
         for number in 1..=self.nodes {
@@ -109,9 +110,10 @@ impl Plan {
         }
     }
 
-    /// Takes a checkpoint at a step of the next takeover. It is the old state from which a later restart replays.
+    /// Schedules a checkpoint at a step of the next takeover. A node that restarts later replays its log from that
+    /// checkpoint.
     fn draw_checkpoint(&mut self, at: Nanos, nodes: RangeInclusive<Number>) {
-        // A cluster spends most of its time after a takeover, not during one.
+        // Prefer the last step, because a cluster spends most of its time in the state that follows a takeover.
         let event = if self.rng.flip() {
             Event::Opened
         } else {

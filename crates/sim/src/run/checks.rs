@@ -1,4 +1,5 @@
-//! The checks that follow every step, and the failures that the script's own faults excuse.
+//! The checks that run after every step, and the tracking of failures that are expected because the script injected a
+//! fault.
 
 use std::collections::BTreeSet;
 

@@ -20,7 +20,7 @@ use crate::world::{Nanos, SECOND};
 
 /// The time that the cluster has after the faults to serve all clients again and converge.
 pub(super) const SETTLE_MAX: Nanos = 120 * SECOND;
-/// The time within which a change must take a step that is due.
+/// The time limit for a change to advance once its next step is due.
 const CHANGE_MAX: Nanos = 10 * SECOND;
 /// The maximum number of bytes read from a stream at once.
 const PAGE_BYTES: usize = 1 << 20;
@@ -270,8 +270,8 @@ impl Run {
     }
 }
 
-/// Returns whether the catalog's members match the Raft configuration. In etcd, two such records have diverged (etcd
-/// #13196, #19557 and #20793).
+/// Returns whether the catalog's members match the Raft configuration. In etcd, two such records of the membership have
+/// diverged (etcd #13196, #19557 and #20793).
 fn has_one_membership(machine: &Machine) -> bool {
     let Some(cluster) = machine.observed.lock().cluster.clone() else {
         return false;

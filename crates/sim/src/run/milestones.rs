@@ -1,4 +1,4 @@
-//! Detects the steps of takeovers and membership changes, for the acts that wait for them.
+//! Detects the steps of takeovers and membership changes, for the actions that wait for them.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +9,7 @@ use crate::fleet::Number;
 use crate::script::Event;
 
 impl Run {
-    /// Fires the steps that node `number` has reached in its last step, if it is a leader.
+    /// Fires the events for the takeover and membership steps that node `number` has just reached, if it is a leader.
     pub(super) fn fire_milestones(&mut self, number: Number) -> Option<()> {
         let steps = Event::TAKEOVER.into_iter().chain(Event::MEMBERS);
         let expected: Vec<Event> = steps.filter(|event| self.triggers.expects(*event)).collect();

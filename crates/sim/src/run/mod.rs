@@ -68,7 +68,7 @@ pub struct Report {
     pub steps: u64,
     /// The number of acknowledged commands.
     pub acknowledged: u64,
-    /// The verbs of the acts that had an effect.
+    /// The script keywords of the actions that had an effect, and of the events that triggered actions.
     pub acted: Vec<String>,
 }
 
@@ -101,7 +101,7 @@ struct Run {
     triggers: triggers::Triggers,
     /// The process of the burst clients, and their random number generator.
     bursts: (Incarnation, Rng),
-    /// The last index in each node's copy of its disk.
+    /// The last log index in the saved copy of each node's disk.
     copies: BTreeMap<Number, machine::Index>,
     /// Acknowledged commands as of the last check.
     acknowledged: u64,
@@ -393,7 +393,8 @@ impl Run {
 
     fn check_progress(&mut self) -> Result<(), Finding> {
         let (now, steps) = (self.world.now(), self.world.steps());
-        // The subtraction saturates, because a task that blocks without yielding is ahead of the clock during its step.
+        // The subtraction saturates, because the recorded time can be later than `now`: a task that blocks without
+        // yielding runs ahead of the world's clock during its step.
         if now.saturating_sub(self.second.0) >= SECOND {
             self.second = (now, steps);
         }

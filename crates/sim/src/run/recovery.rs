@@ -1,4 +1,4 @@
-//! Recoveries that lose acknowledged entries, and a client that opens sessions across them.
+//! Recoveries that lose acknowledged entries, and a client that opens sessions before and after such recoveries.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -43,7 +43,8 @@ impl Run {
 
     /// Stops every node, recovers from the founder alone, and replaces the other nodes with empty ones.
     ///
-    /// The oracles of transfers and registers allow no loss, so a script that uses this on a lagging founder has no ledger clients.
+    /// The oracles for transfers and registers do not tolerate lost commands, so a script that recovers from a lagging
+    /// founder must not have ledger clients.
     pub(super) fn recover_founder(&mut self) -> Option<()> {
         let all = self.numbers();
         all.iter().for_each(|number| self.fleet.kill(*number));
@@ -52,7 +53,7 @@ impl Run {
         tracing::info!("recovered from the founder: {done:?}");
         let is_recovered = matches!(done, Ok(Some(Ok(()))));
         if is_recovered {
-            // The indexes of the lost entries are used again.
+            // Discard the cluster's observations, because new entries will reuse the indexes of the lost ones.
             self.watches.remove(&FIRST);
             self.durability.forget_commit(FIRST);
             for number in all.iter().filter(|number| **number != FIRST) {

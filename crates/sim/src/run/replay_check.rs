@@ -1,4 +1,5 @@
-//! Checks that replay equals production: replaying a node's log from its files alone must reproduce the node's state.
+//! Checks that an offline replay of a node's log, using only the node's files, reproduces the state of the running
+//! node.
 
 use std::sync::Arc;
 

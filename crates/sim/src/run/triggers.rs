@@ -1,4 +1,4 @@
-//! Acts that wait for an event or for a time, while the script continues.
+//! Actions that wait for an event or for a time, while the script continues.
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use crate::oracles::watch::Finding;
 use crate::script::{Action, Event, NodeSelector};
 use crate::world::{MILLISECOND, Nanos};
 
-/// The pending acts, and the nodes that acts can refer to.
+/// The pending actions, and the nodes that actions can refer to.
 #[derive(Default)]
 pub(super) struct Triggers {
     armed: Vec<(Event, Action)>,
@@ -17,7 +17,8 @@ pub(super) struct Triggers {
     pub held: BTreeMap<(Event, Number), bool>,
     /// The event that the script is waiting for, or `None` once it has happened.
     awaited: Option<Event>,
-    /// The node of the event that the running act reacts to, or else of the last awaited event.
+    /// The node at which the event that triggered the running action occurred, or else the node of the last awaited
+    /// event.
     pub that: Option<Number>,
     /// The leader at the last `mark`, followed by the other nodes.
     pub marked: Vec<Number>,
@@ -25,31 +26,31 @@ pub(super) struct Triggers {
 
 struct Scheduled {
     at: Nanos,
-    /// The event that triggered the act.
+    /// The event that triggered the action.
     cause: Option<Event>,
-    /// The node to which `that` refers in the act.
+    /// The node to which the selector `that` refers in the action.
     that: Option<Number>,
     action: Action,
 }
 
 impl Triggers {
-    /// Returns the time of the next scheduled act.
+    /// Returns the time of the next scheduled action.
     pub fn due(&self) -> Nanos {
         self.scheduled.iter().map(|it| it.at).min().unwrap_or(Nanos::MAX)
     }
 
-    /// Returns whether an act or the script waits for the event.
+    /// Returns whether an action or the script waits for the event.
     pub fn expects(&self, event: Event) -> bool {
         self.awaited == Some(event) || self.armed.iter().any(|(armed, _)| *armed == event)
     }
 
-    /// Cancels all pending acts.
+    /// Cancels all pending actions.
     pub fn cancel(&mut self) {
         self.armed.clear();
         self.scheduled.clear();
     }
 
-    /// Schedules the acts that wait for this event. They run before the next step of any task.
+    /// Schedules the actions that wait for this event. They run before the next step of any task.
     pub fn fire(&mut self, event: Event, node: impl Fn() -> Option<Number>) {
         if self.awaited == Some(event) {
             (self.awaited, self.that) = (None, node());
@@ -89,7 +90,7 @@ impl Run {
         Some(())
     }
 
-    /// Runs until the step in which the event happens, or for `limit`.
+    /// Runs the simulation until the step in which the event happens, or until `limit` has elapsed.
     pub(super) fn await_event(&mut self, event: Event, limit: Nanos) -> Result<(), Finding> {
         let end = self.world.now() + limit;
         (self.triggers.awaited, self.triggers.that) = (Some(event), None);
@@ -98,7 +99,7 @@ impl Run {
         Ok(())
     }
 
-    /// Performs the scheduled acts whose time has come, in the order in which they were scheduled.
+    /// Performs the scheduled actions whose time has come, in the order in which they were scheduled.
     pub(super) fn run_due_actions(&mut self) {
         while let Some(at) = self.triggers.scheduled.iter().position(|it| it.at <= self.world.now()) {
             let Scheduled {

@@ -1,4 +1,4 @@
-//! Acts and checks for two clusters that take over from each other.
+//! Actions and checks for two clusters that take over from each other.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

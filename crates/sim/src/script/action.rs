@@ -16,7 +16,8 @@ pub enum NodeSelector {
     Follower,
     /// The current leader of the second cluster.
     SecondLeader,
-    /// The node of the event that an `on` reacts to, or that the last `await` ended with.
+    /// The node at which an event occurred: the event that triggered an `on` action, or the one that ended the last
+    /// `await`.
     EventNode,
     /// A node as of the last `mark`: 0 is the leader, and the other nodes follow in order.
     Marked(Number),
@@ -69,9 +70,9 @@ pub enum Action {
     Lossy(NodeSelector, NodeSelector, u64),
     /// Delays each packet from the first node to the second by a random time of up to this many milliseconds.
     Latency(NodeSelector, NodeSelector, u64),
-    /// Everything from one node to another arrives this many milliseconds late.
+    /// Delays all traffic from the first node to the second by this many milliseconds.
     Delay(NodeSelector, NodeSelector, u64),
-    /// Only the responses on append streams from one node to another arrive this many milliseconds late.
+    /// Delays only the responses on append streams from the first node to the second by this many milliseconds.
     DelayAcks(NodeSelector, NodeSelector, u64),
     /// Sets the round-trip time between all nodes to this many milliseconds, plus up to 20% jitter, and drops 1% of
     /// packets.
@@ -86,7 +87,7 @@ pub enum Action {
     DiskSlow(NodeSelector, u32),
     /// Limits the disk's free space to this many bytes.
     DiskFull(NodeSelector, u64),
-    /// No sync of one kind of file ends within this many milliseconds. The rest of the disk works.
+    /// Blocks all syncs of one kind of file for this many milliseconds. The rest of the disk is unaffected.
     Stall(NodeSelector, FileKind, u64),
     /// Makes syncs of the disk fail.
     SyncFails(NodeSelector),
@@ -109,7 +110,7 @@ pub enum Action {
     UpgradeUnlessConfirmed(String, u32, u64),
     /// Upgrades an application after this many commands have been rehearsed on the new version.
     UpgradeOnceRehearsed(String, u32, u64),
-    /// Allows the application's latest change to switch regardless of its rehearsal results.
+    /// Allows the application's latest change to take effect regardless of its rehearsal results.
     Approve(String),
     /// Confirms the application's latest change, so that it is not reverted automatically.
     Confirm(String),
@@ -157,9 +158,10 @@ pub enum Action {
     Copy(NodeSelector),
     /// Replaces the node's disk with the saved copy.
     RestoreCopy(NodeSelector),
-    /// A node restarts: from that copy if the leader knows it to hold more entries than the copy does, and normally otherwise.
+    /// Restarts a node from the saved copy of its disk if the leader knows that the node has acknowledged more entries
+    /// than the copy holds. Otherwise, restarts the node normally.
     RestoreCopyIfDetectable(NodeSelector),
-    /// A process is killed, and started again after this many milliseconds.
+    /// Kills the process, and starts it again after this many milliseconds.
     Restart(NodeSelector, u64),
     /// From the node's next start on, compiling a module takes this many milliseconds.
     CompileTime(NodeSelector, u64),
@@ -167,7 +169,7 @@ pub enum Action {
     PartitionClusters,
     /// Makes the second cluster migrate and follow all data of the first cluster.
     Migrate,
-    /// Starts a takeover by the cluster that is not serving. The serving cluster holds requests for at most this many
+    /// Starts a takeover by the cluster that is not serving. The serving cluster delays requests for at most this many
     /// milliseconds.
     Switch(u64),
     /// Makes the first cluster serve again because the second cluster is lost.
@@ -176,16 +178,18 @@ pub enum Action {
     Set(String, u64),
     /// Recovers the cluster from the data of one stopped node, without the other members.
     Recover(NodeSelector),
-    /// Stops every node and recovers the cluster without the listed nodes, provided that quorum is lost with them and
-    /// that no data is lost.
+    /// Stops every node and recovers the cluster without the listed nodes, provided that the remaining nodes lack a
+    /// quorum and that the recovery loses no data.
     RecoverWithout(Vec<Number>),
-    /// The operator stops every node, recovers from the founder even if it lags, and replaces the other nodes with empty ones.
+    /// Stops every node, recovers the cluster from the founder even if it lags, and replaces the other nodes with empty
+    /// ones.
     RecoverFounder,
-    /// A client starts to open sessions continuously.
+    /// Starts a client that opens sessions continuously.
     OpenSessions,
     /// Clears all faults and starts every stopped node.
     Heal,
-    /// Additional clients, each of which stays with one node. At each node, every second client writes and the rest read.
+    /// Starts additional clients, each of which sends all its requests to one node. At each node, every second client
+    /// writes and the rest read.
     Burst {
         /// The number of clients, which are spread over the nodes.
         clients: u64,
@@ -196,7 +200,7 @@ pub enum Action {
     },
     /// Records the current leader and the other nodes for [`NodeSelector::Marked`].
     Mark,
-    /// Performs an action once, right after the next such event.
+    /// Performs an action once, immediately after the next occurrence of the event.
     On(Event, Box<Action>),
     /// Performs an action after a delay.
     After(Nanos, Box<Action>),

@@ -67,7 +67,7 @@ pub enum Statement {
     Wait(Nanos),
     /// Waits for a condition, with a timeout.
     Until(Condition),
-    /// Waits for the next such event. The script continues after the time limit if there is none.
+    /// Waits for the next occurrence of the event. If it does not occur within the time limit, the script continues.
     Await(Event, Nanos),
     /// Prints a report, and compares it with the recorded lines.
     Show(Topic, Vec<String>),

@@ -16,7 +16,8 @@ use crate::world::Rng;
 
 /// Timeout of one request. It exceeds the two seconds for which a node tries to catch up before it responds.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(3);
-/// Longest pause between two operations of one client. The cost of a workload is inversely proportional to it.
+/// Longest pause between two operations of one client. The cost of simulating a workload is inversely proportional to
+/// this pause.
 const PAUSE_MS_MAX: u64 = 800;
 /// Poll interval while the cluster's level is too low for a workload.
 const LEVEL_POLL: Duration = Duration::from_secs(1);
@@ -59,7 +60,7 @@ pub(super) struct Context {
     pub target: Target,
     /// A client that retries and finds a working node automatically.
     pub admin: Admin,
-    /// The same for the cluster that may take over.
+    /// A client like `admin` for the cluster that may take over.
     pub successor: Option<Admin>,
     rng: Mutex<Rng>,
     status: Arc<Mutex<Status>>,
@@ -107,7 +108,7 @@ impl Context {
         status.stop_at.is_some_and(|stop_at| status.completed >= stop_at)
     }
 
-    /// Records an error that faults can explain. It is reported only if the workload never recovers.
+    /// Records an error that an injected fault may have caused. It is reported only if the workload never recovers.
     pub fn record_error(&self, error: impl fmt::Display) {
         let error = format!("{error:#}");
         tracing::debug!("workload: {error}");
@@ -151,7 +152,8 @@ impl Context {
         true
     }
 
-    /// Makes the other cluster, if there is one, follow an application. A takeover is refused until it follows all of them.
+    /// Makes the other cluster, if there is one, follow an application. A takeover is rejected until that cluster
+    /// follows all applications.
     pub async fn migrate(&self, application: &str) {
         let Some(successor) = &self.successor else { return };
         let request = MigrationRequest {

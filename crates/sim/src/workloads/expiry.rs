@@ -20,7 +20,7 @@ commands = [{ name = "fill" }, { name = "probe" }]
 queries = [{ name = "report" }]
 tables = [{ name = "leases" }, { name = "reports" }]
 "#;
-/// Timers, and rows, of one backlog. Each kind needs two entries.
+/// The number of timers in one backlog, and also the number of rows. Processing either takes two log entries.
 const BACKLOG: u64 = TIMERS_OF_ENTRY_MAX as u64 + 6;
 const DELAY_MS_MAX: u64 = 1500;
 
@@ -78,7 +78,8 @@ async fn report(admin: &Admin) -> anyhow::Result<Report> {
 struct Report {
     scheduled: u64,
     ran: u64,
-    /// The time of the last backlog. The next one is not due earlier, so timers run in the order of their numbers.
+    /// The due time of the last backlog. The next backlog is never due earlier, so timers run in the order of their
+    /// numbers.
     due_ms: u64,
     out_of_order: u64,
     expired_reads: u64,
@@ -138,7 +139,8 @@ fn load_report(context: &mut sdk::Context<'_>) -> Result<Report, Refusal> {
     Ok(context.table::<Report>("reports").get("total")?.unwrap_or_default())
 }
 
-/// Returns whether the rows of a backlog expire just before its timers are due. In every other backlog, the times are equal.
+/// Returns whether the rows of a backlog expire just before its timers are due. Backlogs alternate between this case
+/// and one in which the two times are equal.
 fn expires_first(number: u64) -> bool {
     (number / BACKLOG).is_multiple_of(2)
 }

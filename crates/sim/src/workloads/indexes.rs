@@ -22,7 +22,7 @@ const ARCHIVED: &str = "old versions are archived";
 
 pub(super) async fn run(context: &Context) -> Result<(), Finding> {
     keep_module_compiled().map_err(|error| ("set-up", format!("{error:#}")))?;
-    // A collection that is created at an earlier level may acquire duplicates.
+    // If the collection is created at an earlier cluster level, its unique index may come to contain duplicates.
     let level = context.retry(|| context.admin.level()).await.level;
     let is_checked = level >= Feature::UniqueValues.level().0;
     while !set_rules(context).await {
@@ -92,7 +92,7 @@ async fn check_archive(context: &Context) -> Result<(), Finding> {
     let Some(oldest) = app.history.first().filter(|switch| switch.version > 1) else {
         return Ok(());
     };
-    // Aborted changes leave no gaps, because their numbers are used again.
+    // The previous version must exist, because the version number of an aborted change is reused.
     let path = format!("/v1/apps/documents?version={}", oldest.version - 1);
     match context.admin.http().get_json::<ApplicationInfo>(&path).await {
         Ok(old) => ensure(old.versions.len() == 1, ARCHIVED, || format!("{path}: {old:?}")),

@@ -26,7 +26,7 @@ pub use self::timers::{application, removable_application};
 use crate::oracles::watch::Finding;
 use crate::world::Rng;
 
-/// Seeds in a thousand that enable a given workload.
+/// The number of seeds per thousand that enable a given workload.
 const ENABLED_PER_MILLE: u64 = 200;
 
 /// A workload that a script can enable.
@@ -56,8 +56,9 @@ impl Workload {
         Workload::Expiry,
     ];
 
-    /// Returns whether the workload can follow a takeover. Plain topics and Kafka clients do not move to another cluster, and
-    /// changes of a collection's rules are not migrated. The expiry workload assumes a single log time.
+    /// Returns whether the workload can continue on the other cluster after a takeover. Plain topics and Kafka clients
+    /// do not move to another cluster, and changes of a collection's rules are not migrated. The expiry workload
+    /// assumes a single log time.
     #[must_use]
     pub fn supports_takeover(self) -> bool {
         !matches!(self, Workload::Kafka | Workload::Indexes | Workload::Expiry)
@@ -137,8 +138,7 @@ pub struct Workloads {
 impl Workloads {
     /// Starts a workload on the client machine that `environment` belongs to.
     ///
-    /// # Errors
-    /// The target's addresses are invalid, which is a bug in the simulator.
+    /// # Errors Fails if the target's addresses are invalid, which is a bug in the simulator.
     pub fn start(
         &mut self,
         workload: Workload,
@@ -158,8 +158,7 @@ impl Workloads {
 
     /// Reports the first violated invariant.
     ///
-    /// # Errors
-    /// The invariant and what was observed.
+    /// # Errors Returns the name of the invariant and a description of the observed violation.
     pub fn check(&self) -> Result<(), Finding> {
         self.checked()
             .try_for_each(|(_, status)| status.lock().result.clone().unwrap_or(Ok(())))

@@ -1,4 +1,5 @@
-//! Makes compilation take simulated time, so that a restarted node can win an election while it is parked for a module.
+//! Makes compilation take simulated time, so that a restarted node can win an election while it is still parked,
+//! waiting for a module to compile.
 
 use std::sync::Arc;
 use std::time::Duration;

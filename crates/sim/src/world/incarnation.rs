@@ -38,7 +38,8 @@ impl Tasks for ProcessTasks {
     }
 
     fn spawn_worker(&self, name: &'static str, future: BoxFuture<'static, ()>) {
-        // Every simulated task has its own processor, so a thread differs only in how it waits for the disk.
+        // Every simulated task has its own processor, so a thread differs from a task only in how it waits for the
+        // disk.
         let Some(kind) = worker::files_of(name) else {
             return self.spawn(name, future);
         };
@@ -126,7 +127,7 @@ impl Incarnation {
         if !self.ended.load(Ordering::Relaxed) {
             let workers = std::mem::take(&mut *self.tasks.workers.lock());
             for worker in workers.iter().filter_map(Weak::upgrade) {
-                // Each interrupted sync sets the flag.
+                // Each interrupted sync sets `ended`, so clear it to let the next worker perform its writes.
                 self.ended.store(false, Ordering::Relaxed);
                 enter(&self.environment, || worker.lock().interrupt());
             }

@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use super::disk::SyncOutcome;
 use super::{FileKind, Nanos, SimDisk, World, clock};
 
-/// Returns the files that the worker of that name syncs in most of its steps.
+/// Returns the kind of file that the named worker syncs in most of its steps.
 pub(super) fn files_of(name: &str) -> Option<FileKind> {
     match name {
         "log-writer" | "log-files" => Some(FileKind::Log),
@@ -24,7 +24,7 @@ pub(super) fn files_of(name: &str) -> Option<FileKind> {
     }
 }
 
-/// A task whose syncs take effect when they end.
+/// A task whose syncs take simulated time, and make data durable only when they complete.
 pub(super) struct Worker {
     world: World,
     disk: SimDisk,
@@ -60,9 +60,10 @@ impl Worker {
             let begin = || clock::sleep_until(&self.world, self.disk.sync_end(self.kind));
             ready!(self.sync.get_or_insert_with(begin).as_mut().poll(context));
             self.sync = None;
-            // A stall that began meanwhile holds this sync too.
+            // A stall that began during the wait also blocks this sync.
             if self.disk.stalled_until(self.kind) <= self.world.now() {
-                // The node measures its syncs, so up to the call its clock shows the time at which the wait began.
+                // The node measures the duration of its syncs, so until it calls the sync, its clock is set back to the
+                // time at which the wait began.
                 self.world.set_behind(self.world.now().saturating_sub(self.began));
                 let step = || self.task.as_mut().poll(context);
                 let polled = self.disk.after_waiting(SyncOutcome::Completes, step);

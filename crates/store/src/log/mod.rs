@@ -412,7 +412,7 @@ impl Log {
         Ok(())
     }
 
-    /// Returns whether any record of this log has been known to be committed.
+    /// Returns whether the log has ever recorded any of its records as committed.
     #[must_use]
     pub fn knew_committed(&self) -> bool {
         self.shared.committed.lock().1.is_some()

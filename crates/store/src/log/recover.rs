@@ -112,7 +112,8 @@ fn drop_unused(
 ) -> Result<(), Error> {
     while let Some(sequence) = sequences.last().copied() {
         let path = segment::path(directory, sequence);
-        // If an earlier start zeroed a torn tail and its fsync failed, the cache hides frames that are still on the disk.
+        // Evict the file from the page cache. If an earlier process zeroed a torn tail and its fsync failed, the cached
+        // zeros hide frames that are still on the disk.
         disk.open(&path).map_err(Error::disk(&path))?.forget_copy();
         let (_, bytes) = read(disk, &path)?;
         let used = bytes.iter().any(|byte| *byte != 0);

@@ -47,7 +47,7 @@ pub(super) struct Writer {
     /// The last purge that is durable.
     pub purged: Option<(Index, Term)>,
     pub buffer: Vec<u8>,
-    /// Used only for metrics. No decision depends on it.
+    /// The clock, which is used only for metrics. No decision depends on it.
     pub clock: Arc<dyn Clock>,
     pub metrics: Arc<LogMetrics>,
 }

@@ -2,7 +2,8 @@ use bytes::{Bytes, BytesMut};
 
 /// Size of one arena block, in bytes.
 const BLOCK_BYTES: usize = 64 << 10;
-/// Larger values get their own allocation, which limits the unused space at the end of a block.
+/// The maximum size of a value in the arena. Larger values get their own allocation, which limits the unused space at
+/// the end of a block.
 const VALUE_BYTES_MAX: usize = BLOCK_BYTES / 16;
 /// Number of bytes that the arena may hold in addition to twice the live bytes.
 const STALE_BYTES: usize = 8 << 20;

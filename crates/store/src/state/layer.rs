@@ -45,7 +45,7 @@ pub(super) struct Ordered<'a> {
 }
 
 impl Layer {
-    /// Returns whether the row at the given position has the key `whole`.
+    /// Returns whether the row at the given position has the key `full_key`.
     pub(super) fn has(&self, position: u32, full_key: &HashedKey) -> bool {
         let found = self.rows.get(position as usize);
         found.is_some_and(|(stored, _)| **stored == **full_key)
@@ -141,8 +141,8 @@ impl Order {
     /// Adds the rows that were written since the last call to the order.
     fn update(&mut self, rows: &Entries) {
         let known = self.known();
-        // Scans wait for this, and apply may wait for the scans. If there are many new rows, a full sort is used, which
-        // avoids an allocation per row.
+        // Scans wait for this update, and the apply loop may wait for the scans, so the update must be fast. If there
+        // are many new rows, a full sort is used, which avoids an allocation per row.
         if rows.len() - known > known / 8 {
             self.early = in_order(rows);
             self.late.clear();

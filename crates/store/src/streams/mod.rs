@@ -94,7 +94,7 @@ struct Tail {
     /// Byte position in the current segment after the buffered data, or `None` if the stream has no segment.
     position: Option<u64>,
     pending: Vec<PendingWrite>,
-    /// See [`STREAMS_OPEN_MAX`].
+    /// Whether the stream keeps its last segment open between writes. See [`STREAMS_OPEN_MAX`].
     stays_open: bool,
 }
 

@@ -80,10 +80,10 @@ impl Streams {
         }
         for (stream, start) in &**starts {
             match self.tails.get_mut(stream) {
-                // The start may be after the last event, if events are copied from a cluster that has trimmed those in
-                // between.
+                // The start may be after the last event, if events are copied from a cluster that has already trimmed
+                // the events between the two.
                 Some(tail) if tail.next <= *start => (tail.next, tail.position) = (*start, None),
-                // The same can happen to a stream that does not exist yet.
+                // A stream that does not exist yet can have a nonzero start offset for the same reason.
                 None if *start > Offset(0) => self.add(stream, *start, *start, Vec::new()),
                 Some(_) | None => {}
             }

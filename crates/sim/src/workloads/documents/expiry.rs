@@ -1,4 +1,5 @@
-//! A collection's expiry rule is extended once. Its documents may date from level 2, before the module was upgraded.
+//! Extends the lifetime in a collection's expiry rule once, and checks the documents' expiry times. The documents may
+//! have been written at level 2, before the documents module was upgraded.
 
 use client::HttpRequest;
 use client::wire::CollectionChanged;
@@ -12,7 +13,8 @@ const COLLECTION: &str = "/v1/collections/leases";
 pub(super) const YEAR_MS: u64 = 365 * 24 * 3600 * 1000;
 /// The start of the year 2100.
 const EXPLICIT_MS: u64 = 4_102_444_800_000;
-/// A delayed request can set the first rule again, so a single mismatch is not a violation.
+/// The number of times that the check is attempted. A delayed request can set the first rule again, so a single
+/// mismatch is not a violation.
 const CHECKS: usize = 3;
 
 const FOLLOWS_RULE: &str = "expiry times follow the collection's rule";

@@ -60,7 +60,7 @@ async fn update_until_stopped(context: &Context, documents: &[Document]) -> Resu
     while !context.should_stop() {
         let document = &documents[context.below(DOCUMENTS) as usize];
         let base = document.read(context).await?;
-        // Other clients read the same version meanwhile.
+        // Pause between the read and the write, so that other clients can read the same version.
         context.pause().await;
         if let Some(base) = base {
             document.write(context, &base).await?;

@@ -16,9 +16,11 @@ use crate::oracles::watch::Finding;
 use crate::workloads::context::{Context, ensure, post_json, put_json};
 
 const ROUNDS: usize = 3;
-/// Upper bound of the time from a rule change to the drop. It is about the duration of the change.
+/// The maximum delay between a rule change and the drop of the collection. It is about as long as the rule change
+/// takes.
 const DROP_DELAY_MS_MAX: u64 = 60;
-/// A command that the built-in manifest lacks. While it is declared, apply rejects every change of a collection.
+/// The name of a command that is not in the built-in manifest. While the active manifest declares it, the state machine
+/// rejects every change to a collection.
 const BLOCKER: &str = "blocker";
 
 const REJECTED: &str = "a rejected drop deletes nothing";
@@ -69,7 +71,7 @@ impl Round<'_> {
         while !context.retry(send).await.done {
             context.pause().await;
         }
-        // The request is atomic and begins with `create`, so a repetition changes nothing.
+        // The bulk request is atomic and begins with `create`, so repeating it has no effect.
         let writes = [("create", "a"), ("create", "b"), ("replace", "b")];
         let writes = writes.map(|(how, id)| json!({"how": how, "id": id, "document": {"how": how}}));
         let bulk = post_json(format!("{}/bulk", self.path), &json!({"writes": writes}));
@@ -101,7 +103,8 @@ impl Round<'_> {
         })
     }
 
-    /// Drops the collection. After the drop is accepted, the client only reads, so the cluster must complete it unaided.
+    /// Drops the collection. After the drop is accepted, the client only reads, so the cluster must complete the drop
+    /// without further requests.
     async fn drop_and_wait(&self, written: &BTreeSet<String>) {
         let (context, request, extend) = (self.context, self.drop_request(), self.set_rule(2 * YEAR_MS));
         let drop_soon = async {
@@ -163,7 +166,8 @@ async fn scan(context: &Context, table: &str, prefix: Option<&str>) -> Result<Op
 
 /// Adds [`BLOCKER`] to the active manifest, or removes it. Returns the resulting version.
 ///
-/// A partitioned node can report an old manifest, so versions below `oldest` are ignored. Apply rejects a delayed plan by its number.
+/// A partitioned node can report an old manifest, so versions below `oldest` are ignored. The state machine rejects a
+/// delayed plan because its version number is out of date.
 async fn set_blocker(context: &Context, is_wanted: bool, oldest: u64) -> u64 {
     let http = context.admin.http();
     let attempt = || async {
@@ -194,12 +198,13 @@ async fn set_blocker(context: &Context, is_wanted: bool, oldest: u64) -> u64 {
     context.retry(attempt).await
 }
 
-/// Returns a version's manifest with the next number. The API reports the indexes and the configuration separately.
+/// Returns a copy of a version's manifest with the version number incremented. The indexes and the configuration are
+/// merged into it, because the API reports them separately.
 fn next_manifest(version: &Value) -> Value {
     let mut manifest = version["manifest"].clone();
     manifest["version"] = json!(manifest["version"].as_u64().unwrap_or_default() + 1);
     let mut config = version["config"].as_object().cloned().unwrap_or_default();
-    // The switch would set these timers again.
+    // Otherwise, activating the new version would set these timers again.
     config.remove(TIMERS);
     manifest["config"] = config.into();
     for table in manifest["tables"].as_array_mut().into_iter().flatten() {

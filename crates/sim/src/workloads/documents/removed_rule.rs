@@ -1,4 +1,5 @@
-//! A collection's expiry rule is removed while its documents are coming due. Rounds begin at level 2, so the raise can fall into one.
+//! Removes a collection's expiry rule while its documents are about to expire. The test rounds begin at level 2, so the
+//! cluster's level can be raised during a round.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -15,11 +16,13 @@ use crate::workloads::context::{Context, ensure, put_json};
 
 const LIFETIME_MS: u64 = 5000;
 const DOCUMENTS: usize = 12;
-/// Shorter than the time from the level raise to the upgrade of the module.
+/// The poll interval. It is shorter than the time between raising the cluster's level and the upgrade of the documents
+/// module.
 const POLL: Duration = Duration::from_millis(150);
-/// Rounds to run at level 3. The second one also shortens the lives of the first one's documents.
+/// The number of rounds to run at level 3. The second round also shortens the lifetimes of the first round's documents.
 const ROUNDS: usize = 2;
-/// Collections to use. A failed request may still change the rule later, so its collection is not used again.
+/// The maximum number of collections to use. A failed request may still change the rule later, so its collection is not
+/// used again.
 const COLLECTIONS: usize = 4;
 const EXPLICIT: &str = "explicit";
 
@@ -105,7 +108,8 @@ impl Round<'_> {
         checked.map(|()| is_first)
     }
 
-    /// Checks that the documents that exist once the rule is removed at level 3 outlive `end_ms`, the last of their old times.
+    /// Checks that the documents that still exist when the rule is removed at level 3 survive past `end_ms`, the latest
+    /// of their former expiry times.
     async fn watch(&self, end_ms: u64) -> Result<(), Finding> {
         let (context, show) = (self.context, HttpRequest::get(&self.path));
         let rules = || async { context.send(&show).await?.json::<Value>() };
@@ -143,7 +147,7 @@ impl Round<'_> {
         self.context.retry(|| self.context.admin.level()).await.level >= Feature::DocumentsUpgrade.level().0
     }
 
-    /// Sends the rules once. Returns whether the change is complete.
+    /// Sends one request to set the rules, without retrying. Returns whether the change is complete.
     async fn set_rule(&self, rules: &Value) -> bool {
         let request = put_json(format!("{}?shorten_expiry=true", self.path), rules);
         let response = self.context.send(&request).await;

@@ -35,7 +35,7 @@ pub(super) struct Consumer<'w> {
     model: &'w Mutex<Model>,
     coordinator: Option<Connection>,
     broker: Option<Connection>,
-    /// Empty until the coordinator assigns an id.
+    /// The member id. It is empty until the coordinator assigns one.
     member: String,
     generation: i32,
     /// `None` if the member must join the group again.
@@ -60,7 +60,7 @@ impl<'w> Consumer<'w> {
             self.context.pause().await;
             tolerate(self.context, self.poll().await)?;
             match self.context.below(200) {
-                // A crash: the coordinator must evict the old member.
+                // Simulate a crash, after which the coordinator must evict the old member.
                 0 => self = Consumer::new(self.context, self.model),
                 1 | 2 => self.leave().await,
                 3..40 => self.broker = None,
@@ -126,7 +126,7 @@ impl<'w> Consumer<'w> {
 
     /// Returns the partitions that the group's leader assigned to this member.
     async fn sync(&mut self, coordinator: &mut Connection, joined: &JoinGroupResponse) -> Result<Vec<u32>, Failure> {
-        // Only the leader is sent the members. An assignment has one byte per partition.
+        // Only the group's leader receives the list of members. An assignment has one byte per partition.
         let assignments = joined.members.iter().zip(0..).map(|(member, first)| {
             let partitions = (first..PARTITIONS).step_by(joined.members.len());
             (member.member.clone(), partitions.collect::<Bytes>())

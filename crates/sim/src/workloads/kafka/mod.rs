@@ -22,7 +22,8 @@ const TOPIC: &str = "orders";
 const PARTITIONS: u8 = 3;
 const PRODUCERS: u32 = 2;
 const CONSUMERS: u32 = 2;
-/// Twenty years: longer than any clock fault, and shorter than the age of the producers' timestamps, which are 0.
+/// A retention of twenty years. It is longer than any injected clock skew, and shorter than the age of the producers'
+/// timestamps, which are 0.
 const BACKFILL_RETENTION_MS: &str = "630720000000";
 
 pub(super) async fn run(context: &Context) -> Result<(), Finding> {
@@ -39,7 +40,7 @@ pub(super) async fn run(context: &Context) -> Result<(), Finding> {
 
 /// The reason for which a client abandons its current request.
 enum Failure {
-    /// Faults can explain it. The client reconnects and retries.
+    /// An error that an injected fault may have caused. The client reconnects and retries.
     Transient(anyhow::Error),
     Violation(Finding),
 }
@@ -56,7 +57,7 @@ impl From<Finding> for Failure {
     }
 }
 
-/// Records a transient failure, and passes a violation on.
+/// Records a transient failure and ignores it. Returns a violation as an error.
 fn tolerate(context: &Context, result: Result<(), Failure>) -> Result<(), Finding> {
     match result {
         Ok(()) => {}
@@ -67,7 +68,7 @@ fn tolerate(context: &Context, result: Result<(), Failure>) -> Result<(), Findin
 }
 
 async fn create_topic(context: &Context) -> anyhow::Result<()> {
-    // With either setting, clock faults can neither reject nor expire a record.
+    // With either configuration, clock skew cannot cause a record to be rejected or to expire.
     let configs = if context.admin.level().await?.level >= Feature::AppendTimes.level().0 {
         [
             ("message.timestamp.type", "CreateTime"),

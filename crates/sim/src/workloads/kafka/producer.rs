@@ -17,7 +17,8 @@ use super::{Failure, PARTITIONS, TOPIC, tolerate};
 use crate::oracles::watch::Finding;
 use crate::workloads::context::{Context, TIMEOUT, ensure};
 
-/// Must not exceed the five batches for which a broker recognizes a retry.
+/// The maximum number of unacknowledged batches. It must not exceed five, because a broker recognizes retries of only
+/// the last five batches.
 const IN_FLIGHT_MAX: u64 = 4;
 const BATCH_RECORDS_MAX: u64 = 3;
 /// One acknowledgement in this many is treated as lost, so that retries also occur without faults.
@@ -70,7 +71,8 @@ impl<'w> Producer<'w> {
             let response = leader.receive::<Produce>(TIMEOUT).await?;
             let produced = response.topics.iter().flat_map(|(_, partitions)| partitions).next();
             let produced = produced.ok_or_else(|| anyhow!("Produce returned no partition"))?;
-            // Every earlier batch was acknowledged, so the broker must expect or recognize this one.
+            // Every earlier batch was acknowledged, so this batch must either have the sequence number that the broker
+            // expects or be recognized as a retry.
             ensure(produced.code != Code::OUT_OF_ORDER_SEQUENCE_NUMBER, STORED_ONCE, || {
                 format!("producer {} was refused: {produced:?}", self.number)
             })?;

@@ -28,11 +28,12 @@ commands = [{ name = "set" }, { name = "cancel" }, { name = "fire" }]
 queries = [{ name = "list" }]
 tables = [{ name = "alarms" }, { name = "keys" }]
 "#;
-/// Distinct timer keys. There are few, so that pending timers are often replaced.
+/// The number of distinct timer keys. There are few, so that pending timers are often replaced.
 const KEYS: u64 = 8;
-/// Upper bounds of a timer's delay. The longest outlasts an election or a takeover.
+/// Upper bounds of a timer's delay. The largest bound exceeds the duration of an election or a takeover.
 const DELAYS_MS: [u64; 3] = [1, 500, 4000];
-/// Upper bound of the time for which a failing timer fails. It allows for two retries.
+/// The maximum duration, from a timer's due time, during which the timer's command deliberately fails. This duration is
+/// long enough for the cluster to retry the timer twice.
 const FAILING_MS_MAX: u64 = 2500;
 
 const FIRES_ONCE: &str = "timers fire exactly once";
@@ -122,7 +123,7 @@ struct History {
     fired: BTreeSet<u64>,
     /// All alarms with a lower id were seen to have fired or been cancelled.
     settled_below: u64,
-    /// Whether the clusters keep failed timers.
+    /// Whether the workload may set timers that fail. This requires all clusters to support retaining failed timers.
     may_fail: bool,
 }
 
@@ -251,7 +252,8 @@ impl sdk::Application for Alarms {
                     fails = (alarm.due_ms..alarm.fails_until_ms).contains(&now);
                 })?;
                 if fails {
-                    // A misuse fails the command like a panic, but prints nothing.
+                    // Deleting from an unknown table is an invalid host call. It fails the command as a panic would,
+                    // but prints nothing.
                     context.host().delete("missing", b"key");
                 }
             }

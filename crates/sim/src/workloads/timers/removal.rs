@@ -1,7 +1,7 @@
-//! An application is removed until one of its timers has come due, and is then installed again.
+//! Removes an application, waits until one of its timers is due, and then installs the application again.
 //!
-//! Faults can delay any timer, so the check uses order instead of a deadline: the overdue timer must run before one that is set after
-//! the application has returned.
+//! Faults can delay any timer, so the check uses order instead of a deadline: the overdue timer must run before one
+//! that is set after the application has been reinstalled.
 
 use std::time::Duration;
 
@@ -79,7 +79,7 @@ async fn check_order(context: &Context, overdue: u64, probe: u64) -> Result<(), 
         if let Some((overdue, probe)) = find(overdue).zip(find(probe))
             && !probe.is_pending()
         {
-            // The log time can advance more slowly than the client's clock.
+            // Compare the due times too, because the log time can advance more slowly than the client's clock.
             let is_late = overdue.is_pending() && overdue.due_ms < probe.due_ms;
             return ensure(!is_late, RESUMED, || format!("{overdue:?} is pending after {probe:?}"));
         }

@@ -1,5 +1,5 @@
-//! An administrator creates and revokes tokens, and grants and withdraws a role. Each change is probed at random nodes as soon as
-//! it is acknowledged, when lagging nodes have not applied it yet.
+//! An administrator creates and revokes tokens, and grants and withdraws a role. As soon as a change is acknowledged,
+//! and before lagging nodes have applied it, the workload tests it by sending requests (probes) to random nodes.
 //!
 //! The workload makes the cluster require credentials, after it has granted `anonymous` the roles that the other clients need. It
 //! cannot do so if the script has two clusters, because a takeover then needs an administrator's token. Such runs check only that
@@ -23,7 +23,7 @@ const ROLE: &str = "prober";
 const COLLECTION_ROLE: &str = "collection-writer";
 /// The row that probes read and write. The `bench` application takes keys of 16 bytes.
 const PROBE_KEY: &str = "token-probe-0000";
-/// Probes after each change.
+/// The number of probes after each change.
 const PROBES: usize = 2;
 
 const VALID_TOKENS: &str = "valid tokens are accepted";
@@ -89,7 +89,8 @@ struct Administrator<'c> {
 
 impl<'c> Administrator<'c> {
     async fn bootstrap(context: &'c Context) -> Result<Self, Finding> {
-        // The role is granted separately: a lost response must not hold the only administrator's token.
+        // The `admin` role is granted in a separate request. Otherwise, if this response were lost, the only
+        // administrator's token would be lost with it.
         let create = create_token(ADMINISTRATOR, &[]);
         let created = context.retry(|| async { as_owner(context, &create).await?.json::<TokenMade>() });
         let administrator = Administrator {
@@ -100,7 +101,8 @@ impl<'c> Administrator<'c> {
         let grant = HttpRequest::put(holder_path("admin", ADMINISTRATOR), "");
         let grants = json!({"grants": ["send bench put", "read bench values"]});
         let define = with_token(&put_json(format!("/v1/roles/{ROLE}"), &grants), &administrator.secret);
-        // The owner loses its rights once the grant is applied, so only the token can confirm it.
+        // The data directory's owner loses its rights once the grant is applied, so only a request with the new token
+        // can confirm the grant.
         let confirmed = context.retry(|| async {
             as_owner(context, &grant).await.ok();
             context.send(&define).await
@@ -144,7 +146,7 @@ impl<'c> Administrator<'c> {
     async fn create(&self, roles: &[&str]) -> Result<Token, Finding> {
         let has_role = roles.contains(&ROLE);
         loop {
-            // Each attempt has its own principal, because a late one would grant the role again.
+            // Each attempt has its own principal, because an attempt that is applied late would grant the role again.
             let principal = format!("user-{:x}", self.context.below(u64::MAX));
             let response = self.attempt(&create_token(&principal, roles)).await?;
             if let Ok(created) = response.and_then(|response| response.json::<TokenMade>()) {
@@ -193,8 +195,9 @@ impl<'c> Administrator<'c> {
         }
     }
 
-    /// Checks that a token's per-collection grant covers that collection and no other. It uses a batch, whose commands are
-    /// authorized only in apply. The collections do not exist, so a permitted write fails with a different code.
+    /// Checks that a token's per-collection grant covers that collection and no other. It uses a batch, whose commands
+    /// are authorized only when they are applied. The collections do not exist, so a permitted write fails with a
+    /// different code.
     async fn probe_collections(&self, token: &Token) -> Result<(), Finding> {
         if !self.is_enforced || token.access == Access::Revoked {
             return Ok(());

@@ -105,7 +105,7 @@ impl Content {
         self.sync();
     }
 
-    /// Returns the part of `range` that is certain to survive a power loss: no unsynced sector reaches the disk.
+    /// Returns the bytes in `range` as they would be after a power loss in which no unsynced sector reaches the disk.
     pub fn durable(&self, range: Range<usize>) -> Cow<'_, [u8]> {
         let end = range.end.min(self.durable_bytes).min(self.bytes.len());
         let mut bytes = Cow::Borrowed(self.bytes.get(range.start..end).unwrap_or_default());

@@ -1,4 +1,4 @@
-//! One machine's disk. It keeps what was synced; after a power loss, a random part of the rest survives.
+//! One machine's simulated disk. Synced data always survives a power loss, and a random part of the unsynced data does.
 
 mod content;
 mod durable;
@@ -87,9 +87,9 @@ impl FileKind {
 /// The outcome of the next sync of a worker that has already waited for it; see [`super::worker`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum SyncOutcome {
-    /// It takes effect and returns almost at once.
+    /// The sync takes effect and returns almost immediately.
     Completes,
-    /// The process ends before it takes effect.
+    /// The process ends before the sync takes effect.
     Interrupted,
 }
 
@@ -105,13 +105,13 @@ struct State {
     image: Image,
     last_id: u64,
     faults: BTreeSet<DiskFault>,
-    /// The time until which no sync of such a file ends.
+    /// For each kind of file, the time until which its syncs are blocked.
     stalls: BTreeMap<FileKind, Nanos>,
     awaited: Option<SyncOutcome>,
     /// The file locks of the running process.
     locks: BTreeMap<PathBuf, u64>,
     bytes_max: u64,
-    /// The power fails at the write or sync that counts this down to zero.
+    /// A countdown of writes and syncs. The power fails at the operation that reduces it to zero.
     dies_in: Option<u64>,
     died: bool,
     copy: Image,
@@ -166,13 +166,13 @@ impl SimDisk {
         self.state.lock().faults.insert(fault);
     }
 
-    /// Keeps every sync of such files from ending within `duration`.
+    /// Blocks all syncs of files of this kind for `duration`.
     pub fn stall(&self, kind: FileKind, duration: Nanos) {
         let until = self.world.now() + duration;
         self.state.lock().stalls.insert(kind, until);
     }
 
-    /// Removes all faults. A sync that already waits still waits for the end of its stall.
+    /// Removes all faults. A sync that is already blocked stays blocked until the scheduled end of its stall.
     pub fn heal(&self) {
         let mut state = self.state.lock();
         state.faults.clear();
@@ -246,7 +246,7 @@ impl SimDisk {
         read(&Durable(&self.state.lock()))
     }
 
-    /// Draws the time at which a sync of such a file takes effect if it begins now.
+    /// Draws the time at which a sync of this kind of file takes effect if it begins now.
     pub(super) fn sync_end(&self, kind: FileKind) -> Nanos {
         let begins = self.world.now().max(self.stalled_until(kind));
         let mut state = self.state.lock();

@@ -30,7 +30,7 @@ impl ProcessDisk {
         ProcessDisk { disk, ended }
     }
 
-    /// Makes a call and charges its duration to the running task.
+    /// Runs a disk operation, and advances the running task's clock by the operation's duration.
     fn call<R>(&self, call: Call, work: impl FnOnce(&mut State) -> io::Result<R>) -> io::Result<R> {
         let gone = || io::Error::other("the process has ended");
         if self.ended.load(Ordering::Relaxed) {

@@ -23,7 +23,7 @@ const KEEPALIVE_IDLE: Nanos = 10 * SECOND;
 /// The maximum number of bytes per connection that are recorded for replay.
 const RECORDED_BYTES_MAX: usize = 64 << 10;
 const COMMAND_BY_HTTP: &[u8] = b"POST /v1/apps/";
-/// The kind of frame in which a node forwards such a command.
+/// The kind of peer frame in which a node forwards a command that it received over HTTP.
 const FORWARDED_COMMAND: u8 = 37;
 
 pub enum Packet {

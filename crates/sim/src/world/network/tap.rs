@@ -1,4 +1,5 @@
-//! Decodes the Raft messages on a connection between nodes, so that oracles see each promise as it leaves a node.
+//! Decodes the Raft messages on a connection between nodes, so that oracles see each acknowledgement and vote at the
+//! moment when a node sends it.
 //!
 //! The formats are those of `node::peer::frames` and `node::raft::codec`, which are released and do not change.
 
@@ -11,7 +12,7 @@ use super::Direction;
 
 /// The first bytes of every connection between nodes.
 pub(super) const MAGIC: &[u8] = b"SEAPEER1";
-/// Length, checksum, kind and id.
+/// The size of a frame's header: the length, checksum, kind and id.
 const HEADER_BYTES: usize = 4 + 4 + 1 + 8;
 const APPEND: u8 = 10;
 const VOTE: u8 = 11;
@@ -58,13 +59,13 @@ enum Request {
 /// The decoder of one connection.
 #[derive(Default)]
 pub(super) struct Tap {
-    /// Unknown until the first bytes are sent.
+    /// Whether this is a connection between nodes, or `None` until the first bytes are sent.
     is_peers: Option<bool>,
     /// The incomplete frame in each direction.
     partial: [Vec<u8>; 2],
     /// Unanswered requests by id.
     calls: BTreeMap<u64, Request>,
-    /// Unanswered requests of an append stream, which are answered in order. None on other connections.
+    /// Unanswered requests of an append stream, which are answered in order. `None` on other connections.
     stream: Option<VecDeque<Request>>,
 }
 
@@ -93,7 +94,7 @@ impl Tap {
                 Direction::Out => self.request(kind, id, body),
                 Direction::Back => self.response(kind, id, body),
             };
-            // Ignoring it would silently disable the oracles.
+            // Ignoring a message that cannot be decoded would silently disable the oracles.
             if let Some(message) = decoded.expect("the tap decodes every Raft message") {
                 report(message);
             }

@@ -16,8 +16,8 @@ const FJALL_VERSION: u8 = 3;
 /// Calls into fjall and classifies its error or panic.
 ///
 /// fjall returns operating system errors as values, and panics only while it decodes bytes in memory or finds a lock
-/// poisoned by such a panic. A panic therefore means damage, whatever its message says. `call` must not run the caller's
-/// code, whose panics say nothing about the store.
+/// poisoned by such a panic. A panic therefore indicates corruption, regardless of its message. `call` must not run the
+/// caller's code, whose panics say nothing about the store.
 pub(super) fn catch_panics<T>(directory: &Path, call: impl FnOnce() -> fjall::Result<T>) -> Result<T, Error> {
     match catch_unwind(AssertUnwindSafe(call)) {
         Ok(result) => result.map_err(|error| classify(directory, &error)),
@@ -78,7 +78,8 @@ fn is_damage(kind: ErrorKind) -> bool {
     )
 }
 
-/// Returns whether a later fjall created the store. fjall reports that and a corrupt marker as the same error.
+/// Returns whether a later fjall created the store. fjall returns the same error for a newer store as for a corrupt
+/// format marker.
 pub(super) fn is_newer(directory: &Path) -> bool {
     let version = std::fs::read(directory.join(VERSION_FILE)).unwrap_or_default();
     matches!(version[..], [b'F', b'J', b'L', number] if number > FJALL_VERSION)

@@ -111,8 +111,8 @@ impl FjallBackend {
     fn write_files(&self, batch: Vec<Write>) -> fjall::Result<()> {
         // Unlike a batch, an ingestion does not check whether a failed flush or compaction has poisoned the database.
         self.database.persist(PersistMode::Buffer)?;
-        // The memtable's rows precede the batch. Rotate it now, because a flush at the end of the ingestion would not
-        // be reported to journal truncation.
+        // The memtable's rows precede the batch. Rotate the memtable now, because a flush at the end of the ingestion
+        // would not be reported to journal truncation.
         self.rows.rotate_memtable()?;
         let mut files = self.rows.start_ingestion()?;
         let mut stored = Vec::new();

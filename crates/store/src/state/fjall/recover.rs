@@ -1,8 +1,9 @@
 //! Makes an existing store durable before fjall recovers it.
 //!
-//! fjall's recovery reads through the page cache and only syncs the active journal again. That does not write pages that a
-//! failed fsync dropped, so later checkpoints would follow a hole. Tables, blob files and manifests are not affected: fjall
-//! refers to them only after a successful fsync, and deletes unreferenced ones.
+//! fjall's recovery reads through the page cache and only syncs the active journal again. That does not write pages
+//! that a failed fsync dropped, so later checkpoints would be written after a range of the journal that is missing on
+//! disk. Tables, blob files and manifests are not affected: fjall refers to them only after a successful fsync, and
+//! deletes unreferenced ones.
 
 use std::io::{self, ErrorKind};
 use std::path::Path;
@@ -29,7 +30,8 @@ pub(super) fn make_durable(disk: &dyn Disk, directory: &Path) -> io::Result<()> 
     let mut journals = disk.list(directory)?;
     journals.retain(|entry| entry.path.extension() == Some(JOURNAL_EXTENSION.as_ref()));
     if journals.is_empty() {
-        // fjall would create one and restart its sequence numbers at zero, so existing rows would hide newer writes.
+        // Without a journal, fjall would create a new one and restart its sequence numbers at zero, so existing rows
+        // would hide newer writes.
         return Err(io::Error::new(ErrorKind::NotFound, "the journal is missing"));
     }
     // Sealed journals are included, because fjall's background thread can seal a journal after its fsync failed.

@@ -1,4 +1,4 @@
-//! Keeps writes out of fjall's write stall.
+//! Prevents writes from entering fjall's write stall.
 //!
 //! After a commit, fjall blocks until its background worker has reduced the backlog, and does not check whether that worker has
 //! failed. The commit then never returns. So a write waits here first, until the backlog is too small for its commit to block.
