@@ -1,6 +1,7 @@
 //! The header that carries a request's principal to its handler and to other nodes.
 
 use axum::http::{HeaderMap, HeaderName};
+use data_encoding::HEXLOWER;
 use machine::Requester;
 use machine::log::codec::Codec;
 

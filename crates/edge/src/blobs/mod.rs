@@ -24,7 +24,7 @@ use crate::http::extract::{UrlPath, UrlQuery, path_bytes};
 use crate::http::openapi::problems::{CALL, READ, WRITE, problems};
 use crate::http::{Api, consistency};
 use crate::service::{RequestContext, idempotency_key};
-use crate::tables::service;
+use crate::tables::{row_path, service};
 
 /// The application table that stores the chunks.
 pub(crate) const CHUNKS_TABLE: &str = "pieces";
@@ -83,7 +83,7 @@ pub(crate) async fn read_field(
     uri: Uri,
     UrlQuery(parameters): UrlQuery<ConsistencyParameter>,
 ) -> Result<Response, ApiError> {
-    let (application, table, key) = super::row_path(&uri);
+    let (application, table, key) = row_path(&uri);
     let field = String::from_utf8_lossy(&path_bytes(&uri, 8)).into_owned();
     let result = service::row(
         &api,

@@ -15,7 +15,6 @@ use std::sync::Arc;
 
 use client::wire::Code;
 use credentials::{Jwts, Keeper, TokenText};
-use data_encoding::HEXLOWER;
 use environment::Environment;
 use machine::{
     ANONYMOUS, Action, Caller, Catalog, Cluster, Digest, Feature, OWNER, Requester, Right, TimeMs, Token, TokenId,
