@@ -30,6 +30,7 @@ mod tables;
 mod telemetry;
 
 pub use apps::checks::{CompiledPrograms, ModuleCheck, ProgramCheck};
+pub use apps::convert::ContractError;
 pub use assemble::{Edge, EdgeOptions, KafkaPort};
 pub use documents::collections::Documents;
 pub use limits::Limits;
@@ -53,8 +54,8 @@ pub fn read_manifest(manifest: client::wire::Manifest) -> machine::Manifest {
 /// hold. Returns `None` if the manifest has no such declarations.
 ///
 /// # Errors
-/// Returns a human-readable description of the part that cannot be parsed.
-pub fn read_contract(manifest: &client::wire::Manifest) -> Result<Option<machine::Contract>, String> {
+/// Returns the part that cannot be parsed.
+pub fn read_contract(manifest: &client::wire::Manifest) -> Result<Option<machine::Contract>, ContractError> {
     apps::read_contract(manifest)
 }
 

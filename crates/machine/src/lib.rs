@@ -35,7 +35,7 @@ pub use apply::excerpt::truncate_middle;
 pub use apply::failure::{Cause, Failure, FailureCode, TransformFailure};
 pub use apply::refusal::refused;
 pub use apply::reply::{Outcome, Reply};
-pub use apply::skip::{SkipEntry, Skipped, skip_in};
+pub use apply::skip::{ReasonTooLong, SkipEntry, Skipped, skip_in};
 pub use apps::PurgeTable;
 pub use apps::archive::{ArchiveSummary, ArchivedVersion};
 pub use apps::contract::events::{Downcast, DowncastChain, EventContract, apply_downcasts};
@@ -66,7 +66,7 @@ pub use log::entry::{
     Body, ChangeStep, Code, CommitConsumer, ENTRY_FORMAT, Entry, Genesis, GoOnWithout, HandOver, HandoverStep,
     IdempotencyKey, ModuleChunk, NodeReady, PackedRequests, PinConsumer, PlanApplication, PlanWithSafeguards,
     PurgeApplication, RaiseWithout, Readiness, RegisterNode, RemoveApplication, RemoveConsumer, ReportDigest, Request,
-    RequestView, RequestWithCaller, RequestsBy, RunTimers, Step, TrimStreams, pack,
+    RequestTooLarge, RequestView, RequestWithCaller, RequestsBy, RunTimers, Step, TrimStreams, pack,
 };
 pub use log::history::HistoryId;
 pub use log::ids::{

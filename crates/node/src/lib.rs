@@ -43,11 +43,12 @@ mod tables;
 mod tasks;
 
 pub use lifecycle::node::{Config, Node, StartError};
-pub use lifecycle::restore::{RESTORE_STAGING, RestoreOptions, Restored, backup_catalog, restore};
-pub use members::recovery::{Recovery, Survivor, collect, recover};
+pub use lifecycle::restore::{RESTORE_STAGING, RestoreError, RestoreOptions, Restored, backup_catalog, restore};
+pub use members::recovery::{Recovery, RecoveryError, Survivor, collect, recover};
 pub use metrics::EntryTimes;
 pub use service::metrics_page::Observed;
-pub use state::lifecycle::{ExitReason, request_rebuild};
+pub use state::lifecycle::{ExitReason, RebuildError, request_rebuild};
+pub use storage::error::StorageError;
 pub use storage::maintenance::{Maintenance, MaintenanceOptions};
 pub use storage::snapshots::StorageProblem;
 pub use streams::retention::Retention;

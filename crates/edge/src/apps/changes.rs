@@ -399,11 +399,13 @@ impl Feed for Watch {
                 self.ended = change.stage.is_final();
                 let mut out = Vec::new();
                 let id = change.history.last().map_or(self.id.0, |event| event.index.0);
-                self.form.put(
-                    id,
-                    &record(&catalog, upgrade, self.api.now(), self.caller.as_ref()),
-                    &mut out,
-                )?;
+                self.form
+                    .put(
+                        id,
+                        &record(&catalog, upgrade, self.api.now(), self.caller.as_ref()),
+                        &mut out,
+                    )
+                    .map_err(|error| error.to_string())?;
                 return Ok(Some(out.into()));
             }
             drop(catalog);

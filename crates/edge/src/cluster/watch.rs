@@ -168,7 +168,9 @@ impl Watch {
                     index: index.0,
                     watched,
                 };
-                self.form.put(index.0, &record, &mut out)?;
+                self.form
+                    .put(index.0, &record, &mut out)
+                    .map_err(|error| error.to_string())?;
             }
         }
         Ok((index, out.into()))

@@ -71,7 +71,7 @@ impl CommandBatcher {
 
     fn add_command(&mut self, correlation: u64, request: Request) -> (Option<Job>, Option<Job>) {
         if let Err(reason) = request.check_size() {
-            return (None, Some(Job::TooLarge(correlation, reason)));
+            return (None, Some(Job::TooLarge(correlation, reason.to_string())));
         }
         let requests = &self.commands.requests;
         let bytes = request.encoded_bytes_max();

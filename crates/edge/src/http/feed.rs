@@ -75,11 +75,11 @@ impl FeedFormat {
     }
 
     /// Appends one record. A client sends `id` as `Last-Event-ID` to resume after this record.
-    pub fn put(self, id: impl std::fmt::Display, record: &impl Serialize, out: &mut Vec<u8>) -> Result<(), String> {
+    pub fn put(self, id: impl std::fmt::Display, record: &impl Serialize, out: &mut Vec<u8>) -> serde_json::Result<()> {
         if self == FeedFormat::Events {
             out.extend_from_slice(format!("id: {id}\ndata: ").as_bytes());
         }
-        serde_json::to_writer(&mut *out, record).map_err(|error| error.to_string())?;
+        serde_json::to_writer(&mut *out, record)?;
         out.extend_from_slice(match self {
             FeedFormat::Lines => b"\n",
             FeedFormat::Events => b"\n\n",

@@ -87,7 +87,9 @@ impl Records {
                 value: event.value,
                 version: event.version,
             };
-            self.form.put(record.offset, &record, &mut out)?;
+            self.form
+                .put(record.offset, &record, &mut out)
+                .map_err(|error| error.to_string())?;
         }
         Ok(out.into())
     }

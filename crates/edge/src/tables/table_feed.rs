@@ -434,6 +434,6 @@ impl TableFeed {
         };
         self.is_cursor_sent = true;
         let put = self.form.put(cursor, &record, &mut self.ready);
-        put.map_err(|message| ApiError::new(Code::Internal, message))
+        put.map_err(|error| ApiError::new(Code::Internal, error.to_string()))
     }
 }

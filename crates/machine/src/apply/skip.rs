@@ -9,6 +9,11 @@ use crate::log::entry::Head;
 use crate::state::machine::{Machine, Output, Stop};
 use crate::{Body, Cause, Decision, Digest, ENTRY_FORMAT, Entry, Index, Level, Outcome, Reply, TimeMs, limits, record};
 
+/// The reason given for a skip exceeds its size limit.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the reason exceeds the limit of {} bytes", limits::REASON_BYTES_MAX)]
+pub struct ReasonTooLong;
+
 /// The kind number of [`Body::SkipEntry`].
 pub(crate) const SKIP_ENTRY: u64 = 25;
 
@@ -153,14 +158,11 @@ impl SkipEntry {
     ///
     /// # Errors
     /// Returns a human-readable message that states the limit.
-    pub fn check_size(&self) -> Result<(), String> {
+    pub fn check_size(&self) -> Result<(), ReasonTooLong> {
         if self.reason.len() <= limits::REASON_BYTES_MAX {
             Ok(())
         } else {
-            Err(format!(
-                "the reason exceeds the limit of {} bytes",
-                limits::REASON_BYTES_MAX
-            ))
+            Err(ReasonTooLong)
         }
     }
 }

@@ -146,7 +146,8 @@ impl ModuleLoader {
             compile_programs(&catalog, &version, &registry)?;
             Ok(Digest(instrumented.0))
         };
-        match self.maintenance.work("compile", compile).await {
+        let compiled = self.maintenance.work("compile", move || Ok(compile())).await;
+        match compiled.unwrap_or_else(|error| Err(error.to_string())) {
             Ok(instrumented) => Readiness::Ready { instrumented },
             Err(reason) => {
                 self.metrics.compile_failures.increment();

@@ -72,7 +72,11 @@ impl RowVerifier {
     }
 
     async fn verify(&self, catalog: &Catalog, id: ChangeId) -> Result<VerifiedRows, Stop> {
-        let (as_of, view) = self.maintenance.view().await.map_err(Stop::Halt)?;
+        let (as_of, view) = self
+            .maintenance
+            .view()
+            .await
+            .map_err(|error| Stop::Halt(error.to_string()))?;
         let (catalog, registry, applied_state) = (catalog.clone(), self.registry.clone(), self.watch.state.clone());
         let verify = move || {
             let mut converter = registry.host();
@@ -92,6 +96,6 @@ impl RowVerifier {
             .maintenance
             .work("verify", move || Ok(Stop::catch_panic(verify)))
             .await;
-        verified.map_err(Stop::Halt)?
+        verified.map_err(|error| Stop::Halt(error.to_string()))?
     }
 }

@@ -124,6 +124,12 @@ pub enum StartError {
     },
 }
 
+impl StartError {
+    pub(super) fn store(error: impl std::fmt::Display) -> StartError {
+        StartError::Store(error.to_string())
+    }
+}
+
 /// A running node.
 pub struct Node {
     pub(crate) handle: Arc<Handle>,

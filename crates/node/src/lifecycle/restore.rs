@@ -8,8 +8,8 @@ use std::sync::Arc;
 use environment::Environment;
 use machine::log::codec::Codec;
 use machine::{
-    Catalog, ClusterId, Index, LEVEL_MAX, Level, NodeId, RegisterNode, Row, RowSums, Security, StateDigest, StateError,
-    TableId, Term, catalog_in, restore_row,
+    Catalog, ClusterId, Index, LEVEL_MAX, Level, NodeId, RegisterNode, Row, RowSums, Security, StateDigest, TableId,
+    Term, catalog_in, restore_row,
 };
 use store::format::identity::{self, StoredIdentity};
 use store::log::{Identity, Log, LogOptions, Vote};
@@ -20,7 +20,27 @@ use store::streams;
 use crate::limits::INSTALL_BATCH_BYTES;
 use crate::raft::lone_voter_record;
 use crate::storage::checkpoint::{MembersRow, node_rows};
+use crate::storage::error::StorageError;
 use crate::storage::repair::{Bundle, wait_for};
+
+/// The reason that a backup could not be read or restored.
+#[derive(Debug, thiserror::Error)]
+pub enum RestoreError {
+    #[error(transparent)]
+    Storage(StorageError),
+    /// The backup is incomplete or the target directory is not empty.
+    #[error("{0}")]
+    Rejected(String),
+}
+
+impl<E> From<E> for RestoreError
+where
+    StorageError: From<E>,
+{
+    fn from(error: E) -> RestoreError {
+        RestoreError::Storage(error.into())
+    }
+}
 
 /// The directory in which a restore keeps temporary files, inside the new data directory.
 pub const RESTORE_STAGING: &str = "restoring";
@@ -62,15 +82,21 @@ pub struct RestoreOptions<'a> {
 ///
 /// # Errors
 /// The backup cannot be read, or has no catalog.
-pub fn backup_catalog(environment: &Environment, from: &Path) -> Result<Catalog, String> {
-    let reader = Reader::open(&*environment.disk, &Bundle::at(from).snapshot).map_err(|error| error.to_string())?;
+pub fn backup_catalog(environment: &Environment, from: &Path) -> Result<Catalog, RestoreError> {
+    let reader = Reader::open(&*environment.disk, &Bundle::at(from).snapshot)?;
     let mut found = None;
     let scanned = reader.rows(|table, key, row| {
         found = catalog_in(table, &key, &row);
         // An error is the only way to end the scan early.
-        found.as_ref().map_or(Ok(()), |_| Err(Failure(String::new())))
+        found
+            .as_ref()
+            .map_or(Ok(()), |_| Err(RestoreError::Rejected(String::new())))
     });
-    found.ok_or_else(|| scanned.map_or_else(|Failure(text)| text, |_| NO_CATALOG.to_owned()))
+    found.ok_or_else(|| {
+        scanned
+            .err()
+            .unwrap_or_else(|| RestoreError::Rejected(NO_CATALOG.to_owned()))
+    })
 }
 
 /// Creates the data directory of a new cluster's first node from a backup. This call blocks.
@@ -83,29 +109,28 @@ pub async fn restore(
     from: &Path,
     data: &Path,
     options: RestoreOptions<'_>,
-) -> Result<Restored, String> {
+) -> Result<Restored, RestoreError> {
     let disk = &*environment.disk;
-    let text = |error: std::io::Error| error.to_string();
-    let staged = usize::from(disk.exists(&data.join(RESTORE_STAGING)).map_err(text)?);
-    if disk.exists(data).map_err(text)? && disk.list(data).map_err(text)?.len() > staged {
-        return Err(format!(
+    let staged = usize::from(disk.exists(&data.join(RESTORE_STAGING))?);
+    if disk.exists(data)? && disk.list(data)?.len() > staged {
+        return Err(RestoreError::Rejected(format!(
             "{} is not empty: restore into a new or empty directory",
             data.display()
-        ));
+        )));
     }
     let bundle = Bundle::at(from);
-    let reader = Reader::open(disk, &bundle.snapshot).map_err(|error| error.to_string())?;
+    let reader = Reader::open(disk, &bundle.snapshot)?;
     let header = reader.header().clone();
-    let absent = streams::missing(disk, &bundle.streams, &header.streams).map_err(|error| error.to_string())?;
+    let absent = streams::missing(disk, &bundle.streams, &header.streams)?;
     if let Some((stream, segment)) = absent.first() {
-        return Err(format!(
+        return Err(RestoreError::Rejected(format!(
             "the backup in {} is incomplete: the segment of stream {stream} that starts at event {} is missing \
                  or damaged",
             from.display(),
             segment.base
-        ));
+        )));
     }
-    disk.create_dir_all(data).map_err(text)?;
+    disk.create_dir_all(data)?;
     let cluster = header.cluster.restored(environment.chance.next_u64());
     let founder = RegisterNode {
         nonce: environment.chance.next_u64(),
@@ -116,7 +141,7 @@ pub async fn restore(
         level_max: LEVEL_MAX,
         binary: env!("CARGO_PKG_VERSION").to_owned(),
     };
-    let backend = backend(&data.join("state")).map_err(|error| error.to_string())?;
+    let backend = backend(&data.join("state"))?;
     let (node, level, sums) = load(&*backend, reader, &header, cluster, options, &founder)?;
     drop(backend);
     copy_streams(environment, &bundle, &header, data)?;
@@ -128,7 +153,7 @@ pub async fn restore(
         level,
     };
     // Write the identity last, so that an interrupted restore is not a valid data directory.
-    identity::write(disk, data, &identity).map_err(|error| error.to_string())?;
+    identity::write(disk, data, &identity)?;
     Ok(Restored {
         cluster,
         from: header.cluster,
@@ -149,10 +174,10 @@ fn load(
     cluster: ClusterId,
     options: RestoreOptions<'_>,
     founder: &RegisterNode,
-) -> Result<(NodeId, Level, RowSums), String> {
+) -> Result<(NodeId, Level, RowSums), RestoreError> {
     let mut batch: Vec<Write> = Vec::new();
     let (mut bytes, mut founded_as, mut sums) = (0, None, RowSums::default());
-    let take = |table: TableId, key: bytes::Bytes, mut row: Row| -> Result<(), Failure> {
+    let take = |table: TableId, key: bytes::Bytes, mut row: Row| -> Result<(), RestoreError> {
         if options.reset_tls
             && let Some(mut catalog) = catalog_in(table, &key, &row)
         {
@@ -170,70 +195,45 @@ fn load(
         }
         Ok(())
     };
-    reader.rows(take).map_err(|Failure(text)| text)?;
-    let (node, level) = founded_as.ok_or(NO_CATALOG)?;
+    reader.rows(take)?;
+    let (node, level) = founded_as.ok_or_else(|| RestoreError::Rejected(NO_CATALOG.to_owned()))?;
     let alone = BTreeMap::from([(node, String::new())]);
-    let members =
-        lone_voter_record(header.index, header.term, node, alone).ok_or("the backup contains no applied entries")?;
+    let members = lone_voter_record(header.index, header.term, node, alone)
+        .ok_or_else(|| RestoreError::Rejected("the backup contains no applied entries".to_owned()))?;
     batch.extend(node_rows(&MembersRow(members).to_bytes(), &sums));
-    backend.write(batch).map_err(|error| error.to_string())?;
+    backend.write(batch)?;
     Ok((node, level, sums))
 }
 
-struct Failure(String);
-
-impl From<store::snapshot::Error> for Failure {
-    fn from(error: store::snapshot::Error) -> Failure {
-        Failure(error.to_string())
-    }
-}
-
-impl From<StateError> for Failure {
-    fn from(error: StateError) -> Failure {
-        Failure(error.to_string())
-    }
-}
-
-impl From<BackendError> for Failure {
-    fn from(error: BackendError) -> Failure {
-        Failure(error.to_string())
-    }
-}
-
 /// Copies the stream segments, so that the backup stays intact.
-fn copy_streams(environment: &Environment, bundle: &Bundle, header: &Header, data: &Path) -> Result<(), String> {
+fn copy_streams(environment: &Environment, bundle: &Bundle, header: &Header, data: &Path) -> Result<(), RestoreError> {
     let disk = &*environment.disk;
     let streams_dir = data.join("streams");
-    let text = |error: std::io::Error| error.to_string();
-    disk.create_dir_all(&streams_dir).map_err(text)?;
+    disk.create_dir_all(&streams_dir)?;
     for (stream, extent) in &header.streams {
         let directory = streams_dir.join(stream);
-        disk.create_dir_all(&directory).map_err(text)?;
+        disk.create_dir_all(&directory)?;
         for segment in &extent.segments {
-            let from = disk
-                .open(&streams::segment_path(&bundle.streams, stream, segment.base))
-                .map_err(text)?;
-            let to = disk
-                .create_new(&streams::segment_path(&streams_dir, stream, segment.base))
-                .map_err(text)?;
+            let from = disk.open(&streams::segment_path(&bundle.streams, stream, segment.base))?;
+            let to = disk.create_new(&streams::segment_path(&streams_dir, stream, segment.base))?;
             let mut buffer = vec![0; store::limits::STREAM_READ_BYTES];
             let mut at = 0;
             while at < segment.bytes {
                 let step = (segment.bytes - at).min(buffer.len() as u64) as usize;
-                let read = from.read_at(&mut buffer[..step], at).map_err(text)?;
+                let read = from.read_at(&mut buffer[..step], at)?;
                 if read == 0 {
-                    return Err(format!(
+                    return Err(RestoreError::Rejected(format!(
                         "a segment of stream {stream} became shorter while it was copied"
-                    ));
+                    )));
                 }
-                to.write_all_at(&buffer[..read], at).map_err(text)?;
+                to.write_all_at(&buffer[..read], at)?;
                 at += read as u64;
             }
-            to.sync_data().map_err(text)?;
+            to.sync_data()?;
         }
-        disk.sync_dir(&directory).map_err(text)?;
+        disk.sync_dir(&directory)?;
     }
-    disk.sync_dir(&streams_dir).map_err(text)
+    disk.sync_dir(&streams_dir).map_err(RestoreError::from)
 }
 
 /// Creates an empty log that continues after the backup's last entry.
@@ -243,10 +243,10 @@ async fn begin_log(
     data: &Path,
     cluster: ClusterId,
     node: NodeId,
-) -> Result<(), String> {
+) -> Result<(), RestoreError> {
     let owner = Identity { cluster, node };
     let opened = Log::open(environment, &data.join("log"), owner, LogOptions::default());
-    let log = opened.map_err(|error| error.to_string())?.log;
+    let log = opened?.log;
     let (index, term): (Index, Term) = (header.index, header.term);
     wait_for(|done| log.purge_through(index, term, done)).await?;
     let vote = Vote {
@@ -254,7 +254,7 @@ async fn begin_log(
         node: Some(node),
         committed: false,
     };
-    log.save_vote(vote).map_err(|error| error.to_string())?;
+    log.save_vote(vote)?;
     log.shutdown().await;
     Ok(())
 }

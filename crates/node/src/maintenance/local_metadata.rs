@@ -29,7 +29,7 @@ pub async fn run(mut watch: StateWatch, lifecycle: Lifecycle, group: Group, log:
                     info!(%from, "this node has recovered all entries that it had acknowledged, and votes again");
                     group.enable_elections();
                 }
-                Err(error) => warn!(error, "cannot write the node's local metadata"),
+                Err(error) => warn!(error = error.to_string(), "cannot write the node's local metadata"),
             }
         }
         if !watch.changed().await {

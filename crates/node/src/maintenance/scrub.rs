@@ -7,7 +7,8 @@ use tracing::{info, warn};
 
 use crate::background::StateWatch;
 use crate::limits::MAINTENANCE_INTERVAL;
-use crate::storage::maintenance::{Maintenance, STOPPING};
+use crate::storage::error::STOPPING;
+use crate::storage::maintenance::Maintenance;
 use crate::storage::snapshots::StorageProblem;
 
 /// Scrubs all data on disk at startup, and then periodically.

@@ -11,7 +11,8 @@ use tracing::warn;
 use crate::background::StateWatch;
 use crate::limits::{LOG_KEEP_BYTES_MIN, MAINTENANCE_INTERVAL, SNAPSHOT_LARGE_BYTES};
 use crate::raft::Group;
-use crate::storage::maintenance::{Maintenance, STOPPING};
+use crate::storage::error::STOPPING;
+use crate::storage::maintenance::Maintenance;
 
 /// Creates a snapshot whenever enough of the log has been applied since the last one, and purges the entries that it
 /// replaces.
@@ -49,9 +50,12 @@ pub async fn run(
                 (snapshot, snapshot_bytes, pending_bytes) = (header.index, snapshot_store.created_bytes(), 0);
                 group.snapshot_created().await;
             }
-            Err(error) if error == STOPPING && watch.is_stopping() => return,
+            Err(error) if error.to_string() == STOPPING && watch.is_stopping() => return,
             // The next iteration retries. The cause was already reported where it was detected.
-            Err(error) => warn!(error, "cannot create a snapshot; the log is not purged"),
+            Err(error) => warn!(
+                error = error.to_string(),
+                "cannot create a snapshot; the log is not purged"
+            ),
         }
     }
 }

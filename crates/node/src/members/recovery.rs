@@ -17,7 +17,27 @@ use crate::limits::RECOVERY_READ_BYTES;
 use crate::raft::{self, Members};
 use crate::state::lifecycle::{state_directory, unusable};
 use crate::storage::checkpoint;
+use crate::storage::error::StorageError;
 use crate::storage::repair::wait_for;
+
+/// The reason that a data directory could not be inspected or recovered.
+#[derive(Debug, thiserror::Error)]
+pub enum RecoveryError {
+    #[error(transparent)]
+    Storage(StorageError),
+    /// The directory is in use, is unsuitable, or does not match the plan.
+    #[error("{0}")]
+    Rejected(String),
+}
+
+impl<E> From<E> for RecoveryError
+where
+    StorageError: From<E>,
+{
+    fn from(error: E) -> RecoveryError {
+        RecoveryError::Storage(error.into())
+    }
+}
 
 /// A summary of one surviving node's data.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -67,37 +87,39 @@ const SKIPPED_TERMS: u64 = 1000;
 type OpenBackend<'b> = &'b dyn Fn(&Path) -> Result<Arc<dyn Backend>, BackendError>;
 
 impl DataDirectory {
-    fn open(environment: &Environment, backend: OpenBackend<'_>, data: &Path) -> Result<DataDirectory, String> {
+    fn open(environment: &Environment, backend: OpenBackend<'_>, data: &Path) -> Result<DataDirectory, RecoveryError> {
         let disk = &*environment.disk;
-        let identity = identity::read(disk, data).map_err(|error| unusable(&error))?;
+        let identity = identity::read(disk, data).map_err(|error| RecoveryError::Rejected(unusable(&error)))?;
         let identity = identity
             .filter(|identity| identity.node != NodeId(0))
-            .ok_or_else(|| format!("{} is not a node's data directory", data.display()))?;
+            .ok_or_else(|| RecoveryError::Rejected(format!("{} is not a node's data directory", data.display())))?;
         let lock = disk.lock(&data.join("lock")).map_err(|error| match error.kind() {
-            std::io::ErrorKind::WouldBlock => format!("{} is in use: stop the node first", data.display()),
-            _ => format!("{}: {error}", data.display()),
+            std::io::ErrorKind::WouldBlock => {
+                RecoveryError::Rejected(format!("{} is in use: stop the node first", data.display()))
+            }
+            _ => StorageError::file(data, error).into(),
         })?;
-        let metadata = metadata::read(disk, data).map_err(|error| unusable(&error))?;
+        let metadata = metadata::read(disk, data).map_err(|error| RecoveryError::Rejected(unusable(&error)))?;
         if metadata.repair.is_some() || metadata.votes_from.is_some() {
-            return Err(format!(
+            return Err(RecoveryError::Rejected(format!(
                 "the node in {} was being rebuilt from the other members: it lacks entries that it had \
                      acknowledged, so it cannot be used for recovery",
                 data.display()
-            ));
+            )));
         }
         let owner = Identity {
             cluster: identity.cluster,
             node: identity.node,
         };
         let state = State::open(
-            backend(&state_directory(data, metadata.generation)).map_err(|error| error.to_string())?,
+            backend(&state_directory(data, metadata.generation))?,
             StateOptions::default(),
         );
-        let machine = Machine::load(&state).map_err(|error| error.to_string())?;
-        let members = checkpoint::load_members(&state).map_err(|error| error.to_string())?;
+        let machine = Machine::load(&state)?;
+        let members = checkpoint::load_members(&state)?;
         let opened = Log::open(environment, &data.join("log"), owner, LogOptions::default());
         Ok(DataDirectory {
-            log: opened.map_err(|error| error.to_string())?.log,
+            log: opened?.log,
             machine,
             members: members.and_then(|row| raft::members_of(row.0)),
             identity,
@@ -110,21 +132,21 @@ impl DataDirectory {
     }
 
     /// Returns the last entry, ignoring the record of an interrupted recovery.
-    fn last(&self) -> Result<(Index, Term), String> {
+    fn last(&self) -> Result<(Index, Term), RecoveryError> {
         let last = interrupted_after(&self.log, self.identity.node)?.or_else(|| self.log.last());
-        last.ok_or_else(|| "its log is empty".to_owned())
+        last.ok_or_else(|| RecoveryError::Rejected("its log is empty".to_owned()))
     }
 
     /// Returns the membership as of the last entry, and the catalog updated with the member entries up to there. Raft
     /// uses the latest membership whether or not it is applied.
-    fn members(&self) -> Result<(Members, Catalog), String> {
+    fn members(&self) -> Result<(Members, Catalog), RecoveryError> {
         let mut members = self.members.clone();
         let mut catalog = self.catalog().clone();
         let (last, _) = self.last()?;
         let mut next = self.machine.applied().next().max(self.log.first());
         while next <= last {
             let records = self.log.read(next, last.next(), RECOVERY_READ_BYTES);
-            for record in records.map_err(|error| error.to_string())? {
+            for record in records? {
                 next = record.index.next();
                 // Skip entries that this binary cannot decode, because it could not use any member information in them.
                 if let Some(entry) = raft::entry_of(&record).and_then(|entry| Entry::from_bytes(entry).ok()) {
@@ -133,7 +155,7 @@ impl DataDirectory {
                 members = raft::members_of(record).or(members);
             }
         }
-        let members = members.ok_or("it was never a member")?;
+        let members = members.ok_or_else(|| RecoveryError::Rejected("it was never a member".to_owned()))?;
         Ok((members, catalog))
     }
 }
@@ -146,14 +168,14 @@ pub async fn collect(
     environment: &Environment,
     backend: impl Fn(&Path) -> Result<Arc<dyn Backend>, BackendError>,
     data: &Path,
-) -> Result<Survivor, String> {
+) -> Result<Survivor, RecoveryError> {
     let directory = DataDirectory::open(environment, &backend, data)?;
     let survivor = summarize(&directory);
     directory.log.shutdown().await;
     survivor
 }
 
-fn summarize(directory: &DataDirectory) -> Result<Survivor, String> {
+fn summarize(directory: &DataDirectory) -> Result<Survivor, RecoveryError> {
     let (members, catalog) = directory.members()?;
     let applied = directory.machine.applied();
     let committed = directory
@@ -187,15 +209,15 @@ pub async fn recover(
     data: &Path,
     (cluster, last): (ClusterId, (Index, Term)),
     how: Recover,
-) -> Result<Recovery, String> {
+) -> Result<Recovery, RecoveryError> {
     let directory = DataDirectory::open(environment, &backend, data)?;
     let recovered = if directory.identity.cluster == cluster {
         force(&directory, last, how.with_nonce(environment.chance.next_u64())).await
     } else {
-        Err(format!(
+        Err(RecoveryError::Rejected(format!(
             "this directory belongs to cluster {:016x}, but the plan is for cluster {:016x}",
             directory.identity.cluster.0, cluster.0
-        ))
+        )))
     };
     directory.log.shutdown().await;
     recovered
@@ -218,7 +240,7 @@ pub fn ends_with_recovery(log: &Log) -> bool {
 ///
 /// # Errors
 /// The last record cannot be read.
-pub fn interrupted_after(log: &Log, node: NodeId) -> Result<Option<(Index, Term)>, String> {
+pub fn interrupted_after(log: &Log, node: NodeId) -> Result<Option<(Index, Term)>, StorageError> {
     let Some((last, term)) = log.last() else {
         return Ok(None);
     };
@@ -232,28 +254,25 @@ pub fn interrupted_after(log: &Log, node: NodeId) -> Result<Option<(Index, Term)
         return Ok(None);
     }
     let records = log.read(last, last.next(), RECOVERY_READ_BYTES);
-    let members = records
-        .map_err(|error| error.to_string())?
-        .pop()
-        .and_then(raft::members_of);
+    let members = records?.pop().and_then(raft::members_of);
     let is_only_voter = members.is_some_and(|members| members.voters == [BTreeSet::from([node])]);
     Ok(is_only_voter.then_some((previous, previous_term)))
 }
 
-async fn force(directory: &DataDirectory, planned: (Index, Term), how: Recover) -> Result<Recovery, String> {
+async fn force(directory: &DataDirectory, planned: (Index, Term), how: Recover) -> Result<Recovery, RecoveryError> {
     if directory.identity.node != how.survivor {
-        return Err(format!(
+        return Err(RecoveryError::Rejected(format!(
             "this directory belongs to node {}, but the plan is for node {}",
             directory.identity.node, how.survivor
-        ));
+        )));
     }
     let last = directory.last()?;
     if last != planned {
-        return Err(format!(
+        return Err(RecoveryError::Rejected(format!(
             "its log ends with entry {} of term {}, but ended with entry {} of term {} when the recovery was \
                  planned: collect and plan again",
             last.0, last.1, planned.0, planned.1
-        ));
+        )));
     }
     let vote = directory.log.read_vote();
     // Choose a term above any in which a lost member may have been the leader.
@@ -262,13 +281,14 @@ async fn force(directory: &DataDirectory, planned: (Index, Term), how: Recover) 
     followers.retain(|node, _| !how.dead.contains(node));
     let at = last.0.next();
     let members = raft::lone_voter_record(at, term, how.survivor, followers);
-    let members = members.ok_or("the survivor is not among the members that it knows")?;
+    let members = members
+        .ok_or_else(|| RecoveryError::Rejected("the survivor is not among the members that it knows".to_owned()))?;
     let recover_entry = Entry {
         time: TimeMs(directory.machine.time().0),
         body: Body::Recover(how),
     };
-    let recover_entry =
-        raft::machine_record(at.next(), term, recover_entry.to_bytes().into()).ok_or("its log is empty")?;
+    let recover_entry = raft::machine_record(at.next(), term, recover_entry.to_bytes().into())
+        .ok_or_else(|| RecoveryError::Rejected("its log is empty".to_owned()))?;
     // The record of an interrupted recovery is recognized by the saved vote, so it must be removed before that changes.
     if directory.log.last() != Some(last) {
         wait_for(|done| directory.log.truncate_after(Some(last.0), done)).await?;
@@ -279,7 +299,7 @@ async fn force(directory: &DataDirectory, planned: (Index, Term), how: Recover) 
         node: Some(directory.identity.node),
         committed: false,
     };
-    directory.log.save_vote(vote).map_err(|error| error.to_string())?;
+    directory.log.save_vote(vote)?;
     let records: Vec<Record> = vec![members, recover_entry];
     wait_for(|done| directory.log.append(records, done)).await?;
     Ok(Recovery {

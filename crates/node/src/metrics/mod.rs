@@ -241,7 +241,7 @@ impl Metrics {
     }
 
     /// Times the writing of a checkpoint.
-    pub fn checkpoint<T>(&self, write: impl FnOnce() -> Result<T, String>) -> Result<T, String> {
+    pub fn checkpoint<T, E: ToString>(&self, write: impl FnOnce() -> Result<T, E>) -> Result<T, E> {
         let started = self.clock.now();
         let written = write();
         let took = self.clock.now() - started;
@@ -255,7 +255,7 @@ impl Metrics {
             }
             Err(reason) => {
                 self.apply.checkpoint_failures.increment();
-                error!(node = %self.node, reason, "a checkpoint could not be written");
+                error!(node = %self.node, reason = reason.to_string(), "a checkpoint could not be written");
             }
         }
         written

@@ -302,6 +302,17 @@ fn invalid(text: String) -> io::Error {
 #[error("{0}")]
 pub struct Dismissed(pub String);
 
+/// The reason that this node failed a peer's call. The caller receives only the message, in a [`Kind::Failed`] frame.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct CallFailure(String);
+
+impl CallFailure {
+    pub fn new(reason: impl std::fmt::Display) -> CallFailure {
+        CallFailure(reason.to_string())
+    }
+}
+
 impl Dismissed {
     /// Returns the reason for the removal, if `error` wraps this error type.
     pub fn of(error: &io::Error) -> Option<String> {

@@ -26,7 +26,18 @@ use crate::state::quarantine::Quarantine;
 use crate::state::shared_state::SharedState;
 use crate::storage::applier_message::{ApplierMessage, RowsAsOf};
 use crate::storage::checkpoint::{self, Done, MembersRow, Plan};
+use crate::storage::error::StorageError;
 use crate::storage::snapshots::{SnapshotStore, StorageProblem};
+
+/// The reason that the applier stopped before the node did.
+#[derive(Debug, thiserror::Error)]
+pub enum ApplierError {
+    /// The applier cannot continue with the next entry.
+    #[error("{0}")]
+    Halted(String),
+    #[error(transparent)]
+    Checkpoint(#[from] StorageError),
+}
 
 /// The state and dependencies of the apply loop.
 pub struct Applier {
@@ -84,7 +95,7 @@ impl Applier {
         mut self,
         mut messages: mpsc::UnboundedReceiver<ApplierMessage>,
         message_sender: mpsc::UnboundedSender<ApplierMessage>,
-    ) -> Result<(), String> {
+    ) -> Result<(), ApplierError> {
         let mut checkpoints = Checkpoints {
             running: false,
             last: self.environment.clock.now(),
@@ -107,7 +118,7 @@ impl Applier {
             match end {
                 None => {}
                 Some(End::Stopped) => return Ok(()),
-                Some(End::Halted(reason)) => return Err(reason),
+                Some(End::Halted(reason)) => return Err(ApplierError::Halted(reason)),
             }
             self.checkpoint_if_due(&mut checkpoints)?;
         }
@@ -408,7 +419,7 @@ impl Applier {
                 checkpoints.running = false;
                 checkpoints.last = self.environment.clock.now();
             }
-            ApplierMessage::Checkpointed(Err(reason)) => return Some(End::Halted(reason)),
+            ApplierMessage::Checkpointed(Err(error)) => return Some(End::Halted(error.to_string())),
             ApplierMessage::Snapshot(done) => checkpoints.requests.waiting.snapshots.push(done),
             ApplierMessage::ListingReleased => {
                 let removal = self.streams.remove_postponed();
@@ -427,7 +438,8 @@ impl Applier {
             }
         }
         // This also runs while parked, so that requests do not have to wait for the next entry.
-        self.checkpoint_if_due(checkpoints).err().map(End::Halted)
+        let failed = self.checkpoint_if_due(checkpoints).err();
+        failed.map(|error| End::Halted(error.to_string()))
     }
 
     /// Serves the view, snapshot and scrub requests for a completed checkpoint on a worker thread.
@@ -460,7 +472,7 @@ impl Applier {
         });
     }
 
-    fn checkpoint_if_due(&mut self, checkpoints: &mut Checkpoints) -> Result<(), String> {
+    fn checkpoint_if_due(&mut self, checkpoints: &mut Checkpoints) -> Result<(), StorageError> {
         if checkpoints.running {
             return Ok(());
         }
@@ -496,7 +508,7 @@ impl Applier {
         Ok(())
     }
 
-    fn begin_checkpoint(&mut self, planned: bool) -> Result<Option<checkpoint::Job>, String> {
+    fn begin_checkpoint(&mut self, planned: bool) -> Result<Option<checkpoint::Job>, StorageError> {
         self.record_level()?;
         let applied = self.applied_state.summary().applied;
         let term = self.log.term_at(applied).filter(|_| planned);
@@ -511,12 +523,12 @@ impl Applier {
 
     /// Records the cluster's level in the data directory. This must precede any data written at a new level, so that an
     /// older binary detects that it cannot read the data.
-    fn record_level(&mut self) -> Result<(), String> {
+    fn record_level(&mut self) -> Result<(), StorageError> {
         let level = self.applied_state.summary().catalog.cluster.level;
         if level > self.level_recorded {
             let lifecycle = self.quarantine.lifecycle();
             let raised = identity::raise(&*self.environment.disk, lifecycle.data(), level);
-            raised.map_err(|error| error.to_string())?;
+            raised?;
             self.level_recorded = level;
         }
         Ok(())
@@ -528,9 +540,12 @@ impl Applier {
             info!("a checkpoint is in progress; later entries will be replayed from the log");
             return Ok(());
         }
-        match self.begin_checkpoint(false)? {
+        match self.begin_checkpoint(false).map_err(|error| error.to_string())? {
             Some(job) => {
-                let done = self.metrics.checkpoint(|| job.write())?;
+                let done = self
+                    .metrics
+                    .checkpoint(|| job.write())
+                    .map_err(|error| error.to_string())?;
                 drop(self.shared.write().state.finish(done.written));
                 let trimmed = self.streams.trimmed();
                 checkpoint::remove(self.streams.remove_trimmed(&trimmed));

@@ -61,6 +61,17 @@ pub struct Group {
     metrics: Arc<Metrics>,
 }
 
+/// The reason that the Raft group could not be started.
+#[derive(Debug, thiserror::Error)]
+pub enum GroupStartError {
+    #[error("{0}")]
+    Raft(Box<dyn std::error::Error + Send + Sync>),
+    #[error(transparent)]
+    Decode(#[from] machine::log::codec::Error),
+    #[error("the checkpoint's membership record is not a membership entry")]
+    NotMembership,
+}
+
 /// An error from a Raft operation.
 #[derive(Debug, thiserror::Error)]
 pub enum GroupError {
@@ -132,7 +143,7 @@ impl Group {
     ///
     /// # Errors
     /// Returns a message that describes what could not be loaded.
-    pub async fn start(parts: GroupParts) -> Result<Group, String> {
+    pub async fn start(parts: GroupParts) -> Result<Group, GroupStartError> {
         let config = openraft::Config {
             cluster_name: parts.peers.cluster().to_string(),
             heartbeat_interval: HEARTBEAT_MS,
@@ -156,7 +167,7 @@ impl Group {
             backoff: "50ms".to_owned(),
             ..openraft::Config::default()
         };
-        let config = Arc::new(config.validate().map_err(|error| error.to_string())?);
+        let config = Arc::new(config.validate().map_err(|error| GroupStartError::Raft(error.into()))?);
         let applied = parts.applied.and_then(|(index, term)| to_log_id(index, term));
         let membership = match parts.members {
             Some(record) => stored_membership(record)?,
@@ -168,7 +179,7 @@ impl Group {
         let (node, callers) = (parts.peers.node().0, Callers::new(parts.peers));
         let raft = Raft::new(node, config, NetworkFactory(callers.clone()), store, machine)
             .await
-            .map_err(|error| error.to_string())?;
+            .map_err(|error| GroupStartError::Raft(error.into()))?;
         Ok(Group {
             raft,
             callers,
@@ -190,12 +201,20 @@ impl Group {
     }
 
     /// Initializes the group with this node as its only member. Does nothing if the group already exists.
-    pub async fn bootstrap(&self, node: NodeId, address: &str) -> Result<(), String> {
-        if self.raft.is_initialized().await.map_err(|error| error.to_string())? {
+    pub async fn bootstrap(&self, node: NodeId, address: &str) -> Result<(), GroupStartError> {
+        if self
+            .raft
+            .is_initialized()
+            .await
+            .map_err(|error| GroupStartError::Raft(error.into()))?
+        {
             return Ok(());
         }
         let members = std::collections::BTreeMap::from([(node.0, BasicNode::new(address))]);
-        self.raft.initialize(members).await.map_err(|error| error.to_string())
+        self.raft
+            .initialize(members)
+            .await
+            .map_err(|error| GroupStartError::Raft(error.into()))
     }
 
     /// Returns whether this node believes that it is the leader.
@@ -542,13 +561,11 @@ fn client_write_error(error: ClientWriteError<Types>) -> GroupError {
     }
 }
 
-pub(super) fn stored_membership(record: Record) -> Result<StoredMembership, String> {
-    let entry = codec::from_record(record).map_err(|error| error.to_string())?;
+pub(super) fn stored_membership(record: Record) -> Result<StoredMembership, GroupStartError> {
+    let entry = codec::from_record(record)?;
     match entry.payload {
         openraft::EntryPayload::Membership(membership) => Ok(StoredMembership::new(Some(entry.log_id), membership)),
-        openraft::EntryPayload::Blank | openraft::EntryPayload::Normal(_) => {
-            Err("the checkpoint's membership record is not a membership entry".to_owned())
-        }
+        openraft::EntryPayload::Blank | openraft::EntryPayload::Normal(_) => Err(GroupStartError::NotMembership),
     }
 }
 

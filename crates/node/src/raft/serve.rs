@@ -17,6 +17,7 @@ use super::group::Group;
 use super::succession::Succession;
 use super::types::{Entry, Payload, Types};
 use crate::metrics::debug_log::ELECTION;
+use crate::peer::frames::CallFailure;
 use crate::peer::frames::{self, Frame, Kind};
 use crate::state::lifecycle::Lifecycle;
 use crate::storage::disk_space::{DiskSpace, Purpose};
@@ -53,14 +54,14 @@ impl PeerService {
     }
 
     /// Fails if this node has lost entries that it had acknowledged. It must not vote until it has them again.
-    fn may_vote(&self) -> Result<(), String> {
+    fn may_vote(&self) -> Result<(), CallFailure> {
         match self.lifecycle.votes_from() {
             None => Ok(()),
             Some(from) => {
                 debug!(target: ELECTION, node = %self.group.node(), %from, "not voting until the log is restored");
-                Err(format!(
+                Err(CallFailure::new(format!(
                     "this node was rebuilt and cannot vote until its log contains entry {from}"
-                ))
+                )))
             }
         }
     }
@@ -69,23 +70,22 @@ impl PeerService {
     ///
     /// # Errors
     /// Returns a message for the caller. The call had no effect.
-    pub async fn handle_call(&self, kind: Kind, body: Bytes) -> Result<Vec<u8>, String> {
+    pub async fn handle_call(&self, kind: Kind, body: Bytes) -> Result<Vec<u8>, CallFailure> {
         let raft = self.group.handle();
-        let text = |error: &dyn std::fmt::Display| error.to_string();
         match kind {
             Kind::Append => {
-                let request = codec::decode_append(&body).map_err(|error| text(&error))?;
+                let request = codec::decode_append(&body).map_err(CallFailure::new)?;
                 if !has_disk_space(&self.disk_space, &request) {
-                    return Err(DISK_FULL.to_owned());
+                    return Err(CallFailure::new(DISK_FULL));
                 }
-                let response = raft.append_entries(request).await.map_err(|error| text(&error))?;
+                let response = raft.append_entries(request).await.map_err(CallFailure::new)?;
                 Ok(codec::encode_append_response(&response))
             }
             Kind::Vote | Kind::PreVote => {
-                let request = codec::decode_vote(&body).map_err(|error| text(&error))?;
+                let request = codec::decode_vote(&body).map_err(CallFailure::new)?;
                 // A term probe is not an election. It is not counted, and a node that may not vote also responds to it.
                 if kind == Kind::PreVote && request.vote.leader_id.term == 0 {
-                    let response = raft.pre_vote(request).await.map_err(|error| text(&error))?;
+                    let response = raft.pre_vote(request).await.map_err(CallFailure::new)?;
                     return Ok(codec::encode_vote_response(&response));
                 }
                 self.may_vote()?;
@@ -95,7 +95,7 @@ impl PeerService {
                     Kind::PreVote => (raft.pre_vote(request).await, &metrics.pre_votes),
                     _ => (raft.vote(request).await, &metrics.votes),
                 };
-                let response = response.map_err(|error| text(&error))?;
+                let response = response.map_err(CallFailure::new)?;
                 let (node, granted) = (self.group.node(), response.vote_granted);
                 debug!(target: ELECTION, %node, candidate, ?kind, term, granted, "responded to a vote request");
                 counted[usize::from(granted)].increment();
@@ -103,11 +103,8 @@ impl PeerService {
             }
             Kind::TransferLeader => {
                 self.may_vote()?;
-                let request = codec::decode_transfer(&body).map_err(|error| text(&error))?;
-                let response = raft
-                    .handle_transfer_leader(request)
-                    .await
-                    .map_err(|error| text(&error))?;
+                let request = codec::decode_transfer(&body).map_err(CallFailure::new)?;
+                let response = raft.handle_transfer_leader(request).await.map_err(CallFailure::new)?;
                 let (node, accepted) = (self.group.node(), response.is_ok());
                 debug!(target: ELECTION, %node, accepted, "received a leadership transfer");
                 Ok(vec![u8::from(accepted)])
@@ -136,7 +133,7 @@ impl PeerService {
             | Kind::Clock
             | Kind::AddressBook
             | Kind::Response
-            | Kind::Failed => Err("not a Raft call".to_owned()),
+            | Kind::Failed => Err(CallFailure::new("not a Raft call")),
         }
     }
 

@@ -120,7 +120,7 @@ impl SnapshotCopy {
         )?;
         if let Some((index, term)) = before {
             let purged = wait_for(|done| opened.log.purge_through(index, term, done)).await;
-            purged.map_err(Error::CopyDisk)?;
+            purged.map_err(|error| Error::CopyDisk(error.to_string()))?;
         }
         Ok(LogCopy {
             environment: self.environment,
@@ -161,7 +161,7 @@ impl LogCopy {
             )));
         }
         let appended = wait_for(|done| self.log.append(records, done)).await;
-        appended.map_err(Error::CopyDisk)?;
+        appended.map_err(|error| Error::CopyDisk(error.to_string()))?;
         self.next = next;
         Ok(())
     }

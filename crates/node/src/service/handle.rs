@@ -334,7 +334,7 @@ impl Handle {
     /// Allows a skip only for an entry that this node fails to apply. The effect of an applied entry must never be
     /// revoked.
     fn may_skip(&self, skip: &SkipEntry) -> Result<(), String> {
-        skip.check_size()?;
+        skip.check_size().map_err(|error| error.to_string())?;
         let summary = self.applied_state.summary();
         let entry = skip.entry;
         match summary.failed_at {
@@ -390,12 +390,16 @@ impl Handle {
 
     async fn snapshot_locally(&self) -> Result<SnapshotListing, ReadError> {
         let index = self.fresh().await?;
-        let header = self.maintenance.snapshot(index).await.map_err(ReadError::Unavailable)?;
+        let header = self
+            .maintenance
+            .snapshot(index)
+            .await
+            .map_err(|error| ReadError::Unavailable(error.to_string()))?;
         let snapshot_store = self.maintenance.snapshot_store().clone();
         let listing = self
             .maintenance
             .work("snapshot list", move || snapshot_store.listing(&header));
-        listing.await.map_err(ReadError::Unavailable)
+        listing.await.map_err(|error| ReadError::Unavailable(error.to_string()))
     }
 
     async fn read_snapshot_chunk(&self, index: Index, file: &str, from: u64) -> Result<bytes::Bytes, ReadError> {
@@ -405,7 +409,11 @@ impl Handle {
             ))
         })?;
         let chunk = ChunkRequest { index, segment, from };
-        let bytes = self.maintenance.read(chunk).await.map_err(ReadError::UnknownSnapshot)?;
+        let bytes = self
+            .maintenance
+            .read(chunk)
+            .await
+            .map_err(|error| ReadError::UnknownSnapshot(error.to_string()))?;
         Ok(bytes.into())
     }
 }
@@ -425,7 +433,9 @@ fn body_bytes(body: &Body) -> usize {
 fn check_batch_size(requests: &[Request]) -> Result<(), SubmitError> {
     let mut bytes = 0;
     for request in requests {
-        request.check_size().map_err(SubmitError::TooLarge)?;
+        request
+            .check_size()
+            .map_err(|error| SubmitError::TooLarge(error.to_string()))?;
         bytes += request.encoded_bytes_max();
     }
     if requests.len() > 1 && (requests.len() > ATOMIC_BATCH_COMMANDS_MAX || bytes > ATOMIC_BATCH_BYTES_MAX) {
@@ -667,7 +677,7 @@ impl Overview for Handle {
     }
 
     fn readiness(&self) -> Pending<'_, Result<(), String>> {
-        Box::pin(readiness::check(self))
+        Box::pin(async { readiness::obstacle(self).await.map_or(Ok(()), Err) })
     }
 
     fn catalog(&self) -> Arc<Catalog> {

@@ -15,12 +15,13 @@ use crate::limits::PEER_CALL_TIMEOUT;
 use crate::members::fitness::Fitness;
 use crate::members::followers::Followers;
 use crate::members::probes::{fault_tolerance, reaches};
+use crate::peer::frames::CallFailure;
 use crate::peer::frames::Kind;
 use crate::peer::messages::{Forwarded, LogEnd, Offer, Proposed, TransferReason};
 use crate::pipeline::forwarded_batches::Batches;
 use crate::raft::{Group, LeaderCalls};
 use crate::storage::maintenance::Maintenance;
-use crate::storage::snapshots;
+use crate::storage::snapshots::ChunkRequest;
 
 /// The handler for incoming peer RPCs.
 pub struct PeerCallHandler {
@@ -43,50 +44,50 @@ pub struct PeerCallHandler {
 }
 
 impl Calls for PeerCallHandler {
-    fn handle_call(&self, caller: NodeId, kind: Kind, body: Bytes) -> Pending<'_, Result<Vec<u8>, String>> {
+    fn handle_call(&self, caller: NodeId, kind: Kind, body: Bytes) -> Pending<'_, Result<Vec<u8>, CallFailure>> {
         Box::pin(async move {
             match kind {
                 Kind::ReadIndex => encode(self.group.read_index().await),
                 Kind::Propose => {
-                    let entry = Entry::from_bytes(&body).map_err(|error| error.to_string())?;
+                    let entry = Entry::from_bytes(&body).map_err(CallFailure::new)?;
                     encode(self.propose(require_node_entry(entry.body)?).await)
                 }
                 Kind::Join => self.handle_join(&body).await,
                 Kind::Submit => {
-                    let RequestWithCaller(request) = Codec::from_bytes(&body).map_err(|error| error.to_string())?;
+                    let RequestWithCaller(request) = Codec::from_bytes(&body).map_err(CallFailure::new)?;
                     self.fitness.count_forwarded(1);
                     Ok(Forwarded(self.cluster.submit(request).await).to_bytes())
                 }
                 Kind::Batch => {
-                    let RequestsBy(requests) = Codec::from_bytes(&body).map_err(|error| error.to_string())?;
+                    let RequestsBy(requests) = Codec::from_bytes(&body).map_err(CallFailure::new)?;
                     self.fitness.count_forwarded(requests.len());
                     encode(self.batches.begin(requests).await)
                 }
                 Kind::BatchNext => {
-                    let batch = Codec::from_bytes(&body).map_err(|error| error.to_string())?;
+                    let batch = Codec::from_bytes(&body).map_err(CallFailure::new)?;
                     encode(self.batches.next(batch).await)
                 }
                 Kind::MayLead => self.may_lead(&body).await,
                 Kind::FaultTolerance => self.fault_tolerance(&body).await,
                 Kind::LastStored => self.last_stored_by(&body).await,
                 Kind::SubmitTimed => {
-                    let RequestWithCaller(request) = Codec::from_bytes(&body).map_err(|error| error.to_string())?;
+                    let RequestWithCaller(request) = Codec::from_bytes(&body).map_err(CallFailure::new)?;
                     self.fitness.count_forwarded(1);
                     Ok(Forwarded(self.submit_timed(request).await).to_bytes())
                 }
                 Kind::Control => {
-                    let entry = Entry::from_bytes(&body).map_err(|error| error.to_string())?;
+                    let entry = Entry::from_bytes(&body).map_err(CallFailure::new)?;
                     if let Body::Requests(_) | Body::RequestsBy(_) = entry.body.bare() {
-                        return Err("commands cannot be sent as a control entry".to_owned());
+                        return Err(CallFailure::new("commands cannot be sent as a control entry"));
                     }
                     Ok(Forwarded(self.cluster.propose(entry.body).await).to_bytes())
                 }
                 Kind::SnapshotOffer => {
-                    let offer = Offer::from_bytes(&body).map_err(|error| error.to_string())?;
+                    let offer = Offer::from_bytes(&body).map_err(CallFailure::new)?;
                     Ok(self.maintenance.offered(offer).to_bytes())
                 }
                 Kind::SnapshotHeader => {
-                    let at_least = Index::from_bytes(&body).map_err(|error| error.to_string())?;
+                    let at_least = Index::from_bytes(&body).map_err(CallFailure::new)?;
                     self.snapshot_for(caller, at_least).await
                 }
                 Kind::SnapshotRead => self.read_snapshot_chunk(caller, &body).await,
@@ -104,7 +105,7 @@ impl Calls for PeerCallHandler {
                 | Kind::PreVote
                 | Kind::TransferLeader
                 | Kind::Response
-                | Kind::Failed => Err("no such call".to_owned()),
+                | Kind::Failed => Err(CallFailure::new("no such call")),
             }
         })
     }
@@ -112,8 +113,8 @@ impl Calls for PeerCallHandler {
 
 impl PeerCallHandler {
     /// Returns the end of this node's log, after a quorum has confirmed that this node is the leader.
-    async fn log_end(&self) -> Result<LogEnd, String> {
-        self.group.read_index().await.map_err(|error| error.to_string())?;
+    async fn log_end(&self) -> Result<LogEnd, CallFailure> {
+        self.group.read_index().await.map_err(CallFailure::new)?;
         let view = self.group.view();
         match view.role {
             Role::Leader => Ok(LogEnd {
@@ -121,19 +122,20 @@ impl PeerCallHandler {
                 term: view.term,
                 last: view.last,
             }),
-            Role::Follower | Role::Candidate | Role::Learner => Err("this node is not the leader".to_owned()),
+            Role::Follower | Role::Candidate | Role::Learner => Err(CallFailure::new("this node is not the leader")),
         }
     }
 
-    async fn snapshot_for(&self, caller: NodeId, at_least: Index) -> Result<Vec<u8>, String> {
-        let header = self.maintenance.snapshot(at_least).await?;
+    async fn snapshot_for(&self, caller: NodeId, at_least: Index) -> Result<Vec<u8>, CallFailure> {
+        let header = self.maintenance.snapshot(at_least).await.map_err(CallFailure::new)?;
         let bytes = self.maintenance.bytes_of(&header).await;
         self.followers.snapshot_started(caller, header.index, bytes);
         Ok(header.to_bytes())
     }
 
-    async fn read_snapshot_chunk(&self, caller: NodeId, request: &[u8]) -> Result<Vec<u8>, String> {
-        let chunk = self.maintenance.read(snapshots::decode_chunk_request(request)?).await?;
+    async fn read_snapshot_chunk(&self, caller: NodeId, request: &[u8]) -> Result<Vec<u8>, CallFailure> {
+        let request = ChunkRequest::decode(&mut Reader::new(request)).map_err(CallFailure::new)?;
+        let chunk = self.maintenance.read(request).await.map_err(CallFailure::new)?;
         self.followers.snapshot_progressed(caller, chunk.len() as u64);
         Ok(chunk)
     }
@@ -148,32 +150,33 @@ impl PeerCallHandler {
     }
 
     /// Handles a join request: a registration, optionally followed by the flags `learner` and `named`.
-    async fn handle_join(&self, body: &[u8]) -> Result<Vec<u8>, String> {
+    async fn handle_join(&self, body: &[u8]) -> Result<Vec<u8>, CallFailure> {
         let mut reader = Reader::new(body);
-        let register = RegisterNode::decode(&mut reader).map_err(|error| error.to_string())?;
+        let register = RegisterNode::decode(&mut reader).map_err(CallFailure::new)?;
         let mut flag = || match reader.left() {
             0 => Ok(false),
-            _ => bool::decode(&mut reader).map_err(|error| error.to_string()),
+            _ => bool::decode(&mut reader).map_err(CallFailure::new),
         };
         let (learner, named) = (flag()?, flag()?);
-        reader.end().map_err(|error| error.to_string())?;
+        reader.end().map_err(CallFailure::new)?;
         match self.admit(register, learner, named).await {
             Ok(joined) => Ok(joined.to_bytes()),
             // The caller interprets a failure as "`named` is not supported" and would repeat the request without it.
-            Err(reason) if named => Ok(Proposed::Refused(reason).to_bytes()),
+            Err(reason) if named => Ok(Proposed::Refused(reason.to_string()).to_bytes()),
             Err(reason) => Err(reason),
         }
     }
 
     /// Registers a node and logs its flags. They must be in the log before the node learns its id, or the leader could promote it.
-    async fn admit(&self, register: RegisterNode, learner: bool, named: bool) -> Result<Proposed, String> {
+    async fn admit(&self, register: RegisterNode, learner: bool, named: bool) -> Result<Proposed, CallFailure> {
         let has_notes = self.cluster.catalog().has(Feature::Members);
         if learner && !has_notes {
-            return Err("the cluster must be at level 2 to add a permanent learner (--learner)".to_owned());
+            return Err(CallFailure::new(
+                "the cluster must be at level 2 to add a permanent learner (--learner)",
+            ));
         }
-        let text = |error: SubmitError| error.to_string();
         let joined = self.leader.propose(&*self.cluster, Body::RegisterNode(register)).await;
-        let joined = joined.map_err(text)?;
+        let joined = joined.map_err(CallFailure::new)?;
         let Proposed::Registered(node) = joined else {
             return Ok(joined);
         };
@@ -183,34 +186,44 @@ impl PeerCallHandler {
         ];
         for what in metadata.into_iter().flatten() {
             let noted = Body::NoteMember(UpdateMember { node, update: what });
-            if let Proposed::Refused(reason) = self.leader.propose(&*self.cluster, noted).await.map_err(text)? {
-                return Err(reason);
+            if let Proposed::Refused(reason) = self
+                .leader
+                .propose(&*self.cluster, noted)
+                .await
+                .map_err(CallFailure::new)?
+            {
+                return Err(CallFailure::new(reason));
             }
         }
         Ok(joined)
     }
 
     /// Checks whether this node can take over as leader. The error is the reason why it should not.
-    async fn may_lead(&self, request: &[u8]) -> Result<Vec<u8>, String> {
+    async fn may_lead(&self, request: &[u8]) -> Result<Vec<u8>, CallFailure> {
         let status = self.cluster.status();
         if let Some(reason) = status.refuses.or(status.parked) {
-            return Err(reason);
+            return Err(CallFailure::new(reason));
         }
         if let Some(from) = self.maintenance.lifecycle().votes_from() {
-            return Err(format!("it cannot vote until it has received entry {from} again"));
+            return Err(CallFailure::new(format!(
+                "it cannot vote until it has received entry {from} again"
+            )));
         }
         // An empty body requests no further checks. A parked leader sends one, for example.
         let reason = match request {
             [] => return Ok(Vec::new()),
-            request => TransferReason::from_bytes(request).map_err(|error| error.to_string())?,
+            request => TransferReason::from_bytes(request).map_err(CallFailure::new)?,
         };
         match reason {
             TransferReason::Slow { slowness } if !self.fitness.is_faster_than(slowness) => {
-                Err("it is as slow as the leader".to_owned())
+                Err(CallFailure::new("it is as slow as the leader"))
             }
             TransferReason::Slow { .. } => Ok(Vec::new()),
             TransferReason::Unreachable => {
-                let leader = self.group.other_leader().ok_or("the leader has changed")?;
+                let leader = self
+                    .group
+                    .other_leader()
+                    .ok_or_else(|| CallFailure::new("the leader has changed"))?;
                 Ok(reaches(&self.environment, &self.cluster.catalog(), leader)
                     .await
                     .to_bytes())
@@ -220,9 +233,9 @@ impl PeerCallHandler {
 
     /// Returns the last entry that a member is known to have stored. The leader knows the exact index. Other nodes know
     /// it as of the last digest comparison.
-    async fn last_stored_by(&self, request: &[u8]) -> Result<Vec<u8>, String> {
+    async fn last_stored_by(&self, request: &[u8]) -> Result<Vec<u8>, CallFailure> {
         let mut reader = Reader::new(request);
-        let node = NodeId::decode(&mut reader).map_err(|error| error.to_string())?;
+        let node = NodeId::decode(&mut reader).map_err(CallFailure::new)?;
         let members = self.group.view().members;
         let matched = members
             .into_iter()
@@ -241,33 +254,33 @@ impl PeerCallHandler {
         Ok(stored.to_bytes())
     }
 
-    async fn fault_tolerance(&self, plan: &[u8]) -> Result<Vec<u8>, String> {
-        let plan: Option<PlanMembers> = Codec::from_bytes(plan).map_err(|error| error.to_string())?;
+    async fn fault_tolerance(&self, plan: &[u8]) -> Result<Vec<u8>, CallFailure> {
+        let plan: Option<PlanMembers> = Codec::from_bytes(plan).map_err(CallFailure::new)?;
         if self.group.is_leader() {
             Ok(fault_tolerance(&self.group, &self.cluster.catalog(), plan.as_ref())
                 .await
                 .to_bytes())
         } else {
-            Err("this node is not the leader".to_owned())
+            Err(CallFailure::new("this node is not the leader"))
         }
     }
 
-    async fn propose(&self, body: Body) -> Result<Proposed, String> {
-        let decision = self.cluster.propose(body).await.map_err(|error| error.to_string())?;
+    async fn propose(&self, body: Body) -> Result<Proposed, CallFailure> {
+        let decision = self.cluster.propose(body).await.map_err(CallFailure::new)?;
         Ok(decision.into())
     }
 }
 
 /// Converts a result to its wire form, in which an error is a message.
-fn encode(result: Result<impl Codec, impl ToString>) -> Result<Vec<u8>, String> {
-    result.map(|value| value.to_bytes()).map_err(|error| error.to_string())
+fn encode(result: Result<impl Codec, impl std::fmt::Display>) -> Result<Vec<u8>, CallFailure> {
+    result.map(|value| value.to_bytes()).map_err(CallFailure::new)
 }
 
 /// Rejects any entry other than a node's own reports and registration.
-fn require_node_entry(body: Body) -> Result<Body, String> {
+fn require_node_entry(body: Body) -> Result<Body, CallFailure> {
     if body.any_node_may_submit() {
         Ok(body)
     } else {
-        Err("a node may only report and register itself".to_owned())
+        Err(CallFailure::new("a node may only report and register itself"))
     }
 }

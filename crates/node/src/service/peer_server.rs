@@ -16,6 +16,7 @@ use tracing::{debug, warn};
 
 use crate::limits::{PEER_CALLS_MAX, PEER_CONNECTIONS_MAX, PEER_HANDSHAKES_MAX, PEER_HELLO_TIMEOUT, PEER_INPUT_BYTES};
 use crate::peer::Peers;
+use crate::peer::frames::CallFailure;
 use crate::peer::frames::{self, Frame, Hello, Kind, VERSION_MAX, VERSION_MIN, Welcome};
 use crate::peer::handshake::{invalid, read_hello, refuse};
 use crate::raft::PeerService;
@@ -37,7 +38,7 @@ struct ConnectedPeer {
 pub trait Calls: Send + Sync {
     /// Handles a call from the node `caller`. An error means that nothing was done, and its message is sent to the
     /// caller.
-    fn handle_call(&self, caller: NodeId, kind: Kind, body: Bytes) -> Pending<'_, Result<Vec<u8>, String>>;
+    fn handle_call(&self, caller: NodeId, kind: Kind, body: Bytes) -> Pending<'_, Result<Vec<u8>, CallFailure>>;
 }
 
 /// The server for the peer port.
@@ -286,7 +287,7 @@ impl Server {
             | Kind::Dismissal
             | Kind::AppendStream
             | Kind::Response
-            | Kind::Failed => Err("a frame of this kind is not a valid request".to_owned()),
+            | Kind::Failed => Err(CallFailure::new("a frame of this kind is not a valid request")),
         };
         match responded {
             Ok(body) => Frame {
@@ -294,10 +295,10 @@ impl Server {
                 id: frame.id,
                 body: body.into(),
             },
-            Err(text) => Frame {
+            Err(failure) => Frame {
                 kind: Kind::Failed,
                 id: frame.id,
-                body: text.into_bytes().into(),
+                body: failure.to_string().into(),
             },
         }
     }

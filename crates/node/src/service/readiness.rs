@@ -13,13 +13,13 @@ use crate::state::applied_state::AppliedSummary;
 /// Maximum time that a check waits for startup to finish, so that a node with little to replay passes its first check.
 const STARTUP_WAIT: Duration = Duration::from_millis(400);
 
-/// Returns the reason why the node is not ready, if there is one.
-pub async fn check(handle: &Handle) -> Result<(), String> {
+/// Returns the reason that the node is not ready to serve, or `None` if it is ready.
+pub async fn obstacle(handle: &Handle) -> Option<String> {
     let (applied_state, lifecycle) = (&handle.applied_state, handle.maintenance.lifecycle());
     let metadata = lifecycle.metadata();
     // Checked before startup has finished, because startup needs a leader, and the election may need this node's vote.
     if let (Some(from), None) = (metadata.votes_from, &metadata.repair) {
-        return Err(format!(
+        return Some(format!(
             "the node lost log entries (it was rebuilt, or started from an older copy of its data directory) and does not vote \
              until it has entry {from} again"
         ));
@@ -30,21 +30,20 @@ pub async fn check(handle: &Handle) -> Result<(), String> {
         applied_state.started.reach(machine::Index(1)),
     );
     if startup.await.is_err() {
-        return Err(
+        return Some(
             "the node is starting: it has not yet replayed its log and checked which cluster is serving".to_owned(),
         );
     }
     let (summary, metadata) = (applied_state.summary(), lifecycle.metadata());
     let (catalog, node) = (&summary.catalog, handle.node);
-    let reason = metadata
+    metadata
         .repair
         .map(|_| "the node is about to restart and rebuild its state".to_owned())
         .or_else(|| diverged(&summary, node))
         .or_else(|| awaits_vote(catalog, node, handle.group.is_established_voter()))
         .or_else(|| missing_code(catalog, &handle.registry))
         .or_else(|| problems::unresolved_ownership(catalog))
-        .or_else(|| applied_state.service_fault(catalog));
-    reason.map_or(Ok(()), Err)
+        .or_else(|| applied_state.service_fault(catalog))
 }
 
 fn diverged(summary: &AppliedSummary, node: NodeId) -> Option<String> {

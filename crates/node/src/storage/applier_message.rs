@@ -8,6 +8,7 @@ use store::snapshot::Header;
 use store::state::View;
 
 use super::checkpoint::Done;
+use super::error::StorageError;
 use super::snapshots::StorageProblem;
 
 /// A view of all rows, and the index of the last entry that it reflects.
@@ -16,7 +17,7 @@ pub type RowsAsOf = (Index, Arc<dyn View>);
 /// A control message for the applier.
 pub enum ApplierMessage {
     /// A checkpoint has completed or failed.
-    Checkpointed(Result<Done, String>),
+    Checkpointed(Result<Done, StorageError>),
     /// Create a snapshot from the next checkpoint.
     Snapshot(oneshot::Sender<Result<Arc<Header>, StorageProblem>>),
     /// Verify all data on disk as of the next checkpoint.

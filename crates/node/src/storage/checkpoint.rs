@@ -15,6 +15,7 @@ use store::state::{Checkpoint, State, View, Written};
 use store::streams::{Listing, Removal, Streams, SyncJob};
 use tracing::warn;
 
+use super::error::StorageError;
 use super::snapshots::StorageProblem;
 use crate::state::shared_state::SharedState;
 
@@ -185,9 +186,9 @@ impl Job {
     ///
     /// # Errors
     /// Fails on an I/O error, after which the node must stop.
-    pub fn write(self) -> Result<Done, String> {
-        self.streams.run().map_err(|error| error.to_string())?;
-        let written = self.state.write().map_err(|error| error.to_string())?;
+    pub fn write(self) -> Result<Done, StorageError> {
+        self.streams.run()?;
+        let written = self.state.write()?;
         Ok(Done {
             written,
             plan: self.plan,
@@ -206,7 +207,7 @@ pub fn begin(
     members: Option<&MembersRow>,
     sums: &mut RowSums,
     planned: Option<Term>,
-) -> Result<Option<Job>, String> {
+) -> Result<Option<Job>, StorageError> {
     let mut shared = shared.write();
     let SharedState { machine, state } = &mut *shared;
     if state.is_freezing() {
@@ -219,7 +220,7 @@ pub fn begin(
     };
     machine.save(&mut rows);
     if let Some(error) = rows.failed {
-        return Err(error.to_string());
+        return Err(error.into());
     }
     let members = members.map(MembersRow::to_bytes).unwrap_or_default();
     for (table, key, row) in node_rows(&members, sums) {

@@ -118,7 +118,7 @@ impl Copies {
             .await;
         let found = found.map_err(|error| {
             self.end(copy);
-            ReadError::Unavailable(error)
+            ReadError::Unavailable(error.to_string())
         })?;
         let snapshots = found.into_iter().map(|(header, bytes)| CopySnapshot {
             index: header.index,
@@ -150,7 +150,11 @@ impl Copies {
             segment: None,
             from,
         };
-        let bytes = self.maintenance.read(chunk).await.map_err(ReadError::UnknownSnapshot)?;
+        let bytes = self
+            .maintenance
+            .read(chunk)
+            .await
+            .map_err(|error| ReadError::UnknownSnapshot(error.to_string()))?;
         Ok(bytes.into())
     }
 
@@ -164,7 +168,7 @@ impl Copies {
         let log = self.log.clone();
         let read = move || Ok(read(&log, from.max(Index(1)), last));
         let read = self.maintenance.work("copy read", read).await;
-        match read.map_err(ReadError::Unavailable)? {
+        match read.map_err(|error| ReadError::Unavailable(error.to_string()))? {
             Ok(records) => Ok(write_page(&records).into()),
             Err(log::Error::Purged { index, first }) => Err(ReadError::EntriesPurged {
                 requested: index,

@@ -13,7 +13,8 @@ use store::snapshot::Header;
 use tracing::{info, warn};
 
 use super::applier_message::{ApplierMessage, RowsAsOf};
-use super::repair::{Source, sync_incoming};
+use super::error::{STOPPING, StorageError};
+use super::repair::{RepairError, Source, sync_incoming};
 use super::replay_retention::ReplayRetention;
 use super::snapshots::{ChunkRequest, SnapshotStore, StorageProblem};
 use crate::limits::{self, REBUILD_RETRY};
@@ -121,7 +122,7 @@ impl Maintenance {
     ///
     /// # Errors
     /// Returns a message if the snapshot cannot be created.
-    pub async fn snapshot(&self, at_least: Index) -> Result<Arc<Header>, String> {
+    pub async fn snapshot(&self, at_least: Index) -> Result<Arc<Header>, StorageError> {
         if let Some(newest) = self.0.snapshot_store.newest().filter(|header| header.index >= at_least) {
             let (snapshot_store, header) = (self.0.snapshot_store.clone(), newest.clone());
             if self
@@ -148,15 +149,15 @@ impl Maintenance {
     ///
     /// # Errors
     /// Returns a message if the snapshot cannot be created.
-    pub async fn create(&self) -> Result<Arc<Header>, String> {
+    pub async fn create(&self) -> Result<Arc<Header>, StorageError> {
         // Update retention first, because the new snapshot causes older ones to be deleted.
         self.update_replay_retention().await;
         let (done, wait) = oneshot::channel();
         self.0
             .applier
             .send(ApplierMessage::Snapshot(done))
-            .map_err(|_| stopping())?;
-        let created = self.report_corruption(wait.await).map_err(|error| error.to_string());
+            .map_err(|_| StorageError::Stopping)?;
+        let created = self.report_corruption(wait.await).map_err(StorageError::from);
         if created.is_ok() {
             // A change may have switched before the snapshot was created, and the log is purged only now.
             self.update_replay_retention().await;
@@ -172,7 +173,10 @@ impl Maintenance {
         }
         let catalog = self.0.applied_state.catalog();
         if let Err(error) = self.work("retention update", move || retained.update(&catalog)).await {
-            warn!(error, "cannot determine which data to retain for replay");
+            warn!(
+                error = error.to_string(),
+                "cannot determine which data to retain for replay"
+            );
         }
     }
 
@@ -181,7 +185,7 @@ impl Maintenance {
         let retained = self.0.retained.clone();
         let is_retaining = retained.is_retaining();
         if is_retaining && let Err(error) = self.work("retention release", move || retained.release_all()).await {
-            warn!(error, "cannot release the data retained for replay");
+            warn!(error = error.to_string(), "cannot release the data retained for replay");
         }
         is_retaining
     }
@@ -190,13 +194,13 @@ impl Maintenance {
     ///
     /// # Errors
     /// Returns a message if the view cannot be created.
-    pub async fn view(&self) -> Result<RowsAsOf, String> {
+    pub async fn view(&self) -> Result<RowsAsOf, StorageError> {
         let (done, wait) = oneshot::channel();
         self.0
             .applier
             .send(ApplierMessage::View(done))
-            .map_err(|_| stopping())?;
-        self.report_corruption(wait.await).map_err(|error| error.to_string())
+            .map_err(|_| StorageError::Stopping)?;
+        self.report_corruption(wait.await).map_err(StorageError::from)
     }
 
     /// Reads and verifies all data on disk.
@@ -214,17 +218,19 @@ impl Maintenance {
 
     async fn scan_all(&self) -> Result<Scanned, StorageProblem> {
         let (done, wait) = oneshot::channel();
-        let unsent = |_| StorageProblem::Failed(stopping());
+        let unsent = |_| StorageProblem::Failed(STOPPING.to_owned());
         self.0.applier.send(ApplierMessage::Scan(done)).map_err(unsent)?;
         let scanned = self.report_corruption(wait.await)?;
         // Snapshots are checked last, because a corrupt snapshot only needs to be recreated.
         if let Err(error) = self.check_snapshots().await {
             warn!(
                 code = crate::log_code::SNAPSHOT_DAMAGED,
-                error, "the newest snapshot is damaged: creating a new one"
+                error = error.to_string(),
+                "the newest snapshot is damaged: creating a new one"
             );
-            self.create().await.map_err(StorageProblem::Failed)?;
-            self.check_snapshots().await.map_err(StorageProblem::Failed)?;
+            let failed = |error: StorageError| StorageProblem::Failed(error.to_string());
+            self.create().await.map_err(failed)?;
+            self.check_snapshots().await.map_err(failed)?;
         }
         Ok(scanned)
     }
@@ -233,7 +239,7 @@ impl Maintenance {
         &self,
         result: Result<Result<T, StorageProblem>, oneshot::error::RecvError>,
     ) -> Result<T, StorageProblem> {
-        let result = result.unwrap_or_else(|_| Err(StorageProblem::Failed(stopping())));
+        let result = result.unwrap_or_else(|_| Err(StorageProblem::Failed(STOPPING.to_owned())));
         if let Err(error) = &result {
             match error {
                 StorageProblem::Damaged(reason) => self.0.lifecycle.damaged(reason),
@@ -244,10 +250,10 @@ impl Maintenance {
         result
     }
 
-    async fn check_snapshots(&self) -> Result<(), String> {
+    async fn check_snapshots(&self) -> Result<(), StorageError> {
         let snapshot_store = self.0.snapshot_store.clone();
         self.work("snapshot check", move || {
-            snapshot_store.check().map_err(|error| error.to_string())
+            snapshot_store.check().map_err(StorageError::from)
         })
         .await
     }
@@ -256,7 +262,7 @@ impl Maintenance {
     ///
     /// # Errors
     /// Returns a message for the requesting peer.
-    pub async fn read(&self, request: ChunkRequest) -> Result<Vec<u8>, String> {
+    pub async fn read(&self, request: ChunkRequest) -> Result<Vec<u8>, StorageError> {
         let snapshot_store = self.0.snapshot_store.clone();
         self.work("snapshot read", move || snapshot_store.read(&request)).await
     }
@@ -268,16 +274,16 @@ impl Maintenance {
     pub async fn work<T: Send + 'static>(
         &self,
         name: &'static str,
-        work: impl FnOnce() -> Result<T, String> + Send + 'static,
-    ) -> Result<T, String> {
+        work: impl FnOnce() -> Result<T, StorageError> + Send + 'static,
+    ) -> Result<T, StorageError> {
         let (done, wait) = oneshot::channel();
         self.0.environment.spawn_worker(name, async move {
             let worked = Stop::catch_panic(|| Ok(work()));
             // The caller may have stopped waiting.
-            done.send(worked.unwrap_or_else(|stop| Err(stop.reason().to_owned())))
+            done.send(worked.unwrap_or_else(|stop| Err(StorageError::Panicked(stop.reason().to_owned()))))
                 .ok();
         });
-        wait.await.unwrap_or_else(|_| Err(stopping()))
+        wait.await.unwrap_or(Err(StorageError::Stopping))
     }
 
     /// Handles the leader's offer of a snapshot, which is sent when the leader has purged entries that this node needs.
@@ -301,7 +307,7 @@ impl Maintenance {
             let mut source = Source::connect(&shared.environment, &offer.from, &hello).await?;
             let header = source.bundle(shared.lifecycle.data(), offer.index).await?;
             sync_incoming(&*shared.environment.disk, shared.lifecycle.data())?;
-            Ok::<_, String>(header)
+            Ok::<_, RepairError>(header)
         };
         match fetched.await {
             // The leader may have had the entries after all, in which case the node has caught up from the log.
@@ -311,7 +317,10 @@ impl Maintenance {
             }
             Ok(header) => shared.lifecycle.install(header.index),
             Err(error) => {
-                warn!(error, "a snapshot could not be fetched: the leader will offer it again");
+                warn!(
+                    error = error.to_string(),
+                    "a snapshot could not be fetched: the leader will offer it again"
+                );
                 // The cause of the failure is likely to persist, and the leader repeats its offer five times per
                 // second.
                 shared.environment.sleep(REBUILD_RETRY).await;
@@ -319,11 +328,4 @@ impl Maintenance {
             }
         }
     }
-}
-
-/// The error message for a request that was interrupted because the node stopped.
-pub const STOPPING: &str = "the node is stopping";
-
-fn stopping() -> String {
-    STOPPING.to_owned()
 }

@@ -4,6 +4,7 @@ pub(crate) mod applier_message;
 pub(crate) mod checkpoint;
 pub(crate) mod copies;
 pub(crate) mod disk_space;
+pub(crate) mod error;
 pub(crate) mod maintenance;
 pub(crate) mod repair;
 pub(crate) mod replay_retention;

@@ -8,6 +8,7 @@ use parking_lot::Mutex;
 use store::log::{Flushed, Log};
 use tracing::{info, warn};
 
+use super::error::StorageError;
 use super::snapshots::SnapshotStore;
 
 /// The snapshot and log that this node retains for replay. Clones share the same state.
@@ -68,7 +69,7 @@ impl ReplayRetention {
     ///
     /// # Errors
     /// Fails on an I/O error.
-    pub fn update(&self, catalog: &Catalog) -> Result<(), String> {
+    pub fn update(&self, catalog: &Catalog) -> Result<(), StorageError> {
         let shared = &*self.0;
         let purged = shared.log.purged().map(|(purged, _)| purged).unwrap_or_default();
         let whole = (purged == Index(0)).then_some((Index(0), 0));
@@ -86,22 +87,18 @@ impl ReplayRetention {
     ///
     /// # Errors
     /// Fails on an I/O error.
-    pub fn release_all(&self) -> Result<(), String> {
+    pub fn release_all(&self) -> Result<(), StorageError> {
         let before = self.0.purges.lock().pinned;
         self.hold(None)?;
         match before {
             // Delete the snapshot even if it is being downloaded, because the space is needed. The download must start
             // over.
-            Some(before) => self
-                .0
-                .snapshot_store
-                .drop_old(before)
-                .map_err(|error| error.to_string()),
+            Some(before) => self.0.snapshot_store.drop_old(before).map_err(StorageError::from),
             None => Ok(()),
         }
     }
 
-    fn hold(&self, pinned: Option<Index>) -> Result<(), String> {
+    fn hold(&self, pinned: Option<Index>) -> Result<(), StorageError> {
         let before = std::mem::replace(&mut self.0.purges.lock().pinned, pinned);
         match (before, pinned) {
             (before, pinned) if before == pinned => {}
@@ -110,7 +107,7 @@ impl ReplayRetention {
         }
         let result = self.0.snapshot_store.pin(pinned);
         self.purge_allowed();
-        result.map_err(|error| error.to_string())
+        result.map_err(StorageError::from)
     }
 
     /// Purges entries that were retained and no longer are. It does not wait for completion, because Raft already

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use environment::Disk;
-use machine::log::codec::{Codec, Reader};
 use machine::{ClusterId, GroupId, Index, Offset, SnapshotFile, SnapshotListing, StateError};
 use parking_lot::Mutex;
 use store::format;
@@ -17,6 +16,7 @@ use tracing::{info, warn};
 
 use super::checkpoint;
 use super::checkpoint::Plan;
+use super::error::StorageError;
 use crate::limits::{SNAPSHOT_CHUNK_BYTES, SNAPSHOTS_IN_USE_MAX, SNAPSHOTS_RETAINED};
 
 /// An error from creating a snapshot or verifying the data on disk.
@@ -158,19 +158,19 @@ impl SnapshotStore {
     ///
     /// # Errors
     /// Fails on an I/O error.
-    pub fn all(&self) -> Result<Vec<(Header, u64)>, String> {
+    pub fn all(&self) -> Result<Vec<(Header, u64)>, StorageError> {
         let shared = &*self.0;
         let mut all = Vec::new();
-        for index in shared.snapshots.list().map_err(|error| error.to_string())? {
+        for index in shared.snapshots.list()? {
             let path = shared.snapshots.path(index);
             let opened = snapshot::Reader::open(&*shared.disk, &path);
             let bytes = shared.disk.open(&path).and_then(|file| file.len());
             match (opened, bytes) {
                 (Ok(reader), Ok(bytes)) => all.push((reader.header().clone(), bytes)),
                 // The snapshot may have been deleted concurrently.
-                _ if !shared.disk.exists(&path).map_err(|error| error.to_string())? => {}
-                (Err(error @ Error::Disk { .. }), _) => return Err(error.to_string()),
-                (Ok(_), Err(error)) => return Err(format!("{}: {error}", path.display())),
+                _ if !shared.disk.exists(&path)? => {}
+                (Err(error @ Error::Disk { .. }), _) => return Err(error.into()),
+                (Ok(_), Err(error)) => return Err(StorageError::file(&path, error)),
                 // Omit a corrupt snapshot.
                 (Err(_), _) => {}
             }
@@ -337,10 +337,10 @@ impl SnapshotStore {
     ///
     /// # Errors
     /// Fails on an I/O error.
-    pub fn listing(&self, header: &Header) -> Result<SnapshotListing, String> {
+    pub fn listing(&self, header: &Header) -> Result<SnapshotListing, StorageError> {
         let path = self.0.snapshots.path(header.index);
         let file = self.0.disk.open(&path).and_then(|file| file.len());
-        let bytes = file.map_err(|error| format!("{}: {error}", path.display()))?;
+        let bytes = file.map_err(|error| StorageError::file(&path, error))?;
         let mut files = vec![SnapshotFile {
             name: SNAPSHOT_FILE.to_owned(),
             bytes,
@@ -364,22 +364,22 @@ impl SnapshotStore {
     ///
     /// # Errors
     /// Returns a message for the requester.
-    pub fn read(&self, request: &ChunkRequest) -> Result<Vec<u8>, String> {
+    pub fn read(&self, request: &ChunkRequest) -> Result<Vec<u8>, StorageError> {
         let path = match &request.segment {
             None => self.0.snapshots.path(request.index),
             Some((stream, base)) => {
                 // The name becomes part of a path, so accept only streams that are in the snapshot.
                 let known = self.newest().is_some_and(|header| header.streams.contains_key(stream));
                 if !known {
-                    return Err(format!(
-                        "the snapshot at entry {} has no stream {stream:?}",
-                        request.index
-                    ));
+                    return Err(StorageError::UnknownStream {
+                        index: request.index,
+                        stream: stream.clone(),
+                    });
                 }
                 streams::segment_path(&self.0.streams, stream, *base)
             }
         };
-        let text = |error: std::io::Error| format!("{}: {error}", path.display());
+        let text = |error| StorageError::file(&path, error);
         let file = self.0.disk.open(&path).map_err(text)?;
         let mut bytes = vec![0; SNAPSHOT_CHUNK_BYTES];
         let read = file.read_at(&mut bytes, request.from).map_err(text)?;
@@ -412,15 +412,6 @@ pub fn segment_of(name: &str) -> Option<Option<(String, Offset)>> {
 
 fn failed(error: std::io::Error) -> StorageProblem {
     StorageProblem::Failed(error.to_string())
-}
-
-/// Decodes a peer's chunk request.
-///
-/// # Errors
-/// Returns a message for the peer.
-pub fn decode_chunk_request(body: &[u8]) -> Result<ChunkRequest, String> {
-    let mut reader = Reader::new(body);
-    ChunkRequest::decode(&mut reader).map_err(|error| error.to_string())
 }
 
 #[cfg(test)]

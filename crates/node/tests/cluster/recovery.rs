@@ -31,7 +31,7 @@ async fn recovery_from_two_of_five_excludes_lost_nodes() {
     world.agree(&[&a, &b, &c, &d, &e]).await;
     let dead: BTreeSet<NodeId> = [&c, &d, &e].map(|member| member.cluster.status().node).into();
     let running = node::collect(&world.environment, backend, &world.data("a")).await;
-    assert!(running.unwrap_err().contains("in use"));
+    assert!(running.unwrap_err().to_string().contains("in use"));
     // Node b misses a command that the others acknowledge.
     stop(b).await;
     assert_eq!(world.add(&[&a, &c, &d, &e], 4).await, "7");
@@ -56,7 +56,13 @@ async fn recovery_from_two_of_five_excludes_lost_nodes() {
         let (environment, data) = (world.environment.clone(), world.data(name));
         async move { node::recover(&environment, backend, &data, last, how).await }
     };
-    assert!(recover("b", &a).await.unwrap_err().contains("the plan is for node"));
+    assert!(
+        recover("b", &a)
+            .await
+            .unwrap_err()
+            .to_string()
+            .contains("the plan is for node")
+    );
     let elsewhere = Survivor {
         cluster: machine::ClusterId(7),
         ..a.clone()
@@ -65,10 +71,11 @@ async fn recovery_from_two_of_five_excludes_lost_nodes() {
         recover("a", &elsewhere)
             .await
             .unwrap_err()
+            .to_string()
             .contains("the plan is for cluster 0000000000000007")
     );
     let at: Index = recover("a", &a).await.expect("it is the only voter").index;
-    assert!(recover("a", &a).await.unwrap_err().contains("plan again"));
+    assert!(recover("a", &a).await.unwrap_err().to_string().contains("plan again"));
     let a = world.start("a", &[1], None).await;
     assert_eq!(world.add(&[&a], 1).await, "8", "the command that b missed is preserved");
     assert!(a.cluster.status().applied > at);
@@ -136,7 +143,7 @@ async fn interrupted_recovery_must_be_repeated() {
     let refused = world.try_start("a", &[1], None).await.err();
     assert!(matches!(refused, Some(StartError::Store(_))), "{refused:?}");
     assert_eq!(collect(&world, "a").await, survivor);
-    assert_eq!(recover().await, Ok(first));
+    assert_eq!(recover().await.unwrap(), first);
     let a = world.start("a", &[1], None).await;
     world
         .until(&a, "the new epoch", |_, catalog| catalog.epoch() == 2)

@@ -1,4 +1,4 @@
-//! The implementation of each act of a script.
+//! The implementation of each action of a script.
 
 use std::future::Future;
 use std::path::Path;
@@ -39,7 +39,7 @@ impl Run {
         }
     }
 
-    /// Performs an act. Does nothing if the act's target node does not exist.
+    /// Performs an action. Does nothing if the action's target node does not exist.
     pub(super) fn act(&mut self, action: &Action) {
         self.world.trace(format_args!("act {action}"));
         // The log shows the simulated time of the current environment.
@@ -50,7 +50,7 @@ impl Run {
         }
     }
 
-    /// Performs an act, and returns `None` if it had no target.
+    /// Performs an action, and returns `None` if it had no target.
     fn try_act(&mut self, action: &Action) -> Option<()> {
         match action {
             Action::After(delay, action) => self.schedule(*delay, action),
@@ -104,7 +104,7 @@ impl Run {
         }
     }
 
-    /// Performs an act of the operator or of a client.
+    /// Performs an action of the operator or of a client.
     fn perform(&mut self, action: &Action) -> Option<()> {
         match action {
             Action::Upgrade(name, version, _)
@@ -162,7 +162,7 @@ impl Run {
         self.fleet.machine(number).map(|machine| change(&machine.disk))
     }
 
-    /// Injects a disk fault that permits the node to exit from now on.
+    /// Injects a disk fault. From now on, an exit of the node is not a violation.
     fn on_faulty_disk(&mut self, who: NodeSelector, change: impl FnOnce(&SimDisk)) -> Option<()> {
         let number = self.resolve(who)?;
         self.excused.insert(number);
@@ -334,6 +334,7 @@ impl Run {
             return;
         };
         let ordered = request_rebuild(&machine.offline_disk(), &data(), "the simulation's operator");
+        let ordered = ordered.map_err(|error| error.to_string());
         self.excuse_damage(number, Area::Log);
         self.world.trace(format_args!("rebuild {number} {ordered:?}"));
         tracing::info!("rebuild {number}: {ordered:?}");
@@ -376,7 +377,7 @@ fn directory(area: Area) -> &'static str {
     }
 }
 
-/// Returns the plan options for an upgrade act.
+/// Returns the plan options for an upgrade action.
 fn options(action: &Action) -> PlanOptions {
     let mut options = PlanOptions::default();
     match action {

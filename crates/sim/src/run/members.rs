@@ -98,8 +98,8 @@ impl Run {
         self.stopped_machine(who).map(|machine| machine.disk.restore_copy())
     }
 
-    /// Restarts a node from its older copy, but only if the cluster can detect that. An undetected copy may lose
-    /// acknowledged commands (see docs/runbooks/lost-node.md), so random plans must not start one.
+    /// Restarts a node from the older copy of its disk, but only if the cluster can detect that. An undetected copy may
+    /// lose acknowledged commands (see docs/runbooks/lost-node.md), so random plans must not start one.
     fn put_back_if_detectable(&mut self, who: NodeSelector) -> Option<()> {
         let number = self.resolve(who)?;
         let detectable = self.copy_is_detectable(number);
@@ -183,7 +183,7 @@ impl DataDirectory {
         Ok(Arc::new(JournalBackend::open(&self.0.disk, directory)?))
     }
 
-    async fn collect(&self) -> Result<node::Survivor, String> {
+    async fn collect(&self) -> Result<node::Survivor, node::RecoveryError> {
         node::collect(&self.0, |directory: &Path| self.backend(directory), &data()).await
     }
 }

@@ -16,6 +16,22 @@ use machine::{
 use crate::codes::ApiError;
 use crate::tables::spec::{show_indexes, show_table};
 
+/// The part of a manifest that cannot be converted to a contract.
+#[derive(Debug, thiserror::Error)]
+pub enum ContractError {
+    /// An expected difference names an unknown aspect.
+    #[error("{0}")]
+    Aspect(String),
+    #[error("the move from table {from} to table {to}: {reason}")]
+    Move {
+        from: String,
+        to: String,
+        reason: &'static str,
+    },
+    #[error(transparent)]
+    Config(#[from] serde_json::Error),
+}
+
 /// Converts a manifest to the form stored in the log. The state machine validates it.
 pub(crate) fn read_manifest(manifest: wire::Manifest) -> Manifest {
     let names = |named: Vec<Named>| named.into_iter().map(|named| named.name).collect();
@@ -49,7 +65,7 @@ pub(crate) fn read_manifest(manifest: wire::Manifest) -> Manifest {
 ///
 /// # Errors
 /// Returns a human-readable message if one of those parts is invalid.
-pub(crate) fn read_contract(manifest: &wire::Manifest) -> Result<Option<Contract>, String> {
+pub(crate) fn read_contract(manifest: &wire::Manifest) -> Result<Option<Contract>, ContractError> {
     let of_command = |command: &wire::CommandSpec| {
         let name = command.name.clone();
         command.upcasts.clone().into_iter().map(move |cast| Upcast {
@@ -95,15 +111,15 @@ pub(crate) fn read_contract(manifest: &wire::Manifest) -> Result<Option<Contract
         config: if manifest.config.is_empty() {
             String::new()
         } else {
-            serde_json::to_string(&manifest.config).map_err(|error| error.to_string())?
+            serde_json::to_string(&manifest.config)?
         },
     };
     Ok((!contract.is_empty()).then_some(contract))
 }
 
-fn read_difference(spec: &wire::DifferenceSpec) -> Result<DeclaredDifference, String> {
+fn read_difference(spec: &wire::DifferenceSpec) -> Result<DeclaredDifference, ContractError> {
     Ok(DeclaredDifference {
-        at: spec.at.parse()?,
+        at: spec.at.parse().map_err(ContractError::Aspect)?,
         when: spec.when.clone(),
     })
 }

@@ -5,12 +5,14 @@ use std::collections::BTreeSet;
 use client::wire::{self, MoveSpec};
 use machine::{Contract, Direction, MoveProgram, TableMove, Version};
 
+use super::ContractError;
+
 /// Converts a manifest's moves. If fields move out of a table that the version still declares, this adds an implicit
 /// move of the remaining fields to the new table of the same name.
 ///
 /// # Errors
 /// Returns a human-readable message if a move has conflicting options.
-pub(super) fn read(manifest: &wire::Manifest) -> Result<Vec<TableMove>, String> {
+pub(super) fn read(manifest: &wire::Manifest) -> Result<Vec<TableMove>, ContractError> {
     let since = |spec: &MoveSpec| Version(spec.since.unwrap_or(manifest.version));
     let mut moves = Vec::new();
     for spec in &manifest.moves {
@@ -41,9 +43,15 @@ pub(super) fn read(manifest: &wire::Manifest) -> Result<Vec<TableMove>, String> 
     Ok(moves)
 }
 
-fn read_one(spec: &MoveSpec, since: Version) -> Result<TableMove, String> {
+fn read_one(spec: &MoveSpec, since: Version) -> Result<TableMove, ContractError> {
     let MoveSpec { from, to, .. } = spec;
-    let invalid = |reason: &str| Err(format!("the move from table {from} to table {to}: {reason}"));
+    let invalid = |reason| {
+        Err(ContractError::Move {
+            from: from.clone(),
+            to: to.clone(),
+            reason,
+        })
+    };
     let programs = [&spec.document, &spec.query, &spec.back, &spec.back_query];
     if !spec.fields.is_empty() && programs.iter().any(|programs| programs.is_some()) {
         return invalid("specify either fields or programs, not both");
@@ -158,7 +166,7 @@ mod tests {
         };
         let mut shown = manifest("");
         shown.moves = show(Some(&contract));
-        assert_eq!(read(&shown), Ok(contract.moves));
+        assert_eq!(read(&shown).unwrap(), contract.moves);
     }
 
     #[test]
@@ -169,10 +177,7 @@ mod tests {
             "back = \".\"\nback_query = \"a\"",
         ] {
             let programs = manifest(&format!("[[moves]]\nfrom = \"resources\"\nto = \"properties\"\n{both}"));
-            assert!(
-                read(&programs).is_err_and(|reason| reason.contains("not both")),
-                "{both}"
-            );
+            assert!(matches!(read(&programs), Err(ContractError::Move { .. })), "{both}");
         }
     }
 }

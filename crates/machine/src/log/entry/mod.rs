@@ -113,16 +113,14 @@ impl Request {
     ///
     /// # Errors
     /// Returns a human-readable message that names the oversized field.
-    pub fn check_size(&self) -> Result<(), String> {
+    pub fn check_size(&self) -> Result<(), RequestTooLarge> {
         let sizes = [
             ("application name", self.application.len(), limits::NAME_BYTES_MAX),
             ("command name", self.command.len(), limits::NAME_BYTES_MAX),
             ("payload", self.payload.len(), limits::COMMAND_BYTES_MAX),
         ];
         match sizes.into_iter().find(|(_, bytes, max)| bytes > max) {
-            Some((what, bytes, max)) => Err(format!(
-                "the {what} is {bytes} bytes, which exceeds the limit of {max} bytes"
-            )),
+            Some((what, bytes, max)) => Err(RequestTooLarge { what, bytes, max }),
             None => Ok(()),
         }
     }
@@ -397,4 +395,13 @@ impl Codec for Entry {
         let body = Body::decode(number, reader)?;
         Ok(Entry { time, body })
     }
+}
+
+/// A part of a request that exceeds its size limit.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the {what} is {bytes} bytes, which exceeds the limit of {max} bytes")]
+pub struct RequestTooLarge {
+    what: &'static str,
+    bytes: usize,
+    max: usize,
 }

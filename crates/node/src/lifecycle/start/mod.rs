@@ -99,7 +99,7 @@ pub async fn start(
     environment.spawn("peer server", peer_server(&handle, &lifecycle).run(peer_listener));
     if opened.founding {
         let founded = applying.group.bootstrap(identity.node, &config.peer_address).await;
-        founded.map_err(StartError::Store)?;
+        founded.map_err(StartError::store)?;
     }
     let observed = Arc::new(Observed {
         metrics,
@@ -201,7 +201,7 @@ async fn start_applying(
         campaigns: lifecycle.votes_from().is_none(),
         metrics: peers.metrics().clone(),
     };
-    let group = Group::start(group).await.map_err(StartError::Store)?;
+    let group = Group::start(group).await.map_err(StartError::store)?;
     let (shared, applied_bytes) = (Arc::new(RwLock::new(shared)), Arc::<AtomicU64>::default());
     let applier = Applier {
         environment: environment.clone(),
@@ -297,7 +297,8 @@ fn run_applier(
 ) {
     let (queue, shared, lifecycle) = (applier.queue.clone(), applier.shared.clone(), lifecycle.clone());
     environment.spawn_worker("applier", async move {
-        if let Err(reason) = applier.run(receiver, sender).await {
+        if let Err(error) = applier.run(receiver, sender).await {
+            let reason = error.to_string();
             let backend = shared.read().state.backend();
             let files = || backend.check_files().map_err(StorageProblem::from);
             match checkpoint::check_rows(&*backend.view()).and_then(|_| files()) {

@@ -23,7 +23,9 @@ use crate::peer::frames::{Dismissed, Hello};
 use crate::state::lifecycle::{ExitReason, Lifecycle, removal, report_log_damage, unusable};
 use crate::state::shared_state::SharedState;
 use crate::storage::checkpoint::{self, Plan};
-use crate::storage::repair::{Bundle, INCOMING, LogHandling, OpenBackend, RepairContext, install, rebuild};
+use crate::storage::repair::{
+    Bundle, INCOMING, LogHandling, OpenBackend, RepairContext, RepairError, install, rebuild,
+};
 use crate::storage::replay_retention::ReplayRetention;
 use crate::storage::snapshots::{SnapshotStore, StorageProblem};
 
@@ -130,7 +132,7 @@ pub async fn open(
                 let repair = Some(Repair::Rebuild { reason });
                 lifecycle
                     .update_metadata(|metadata| metadata.repair = repair)
-                    .map_err(StartError::Store)?;
+                    .map_err(StartError::store)?;
             }
         }
     };
@@ -200,11 +202,11 @@ async fn check_before_serving(
         return Ok(());
     }
     let checked = stale_copy_check::check(environment, listener, identity, catalog, &stores.log, lifecycle).await;
-    checked.map_err(StartError::Store)
+    checked.map_err(StartError::store)
 }
 
 fn require_complete_recovery(config: &Config, log: &Log, identity: &StoredIdentity) -> Result<(), StartError> {
-    match recovery::interrupted_after(log, identity.node).map_err(StartError::Store)? {
+    match recovery::interrupted_after(log, identity.node).map_err(StartError::store)? {
         None => Ok(()),
         Some(_) => Err(StartError::Store(format!(
             "cannot start on {}: `seachange recover apply` was interrupted before it recorded the new epoch. Run that command \
@@ -233,7 +235,7 @@ async fn check_and_record_address(
     let here = config.peer_address.clone();
     lifecycle
         .update_metadata(|metadata| drop(metadata.peers.insert(identity.node, here)))
-        .map_err(StartError::Store)
+        .map_err(StartError::store)
 }
 
 /// Fails if the data directory is a copy made for replay, which must never be used to serve.
@@ -286,7 +288,7 @@ async fn repair(context: &RepairContext<'_>, identity: &StoredIdentity) -> Resul
     let repairing = run_pending_repair(context, &hello);
     futures::pin_mut!(repairing, dismissed);
     match futures::future::select(repairing, dismissed).await {
-        futures::future::Either::Left((done, _)) => done.map_err(StartError::Store),
+        futures::future::Either::Left((done, _)) => done.map_err(StartError::store),
         futures::future::Either::Right((reason, _)) => {
             Err(StartError::Removed(removal(&reason, context.lifecycle.data())))
         }
@@ -308,7 +310,7 @@ async fn wait_for_removal(context: &RepairContext<'_>, hello: &Hello) -> String 
     }
 }
 
-async fn run_pending_repair(context: &RepairContext<'_>, hello: &Hello) -> Result<(), String> {
+async fn run_pending_repair(context: &RepairContext<'_>, hello: &Hello) -> Result<(), RepairError> {
     match context.lifecycle.metadata().repair {
         None => Ok(()),
         Some(Repair::Install) => {
@@ -317,8 +319,8 @@ async fn run_pending_repair(context: &RepairContext<'_>, hello: &Hello) -> Resul
                 Ok(_) => Ok(()),
                 // The existing data is unchanged, and the leader will offer its snapshot again.
                 Err(why) => {
-                    warn!(why, "cannot install the received snapshot");
-                    context.lifecycle.update_metadata(|metadata| metadata.repair = None)
+                    warn!(why = why.to_string(), "cannot install the received snapshot");
+                    Ok(context.lifecycle.update_metadata(|metadata| metadata.repair = None)?)
                 }
             }
         }

@@ -21,6 +21,18 @@ use crate::peer::messages::LogEnd;
 use crate::peer::startup_listener::StartupListener;
 use crate::raft;
 use crate::state::lifecycle::Lifecycle;
+use crate::storage::error::StorageError;
+
+/// A failure to record the result of the check.
+#[derive(Debug, thiserror::Error)]
+pub enum CheckError {
+    #[error(transparent)]
+    Marker(#[from] StorageError),
+    #[error(transparent)]
+    Metadata(#[from] store::format::Error),
+    #[error("the vote could not be saved: {0}")]
+    Vote(std::io::Error),
+}
 
 /// Exists in the data directory from the detection of an older copy until its term is certain.
 const TERM_UNCERTAIN_FILE: &str = "term-uncertain";
@@ -54,13 +66,13 @@ pub async fn check(
     catalog: &Catalog,
     log: &Log,
     lifecycle: &Lifecycle,
-) -> Result<(), String> {
+) -> Result<(), CheckError> {
     let members = other_members(catalog, lifecycle, identity.node);
     let (last, last_term) = log.last().unwrap_or_default();
     let saved_term = log.read_vote().map(|vote| vote.term).unwrap_or_default();
     let disk = &*environment.disk;
     let marker = lifecycle.data().join(TERM_UNCERTAIN_FILE);
-    let disk_error = |error: std::io::Error| format!("{}: {error}", marker.display());
+    let disk_error = |error| StorageError::file(&marker, error);
     let mut reports = Reports::default();
     let gathering = async {
         let mut warned = false;
@@ -84,7 +96,7 @@ pub async fn check(
                 lifecycle.update_metadata(|metadata| metadata.votes_from = Some(acknowledged))?;
             }
             if !disk.exists(&marker).map_err(disk_error)? {
-                return Ok::<bool, String>(false);
+                return Ok::<bool, CheckError>(false);
             }
             if reports.terms.len() == members.len() || reports.query_leader(environment, identity, &members).await {
                 return Ok(true);
@@ -158,7 +170,7 @@ impl Reports {
 }
 
 /// Enters `term` with a vote for no node: this node may already have voted in it, and must not vote twice.
-fn adopt_term(log: &Log, term: Term) -> Result<(), String> {
+fn adopt_term(log: &Log, term: Term) -> Result<(), CheckError> {
     if term <= log.read_vote().map(|vote| vote.term).unwrap_or_default() {
         return Ok(());
     }
@@ -167,8 +179,7 @@ fn adopt_term(log: &Log, term: Term) -> Result<(), String> {
         node: None,
         committed: false,
     };
-    log.save_vote(vote)
-        .map_err(|error| format!("the vote could not be saved: {error}"))
+    log.save_vote(vote).map_err(CheckError::Vote)
 }
 
 /// Returns the last entry that a member knows this node to have acknowledged, and that member's term.

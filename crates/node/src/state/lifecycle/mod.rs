@@ -14,6 +14,24 @@ use tracing::{error, info};
 
 use crate::limits::DISK_START_BYTES_MIN;
 
+/// The reason that a rebuild could not be requested.
+#[derive(Debug, thiserror::Error)]
+pub enum RebuildError {
+    #[error("{} is not a node's data directory", .0.display())]
+    NotDataDirectory(PathBuf),
+    #[error("{} is in use: stop the node first", .0.display())]
+    InUse(PathBuf),
+    #[error("{}: {}", .0.display(), .1)]
+    Lock(PathBuf, std::io::Error),
+    /// The identity or the metadata cannot be read.
+    #[error("{0}")]
+    Unusable(String),
+    #[error("the node in {} knows no other member to rebuild from: restore a backup (seachange restore)", .0.display())]
+    NoOtherMember(PathBuf),
+    #[error(transparent)]
+    Write(#[from] store::format::Error),
+}
+
 /// The way in which a node shut itself down.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ExitReason {
@@ -86,14 +104,14 @@ impl Lifecycle {
     ///
     /// # Errors
     /// Fails on an I/O error, in which case the metadata is unchanged.
-    pub fn update_metadata(&self, change: impl FnOnce(&mut NodeMetadata)) -> Result<(), String> {
+    pub fn update_metadata(&self, change: impl FnOnce(&mut NodeMetadata)) -> Result<(), store::format::Error> {
         let mut current = self.0.metadata.lock();
         let mut changed = current.clone();
         change(&mut changed);
         if *current == changed {
             return Ok(());
         }
-        metadata::write(&*self.0.disk, &self.0.data, &changed).map_err(|error| error.to_string())?;
+        metadata::write(&*self.0.disk, &self.0.data, &changed)?;
         *current = changed;
         Ok(())
     }
@@ -116,7 +134,7 @@ impl Lifecycle {
             metadata.peers = peers;
         });
         if let Err(error) = noted {
-            tracing::warn!(error, "cannot save the members' addresses");
+            tracing::warn!(error = error.to_string(), "cannot save the members' addresses");
         }
     }
 
@@ -177,7 +195,7 @@ impl Lifecycle {
             Ok(()) => self.end(ExitReason::Restart(format!(
                 "a snapshot at entry {index} must be installed"
             ))),
-            Err(error) => self.end(ExitReason::Stop(error)),
+            Err(error) => self.end(ExitReason::Stop(error.to_string())),
         }
     }
 
@@ -257,27 +275,25 @@ pub fn report_log_damage(data: &Path, reason: &str) -> String {
 ///
 /// # Errors
 /// Fails if the node is running, if `data` is not a data directory, or on an I/O error.
-pub fn request_rebuild(disk: &Arc<dyn Disk>, data: &Path, reason: &str) -> Result<(), String> {
-    let text = |error: std::io::Error| format!("{}: {error}", data.display());
-    let identity = store::format::identity::read(&**disk, data).map_err(|error| unusable(&error))?;
+pub fn request_rebuild(disk: &Arc<dyn Disk>, data: &Path, reason: &str) -> Result<(), RebuildError> {
+    let text = |error| RebuildError::Lock(data.to_owned(), error);
+    let identity =
+        store::format::identity::read(&**disk, data).map_err(|error| RebuildError::Unusable(unusable(&error)))?;
     let Some(identity) = identity else {
-        return Err(format!("{} is not a node's data directory", data.display()));
+        return Err(RebuildError::NotDataDirectory(data.to_owned()));
     };
     let _lock = disk.lock(&data.join("lock")).map_err(|error| match error.kind() {
-        std::io::ErrorKind::WouldBlock => format!("{} is in use: stop the node first", data.display()),
+        std::io::ErrorKind::WouldBlock => RebuildError::InUse(data.to_owned()),
         _ => text(error),
     })?;
-    let mut metadata = metadata::read(&**disk, data).map_err(|error| unusable(&error))?;
+    let mut metadata = metadata::read(&**disk, data).map_err(|error| RebuildError::Unusable(unusable(&error)))?;
     if !knows_others(&metadata, identity.node) {
-        return Err(format!(
-            "the node in {} knows no other member to rebuild from: restore a backup (seachange restore)",
-            data.display()
-        ));
+        return Err(RebuildError::NoOtherMember(data.to_owned()));
     }
     metadata.repair = Some(Repair::RebuildAll {
         reason: reason.to_owned(),
     });
-    metadata::write(&**disk, data, &metadata).map_err(|error| error.to_string())
+    metadata::write(&**disk, data, &metadata).map_err(RebuildError::from)
 }
 
 #[cfg(test)]

@@ -12,11 +12,13 @@ use store::{durable, streams};
 use tracing::info;
 
 use super::bundle::{Bundle, INCOMING};
+use super::error::RepairError;
 use crate::limits::{
     DISK_START_BYTES_MIN, PEER_CALL_TIMEOUT, SNAPSHOT_CHUNK_BYTES, SNAPSHOT_CHUNK_TIMEOUT, SNAPSHOT_CREATE_TIMEOUT,
 };
 use crate::peer::frames::{self, Frame, Hello, Kind};
 use crate::peer::messages::LogEnd;
+use crate::storage::error::StorageError;
 use crate::storage::snapshots::ChunkRequest;
 
 /// A connection to a node from which a snapshot can be downloaded.
@@ -31,9 +33,9 @@ impl Source {
     ///
     /// # Errors
     /// Returns a message that describes the failure.
-    pub async fn connect(environment: &Environment, address: &str, hello: &Hello) -> Result<Source, String> {
+    pub async fn connect(environment: &Environment, address: &str, hello: &Hello) -> Result<Source, RepairError> {
         let connected = crate::peer::connect(environment, address, hello).await;
-        let (stream, _) = connected.map_err(|error| format!("{address}: {error}"))?;
+        let (stream, _) = connected.map_err(|error| RepairError::Peer(format!("{address}: {error}")))?;
         Ok(Source {
             environment: environment.clone(),
             address: address.to_owned(),
@@ -41,7 +43,7 @@ impl Source {
         })
     }
 
-    async fn call(&mut self, kind: Kind, body: Vec<u8>, limit: Duration) -> Result<Bytes, String> {
+    async fn call(&mut self, kind: Kind, body: Vec<u8>, limit: Duration) -> Result<Bytes, RepairError> {
         let environment = self.environment.clone();
         let stream = &mut self.stream;
         let exchange = async {
@@ -55,12 +57,16 @@ impl Source {
         };
         let responded = timeout(&environment, limit, exchange).await;
         let response = responded
-            .map_err(|_| format!("{} did not respond within {} s", self.address, limit.as_secs()))?
-            .map_err(|error| format!("{}: {error}", self.address))?;
+            .map_err(|_| RepairError::Peer(format!("{} did not respond within {} s", self.address, limit.as_secs())))?
+            .map_err(|error| RepairError::Peer(format!("{}: {error}", self.address)))?;
         match response {
             Some(frame) if frame.kind == Kind::Response => Ok(frame.body),
-            Some(frame) => Err(format!("{}: {}", self.address, String::from_utf8_lossy(&frame.body))),
-            None => Err(format!("{} closed the connection", self.address)),
+            Some(frame) => Err(RepairError::Peer(format!(
+                "{}: {}",
+                self.address,
+                String::from_utf8_lossy(&frame.body)
+            ))),
+            None => Err(RepairError::Peer(format!("{} closed the connection", self.address))),
         }
     }
 
@@ -68,18 +74,18 @@ impl Source {
     ///
     /// # Errors
     /// Fails if the call fails, most often because the node is not the leader.
-    pub async fn log_end(&mut self) -> Result<LogEnd, String> {
+    pub async fn log_end(&mut self) -> Result<LogEnd, RepairError> {
         let response = self.call(Kind::LogEnd, Vec::new(), PEER_CALL_TIMEOUT).await?;
-        LogEnd::from_bytes(&response).map_err(|error| format!("{}: {error}", self.address))
+        LogEnd::from_bytes(&response).map_err(|error| RepairError::Peer(format!("{}: {error}", self.address)))
     }
 
     /// Returns the peer address of the leader that the other node knows.
     ///
     /// # Errors
     /// Fails if the call fails, most often because the node knows no leader.
-    pub async fn leader_address(&mut self) -> Result<String, String> {
+    pub async fn leader_address(&mut self) -> Result<String, RepairError> {
         let response = self.call(Kind::LeaderAddress, Vec::new(), PEER_CALL_TIMEOUT).await?;
-        String::from_bytes(&response).map_err(|error| format!("{}: {error}", self.address))
+        String::from_bytes(&response).map_err(|error| RepairError::Peer(format!("{}: {error}", self.address)))
     }
 
     /// Downloads a snapshot at index `at_least` or later into the incoming directory of `data`, with the segments that
@@ -88,7 +94,7 @@ impl Source {
     ///
     /// # Errors
     /// Returns a message that describes the failure. The partial download is deleted, and the next attempt starts over.
-    pub async fn bundle(&mut self, data: &Path, at_least: Index) -> Result<Header, String> {
+    pub async fn bundle(&mut self, data: &Path, at_least: Index) -> Result<Header, RepairError> {
         let fetched = self.fetch(data, at_least).await;
         if fetched.is_err() {
             // The partial download may have filled the disk. If it cannot be deleted now, the next attempt deletes it.
@@ -97,28 +103,28 @@ impl Source {
         fetched
     }
 
-    async fn fetch(&mut self, data: &Path, at_least: Index) -> Result<Header, String> {
+    async fn fetch(&mut self, data: &Path, at_least: Index) -> Result<Header, RepairError> {
         let environment = self.environment.clone();
         let disk = &*environment.disk;
         let response = self
             .call(Kind::SnapshotHeader, at_least.to_bytes(), SNAPSHOT_CREATE_TIMEOUT)
             .await?;
-        let header = Header::from_bytes(&response).map_err(|error| format!("{}: {error}", self.address))?;
+        let header =
+            Header::from_bytes(&response).map_err(|error| RepairError::Peer(format!("{}: {error}", self.address)))?;
         if header.index < at_least {
-            return Err(format!(
+            return Err(RepairError::Peer(format!(
                 "{} has reached only entry {}, but entry {at_least} is needed",
                 self.address, header.index
-            ));
+            )));
         }
         let incoming = data.join(INCOMING);
-        let text = |error: std::io::Error| format!("{}: {error}", incoming.display());
+        let text = |error| StorageError::file(&incoming, error);
         if disk.exists(&incoming).map_err(text)? {
             disk.remove_dir_all(&incoming).map_err(text)?;
         }
         disk.create_dir_all(&incoming).map_err(text)?;
         let bundle = Bundle::at(&incoming);
-        let missing =
-            streams::missing(disk, &data.join("streams"), &header.streams).map_err(|error| error.to_string())?;
+        let missing = streams::missing(disk, &data.join("streams"), &header.streams)?;
         info!(
             from = self.address,
             index = %header.index,
@@ -133,11 +139,11 @@ impl Source {
             }
             self.file(&path, header.index, Some((stream, segment.base)), Some(&segment))
                 .await?;
-            if !streams::holds(disk, &path, &segment).map_err(|error| error.to_string())? {
-                return Err(format!(
+            if !streams::holds(disk, &path, &segment)? {
+                return Err(RepairError::Peer(format!(
                     "{} sent a segment that does not match the snapshot",
                     self.address
-                ));
+                )));
             }
         }
         Ok(header)
@@ -150,9 +156,9 @@ impl Source {
         index: Index,
         of: Option<(String, machine::Offset)>,
         segment: Option<&SegmentExtent>,
-    ) -> Result<(), String> {
+    ) -> Result<(), RepairError> {
         let disk = self.environment.disk.clone();
-        let text = |error: std::io::Error| format!("{}: {error}", path.display());
+        let text = |error| StorageError::file(path, error);
         let file = disk.create_new(path).map_err(text)?;
         let bytes_max = segment.map_or(u64::MAX, |segment| segment.bytes);
         let mut from = 0;
@@ -173,18 +179,18 @@ impl Source {
             file.write_all_at(&bytes[..wanted], from).map_err(text)?;
             from += wanted as u64;
         }
-        file.sync_data().map_err(text)
+        Ok(file.sync_data().map_err(text)?)
     }
 }
 
 /// Fails if another chunk would leave too little disk space for the running node's own writes.
-fn check_disk_space(disk: &dyn Disk, path: &Path) -> Result<(), String> {
+fn check_disk_space(disk: &dyn Disk, path: &Path) -> Result<(), RepairError> {
     let directory = path.parent().unwrap_or(path);
     match disk.free_bytes(directory) {
-        Ok(free) if free < DISK_START_BYTES_MIN + SNAPSHOT_CHUNK_BYTES as u64 => Err(format!(
+        Ok(free) if free < DISK_START_BYTES_MIN + SNAPSHOT_CHUNK_BYTES as u64 => Err(RepairError::Unusable(format!(
             "{}: only {free} bytes are free on the disk, which is not enough for a snapshot",
             path.display()
-        )),
+        ))),
         // If the query fails, continue. The writes will report a full disk themselves.
         Ok(_) | Err(_) => Ok(()),
     }
@@ -194,8 +200,8 @@ fn check_disk_space(disk: &dyn Disk, path: &Path) -> Result<(), String> {
 ///
 /// # Errors
 /// Fails on an I/O error.
-pub fn sync_incoming(disk: &dyn Disk, data: &Path) -> Result<(), String> {
+pub fn sync_incoming(disk: &dyn Disk, data: &Path) -> Result<(), StorageError> {
     let incoming = data.join(INCOMING);
     let synced = durable::sync_tree(disk, &incoming).and_then(|()| disk.sync_dir(data));
-    synced.map_err(|error| format!("{}: {error}", incoming.display()))
+    synced.map_err(|error| StorageError::file(&incoming, error))
 }

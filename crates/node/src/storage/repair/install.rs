@@ -14,9 +14,11 @@ use store::streams;
 use tracing::info;
 
 use super::bundle::{Bundle, INCOMING};
+use super::error::RepairError;
 use crate::limits::INSTALL_BATCH_BYTES;
 use crate::state::lifecycle::{Lifecycle, report_log_damage};
 use crate::storage::checkpoint::node_rows;
+use crate::storage::error::StorageError;
 
 /// The handling of the existing log when a snapshot is installed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -50,17 +52,17 @@ impl RepairContext<'_> {
     ///
     /// # Errors
     /// Returns an error message, which includes advice for the operator if the log is corrupt.
-    pub fn open_log(&self) -> Result<log::Opened, String> {
+    pub fn open_log(&self) -> Result<log::Opened, RepairError> {
         let data = self.lifecycle.data();
         let opened = Log::open(self.environment, &data.join("log"), self.identity, self.log);
         opened.map_err(|error| match error {
             log::Error::Damaged { .. }
             | log::Error::Missing { .. }
             | log::Error::Format(store::format::Error::Unreadable { .. }) => {
-                report_log_damage(data, &error.to_string())
+                RepairError::Unusable(report_log_damage(data, &error.to_string()))
             }
             log::Error::Format(_) | log::Error::Purged { .. } | log::Error::Disk { .. } | log::Error::Options(_) => {
-                error.to_string()
+                error.into()
             }
         })
     }
@@ -71,37 +73,44 @@ impl RepairContext<'_> {
 ///
 /// # Errors
 /// Returns a message that describes the failure. A failure does not make the existing data any less reliable.
-pub async fn install(context: &RepairContext<'_>, bundle: &Bundle, handling: LogHandling) -> Result<Header, String> {
+pub async fn install(
+    context: &RepairContext<'_>,
+    bundle: &Bundle,
+    handling: LogHandling,
+) -> Result<Header, RepairError> {
     let (disk, data) = (&*context.environment.disk, context.lifecycle.data());
-    let reader = Reader::open(disk, &bundle.snapshot).map_err(|error| error.to_string())?;
+    let reader = Reader::open(disk, &bundle.snapshot)?;
     let header = reader.header().clone();
     if header.cluster != context.identity.cluster {
-        return Err(format!(
+        return Err(RepairError::Unusable(format!(
             "the snapshot belongs to cluster {:016x}, but this node belongs to cluster {:016x}",
             header.cluster.0, context.identity.cluster.0
-        ));
+        )));
     }
     if header.group != GroupId::FIRST {
-        return Err(format!("the snapshot belongs to unknown group {}", header.group));
+        return Err(RepairError::Unusable(format!(
+            "the snapshot belongs to unknown group {}",
+            header.group
+        )));
     }
     if let LogHandling::Keep = handling {
         // Check before changing anything. An older snapshot would leave a gap before entries that this node has
         // acknowledged.
         let purged = purged(context).await?;
         if header.index < purged {
-            return Err(format!(
+            return Err(RepairError::Unusable(format!(
                 "the snapshot is at entry {}, but the log starts after entry {purged}",
                 header.index
-            ));
+            )));
         }
     }
     let before = context.lifecycle.metadata().generation;
     let generation = before + 1;
     let level = load_state(context, reader, generation)?;
     // Record the level first, so that an older binary does not mistake the new state for corruption.
-    identity::raise(disk, data, level).map_err(|error| error.to_string())?;
+    identity::raise(disk, data, level)?;
     let snapshots = Snapshots::open(context.environment.disk.clone(), &data.join("snapshots"));
-    let snapshots = snapshots.map_err(|error| error.to_string())?;
+    let snapshots = snapshots?;
     place_streams(context, &snapshots, bundle, &header)?;
     continue_log(context, header.index, header.term, handling).await?;
     context.lifecycle.update_metadata(|metadata| {
@@ -111,7 +120,7 @@ pub async fn install(context: &RepairContext<'_>, bundle: &Bundle, handling: Log
     // Move the snapshot last, because a restart before this point needs the bundle to be intact.
     if bundle.snapshot != snapshots.path(header.index) {
         let adopted = snapshots.adopt(&bundle.snapshot, header.index);
-        adopted.map_err(|error| error.to_string())?;
+        adopted?;
     }
     // The old files are no longer needed. If they cannot be deleted, they only waste disk space.
     disk.remove_dir_all(&context.lifecycle.state_directory(before)).ok();
@@ -121,32 +130,30 @@ pub async fn install(context: &RepairContext<'_>, bundle: &Bundle, handling: Log
 }
 
 /// Writes the snapshot's rows to a new state generation, and returns the snapshot's level.
-fn load_state(context: &RepairContext<'_>, reader: Reader, generation: u64) -> Result<Level, String> {
+fn load_state(context: &RepairContext<'_>, reader: Reader, generation: u64) -> Result<Level, RepairError> {
     let disk = &*context.environment.disk;
     let directory = context.lifecycle.state_directory(generation);
-    if disk.exists(&directory).map_err(|error| error.to_string())? {
-        disk.remove_dir_all(&directory).map_err(|error| error.to_string())?;
+    if disk.exists(&directory)? {
+        disk.remove_dir_all(&directory)?;
     }
     let members = reader.header().members.clone();
-    let backend = (context.backend)(&directory).map_err(|error| error.to_string())?;
+    let backend = (context.backend)(&directory)?;
     let mut batch: Vec<(TableId, Bytes, Option<Row>)> = Vec::new();
     let (mut bytes, mut level) = (0, Level(1));
-    let sums = reader
-        .rows(|table, key, row| {
-            level = machine::level_in(table, &key, &row).unwrap_or(level);
-            bytes += key.len() + row.document.len();
-            batch.push((table, key, Some(row)));
-            if bytes < INSTALL_BATCH_BYTES {
-                return Ok(());
-            }
-            bytes = 0;
-            backend
-                .write(std::mem::take(&mut batch))
-                .map_err(store::snapshot::Error::from)
-        })
-        .map_err(|error| error.to_string())?;
+    let sums = reader.rows(|table, key, row| {
+        level = machine::level_in(table, &key, &row).unwrap_or(level);
+        bytes += key.len() + row.document.len();
+        batch.push((table, key, Some(row)));
+        if bytes < INSTALL_BATCH_BYTES {
+            return Ok(());
+        }
+        bytes = 0;
+        backend
+            .write(std::mem::take(&mut batch))
+            .map_err(store::snapshot::Error::from)
+    })?;
     batch.extend(node_rows(&members, &sums));
-    backend.write(batch).map_err(|error| error.to_string())?;
+    backend.write(batch)?;
     Ok(level)
 }
 
@@ -156,19 +163,19 @@ fn place_streams(
     snapshots: &Snapshots,
     bundle: &Bundle,
     header: &Header,
-) -> Result<(), String> {
+) -> Result<(), RepairError> {
     // This node's own snapshot was made after the segments that it lists were synced.
-    let (own, _) = snapshots.newest().map_err(|error| error.to_string())?;
+    let (own, _) = snapshots.newest()?;
     let synced = own.map(|own| own.streams).unwrap_or_default();
     let (disk, directory) = (&*context.environment.disk, context.lifecycle.data().join("streams"));
-    streams::place(disk, &directory, &header.streams, &bundle.streams, &synced).map_err(|error| error.to_string())
+    streams::place(disk, &directory, &header.streams, &bundle.streams, &synced).map_err(RepairError::from)
 }
 
 /// Returns the index up to which the local log has been purged.
 ///
 /// # Errors
 /// Fails if the log cannot be read.
-pub async fn purged(context: &RepairContext<'_>) -> Result<Index, String> {
+pub async fn purged(context: &RepairContext<'_>) -> Result<Index, RepairError> {
     let opened = context.open_log()?;
     let purged = opened.log.purged().map(|(index, _)| index).unwrap_or_default();
     opened.log.shutdown().await;
@@ -181,11 +188,10 @@ async fn continue_log(
     index: Index,
     term: Term,
     handling: LogHandling,
-) -> Result<(), String> {
+) -> Result<(), RepairError> {
     if let LogHandling::Discard(_) = handling {
         let directory = context.lifecycle.data().join("log");
-        log::discard_records(&*context.environment.disk, &directory, context.identity)
-            .map_err(|error| error.to_string())?;
+        log::discard_records(&*context.environment.disk, &directory, context.identity)?;
     }
     let log = context.open_log()?.log;
     if log.term_at(index) != Some(term) {
@@ -200,7 +206,7 @@ async fn continue_log(
     if let LogHandling::Discard(vote) = handling
         && log.read_vote().is_none_or(|known| known.term < vote.term)
     {
-        log.save_vote(vote).map_err(|error| error.to_string())?;
+        log.save_vote(vote)?;
     }
     log.shutdown().await;
     Ok(())
@@ -210,11 +216,11 @@ async fn continue_log(
 ///
 /// # Errors
 /// Fails on an I/O error, or if the log has stopped.
-pub async fn wait_for(submit: impl FnOnce(log::Flushed)) -> Result<(), String> {
+pub async fn wait_for(submit: impl FnOnce(log::Flushed)) -> Result<(), StorageError> {
     let (done, waiting) = oneshot::channel();
     submit(Box::new(move |result| drop(done.send(result))));
     match waiting.await {
-        Ok(result) => result.map_err(|error| error.to_string()),
-        Err(_) => Err("the log has stopped".to_owned()),
+        Ok(result) => result.map_err(StorageError::from),
+        Err(_) => Err(StorageError::LogStopped),
     }
 }

@@ -5,11 +5,13 @@
 //! start repeats it.
 
 mod bundle;
+mod error;
 mod fetch;
 mod install;
 mod rebuild;
 
 pub use bundle::{Bundle, INCOMING};
+pub use error::RepairError;
 pub use fetch::{Source, sync_incoming};
 pub use install::{LogHandling, OpenBackend, RepairContext, install, wait_for};
 pub use rebuild::rebuild;

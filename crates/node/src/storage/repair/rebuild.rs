@@ -8,6 +8,7 @@ use store::{snapshot, streams};
 use tracing::{info, warn};
 
 use super::bundle::{Bundle, INCOMING};
+use super::error::RepairError;
 use super::fetch::{Source, sync_incoming};
 use super::install::{LogHandling, RepairContext, install, purged};
 use crate::limits::REBUILD_RETRY;
@@ -20,7 +21,7 @@ use crate::storage::snapshots::SnapshotStore;
 ///
 /// # Errors
 /// Fails if no other member is known, on an I/O error, or if the log must be kept but cannot be read.
-pub async fn rebuild(context: &RepairContext<'_>, hello: &Hello, reason: &str, all: bool) -> Result<(), String> {
+pub async fn rebuild(context: &RepairContext<'_>, hello: &Hello, reason: &str, all: bool) -> Result<(), RepairError> {
     warn!(
         code = crate::log_code::REBUILD_STARTED,
         reason, "rebuilding this node's data"
@@ -31,11 +32,11 @@ pub async fn rebuild(context: &RepairContext<'_>, hello: &Hello, reason: &str, a
     let mut peers = context.lifecycle.metadata().peers;
     peers.remove(&context.identity.node);
     if peers.is_empty() {
-        return Err(format!(
+        return Err(RepairError::Unusable(format!(
             "this node's data is damaged ({reason}), its own snapshot and log are not sufficient to rebuild it, \
                  and it knows no other member: restore a backup into a new directory (seachange restore --from \
                  DIRECTORY --data NEW)"
-        ));
+        )));
     }
     let mut logged = String::new();
     loop {
@@ -44,7 +45,7 @@ pub async fn rebuild(context: &RepairContext<'_>, hello: &Hello, reason: &str, a
         let log_purged_to = if all { None } else { Some(purged(context).await?) };
         let why = match from_peers(context, hello, &peers, log_purged_to).await {
             Ok(()) => return Ok(()),
-            Err(why) => why,
+            Err(error) => error.to_string(),
         };
         if why != logged {
             warn!(why, "no other member can provide a snapshot yet; retrying");
@@ -56,11 +57,10 @@ pub async fn rebuild(context: &RepairContext<'_>, hello: &Hello, reason: &str, a
 
 /// Rebuilds from the newest local snapshot and the log after it, or from the complete log. Returns false if neither is
 /// possible.
-async fn from_local_data(context: &RepairContext<'_>) -> Result<bool, String> {
+async fn from_local_data(context: &RepairContext<'_>) -> Result<bool, RepairError> {
     let (disk, data) = (&context.environment.disk, context.lifecycle.data());
     let purged = purged(context).await?;
-    let snapshot_store =
-        SnapshotStore::open(disk.clone(), data, context.identity.cluster).map_err(|error| error.to_string())?;
+    let snapshot_store = SnapshotStore::open(disk.clone(), data, context.identity.cluster)?;
     if let Some(header) = snapshot_store.newest().filter(|header| header.index >= purged) {
         let sound = snapshot_store.directory().check(header.index);
         let missing = streams::missing(&**disk, &data.join("streams"), &header.streams);
@@ -75,8 +75,8 @@ async fn from_local_data(context: &RepairContext<'_>) -> Result<bool, String> {
                 return Ok(true);
             }
             // An I/O error does not mean that the files are corrupt.
-            (Err(error @ snapshot::Error::Disk { .. }), _) => return Err(error.to_string()),
-            (_, Err(error @ streams::Error::Disk { .. })) => return Err(error.to_string()),
+            (Err(error @ snapshot::Error::Disk { .. }), _) => return Err(error.into()),
+            (_, Err(error @ streams::Error::Disk { .. })) => return Err(error.into()),
             (Ok(()), Ok(missing)) => warn!(
                 segments = missing.len(),
                 "some of this node's stream segments are damaged"
@@ -89,18 +89,17 @@ async fn from_local_data(context: &RepairContext<'_>) -> Result<bool, String> {
         return Ok(false);
     }
     info!("rebuilding from this node's whole log");
-    let text = |error: std::io::Error| error.to_string();
     let streams = data.join("streams");
-    if disk.exists(&streams).map_err(text)? {
-        disk.remove_dir_all(&streams).map_err(text)?;
+    if disk.exists(&streams)? {
+        disk.remove_dir_all(&streams)?;
     }
     let before = context.lifecycle.metadata().generation;
     let fresh = context.lifecycle.state_directory(before + 1);
-    if disk.exists(&fresh).map_err(text)? {
-        disk.remove_dir_all(&fresh).map_err(text)?;
+    if disk.exists(&fresh)? {
+        disk.remove_dir_all(&fresh)?;
     }
     // A partly installed state must not reappear after the local metadata refers to its directory.
-    disk.sync_dir(data).map_err(text)?;
+    disk.sync_dir(data)?;
     context.lifecycle.update_metadata(|metadata| {
         metadata.generation = before + 1;
         metadata.repair = None;
@@ -116,7 +115,7 @@ async fn from_peers(
     hello: &Hello,
     peers: &BTreeMap<NodeId, String>,
     log_purged_to: Option<Index>,
-) -> Result<(), String> {
+) -> Result<(), RepairError> {
     let (handling, at_least) = match log_purged_to {
         Some(purged) => (LogHandling::Keep, purged.max(Index(1))),
         None => {
@@ -139,10 +138,10 @@ async fn from_peers(
     for address in peers.values() {
         match from_peer(context, hello, address, handling, at_least).await {
             Ok(()) => return Ok(()),
-            Err(error) => reason.push(error),
+            Err(error) => reason.push(error.to_string()),
         }
     }
-    Err(reason.join("; "))
+    Err(RepairError::Peer(reason.join("; ")))
 }
 
 async fn from_peer(
@@ -151,7 +150,7 @@ async fn from_peer(
     address: &str,
     handling: LogHandling,
     at_least: Index,
-) -> Result<(), String> {
+) -> Result<(), RepairError> {
     let mut source = Source::connect(context.environment, address, hello).await?;
     source.bundle(context.lifecycle.data(), at_least).await?;
     sync_incoming(&*context.environment.disk, context.lifecycle.data())?;
@@ -165,7 +164,7 @@ async fn log_end(
     context: &RepairContext<'_>,
     hello: &Hello,
     peers: &BTreeMap<NodeId, String>,
-) -> Result<LogEnd, String> {
+) -> Result<LogEnd, RepairError> {
     let mut addresses: Vec<String> = peers.values().cloned().collect();
     let mut reason = Vec::new();
     let mut at = 0;
@@ -174,19 +173,19 @@ async fn log_end(
         let attempt = async {
             let mut source = Source::connect(context.environment, &address, hello).await?;
             match source.log_end().await {
-                Ok(log_end) => Ok(Ok(log_end)),
+                Ok(log_end) => Ok::<_, RepairError>(Ok(log_end)),
                 Err(error) => Ok(Err((error, source.leader_address().await))),
             }
         };
         match attempt.await {
             Ok(Ok(log_end)) => return Ok(log_end),
             Ok(Err((error, leader))) => {
-                reason.push(error);
+                reason.push(error.to_string());
                 let further = leader.ok().filter(|leader| !addresses.contains(leader));
                 addresses.extend(further);
             }
-            Err(error) => reason.push(error),
+            Err(error) => reason.push(error.to_string()),
         }
     }
-    Err(format!("no leader responded: {}", reason.join("; ")))
+    Err(RepairError::Peer(format!("no leader responded: {}", reason.join("; "))))
 }

@@ -33,7 +33,7 @@ impl Arguments {
     /// Fails if the node is running or knows no other member, or if a disk operation fails.
     pub async fn run(self, environment: Environment) -> anyhow::Result<()> {
         node::request_rebuild(&environment.disk, &self.data, "an operator asked for it")
-            .map_err(|error| CliError::failed(error, ""))?;
+            .map_err(|error| CliError::failed(error.to_string(), ""))?;
         if self.json {
             return output::json(&json!({"data": self.data, "rebuild": true}));
         }

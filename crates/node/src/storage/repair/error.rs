@@ -1,0 +1,25 @@
+//! The error of a repair.
+
+use crate::storage::error::StorageError;
+
+/// The reason that a snapshot could not be fetched or installed, or that the data could not be rebuilt.
+#[derive(Debug, thiserror::Error)]
+pub enum RepairError {
+    #[error(transparent)]
+    Storage(StorageError),
+    /// The other members did not provide a snapshot.
+    #[error("{0}")]
+    Peer(String),
+    /// The snapshot, the log or the disk cannot be used for the repair.
+    #[error("{0}")]
+    Unusable(String),
+}
+
+impl<E> From<E> for RepairError
+where
+    StorageError: From<E>,
+{
+    fn from(error: E) -> RepairError {
+        RepairError::Storage(error.into())
+    }
+}
