@@ -32,7 +32,9 @@ pub fn is_data_directory(from: &Path) -> bool {
 /// start serving.
 pub async fn backup(environment: &Environment, from: &Path, staging: &Path) -> anyhow::Result<PathBuf> {
     let refused = |reason: String| CliError::failed(format!("cannot restore from {}: {reason}", from.display()), "");
-    let survivor = node::collect(environment, backend, from).await.map_err(refused)?;
+    let survivor = node::collect(environment, backend, from)
+        .await
+        .map_err(|error| refused(error.to_string()))?;
     let (copy, to) = (staging.join("node"), staging.join("backup"));
     {
         // The lock prevents the node from starting while its directory is copied.
@@ -49,7 +51,7 @@ pub async fn backup(environment: &Environment, from: &Path, staging: &Path) -> a
         reason: "restored from the directory of a survivor".to_owned(),
     };
     let recovered = node::recover(environment, backend, &copy, (survivor.cluster, survivor.last), recovery).await;
-    recovered.map_err(refused)?;
+    recovered.map_err(|error| refused(error.to_string()))?;
     let any_port = || Some("127.0.0.1:0".to_owned());
     let flags = Flags {
         data: Some(copy),
