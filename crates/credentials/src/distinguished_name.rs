@@ -1,5 +1,6 @@
 //! Reads the principal and groups from an X.509 distinguished name.
 
+use data_encoding::HEXLOWER;
 use x509_parser::asn1_rs::{Oid, Tag};
 use x509_parser::oid_registry::{
     OID_DOMAIN_COMPONENT, OID_USERID, OID_X509_COMMON_NAME, OID_X509_COUNTRY_NAME, OID_X509_LOCALITY_NAME,
@@ -67,8 +68,5 @@ fn text(attribute: &AttributeTypeAndValue<'_>) -> String {
         (Tag::T61String, ..) => Some(bytes.iter().copied().map(char::from).collect()),
         _ => attribute.as_str().ok().map(str::to_owned),
     };
-    decoded.unwrap_or_else(|| {
-        let append = |hex: String, byte: &u8| hex + &format!("{byte:02x}");
-        bytes.iter().fold("#".to_owned(), append)
-    })
+    decoded.unwrap_or_else(|| format!("#{}", HEXLOWER.encode(bytes)))
 }

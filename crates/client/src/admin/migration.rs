@@ -1,6 +1,7 @@
 //! Calls that involve two clusters: data migrations and takeovers.
 
 use bytes::Bytes;
+use data_encoding::HEXLOWER;
 
 use super::Admin;
 use crate::Error;
@@ -88,8 +89,7 @@ impl Admin {
     /// # Errors
     /// See [`Http::send`].
     pub async fn client_state_page(&self, after: &[u8]) -> Result<Bytes, Error> {
-        let digits: String = after.iter().map(|byte| format!("{byte:02x}")).collect();
-        let query = query_string(&[("behind", Some(digits))]);
+        let query = query_string(&[("behind", Some(HEXLOWER.encode(after)))]);
         self.http
             .send_for_bytes(&HttpRequest::get(format!("/v1/handover/carried{query}")))
             .await

@@ -6,6 +6,7 @@ mod timers;
 mod topic;
 
 use bytes::Bytes;
+use data_encoding::HEXLOWER;
 use environment::Environment;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -338,10 +339,7 @@ impl Admin {
     /// See [`Http::send`].
     pub async fn upload_module(&self, module: impl Into<Bytes>) -> Result<ModuleStored, Error> {
         let module = module.into();
-        let digest: String = Sha256::digest(&module)
-            .iter()
-            .map(|byte| format!("{byte:02x}"))
-            .collect();
+        let digest = HEXLOWER.encode(&Sha256::digest(&module));
         self.http.put_bytes(&format!("/v1/modules/{digest}"), module).await
     }
 

@@ -1,5 +1,9 @@
 use bytes::Bytes;
 use hyper::Method;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
+
+/// Every byte except the unreserved characters of RFC 3986, section 2.3.
+const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 
 /// The retry policy for a request that got no response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -89,15 +93,7 @@ impl HttpRequest {
 /// Percent-encodes bytes for use as one path segment or one query value (RFC 3986, section 2).
 #[must_use]
 pub fn escape(bytes: impl AsRef<[u8]>) -> String {
-    let bytes = bytes.as_ref();
-    let mut out = String::with_capacity(bytes.len());
-    for byte in bytes {
-        match byte {
-            b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'-' | b'.' | b'_' | b'~' => out.push(char::from(*byte)),
-            other => out.push_str(&format!("%{other:02X}")),
-        }
-    }
-    out
+    percent_encode(bytes.as_ref(), ESCAPED).to_string()
 }
 
 /// Builds a query string, including its `?`, from the pairs that have a value. Returns an empty string if none has.
@@ -121,6 +117,7 @@ mod tests {
     #[test]
     fn keys_and_parameters_are_escaped() {
         assert_eq!(escape("Ada/1 ü"), "Ada%2F1%20%C3%BC");
+        assert_eq!(escape("-._~*+%\x7f"), "-._~%2A%2B%25%7F");
         assert_eq!(escape(b"\xff\x00"), "%FF%00");
         let pairs = [("a", Some("x&y".to_owned())), ("b", None), ("c", Some("1".to_owned()))];
         assert_eq!(query_string(&pairs), "?a=x%26y&c=1");

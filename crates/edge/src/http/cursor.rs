@@ -2,6 +2,7 @@
 //! works for arbitrary key bytes, and stays valid if that row changes or is deleted.
 
 use bytes::Bytes;
+use data_encoding::{HEXLOWER, HEXLOWER_PERMISSIVE};
 use machine::limits::KEY_BYTES_MAX;
 
 use crate::codes::ApiError;
@@ -20,7 +21,7 @@ pub(crate) fn at(last: &[u8], reverse: bool) -> String {
 
 /// Encodes bytes in hexadecimal.
 pub(crate) fn to_hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+    HEXLOWER.encode(bytes)
 }
 
 /// Returns the part of `range` that follows the cursor in scan order.
@@ -60,22 +61,9 @@ pub(crate) fn last_key(cursor: &str, reverse: bool) -> Option<Bytes> {
     from_hex(cursor.strip_prefix(direction(reverse))?)
 }
 
-/// Decodes the output of [`digits`].
+/// Decodes the output of [`to_hex`]. Uppercase digits are accepted too.
 pub(crate) fn from_hex(digits: &str) -> Option<Bytes> {
-    let digits = digits.as_bytes();
-    if !digits.len().is_multiple_of(2) {
-        return None;
-    }
-    let nibble = |digit: u8| {
-        char::from(digit)
-            .to_digit(16)
-            .and_then(|value| u8::try_from(value).ok())
-    };
-    digits
-        .chunks(2)
-        .map(|pair| Some(nibble(*pair.first()?)? << 4 | nibble(*pair.last()?)?))
-        .collect::<Option<Vec<u8>>>()
-        .map(Bytes::from)
+    HEXLOWER_PERMISSIVE.decode(digits.as_bytes()).ok().map(Bytes::from)
 }
 
 fn direction(reverse: bool) -> char {
@@ -107,6 +95,14 @@ mod tests {
                     end: Some(last.to_vec().into())
                 }
             );
+        }
+    }
+
+    #[test]
+    fn hex_accepts_only_digit_pairs() {
+        assert_eq!(from_hex("aBCd").unwrap(), b"\xab\xcd"[..]);
+        for digits in ["a", "+a", "ab ", "0x"] {
+            assert_eq!(from_hex(digits), None, "{digits}");
         }
     }
 

@@ -4,6 +4,7 @@ use axum::extract::{FromRequestParts, Path, Query};
 use axum::http::Uri;
 use axum::http::request::Parts;
 use bytes::Bytes;
+use percent_encoding::percent_decode;
 use serde::de::DeserializeOwned;
 
 use super::check_numbers;
@@ -86,22 +87,7 @@ pub(crate) fn parameter_bytes(uri: &Uri, name: &str) -> Option<Bytes> {
 /// Decodes percent-escapes (RFC 3986, section 2.1). As in the URL standard, a percent sign that does not start a valid
 /// escape is retained.
 pub(crate) fn unescape(text: &[u8]) -> Vec<u8> {
-    let nibble = |at: usize| text.get(at).and_then(|digit| char::from(*digit).to_digit(16));
-    let mut bytes = Vec::with_capacity(text.len());
-    let mut at = 0;
-    while let Some(byte) = text.get(at) {
-        match (byte, nibble(at + 1), nibble(at + 2)) {
-            (b'%', Some(high), Some(low)) => {
-                bytes.push(u8::try_from(high << 4 | low).unwrap_or_default());
-                at += 3;
-            }
-            (byte, _, _) => {
-                bytes.push(*byte);
-                at += 1;
-            }
-        }
-    }
-    bytes
+    percent_decode(text).collect()
 }
 
 #[cfg(test)]
