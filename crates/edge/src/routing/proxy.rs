@@ -13,16 +13,28 @@ use hyper_util::rt::TokioIo;
 
 use crate::codes::ApiError;
 use crate::limits::{CLUSTER_HOPS_MAX, REROUTE_PAUSE_MAX, SUCCESSOR_RESPONSE_TIME_MAX, SUCCESSOR_TIME_MAX};
+use crate::principal::PRINCIPAL_HEADER;
 
 /// The header that counts the clusters that have forwarded a request. It stops a loop between two clusters that each
 /// consider the other the successor.
 pub(crate) const HOPS_HEADER: HeaderName = HeaderName::from_static("seachange-passed");
 
-/// The headers that are not forwarded: hop-by-hop headers (RFC 9110, section 7.6.1), and browser origin headers, which
-/// the proxy has already checked.
-const STRIPPED_HEADERS: [HeaderName; 5] = [
+/// The headers that apply to a single connection even if `Connection` does not name them (RFC 9110, section 7.6.1).
+const HOP_BY_HOP_HEADERS: [HeaderName; 6] = [
     header::CONNECTION,
+    HeaderName::from_static("keep-alive"),
+    HeaderName::from_static("proxy-connection"),
+    header::TE,
     header::TRANSFER_ENCODING,
+    header::UPGRADE,
+];
+
+/// The headers that identify the caller. They are forwarded even if `Connection` names them: the next node would attribute
+/// a request without a principal to this process, and it must check the token that the principal was sent with.
+const IDENTITY_HEADERS: [HeaderName; 2] = [PRINCIPAL_HEADER, header::AUTHORIZATION];
+
+/// Browser origin headers, which are not forwarded because the proxy has already checked them.
+const ORIGIN_HEADERS: [HeaderName; 3] = [
     header::ORIGIN,
     HeaderName::from_static("sec-fetch-site"),
     HeaderName::from_static("sec-fetch-mode"),
@@ -110,13 +122,7 @@ pub(crate) async fn request(
         let _ = connection.await;
     });
     let (mut parts, body) = request.into_parts();
-    for name in STRIPPED_HEADERS {
-        parts.headers.remove(name);
-    }
-    if let Ok(host) = HeaderValue::from_str(&address) {
-        parts.headers.insert(header::HOST, host);
-    }
-    parts.headers.insert(HOPS_HEADER, HeaderValue::from(hops + 1));
+    rewrite_request_headers(&mut parts.headers, &address, hops);
     parts.extensions.clear();
     let sent = sender.send_request(Request::from_parts(parts, body));
     let Ok(response) = timeout(environment, SUCCESSOR_RESPONSE_TIME_MAX, sent).await else {
@@ -124,8 +130,84 @@ pub(crate) async fn request(
         return Err(ApiError::new(Code::OutcomeUnknown, reason));
     };
     let (mut parts, body) = response.map_err(lost)?.into_parts();
-    for name in [header::CONNECTION, header::TRANSFER_ENCODING, header::DATE] {
-        parts.headers.remove(name);
-    }
+    remove_hop_by_hop(&mut parts.headers);
+    parts.headers.remove(header::DATE);
     Ok(Response::from_parts(parts, Body::new(body)))
+}
+
+/// Prepares the headers of a request that `hops` clusters have forwarded for the node at `address`.
+fn rewrite_request_headers(headers: &mut HeaderMap, address: &str, hops: u32) {
+    // Removal comes first, so that `Connection` cannot name the headers that are inserted below.
+    remove_hop_by_hop(headers);
+    for name in ORIGIN_HEADERS {
+        headers.remove(name);
+    }
+    if let Ok(host) = HeaderValue::from_str(address) {
+        headers.insert(header::HOST, host);
+    }
+    headers.insert(HOPS_HEADER, HeaderValue::from(hops + 1));
+}
+
+/// Removes the hop-by-hop headers, including those that `Connection` names.
+fn remove_hop_by_hop(headers: &mut HeaderMap) {
+    let named: Vec<HeaderName> = headers
+        .get_all(header::CONNECTION)
+        .iter()
+        .flat_map(|value| value.as_bytes().split(|byte| *byte == b','))
+        .filter_map(|option| HeaderName::from_bytes(option.trim_ascii()).ok())
+        .filter(|name| !IDENTITY_HEADERS.contains(name))
+        .collect();
+    for name in named.into_iter().chain(HOP_BY_HOP_HEADERS) {
+        headers.remove(name);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn header_map(pairs: &[(&'static str, &str)]) -> HeaderMap {
+        let mut headers = HeaderMap::new();
+        for (name, value) in pairs {
+            headers.append(*name, HeaderValue::from_bytes(value.as_bytes()).unwrap());
+        }
+        headers
+    }
+
+    #[test]
+    fn hop_by_hop_headers_are_removed() {
+        let mut headers = header_map(&[
+            ("connection", "close,\tX-First , ü,,"),
+            ("connection", "x-second"),
+            ("keep-alive", "timeout=5"),
+            ("proxy-connection", "keep-alive"),
+            ("te", "trailers"),
+            ("transfer-encoding", "chunked"),
+            ("upgrade", "h2c"),
+            ("x-first", "1"),
+            ("x-second", "2"),
+            ("x-third", "3"),
+        ]);
+        remove_hop_by_hop(&mut headers);
+        assert_eq!(headers, header_map(&[("x-third", "3")]));
+    }
+
+    #[test]
+    fn connection_cannot_remove_identity_or_hop_count() {
+        let options = "Seachange-Asker, authorization, seachange-passed, host, x-first";
+        let mut headers = header_map(&[
+            ("connection", options),
+            ("seachange-asker", "00"),
+            ("authorization", "Bearer t"),
+            ("x-first", "1"),
+        ]);
+        rewrite_request_headers(&mut headers, "node:1", 0);
+        let expected = header_map(&[
+            ("seachange-asker", "00"),
+            ("authorization", "Bearer t"),
+            ("seachange-passed", "1"),
+            ("host", "node:1"),
+        ]);
+        assert_eq!(headers, expected);
+    }
 }
