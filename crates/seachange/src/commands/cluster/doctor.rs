@@ -53,7 +53,7 @@ impl Arguments {
         let (admin, seconds) = (self.cluster.admin(&environment)?, self.interval.into());
         let first = admin.status().await.map_err(explain)?;
         let report = match health::from_node(&admin, &first, Some(seconds)).await {
-            Some(report) if health::is_conclusive(&report) => report,
+            Some(report) if health::is_confirmed(&report, &first, &environment).await => report,
             from_node => {
                 let observations =
                     health::observe(&admin, &environment, &first, Some(Duration::from_secs(seconds))).await;

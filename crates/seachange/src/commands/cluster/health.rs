@@ -1,5 +1,6 @@
 //! Obtains the health report that `status`, `doctor` and `roll` use, from a node or by querying the members directly.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use client::Admin;
@@ -19,17 +20,55 @@ pub(super) async fn from_node(admin: &Admin, first: &Status, sample_seconds: Opt
     report.ok().filter(|report| report.overview.cluster == first.cluster)
 }
 
-/// Returns whether a node's report needs no confirmation. A node that is not ready, or that cannot reach a member, may
+/// Returns whether a node's report can be used without querying all members from this machine. A node does not test its
+/// own advertised address, so this function does.
+pub(super) async fn is_confirmed(report: &HealthReport, first: &Status, environment: &Environment) -> bool {
+    if !is_conclusive(report) {
+        return false;
+    }
+    let Some(reporter) = first.members.iter().find(|member| member.node == report.node) else {
+        return true;
+    };
+    let prober = Prober {
+        environment,
+        headers: Vec::new(),
+        retries: false,
+        with_metrics: false,
+    };
+    prober.observe(reporter, first).await.status.is_ok()
+}
+
+/// Returns whether a node's report covers the whole cluster. A node that is not ready, or that cannot reach a member, may
 /// itself be isolated or have an outdated member list.
-pub(super) fn is_conclusive(report: &HealthReport) -> bool {
+fn is_conclusive(report: &HealthReport) -> bool {
     let mut members = report.overview.members.iter();
     members.all(|member| member.reachable && (member.node != report.node || member.not_ready.is_none()))
 }
 
-/// Returns the report that covers more members, or the `direct` one if they are equal in that respect.
+/// Returns the node's report if it reaches more of the same members, and otherwise the `direct` one.
+///
+/// If this machine reaches other members but not the reporting node, that node's advertised address is at fault, which
+/// only the `direct` report shows. If it reaches no member, it is probably outside the cluster's network.
 pub(super) fn more_complete(from_node: Option<HealthReport>, direct: HealthReport) -> HealthReport {
+    let ids = |report: &HealthReport| {
+        report
+            .overview
+            .members
+            .iter()
+            .map(|it| it.node)
+            .collect::<BTreeSet<_>>()
+    };
     let reachable = |report: &HealthReport| report.overview.members.iter().filter(|it| it.reachable).count();
-    let better = from_node.filter(|report| reachable(report) > reachable(&direct));
+    let is_missed = |node| {
+        direct
+            .overview
+            .members
+            .iter()
+            .any(|it| it.node == node && !it.reachable)
+    };
+    let better = from_node
+        .filter(|report| ids(report) == ids(&direct) && reachable(report) > reachable(&direct))
+        .filter(|report| reachable(&direct) == 0 || !is_missed(report.node));
     better.unwrap_or(direct)
 }
 
@@ -82,6 +121,7 @@ pub(super) fn log_time_notice(findings: &[HealthFinding]) -> Option<String> {
 pub(super) mod tests {
     use client::health::{MemberObservation, Unreachable};
     use serde_json::json;
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     use super::*;
 
@@ -129,6 +169,57 @@ pub(super) mod tests {
         assert_eq!(more_complete(Some(all.clone()), second_down.clone()), all);
         assert_eq!(more_complete(Some(second_down.clone()), all.clone()), all);
         assert_eq!(more_complete(Some(second_down), third_down.clone()), third_down);
+    }
+
+    /// Returns whether a healthy report of node 1 is confirmed if `responder` listens at that node's advertised address.
+    async fn is_confirmed_by(responder: usize) -> bool {
+        let mut statuses = Vec::new();
+        let healthy = report(|it| statuses.extend(it.statuses().cloned()));
+        let body = serde_json::to_string(&statuses[responder - 1]).unwrap();
+        let length = body.len();
+        let response = format!("HTTP/1.1 200 OK\r\nconnection: close\r\ncontent-length: {length}\r\n\r\n{body}");
+        let environment = environment::real::environment();
+        let listener = environment.network.bind("127.0.0.1:0").await.unwrap();
+        let mut first = statuses.remove(0);
+        first.members[0].http_address = listener.local_addr().to_string();
+        environment.spawn("member", async move {
+            while let Ok((mut stream, _)) = listener.accept().await {
+                let mut request = Vec::new();
+                while !request.ends_with(b"\r\n\r\n") {
+                    request.push(stream.read_u8().await.unwrap());
+                }
+                stream.write_all(response.as_bytes()).await.unwrap();
+            }
+        });
+        is_confirmed(&healthy, &first, &environment).await
+    }
+
+    #[tokio::test]
+    async fn advertised_address_of_reporting_node_is_probed() {
+        assert!(is_confirmed_by(1).await);
+        assert!(!is_confirmed_by(2).await);
+    }
+
+    #[test]
+    fn report_with_outdated_members_is_ignored() {
+        let direct = report(|it| {
+            it.first.members.remove(0);
+            it.members.remove(0);
+        });
+        assert_eq!(more_complete(Some(report(|_| {})), direct.clone()), direct);
+    }
+
+    #[test]
+    fn wrong_address_of_reporting_node_is_shown() {
+        let direct = report(|it| stop(it, 0));
+        assert!(!direct.ok);
+        assert_eq!(more_complete(Some(report(|_| {})), direct.clone()), direct);
+    }
+
+    #[test]
+    fn node_report_is_used_behind_nat() {
+        let (all, none) = (report(|_| {}), report(|it| (0..3).for_each(|at| stop(it, at))));
+        assert_eq!(more_complete(Some(all.clone()), none), all);
     }
 
     #[test]

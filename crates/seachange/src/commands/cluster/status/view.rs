@@ -101,7 +101,7 @@ impl View {
         let from_node = health::from_node(admin, &first, None).await;
         let from_node = from_node.filter(|report| report.overview.served_at.is_empty());
         let (report, listings) = match from_node {
-            Some(report) if health::is_conclusive(&report) => {
+            Some(report) if health::is_confirmed(&report, &first, environment).await => {
                 (report, Listings::fetch(&admin.here()).await.map_err(explain)?)
             }
             from_node => {
