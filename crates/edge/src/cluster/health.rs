@@ -17,8 +17,8 @@ use crate::codes::ApiError;
 use crate::http::Api;
 use crate::http::extract::{Parameters, UrlQuery};
 use crate::http::openapi::problems::{ANY, problems};
+use crate::principal::{PRINCIPAL_HEADER, principal_of};
 use crate::routing::forward::FORWARDED_HEADER;
-use crate::security::authenticate::{PRINCIPAL_HEADER, principal_of};
 
 problems!(Problems: ANY);
 
