@@ -4,9 +4,9 @@
 //! configuration in one joint-consensus step, however many voters differ. The entry with the new configuration
 //! completes the change. Removed members are deleted from the catalog, and their ids are never reused.
 
+mod attributes;
 mod fault_tolerance;
 mod newcomers;
-mod attributes;
 mod recovery;
 mod registration;
 
@@ -20,10 +20,10 @@ use crate::{
     Stage, Step, Subject, TimeMs, limits, numbered, record,
 };
 
-pub use fault_tolerance::{Caution, FaultTolerance, FaultTolerancePhase, When, may_fail};
-pub use newcomers::Newcomer;
 pub(crate) use attributes::update_member;
 pub use attributes::{MemberAttributes, MemberCatalog, MemberUpdate, UpdateMember};
+pub use fault_tolerance::{Caution, FaultTolerance, FaultTolerancePhase, When, may_fail};
+pub use newcomers::Newcomer;
 pub(crate) use recovery::recover;
 pub use recovery::{Recover, Recovered};
 pub(crate) use registration::{found, register};
