@@ -14,7 +14,7 @@ const RULES: &str = "xtask/folders.toml";
 /// Pairs of a file, relative to the crate's `src`, and a top-level module that it uses.
 type Imports = BTreeSet<(String, String)>;
 
-/// Returns every import of a later module, and every exception that is no longer needed.
+/// Returns every import of a later module.
 pub fn check(root: &Path) -> anyhow::Result<Vec<String>> {
     let rules: toml::Table = toml::from_str(&repository::read(root, RULES)?).context(RULES)?;
     let files = repository::files(root)?;
@@ -33,12 +33,7 @@ pub fn check(root: &Path) -> anyhow::Result<Vec<String>> {
         let exempt = strings(rule.get("exempt"));
         imports.retain(|(file, used)| !exempt.contains(&module_of(file)) && !exempt.contains(&used.as_str()));
         let order = strings(rule.get("order"));
-        let exceptions = rule.get("exceptions").and_then(toml::Value::as_table);
-        let exceptions = exceptions.into_iter().flatten().flat_map(|(file, modules)| {
-            let modules = strings(Some(modules)).into_iter();
-            modules.map(|module| (file.clone(), module.to_owned()))
-        });
-        let found = violations(&order, &imports, &exceptions.collect());
+        let found = violations(&order, &imports);
         problems.extend(found.into_iter().map(|problem| format!("{directory}{problem}")));
     }
     Ok(problems)
@@ -49,28 +44,18 @@ fn strings(list: Option<&toml::Value>) -> Vec<&str> {
     items.filter_map(toml::Value::as_str).collect()
 }
 
-fn violations(order: &[&str], imports: &Imports, exceptions: &Imports) -> Vec<String> {
+fn violations(order: &[&str], imports: &Imports) -> BTreeSet<String> {
     let rank = |module: &str| order.iter().position(|name| *name == module);
     let mut problems = BTreeSet::new();
-    let mut upward = Imports::new();
     for (file, used) in imports {
         let module = module_of(file);
         if rank(module).is_none() {
             problems.insert(format!("{module}: is missing from the order in {RULES}"));
         } else if rank(used) > rank(module) {
-            upward.insert((file.clone(), used.clone()));
+            problems.insert(format!("{file}: uses {used}, which {RULES} lists after {module}"));
         }
     }
-    for (file, used) in upward.difference(exceptions) {
-        problems.insert(format!(
-            "{file}: uses {used}, which {RULES} lists after {}",
-            module_of(file)
-        ));
-    }
-    for (file, used) in exceptions.difference(&upward) {
-        problems.insert(format!("{file}: no longer needs its exception for {used} in {RULES}"));
-    }
-    problems.into_iter().collect()
+    problems
 }
 
 fn module_of(file: &str) -> &str {
@@ -130,14 +115,10 @@ mod tests {
     }
 
     #[test]
-    fn upward_import_needs_an_exception() {
-        let order = ["log", "tables", "apps"];
-        let allowed = imports(&[("apps/plan.rs", "log"), ("apps/plan.rs", "tables")]);
-        let upward = imports(&[("log/entry.rs", "apps")]);
-        let (unlisted, none) = (imports(&[("new.rs", "log")]), Imports::new());
-        let count = |imports, exceptions| violations(&order, imports, exceptions).len();
-        assert_eq!((count(&allowed, &none), count(&upward, &upward)), (0, 0));
-        assert_eq!((count(&upward, &none), count(&allowed, &upward)), (1, 1));
-        assert_eq!(count(&unlisted, &none), 1);
+    fn upward_import_and_unlisted_module_are_reported() {
+        let count = |pairs| violations(&["log", "tables", "apps"], &imports(pairs)).len();
+        assert_eq!(count(&[("apps/plan.rs", "log"), ("apps/plan.rs", "tables")]), 0);
+        assert_eq!(count(&[("log/entry.rs", "apps")]), 1);
+        assert_eq!(count(&[("new.rs", "log")]), 1);
     }
 }
