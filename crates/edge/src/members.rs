@@ -143,7 +143,7 @@ pub(super) async fn update(
     let Some(node) = nodes.first().copied() else {
         return Err(ApiError::malformed("specify a member; the request had no effect"));
     };
-    let note = Body::NoteMember(UpdateMember { node, update: what });
+    let note = Body::UpdateMember(UpdateMember { node, update: what });
     api.propose_and_respond(request, note, true, |index| MemberNoted { index: index.0 })
         .await
 }

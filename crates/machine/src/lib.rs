@@ -63,8 +63,8 @@ pub use change::{
 pub use change::{PlanSecurity, Security, SecurityChange};
 pub use log::digest::{RowHash, StateDigest};
 pub use log::entry::{
-    Body, ChangeStep, Code, CommitConsumer, ENTRY_FORMAT, Entry, Genesis, GoOnWithout, HandOver, HandoverStep,
-    IdempotencyKey, ModuleChunk, NodeReady, PackedRequests, PinConsumer, PlanApplication, PlanWithSafeguards,
+    Body, ChangeStep, Code, CommitConsumer, ENTRY_FORMAT, Entry, Genesis, HandOver, HandoverStep, IdempotencyKey,
+    ModuleChunk, NodeReady, PackedRequests, PinConsumer, PlanApplication, PlanWithSafeguards, ProceedWithout,
     PurgeApplication, RaiseWithout, Readiness, RegisterNode, RemoveApplication, RemoveConsumer, ReportDigest, Request,
     RequestTooLarge, RequestView, RequestWithCaller, RequestsBy, RunTimers, Step, TrimStreams, pack,
 };

@@ -14,8 +14,8 @@ use client::wire::{
 };
 use futures::FutureExt;
 use machine::{
-    Blocker, Body, Caller, Catalog, Change, ChangeEvent, ChangeId, GoOnWithout, Index, NodeId, Readiness, RevertCause,
-    Stage, Upgrade,
+    Blocker, Body, Caller, Catalog, Change, ChangeEvent, ChangeId, Index, NodeId, ProceedWithout, Readiness,
+    RevertCause, Stage, Upgrade,
 };
 
 use super::redact;
@@ -204,7 +204,7 @@ pub(crate) async fn without(
         .buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a list of nodes")
         .await?;
     let requested: WithoutRequest = parse(&request.body, "{\"nodes\": [names]}")?;
-    let body = Body::GoOnWithout(GoOnWithout {
+    let body = Body::ProceedWithout(ProceedWithout {
         change: ChangeId(id),
         nodes: members::resolve_names(&api.cluster.catalog(), &requested.nodes)?,
     });

@@ -117,7 +117,7 @@ pub(crate) async fn control(
     let request = api.buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a step").await?;
     let requested: MigrationStep = parse(&request.body, "{\"paused\", \"rows_per_second\", \"skip\"}")?;
     check_numbers([requested.rows_per_second])?;
-    let body = Body::SteerMigration(ControlMigration {
+    let body = Body::ControlMigration(ControlMigration {
         change: ChangeId(id),
         paused: requested.paused,
         rate: requested.rows_per_second,

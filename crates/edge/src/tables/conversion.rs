@@ -38,7 +38,7 @@ pub(crate) async fn control(
         .buffer_request(request, DOCUMENT_BODY_BYTES_MAX, "a conversion")
         .await?;
     let requested: ConversionRequest = parse(&request.body, "{\"paused\", \"rows_per_second\"}")?;
-    let body = Body::SteerConversion(ControlConversion {
+    let body = Body::ControlConversion(ControlConversion {
         application,
         paused: requested.paused,
         rate: requested.rows_per_second,

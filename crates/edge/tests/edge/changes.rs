@@ -26,7 +26,7 @@ async fn plan_is_logged_and_listed() {
     assert_eq!(response.json(), json!({"change": 11}));
     let bodies = served.fake.state.lock().bodies.clone();
     let [
-        Body::PlanGuarded(PlanWithSafeguards {
+        Body::PlanWithSafeguards(PlanWithSafeguards {
             plan: planned,
             safeguards,
         }),
@@ -238,7 +238,7 @@ async fn plan_options_map_to_safeguards() {
         assert_eq!(served.http.post("/v1/changes", &plan.to_string()).await.status, 200);
         let body = served.fake.state.lock().bodies.pop();
         let found = match &body {
-            Some(Body::PlanGuarded(guarded)) => Some(guarded.safeguards.clone()),
+            Some(Body::PlanWithSafeguards(guarded)) => Some(guarded.safeguards.clone()),
             Some(Body::PlanApplication(_)) => None,
             other => panic!("{other:?}"),
         };

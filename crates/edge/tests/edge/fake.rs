@@ -302,7 +302,7 @@ impl Fake {
                     session: SessionId(index.0),
                     index,
                 },
-                Body::PlanApplication(_) | Body::PlanGuarded(_) => {
+                Body::PlanApplication(_) | Body::PlanWithSafeguards(_) => {
                     state
                         .catalog
                         .changes

@@ -25,7 +25,7 @@ impl Machine {
             Body::Genesis(genesis) => self.apply_genesis(index, genesis),
             Body::OpenSession => self.open_session(index, None),
             Body::ModuleChunk(chunk) => self.apply_module_chunk(index, chunk, world)?,
-            Body::LetGo(requested) => gc::retire(self.catalog_mut(), index, requested),
+            Body::RetireVersion(requested) => gc::retire(self.catalog_mut(), index, requested),
             Body::DropModule(requested) => match gc::may_drop(&self.catalog, time, &requested) {
                 Ok(()) => self
                     .drop_module(requested.module, world)
@@ -33,17 +33,17 @@ impl Machine {
                 Err(refusal) => refusal,
             },
             Body::PlanApplication(plan) => change::plan_application(self.catalog_mut(), index, time, plan),
-            Body::PlanGuarded(planned) => change::plan_with_safeguards(self.catalog_mut(), index, time, planned),
+            Body::PlanWithSafeguards(planned) => change::plan_with_safeguards(self.catalog_mut(), index, time, planned),
             Body::NodeReady(report) => change::node_ready(self.catalog_mut(), index, time, report),
             Body::ChangeStep(step) => self.apply_step(index, &step, world)?,
-            Body::GoOnWithout(requested) => change::go_on_without(self.catalog_mut(), index, time, requested),
+            Body::ProceedWithout(requested) => change::go_on_without(self.catalog_mut(), index, time, requested),
             Body::PlanSecurity(plan) => crate::security::tls::plan(self.catalog_mut(), (index, time), plan),
             Body::ChangeSetting(requested) => settings::change(self.catalog_mut(), index, &requested),
             Body::RegisterNode(node) => crate::members::register(self.catalog_mut(), node),
             Body::Tick => Decision::Done { index },
             Body::RaiseLevel(level) => change::raise(self.catalog_mut(), index, time, with_all_members(level)),
             Body::PlanMembers(plan) => crate::members::plan(self.catalog_mut(), (index, time), plan),
-            Body::NoteMember(requested) => crate::members::update_member(self.catalog_mut(), index, requested),
+            Body::UpdateMember(requested) => crate::members::update_member(self.catalog_mut(), index, requested),
             Body::Recover(how) => crate::members::recover(self.catalog_mut(), index, time, how),
             Body::RaiseWithout(requested) => change::raise(self.catalog_mut(), index, time, requested),
             Body::CommitConsumer(commit) => self.commit_consumer(index, &commit),
@@ -67,18 +67,18 @@ impl Machine {
             Body::AssignVerification(assign) => change::assign(self.catalog_mut(), index, time, assign),
             Body::Verified(said) => change::record_verification(self.catalog_mut(), index, time, said),
             Body::SkipEntry(skip) => self.skip_decided(index, &skip)?,
-            Body::SteerConversion(control) => conversion::control(self.catalog_mut(), index, &control),
+            Body::ControlConversion(control) => conversion::control(self.catalog_mut(), index, &control),
             Body::RemoveApplication(remove) => self.remove_application(index, remove),
             Body::PurgeApplication(purge) => self.purge_application(index, &purge, world)?,
             Body::PurgeTable(purge) => self.purge_table(index, &purge, world)?,
             between @ (Body::PlanMigration(_)
-            | Body::TakeRows(_)
-            | Body::TakeEvents(_)
-            | Body::SteerMigration(_)
+            | Body::ImportRows(_)
+            | Body::ImportEvents(_)
+            | Body::ControlMigration(_)
             | Body::HandOver(_)
             | Body::PlanTakeover(_)
             | Body::StepTakeover(_)) => self.apply_between_clusters(index, between, world)?,
-            elsewhere @ (Body::Requests(_) | Body::RequestsBy(_) | Body::Asked(_) | Body::ChangeAccess(_)) => {
+            elsewhere @ (Body::Requests(_) | Body::RequestsBy(_) | Body::Attributed(_) | Body::ChangeAccess(_)) => {
                 return misrouted(&elsewhere);
             }
         })
@@ -89,9 +89,9 @@ impl Machine {
         let at = (index, self.position.time);
         Ok(match body {
             Body::PlanMigration(plan) => crate::migration::plan(self.catalog_mut(), at, plan),
-            Body::TakeRows(request) => self.import_rows(index, &request, world)?,
-            Body::TakeEvents(request) => self.import_events(index, &request, world),
-            Body::SteerMigration(request) => crate::migration::control(self.catalog_mut(), index, request),
+            Body::ImportRows(request) => self.import_rows(index, &request, world)?,
+            Body::ImportEvents(request) => self.import_events(index, &request, world),
+            Body::ControlMigration(request) => crate::migration::control(self.catalog_mut(), index, request),
             Body::HandOver(request) => self.hand_over(index, request, world)?,
             Body::PlanTakeover(plan) => crate::migration::takeover::plan(self.catalog_mut(), at, plan),
             Body::StepTakeover(request) => self.step_takeover(index, request, world)?,

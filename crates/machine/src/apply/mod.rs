@@ -118,7 +118,7 @@ impl Machine {
         if let Body::Kafka(requests) = body {
             self.require_kafka(requests, world)?;
         }
-        if let Body::TakeRows(request) = body {
+        if let Body::ImportRows(request) = body {
             self.require_code_for(request.change, world)?;
         }
         if let Body::RaiseLevel(level) | Body::RaiseWithout(RaiseWithout { level, .. }) = body

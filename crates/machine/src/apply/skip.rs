@@ -54,7 +54,7 @@ record!(Skipped {
 pub fn skip_in(payload: &[u8]) -> Option<SkipEntry> {
     // This runs for every committed entry, so rule out most entries by their kind before decoding them.
     let mut reader = Reader::new(payload);
-    if reader.byte() != Ok(ENTRY_FORMAT) || !matches!(reader.varint(), Ok(SKIP_ENTRY | Body::ASKED)) {
+    if reader.byte() != Ok(ENTRY_FORMAT) || !matches!(reader.varint(), Ok(SKIP_ENTRY | Body::ATTRIBUTED)) {
         return None;
     }
     match Entry::from_bytes(payload).ok()?.body.split_requester().1 {

@@ -6,12 +6,13 @@ use std::collections::BTreeSet;
 use crate::apply::refusal::refused;
 use crate::change::settle_readiness;
 use crate::{
-    Catalog, ChangeEventKind, ChangeId, Code, Decision, Feature, GoOnWithout, Index, NodeId, Readiness, Stage, TimeMs,
+    Catalog, ChangeEventKind, ChangeId, Code, Decision, Feature, Index, NodeId, ProceedWithout, Readiness, Stage,
+    TimeMs,
 };
 
 /// Returns the entry that lets a change proceed, if the change is waiting only for voters that are `down`.
 #[must_use]
-pub fn next_without(catalog: &Catalog, id: ChangeId, down: &BTreeSet<NodeId>) -> Option<GoOnWithout> {
+pub fn next_without(catalog: &Catalog, id: ChangeId, down: &BTreeSet<NodeId>) -> Option<ProceedWithout> {
     let change = catalog
         .changes
         .get(&id)
@@ -34,12 +35,12 @@ pub fn next_without(catalog: &Catalog, id: ChangeId, down: &BTreeSet<NodeId>) ->
         .collect();
     let is_absent = |voter: &NodeId| down.contains(voter) && !change.readiness.contains_key(voter);
     let is_worth_it = !nodes.is_empty() && nodes.iter().all(is_absent) && leaves_majority(catalog, id, &nodes);
-    is_worth_it.then_some(GoOnWithout { change: id, nodes })
+    is_worth_it.then_some(ProceedWithout { change: id, nodes })
 }
 
 /// Stops a change from waiting for the given voters, or rejects the request.
-pub(crate) fn go_on_without(catalog: &mut Catalog, index: Index, time: TimeMs, request: GoOnWithout) -> Decision {
-    let GoOnWithout { change: id, nodes } = request;
+pub(crate) fn go_on_without(catalog: &mut Catalog, index: Index, time: TimeMs, request: ProceedWithout) -> Decision {
+    let ProceedWithout { change: id, nodes } = request;
     let Some(change) = catalog.changes.get(&id) else {
         return refused("unknown_change", format!("change {id} does not exist"));
     };

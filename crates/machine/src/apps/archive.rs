@@ -106,7 +106,7 @@ fn row_key(application: &str, version: &[u8]) -> Vec<u8> {
 pub(crate) fn follows(body: &Body) -> bool {
     matches!(
         body,
-        Body::ChangeStep(_) | Body::LetGo(_) | Body::RaiseLevel(_) | Body::RaiseWithout(_)
+        Body::ChangeStep(_) | Body::RetireVersion(_) | Body::RaiseLevel(_) | Body::RaiseWithout(_)
     )
 }
 

@@ -39,7 +39,7 @@ fn next(catalog: &Arc<Catalog>, time: TimeMs, settled: &mut Option<Arc<Catalog>>
     if settled.as_ref().is_none_or(|settled| !Arc::ptr_eq(settled, catalog)) {
         if let Some(request) = catalog.next_to_retire() {
             let what = format!("retiring version {} of {}", request.version, request.application);
-            return Some(Due::new(Body::LetGo(request), what));
+            return Some(Due::new(Body::RetireVersion(request), what));
         }
         *settled = Some(catalog.clone());
     }

@@ -33,7 +33,7 @@ pub async fn run(mut watch: StateWatch, proposer: Proposer, own: MemberAttribute
             node: proposer.node(),
             update: what,
         };
-        if let Err(error) = proposer.propose(Body::NoteMember(note)).await {
+        if let Err(error) = proposer.propose(Body::UpdateMember(note)).await {
             warn!(%error, "cannot publish this node's attributes yet");
         }
         let noted = watch

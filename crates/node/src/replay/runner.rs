@@ -259,7 +259,7 @@ impl Replay {
         let pinned = self.pinned.as_ref()?;
         let plan = match entry.body.bare() {
             Body::PlanApplication(plan) => plan,
-            Body::PlanGuarded(guarded) => &guarded.plan,
+            Body::PlanWithSafeguards(guarded) => &guarded.plan,
             _ => return None,
         };
         let tick = Entry {

@@ -499,7 +499,7 @@ impl Commands for Handle {
 
     fn propose(&self, body: Body) -> Pending<'_, Result<Decision, SubmitError>> {
         match *body.bare() {
-            Body::NoteMember(UpdateMember {
+            Body::UpdateMember(UpdateMember {
                 node,
                 update: MemberUpdate::Drained { is: true },
             }) => Box::pin(self.propose_drain(node, body)),

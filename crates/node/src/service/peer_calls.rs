@@ -185,7 +185,7 @@ impl PeerCallHandler {
             (named && has_notes).then_some(MemberUpdate::Named),
         ];
         for what in metadata.into_iter().flatten() {
-            let noted = Body::NoteMember(UpdateMember { node, update: what });
+            let noted = Body::UpdateMember(UpdateMember { node, update: what });
             if let Proposed::Refused(reason) = self
                 .leader
                 .propose(&*self.cluster, noted)

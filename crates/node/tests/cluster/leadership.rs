@@ -6,7 +6,7 @@ use crate::world::{Member, World, stop};
 
 async fn update_member(world: &World, members: &[&Member], node: NodeId, what: MemberUpdate) {
     let noted = world
-        .propose(members, Body::NoteMember(UpdateMember { node, update: what }))
+        .propose(members, Body::UpdateMember(UpdateMember { node, update: what }))
         .await;
     assert!(matches!(noted, Decision::Done { .. }), "{noted:?}");
 }

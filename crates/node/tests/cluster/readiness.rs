@@ -28,7 +28,7 @@ async fn drain(world: &World, members: &[&Member], member: &Member) -> bool {
         node: member.cluster.status().node,
         update: MemberUpdate::Drained { is: true },
     };
-    match world.propose(members, Body::NoteMember(note)).await {
+    match world.propose(members, Body::UpdateMember(note)).await {
         Decision::Done { .. } => true,
         Decision::Refused {
             code: "members_degrade",

@@ -374,7 +374,7 @@ async fn replay_reports_automatic_revert() {
     let installed = world.plan(&[&a], 1).await;
     world.switched(&a, installed).await;
     world.add(&[&a], 1).await;
-    let guarded = Body::PlanGuarded(PlanWithSafeguards {
+    let guarded = Body::PlanWithSafeguards(PlanWithSafeguards {
         plan: PlanApplication {
             manifest: manifest(2),
             code: Code::Native,

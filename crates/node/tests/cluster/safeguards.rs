@@ -11,7 +11,7 @@ use machine::{
 use crate::world::{Member, SkewedClock, World, manifest};
 
 async fn planned(world: &World, members: &[&Member], manifest: Manifest, safeguards: Safeguards) -> ChangeId {
-    let body = Body::PlanGuarded(PlanWithSafeguards {
+    let body = Body::PlanWithSafeguards(PlanWithSafeguards {
         plan: PlanApplication {
             manifest,
             code: Code::Native,

@@ -98,8 +98,8 @@ fn is_background_work(body: &Body) -> bool {
     matches!(
         body,
         Body::StepTakeover(_)
-            | Body::TakeRows(_)
-            | Body::TakeEvents(_)
+            | Body::ImportRows(_)
+            | Body::ImportEvents(_)
             | Body::ConvertRows(_)
             | Body::FillIndex(_)
             | Body::FillTable(_)

@@ -102,7 +102,7 @@ pub(crate) fn plan_entry(plan: PlanApplication, safeguards: Safeguards) -> Body 
     if safeguards.is_none() {
         Body::PlanApplication(plan)
     } else {
-        Body::PlanGuarded(PlanWithSafeguards { plan, safeguards })
+        Body::PlanWithSafeguards(PlanWithSafeguards { plan, safeguards })
     }
 }
 

@@ -65,7 +65,7 @@ pub(crate) async fn send_rows(
     let next = rows
         .last()
         .map_or_else(|| before.cursor.clone(), |row| row.cursor.clone());
-    let body = Body::TakeRows(ImportRows {
+    let body = Body::ImportRows(ImportRows {
         change: ChangeId(id),
         table: position as u64,
         after: before.cursor.clone(),

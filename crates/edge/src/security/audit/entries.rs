@@ -14,8 +14,8 @@ use machine::limits::{ADDRESS_BYTES_MAX, NAME_BYTES_MAX, REASON_BYTES_MAX, ZONE_
 use machine::log::codec::Codec;
 use machine::{
     Body, Catalog, ChangeAccess, ChangeId, ChangeSetting, ChangeStep, Code, ControlConversion, DOCUMENTS, Digest,
-    GoOnWithout, Manifest, MemberUpdate, MembershipOptions, MeterNumber, Offset, PlanApplication, PlanDirection,
-    PlanMembers, PlanSecurity, PlanWithSafeguards, PurgeApplication, PurgeTable, RegisterNode, RemoveApplication,
+    Manifest, MemberUpdate, MembershipOptions, MeterNumber, Offset, PlanApplication, PlanDirection, PlanMembers,
+    PlanSecurity, PlanWithSafeguards, ProceedWithout, PurgeApplication, PurgeTable, RegisterNode, RemoveApplication,
     ResolveTimers, Safeguards, Setting, SwitchFeed, TimerAction, TrimStreams, UpdateMember, Version,
 };
 
@@ -103,7 +103,7 @@ impl Operation {
             Operation::RetryTimers => no_timers(application, TimerAction::Retry),
             Operation::ChangeCollections => invalid_documents_plan(catalog),
             Operation::ChangeMembers => invalid_members_plan(catalog),
-            Operation::ProceedWithoutNodes => Body::GoOnWithout(GoOnWithout {
+            Operation::ProceedWithoutNodes => Body::ProceedWithout(ProceedWithout {
                 change: change?,
                 nodes: BTreeSet::new(),
             }),
@@ -111,7 +111,7 @@ impl Operation {
             Operation::ReleaseLevel => invalid_registration(catalog, catalog.release_level().pop()),
             // An earlier release stops at an entry that names a level it does not know, even if the entry is rejected.
             Operation::RaiseLevel => Body::RaiseLevel(catalog.cluster.level),
-            Operation::UpdateMember => Body::NoteMember(UpdateMember {
+            Operation::UpdateMember => Body::UpdateMember(UpdateMember {
                 node: members::resolve_names(catalog, &[name("{member}")]).ok()?.pop_first()?,
                 update: MemberUpdate::Zone {
                     name: longer_than(ZONE_BYTES_MAX),
@@ -121,7 +121,7 @@ impl Operation {
                 application,
                 reason: longer_than(REASON_BYTES_MAX),
             }),
-            Operation::ControlConversion => Body::SteerConversion(ControlConversion {
+            Operation::ControlConversion => Body::ControlConversion(ControlConversion {
                 application,
                 paused: None,
                 rate: Some(0),
@@ -176,7 +176,7 @@ fn invalid_documents_plan(catalog: &Catalog) -> Body {
     let active = catalog.active_version(DOCUMENTS);
     match active.and_then(|version| catalog.contract(DOCUMENTS, version.manifest.version)) {
         None => Body::PlanApplication(plan),
-        Some(_) => Body::PlanGuarded(PlanWithSafeguards {
+        Some(_) => Body::PlanWithSafeguards(PlanWithSafeguards {
             plan,
             safeguards: Safeguards::default(),
         }),

@@ -26,13 +26,13 @@ impl Run {
         self.machine.apply_members(index, voters, BTreeSet::new());
     }
 
-    fn next_without(&self, change: ChangeId, down: impl Into<BTreeSet<NodeId>>) -> Option<GoOnWithout> {
+    fn next_without(&self, change: ChangeId, down: impl Into<BTreeSet<NodeId>>) -> Option<ProceedWithout> {
         next_without(self.machine.catalog(), change, &down.into())
     }
 
     fn without(&mut self, change: ChangeId, nodes: impl Into<BTreeSet<NodeId>>) -> Result<(), String> {
         let nodes = nodes.into();
-        match self.control(Body::GoOnWithout(GoOnWithout { change, nodes })) {
+        match self.control(Body::ProceedWithout(ProceedWithout { change, nodes })) {
             Decision::Refused { reason, .. } => Err(reason),
             _ => Ok(()),
         }

@@ -25,7 +25,7 @@ fn switch(run: &mut Run, manifest: Manifest, contract: Contract, finalize: bool)
         allow_breaking: Some("a test".into()),
         ..Safeguards::default()
     };
-    let decision = run.control(Body::PlanGuarded(PlanWithSafeguards { plan, safeguards }));
+    let decision = run.control(Body::PlanWithSafeguards(PlanWithSafeguards { plan, safeguards }));
     let Decision::Planned(change) = decision else {
         panic!("{decision:?}");
     };

@@ -19,7 +19,7 @@ impl Run {
     fn let_go(&mut self) {
         while let Some(request) = self.machine.catalog().next_to_retire() {
             let version = request.version;
-            let decision = self.control(Body::LetGo(request));
+            let decision = self.control(Body::RetireVersion(request));
             assert!(matches!(decision, Decision::Done { .. }), "{decision:?}");
             assert!(!self.retained().contains(&version.0));
         }
@@ -110,7 +110,7 @@ fn callable_version_is_not_retired() {
             application: application.to_owned(),
             version: Version(version),
         };
-        match run.control(Body::LetGo(request)) {
+        match run.control(Body::RetireVersion(request)) {
             Decision::Refused { code, .. } => code,
             other => panic!("{other:?}"),
         }

@@ -57,7 +57,7 @@ impl Run {
             upcasts,
             ..Contract::default()
         };
-        self.control(Body::PlanGuarded(PlanWithSafeguards {
+        self.control(Body::PlanWithSafeguards(PlanWithSafeguards {
             plan: PlanApplication {
                 manifest,
                 code: Code::Native,
@@ -239,7 +239,7 @@ fn transform_removal_is_blocked_by_dependents() {
         }],
         ..Contract::default()
     };
-    let planned = run.control(Body::PlanGuarded(PlanWithSafeguards {
+    let planned = run.control(Body::PlanWithSafeguards(PlanWithSafeguards {
         plan: PlanApplication {
             manifest,
             code: Code::Native,
@@ -261,7 +261,7 @@ fn version_reads_its_own_configuration() {
             config: config.into(),
             ..Contract::default()
         };
-        run.control(Body::PlanGuarded(PlanWithSafeguards {
+        run.control(Body::PlanWithSafeguards(PlanWithSafeguards {
             plan: PlanApplication {
                 manifest: Run::manifest(2, 1, &[]),
                 code: Code::Native,

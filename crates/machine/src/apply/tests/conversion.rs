@@ -154,7 +154,7 @@ fn conversion_pauses_throttles_and_restarts_after_revert() {
     let mut run = Run::finalized(4);
     let control = |run: &mut Run, paused, rate| {
         let application = "notes".into();
-        match run.control(Body::SteerConversion(ControlConversion {
+        match run.control(Body::ControlConversion(ControlConversion {
             application,
             paused,
             rate,

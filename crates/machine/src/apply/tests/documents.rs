@@ -24,7 +24,8 @@ fn switch(run: &mut Run, application: &str, version: u32, config: &str) -> Optio
         contract: Some(Box::new(contract)),
         ..crate::Safeguards::default()
     };
-    let Decision::Planned(change) = run.control(Body::PlanGuarded(PlanWithSafeguards { plan, safeguards })) else {
+    let Decision::Planned(change) = run.control(Body::PlanWithSafeguards(PlanWithSafeguards { plan, safeguards }))
+    else {
         panic!("the change was refused");
     };
     run.ready(1, change);

@@ -21,7 +21,7 @@ fn events(version: u16, casts: &[(u16, u16, &str)]) -> EventContract {
 
 impl Run {
     fn plan_emitting(&mut self, version: u32, events: EventContract, safeguards: Safeguards) -> Decision {
-        self.control(Body::PlanGuarded(PlanWithSafeguards {
+        self.control(Body::PlanWithSafeguards(PlanWithSafeguards {
             plan: PlanApplication {
                 manifest: Run::manifest(version, 1, &[]),
                 code: Code::Native,

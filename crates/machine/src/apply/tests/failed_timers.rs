@@ -86,7 +86,7 @@ impl Run {
             code: Code::Native,
             finalize: false,
         };
-        let change = match self.control(Body::PlanGuarded(PlanWithSafeguards { plan, safeguards })) {
+        let change = match self.control(Body::PlanWithSafeguards(PlanWithSafeguards { plan, safeguards })) {
             Decision::Planned(change) => change,
             other => panic!("{other:?}"),
         };

@@ -68,7 +68,7 @@ fn invalid_plans_with_internal_commands_are_refused() {
             finalize: false,
         };
         let safeguards = internal(command);
-        let body = Body::PlanGuarded(PlanWithSafeguards { plan, safeguards });
+        let body = Body::PlanWithSafeguards(PlanWithSafeguards { plan, safeguards });
         assert_eq!(body.needs(), Some(Feature::InternalCommands));
         let decision = run.control(body);
         assert!(

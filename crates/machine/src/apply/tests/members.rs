@@ -172,7 +172,7 @@ fn member_attributes_last_until_removal() {
     let mut run = Run::of_four();
     let note = |run: &mut Run, node, what| {
         let node = NodeId(node);
-        run.control(Body::NoteMember(UpdateMember { node, update: what }))
+        run.control(Body::UpdateMember(UpdateMember { node, update: what }))
     };
     let is_refused = |decision| matches!(decision, Decision::Refused { .. });
     assert!(
@@ -316,6 +316,6 @@ fn unnamed_node_replaces_no_member() {
     assert_eq!(founder, UNNAMED);
     assert_eq!(run.machine.catalog().namesake(NodeId(5)), None);
     let (node, what) = (NodeId(5), MemberUpdate::Named);
-    run.control(Body::NoteMember(UpdateMember { node, update: what }));
+    run.control(Body::UpdateMember(UpdateMember { node, update: what }));
     assert_eq!(run.machine.catalog().namesake(NodeId(5)), Some(NodeId(1)));
 }

@@ -50,7 +50,7 @@ impl Run {
             document: document.map(|document| Bytes::copy_from_slice(document.as_bytes())),
             until: None,
         });
-        let body = Body::TakeRows(ImportRows {
+        let body = Body::ImportRows(ImportRows {
             change,
             table: 0,
             after: after.to_owned(),
@@ -140,7 +140,7 @@ fn failed_row_blocks_import_until_skipped() {
         source_error: None,
     };
     assert!(matches!(
-        run.control(Body::SteerMigration(control)),
+        run.control(Body::ControlMigration(control)),
         Decision::Done { .. }
     ));
     assert_eq!(run.take(change, ("a", "r1"), &rows[1..], Some(7)), "");

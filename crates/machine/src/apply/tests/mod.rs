@@ -290,10 +290,10 @@ impl Run {
     /// Simulates the availability of code: retiring a version deletes its code, and planning it restores the code.
     fn follow(&mut self, bytes: &[u8]) {
         match Entry::from_bytes(bytes).map(|entry| entry.body) {
-            Ok(Body::LetGo(request)) if self.machine.catalog().is_retired("notes", request.version) => {
+            Ok(Body::RetireVersion(request)) if self.machine.catalog().is_retired("notes", request.version) => {
                 self.notes.gone.insert(request.version);
             }
-            Ok(Body::PlanApplication(plan) | Body::PlanGuarded(PlanWithSafeguards { plan, .. })) => {
+            Ok(Body::PlanApplication(plan) | Body::PlanWithSafeguards(PlanWithSafeguards { plan, .. })) => {
                 self.notes.gone.remove(&plan.manifest.version);
             }
             _ => {}

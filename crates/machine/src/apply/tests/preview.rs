@@ -82,7 +82,7 @@ fn plan_rejection_matches_first_failed_check() {
             .collect();
         assert_eq!(of, refused);
         let Decision::Refused { reason, code } =
-            run.control(Body::PlanGuarded(PlanWithSafeguards { plan, safeguards }))
+            run.control(Body::PlanWithSafeguards(PlanWithSafeguards { plan, safeguards }))
         else {
             panic!("the plan was accepted, but the dry run predicted {refused:?}");
         };
@@ -94,7 +94,7 @@ fn plan_rejection_matches_first_failed_check() {
     }
     let preview = preview_of(&run, &good, ON_TRAP);
     assert_eq!(findings(&preview), []);
-    let planned = run.control(Body::PlanGuarded(PlanWithSafeguards {
+    let planned = run.control(Body::PlanWithSafeguards(PlanWithSafeguards {
         plan: good.clone(),
         safeguards: ON_TRAP,
     }));
@@ -221,7 +221,7 @@ fn breaking_change_requires_recorded_reason() {
     let allowed = preview_of(&run, &plan, because(crate::limits::REASON_BYTES_MAX));
     let names: Vec<&str> = findings(&allowed).into_iter().map(|(name, _)| name).collect();
     assert_eq!(names, ["breaking", "way_back"]);
-    let planned = run.control(Body::PlanGuarded(PlanWithSafeguards {
+    let planned = run.control(Body::PlanWithSafeguards(PlanWithSafeguards {
         plan,
         safeguards: because(3),
     }));

@@ -334,7 +334,7 @@ fn new_tables_start_empty_and_are_not_compared() {
     };
     let Decision::Planned(change) = fixture
         .run
-        .control(Body::PlanGuarded(PlanWithSafeguards { plan, safeguards }))
+        .control(Body::PlanWithSafeguards(PlanWithSafeguards { plan, safeguards }))
     else {
         panic!("the plan was rejected");
     };
@@ -607,7 +607,8 @@ fn rehearsed_timer_payloads_are_upcast() {
         code: Code::Native,
         finalize: false,
     };
-    let Decision::Planned(change) = run.control(Body::PlanGuarded(PlanWithSafeguards { plan, safeguards })) else {
+    let Decision::Planned(change) = run.control(Body::PlanWithSafeguards(PlanWithSafeguards { plan, safeguards }))
+    else {
         panic!("the plan was rejected");
     };
     run.ready(1, change);

@@ -41,7 +41,7 @@ impl Run {
         finalize: bool,
         safeguards: Safeguards,
     ) -> Decision {
-        self.control(Body::PlanGuarded(PlanWithSafeguards {
+        self.control(Body::PlanWithSafeguards(PlanWithSafeguards {
             plan: PlanApplication {
                 manifest: Run::manifest(version, shape, &[1]),
                 code: Code::Native,
@@ -210,7 +210,7 @@ fn refusals_and_new_commands_do_not_revert() {
         code: Code::Native,
         finalize: false,
     };
-    let planned = run.control(Body::PlanGuarded(PlanWithSafeguards {
+    let planned = run.control(Body::PlanWithSafeguards(PlanWithSafeguards {
         plan,
         safeguards: ON_TRAP,
     }));

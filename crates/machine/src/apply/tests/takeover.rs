@@ -352,7 +352,7 @@ fn copied_events_retain_offsets_and_times() {
         version: 2,
     };
     let mut take = |from: u64, count: usize| {
-        done(green.control(Body::TakeEvents(ImportEvents {
+        done(green.control(Body::ImportEvents(ImportEvents {
             change,
             stream: 0,
             from: Offset(from),
@@ -380,7 +380,7 @@ fn copied_events_retain_offsets_and_times() {
     assert_eq!(green.machine.catalog().changes[&change].stage, Stage::Ready);
     // The source trimmed the events before offset 50 before they were copied.
     let mut take = |from: u64, events: Vec<ImportedEvent>| {
-        done(green.control(Body::TakeEvents(ImportEvents {
+        done(green.control(Body::ImportEvents(ImportEvents {
             change,
             stream: 0,
             from: Offset(from),

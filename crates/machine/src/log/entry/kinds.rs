@@ -1,8 +1,8 @@
 //! The table of all entry kinds, with the number, body and flags of each. [`crate::apply`] implements their effects.
 
 use super::{
-    ChangeStep, CommitConsumer, Genesis, GoOnWithout, ModuleChunk, NodeReady, PinConsumer, PlanApplication,
-    PlanWithSafeguards, PurgeApplication, RaiseWithout, RegisterNode, RemoveApplication, RemoveConsumer, ReportDigest,
+    ChangeStep, CommitConsumer, Genesis, ModuleChunk, NodeReady, PinConsumer, PlanApplication, PlanWithSafeguards,
+    ProceedWithout, PurgeApplication, RaiseWithout, RegisterNode, RemoveApplication, RemoveConsumer, ReportDigest,
     Request, RequestsBy, RunTimers, TrimStreams,
 };
 use crate::log::codec::{Codec, Error, Reader};
@@ -32,7 +32,10 @@ enum KindFlag {
 }
 
 macro_rules! kinds {
-    ($($(#[$about:meta])* $number:literal $kind:ident $(($body:ident: $holds:ty))? [$($particular:expr),*];)*) => {
+    ($(
+        $(#[$about:meta])*
+        $number:literal $kind:ident $(as $released:literal)? $(($body:ident: $holds:ty))? [$($flags:expr),*];
+    )*) => {
         /// The kinds of entries.
         #[derive(Debug, Clone, PartialEq, Eq)]
         pub enum Body {
@@ -50,14 +53,14 @@ macro_rules! kinds {
             /// Returns the name of this kind. Names are written to the audit stream, so they must not change.
             pub(crate) fn name(&self) -> &'static str {
                 match self {
-                    $(Body::$kind { .. } => stringify!($kind),)*
+                    $(Body::$kind { .. } => [$($released,)? stringify!($kind)][0],)*
                 }
             }
 
-            fn particular(&self) -> &'static [KindFlag] {
+            fn flags(&self) -> &'static [KindFlag] {
                 use KindFlag::{Clients, BeforeGenesis, AnyNode, MayUseReserve, Since};
                 match self {
-                    $(Body::$kind { .. } => &[$($particular),*],)*
+                    $(Body::$kind { .. } => &[$($flags),*],)*
                 }
             }
 
@@ -80,6 +83,7 @@ macro_rules! kinds {
     };
 }
 
+// `as "Name"` gives the released name of a renamed kind. The audit stream stores that name, so it cannot change.
 kinds! {
     /// The first entry of a cluster.
     1 Genesis(body: Genesis) [BeforeGenesis];
@@ -112,7 +116,7 @@ kinds! {
     /// Reports a node's digest at a mark.
     15 ReportDigest(body: ReportDigest) [AnyNode, MayUseReserve];
     /// Like [`Body::PlanApplication`], but with safeguards that monitor the change after its switch.
-    16 PlanGuarded(body: PlanWithSafeguards) [];
+    16 PlanWithSafeguards as "PlanGuarded" (body: PlanWithSafeguards) [];
     /// Takes an application out of service.
     17 RemoveApplication(body: RemoveApplication) [MayUseReserve];
     /// Deletes a batch of a removed application's data.
@@ -124,7 +128,7 @@ kinds! {
     /// Converts a batch of rows to the newest shape.
     21 ConvertRows(body: ConvertRows) [];
     /// Pauses or resumes row conversion, or sets its rate.
-    22 SteerConversion(body: ControlConversion) [];
+    22 ControlConversion as "SteerConversion" (body: ControlConversion) [];
     /// Selects the nodes that verify their rows before a switch.
     23 AssignVerification(body: AssignVerification) [];
     /// Reports the result of a node's row verification.
@@ -134,13 +138,13 @@ kinds! {
     /// Pins a named consumer to a version of its stream's events.
     26 PinConsumer(body: PinConsumer) [Clients];
     /// Retires a version that can no longer be called.
-    27 LetGo(body: RetireVersion) [MayUseReserve];
+    27 RetireVersion as "LetGo" (body: RetireVersion) [MayUseReserve];
     /// Deletes an unreferenced module.
     28 DropModule(body: DropModule) [MayUseReserve];
     /// Deletes a batch of rows from a table that the active version does not declare.
     29 PurgeTable(body: PurgeTable) [MayUseReserve, Since(Feature::KeptTables)];
     /// Lets a change proceed without voters that are down.
-    30 GoOnWithout(body: GoOnWithout) [Since(Feature::AbsentVoters)];
+    30 ProceedWithout as "GoOnWithout" (body: ProceedWithout) [Since(Feature::AbsentVoters)];
     /// Like [`Body::RaiseLevel`], but some members need not support the level. Those members park at this entry until
     /// their binary is upgraded.
     31 RaiseWithout(body: RaiseWithout) [];
@@ -149,7 +153,7 @@ kinds! {
     /// Plans a change of the set of voters.
     33 PlanMembers(body: PlanMembers) [MayUseReserve, Since(Feature::Members)];
     /// Records information about a member.
-    34 NoteMember(body: UpdateMember) [AnyNode, MayUseReserve, Since(Feature::Members)];
+    34 UpdateMember as "NoteMember" (body: UpdateMember) [AnyNode, MayUseReserve, Since(Feature::Members)];
     /// Recovers the cluster from a lost quorum. The entry is written directly to the log of a stopped node.
     35 Recover(body: Recover) [MayUseReserve];
     /// Backfills a batch of rows into an index.
@@ -165,11 +169,11 @@ kinds! {
     /// Plans a migration from another cluster.
     41 PlanMigration(body: PlanMigration) [Since(Feature::Migrations)];
     /// Imports a batch of a migration's rows.
-    42 TakeRows(body: ImportRows) [Since(Feature::Migrations)];
+    42 ImportRows as "TakeRows" (body: ImportRows) [Since(Feature::Migrations)];
     /// Controls a migration, for example by pausing it.
-    43 SteerMigration(body: ControlMigration) [Since(Feature::Migrations)];
+    43 ControlMigration as "SteerMigration" (body: ControlMigration) [Since(Feature::Migrations)];
     /// Imports a batch of events from another cluster.
-    44 TakeEvents(body: ImportEvents) [Since(Feature::Takeovers)];
+    44 ImportEvents as "TakeEvents" (body: ImportEvents) [Since(Feature::Takeovers)];
     /// Advances or cancels the handover to another cluster.
     45 HandOver(body: HandOver) [MayUseReserve, Since(Feature::Takeovers)];
     /// Plans a takeover from another cluster.
@@ -179,7 +183,7 @@ kinds! {
     /// Like [`Body::Requests`], but includes the authenticated callers.
     48 RequestsBy(body: RequestsBy) [Since(Feature::Access)];
     /// Wraps an entry of any other kind, and records the principal that requested it.
-    49 Asked(body: Box<Attributed>) [Since(Feature::Access)];
+    49 Attributed as "Asked" (body: Box<Attributed>) [Since(Feature::Access)];
     /// Changes the access control configuration.
     50 ChangeAccess(body: ChangeAccess) [MayUseReserve, Since(Feature::Access)];
     /// Plans a change of the connection security settings.
@@ -195,33 +199,33 @@ kinds! {
 }
 
 impl Body {
-    /// The number of [`Body::Asked`].
-    pub(crate) const ASKED: u64 = 49;
+    /// The number of [`Body::Attributed`].
+    pub(crate) const ATTRIBUTED: u64 = 49;
 
-    /// Returns the inner body of a [`Body::Asked`], and any other body unchanged.
+    /// Returns the inner body of a [`Body::Attributed`], and any other body unchanged.
     #[must_use]
     pub fn bare(&self) -> &Body {
         match self {
-            Body::Asked(request) => &request.body,
+            Body::Attributed(request) => &request.body,
             body => body,
         }
     }
 
     /// Returns whether the entry is valid only after [`Body::Genesis`].
     pub(crate) fn needs_genesis(&self) -> bool {
-        !self.particular().contains(&KindFlag::BeforeGenesis)
+        !self.flags().contains(&KindFlag::BeforeGenesis)
     }
 
     /// Returns whether any node may submit the entry, rather than only the leader.
     #[must_use]
     pub fn any_node_may_submit(&self) -> bool {
-        self.bare().particular().contains(&KindFlag::AnyNode)
+        self.bare().flags().contains(&KindFlag::AnyNode)
     }
 
     /// Returns whether the entry is applied only while the cluster is serving clients.
     #[must_use]
     pub fn is_client_request(&self) -> bool {
-        self.bare().particular().contains(&KindFlag::Clients)
+        self.bare().flags().contains(&KindFlag::Clients)
     }
 
     /// Returns whether the entry can change which application versions are active.
@@ -236,25 +240,25 @@ impl Body {
         use super::Step::{Abort, Confirm, Finalize, Revert};
         match self.bare() {
             Body::ChangeStep(request) => matches!(request.step, Abort | Revert | Finalize | Confirm),
-            other => other.particular().contains(&KindFlag::MayUseReserve),
+            other => other.flags().contains(&KindFlag::MayUseReserve),
         }
     }
 
     /// Returns the feature that the cluster must have enabled before this entry is proposed.
     #[must_use]
     pub fn needs(&self) -> Option<Feature> {
-        if let Body::PlanGuarded(planned) = self.bare()
+        if let Body::PlanWithSafeguards(planned) = self.bare()
             && let Some(feature) = planned.safeguards.differences_need()
         {
             return Some(feature);
         }
-        if let Body::PlanGuarded(planned) = self.bare()
+        if let Body::PlanWithSafeguards(planned) = self.bare()
             && let Some(contract) = &planned.safeguards.contract
             && let Some(feature) = contract.needs()
         {
             return Some(feature);
         }
-        self.particular().iter().find_map(|particular| match particular {
+        self.flags().iter().find_map(|flags| match flags {
             KindFlag::Since(feature) => Some(*feature),
             KindFlag::BeforeGenesis | KindFlag::AnyNode | KindFlag::MayUseReserve | KindFlag::Clients => None,
         })

@@ -315,12 +315,12 @@ record!(ChangeStep { change, step, reason });
 
 /// Lets a change proceed without voters that are unreachable.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct GoOnWithout {
+pub struct ProceedWithout {
     pub change: ChangeId,
     /// The voters that the change no longer waits for.
     pub nodes: BTreeSet<NodeId>,
 }
-record!(GoOnWithout { change, nodes });
+record!(ProceedWithout { change, nodes });
 
 /// Raises the level even though some members may not support it.
 #[derive(Debug, Clone, PartialEq, Eq)]

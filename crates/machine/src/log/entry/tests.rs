@@ -158,7 +158,7 @@ fn of_level_3() -> Vec<Body> {
 
 fn of_upgrades(node: NodeId) -> Vec<Body> {
     vec![
-        Body::PlanGuarded(plan_with_safeguards()),
+        Body::PlanWithSafeguards(plan_with_safeguards()),
         Body::RemoveApplication(RemoveApplication {
             application: "ledger".into(),
             reason: "moved".into(),
@@ -179,7 +179,7 @@ fn of_upgrades(node: NodeId) -> Vec<Body> {
             after: Bytes::from_static(b"ada"),
             rows: 100,
         }),
-        Body::SteerConversion(ControlConversion {
+        Body::ControlConversion(ControlConversion {
             application: "ledger".into(),
             paused: Some(true),
             rate: None,
@@ -215,7 +215,7 @@ fn of_administration(node: NodeId) -> Vec<Body> {
             consumer: "audit".into(),
             version: Some(1),
         }),
-        Body::LetGo(RetireVersion {
+        Body::RetireVersion(RetireVersion {
             application: "ledger".into(),
             version: Version(2),
         }),
@@ -226,7 +226,7 @@ fn of_administration(node: NodeId) -> Vec<Body> {
             application: "ledger".into(),
             table: "totals".into(),
         }),
-        Body::GoOnWithout(GoOnWithout {
+        Body::ProceedWithout(ProceedWithout {
             change: ChangeId(80),
             nodes: [node].into(),
         }),
@@ -245,7 +245,7 @@ fn of_administration(node: NodeId) -> Vec<Body> {
             reason: "moved".into(),
             ..PlanMembers::default()
         }),
-        Body::NoteMember(UpdateMember {
+        Body::UpdateMember(UpdateMember {
             node,
             update: MemberUpdate::Zone { name: "east".into() },
         }),
@@ -301,7 +301,7 @@ fn of_tables() -> Vec<Body> {
             rate: 10_000,
             deadline: Some(TimeMs(9)),
         }),
-        Body::TakeRows(ImportRows {
+        Body::ImportRows(ImportRows {
             change: ChangeId(80),
             table: 0,
             after: "r1".into(),
@@ -315,7 +315,7 @@ fn of_tables() -> Vec<Body> {
             next: "c3".into(),
             reached: Some(Index(70)),
         }),
-        Body::SteerMigration(ControlMigration {
+        Body::ControlMigration(ControlMigration {
             change: ChangeId(80),
             paused: Some(false),
             rate: None,
@@ -327,7 +327,7 @@ fn of_tables() -> Vec<Body> {
 
 fn of_takeovers() -> Vec<Body> {
     vec![
-        Body::TakeEvents(ImportEvents {
+        Body::ImportEvents(ImportEvents {
             change: ChangeId(80),
             stream: 0,
             from: Offset(7),

@@ -86,16 +86,14 @@ impl Body {
             Body::OpenSession => Action::to(Right::See),
             Body::ModuleChunk(_) => Action::to(Right::Change),
             Body::PlanApplication(plan) => Action::with(Right::Change, &plan.manifest.application),
-            Body::PlanGuarded(safeguard_state) => {
-                Action::with(Right::Change, &safeguard_state.plan.manifest.application)
-            }
+            Body::PlanWithSafeguards(requested) => Action::with(Right::Change, &requested.plan.manifest.application),
             Body::ChangeStep(requested) => Action::to_control_change(catalog, requested.change),
-            Body::GoOnWithout(requested) => Action::to_control_change(catalog, requested.change),
+            Body::ProceedWithout(requested) => Action::to_control_change(catalog, requested.change),
             Body::RemoveApplication(requested) => Action::with(Right::Change, &requested.application),
             Body::PurgeApplication(requested) => Action::with(Right::Change, &requested.application),
             Body::PurgeTable(requested) => Action::with(Right::Change, &requested.application),
             Body::ResolveTimers(request) => Action::with(Right::Change, &request.application),
-            Body::SteerConversion(requested) => Action::with(Right::Change, &requested.application),
+            Body::ControlConversion(requested) => Action::with(Right::Change, &requested.application),
             Body::SwitchFeed(requested) if requested.on => {
                 Action::within(Right::Read, &requested.application, &requested.table)
             }
@@ -114,7 +112,7 @@ impl Body {
                 }
             },
             Body::ChangeTopic(requested) => requested.required_permission(),
-            Body::Asked(requested) => requested.body.required_action(catalog),
+            Body::Attributed(requested) => requested.body.required_action(catalog),
             // Entries that clients never request are internal to the members, and require `operate` as well.
             Body::Genesis(_)
             | Body::Requests(_)
@@ -134,21 +132,21 @@ impl Body {
             | Body::AssignVerification(_)
             | Body::Verified(_)
             | Body::SkipEntry(_)
-            | Body::LetGo(_)
+            | Body::RetireVersion(_)
             | Body::DropModule(_)
             | Body::RaiseWithout(_)
             | Body::ChangeSetting(_)
             | Body::PlanMembers(_)
-            | Body::NoteMember(_)
+            | Body::UpdateMember(_)
             | Body::Recover(_)
             | Body::FillIndex(_)
             | Body::DropIndex(_)
             | Body::RunTimers(_)
             | Body::FillTable(_)
             | Body::PlanMigration(_)
-            | Body::TakeRows(_)
-            | Body::SteerMigration(_)
-            | Body::TakeEvents(_)
+            | Body::ImportRows(_)
+            | Body::ControlMigration(_)
+            | Body::ImportEvents(_)
             | Body::StepTakeover(_) => Action::to(Right::Operate),
         }
     }

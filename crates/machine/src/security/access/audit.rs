@@ -43,7 +43,7 @@ impl Codec for Box<Attributed> {
     fn decode(reader: &mut Reader<'_>) -> Result<Self, Error> {
         let by = Codec::decode(reader)?;
         let number = u64::decode(reader)?;
-        if number == Body::ASKED {
+        if number == Body::ATTRIBUTED {
             return Err(reader.invalid("an attributed entry contains another attributed entry"));
         }
         let body = Body::decode(number, reader)?;
@@ -56,8 +56,8 @@ impl Body {
     #[must_use]
     pub fn requested_by(self, by: Requester) -> Body {
         match self {
-            Body::Asked(_) => self,
-            body => Body::Asked(Box::new(Attributed { by, body })),
+            Body::Attributed(_) => self,
+            body => Body::Attributed(Box::new(Attributed { by, body })),
         }
     }
 
@@ -65,7 +65,7 @@ impl Body {
     #[must_use]
     pub fn split_requester(self) -> (Option<Requester>, Body) {
         match self {
-            Body::Asked(request) => (Some(request.by), request.body),
+            Body::Attributed(request) => (Some(request.by), request.body),
             body => (None, body),
         }
     }

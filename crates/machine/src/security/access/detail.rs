@@ -11,9 +11,9 @@ impl Body {
     pub(super) fn detail(&self, catalog: &Catalog) -> String {
         match self {
             Body::PlanApplication(plan) => version(&plan.manifest),
-            Body::PlanGuarded(safeguard_state) => version(&safeguard_state.plan.manifest),
+            Body::PlanWithSafeguards(requested) => version(&requested.plan.manifest),
             Body::ChangeStep(requested) => format!("change {} {}", requested.change, step(requested.step)),
-            Body::GoOnWithout(requested) => format!("change {}", requested.change),
+            Body::ProceedWithout(requested) => format!("change {}", requested.change),
             Body::RemoveApplication(requested) => requested.application.clone(),
             Body::PurgeApplication(requested) => requested.application.clone(),
             Body::PurgeTable(requested) => format!("{}.{}", requested.application, requested.table),
@@ -28,9 +28,9 @@ impl Body {
             Body::RaiseLevel(level) => format!("level {level}"),
             Body::RaiseWithout(requested) => format!("level {}", requested.level),
             Body::RegisterNode(node) => node.name.clone(),
-            Body::NoteMember(requested) => format!("node {}", requested.node),
+            Body::UpdateMember(requested) => format!("node {}", requested.node),
             Body::SkipEntry(requested) => format!("entry {}", requested.entry),
-            Body::SteerConversion(requested) => requested.application.clone(),
+            Body::ControlConversion(requested) => requested.application.clone(),
             Body::ResolveTimers(request) => {
                 format!(
                     "{} {} {}",

@@ -53,7 +53,7 @@ impl Copier {
             let count = events.len();
             debug!(target: CHANGE, change = %job.id, stream = name, from, count, "proposing copied events");
             reader.turn = position;
-            let body = Body::TakeEvents(ImportEvents {
+            let body = Body::ImportEvents(ImportEvents {
                 change: job.id,
                 stream: position as u64,
                 from: Offset(from),

@@ -200,7 +200,7 @@ impl Copier {
         }
         let (rows, next) = (batch.rows.len(), batch.next.clone());
         debug!(target: CHANGE, change = %job.id, table = spec.to, rows, "proposing copied rows");
-        let body = Body::TakeRows(ImportRows {
+        let body = Body::ImportRows(ImportRows {
             change: job.id,
             table: position as u64,
             after: progress.cursor.clone(),
@@ -293,7 +293,7 @@ impl Copier {
         } else {
             warn!(%change, reason, "cannot read from the source cluster; retrying")
         }
-        let body = Body::SteerMigration(ControlMigration {
+        let body = Body::ControlMigration(ControlMigration {
             change,
             paused: None,
             rate: None,

@@ -28,7 +28,7 @@ impl Duty for Changes {
             if let Some(without) = change::next_without(catalog, id, &down) {
                 let names: Vec<String> = without.nodes.iter().map(|node| catalog.node_name(*node)).collect();
                 let what = format!("continuing change {id} without {}", names.join(" and "));
-                return Some(Due::new(Body::GoOnWithout(without), what));
+                return Some(Due::new(Body::ProceedWithout(without), what));
             }
             let step = change::report(catalog, id, time).due?;
             let body = Body::ChangeStep(ChangeStep {

@@ -57,7 +57,7 @@ fn switch_with(run: &mut Run, tables: &[&str], config: &str, safeguards: Safegua
         contract: Some(Box::new(contract)),
         ..safeguards
     };
-    let decision = run.control(Body::PlanGuarded(PlanWithSafeguards { plan, safeguards }));
+    let decision = run.control(Body::PlanWithSafeguards(PlanWithSafeguards { plan, safeguards }));
     let Decision::Planned(change) = decision else {
         panic!("{decision:?}");
     };

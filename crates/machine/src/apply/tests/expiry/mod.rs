@@ -32,7 +32,8 @@ fn installed(level: u16) -> Run {
         contract: Some(Box::new(contract)),
         ..Safeguards::default()
     };
-    let Decision::Planned(change) = run.control(Body::PlanGuarded(PlanWithSafeguards { plan, safeguards })) else {
+    let Decision::Planned(change) = run.control(Body::PlanWithSafeguards(PlanWithSafeguards { plan, safeguards }))
+    else {
         panic!("the plan was rejected");
     };
     run.ready(1, change);

@@ -22,7 +22,7 @@ impl Run {
             indexes: indexes.to_vec(),
             ..Contract::default()
         };
-        self.control(Body::PlanGuarded(PlanWithSafeguards {
+        self.control(Body::PlanWithSafeguards(PlanWithSafeguards {
             plan: PlanApplication {
                 manifest: Run::manifest(version, shape, converts),
                 code: Code::Native,
@@ -250,7 +250,8 @@ fn unique_violations_trigger_automatic_revert() {
         code: Code::Native,
         finalize: false,
     };
-    let Decision::Planned(change) = run.control(Body::PlanGuarded(PlanWithSafeguards { plan, safeguards })) else {
+    let Decision::Planned(change) = run.control(Body::PlanWithSafeguards(PlanWithSafeguards { plan, safeguards }))
+    else {
         panic!("the plan was rejected");
     };
     run.ready(1, change);

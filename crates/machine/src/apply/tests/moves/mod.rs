@@ -103,7 +103,7 @@ fn plan_of(tables: &[&str], moves: Vec<TableMove>, finalize: bool) -> Body {
         moves,
         ..Contract::default()
     };
-    Body::PlanGuarded(PlanWithSafeguards {
+    Body::PlanWithSafeguards(PlanWithSafeguards {
         plan: PlanApplication {
             manifest,
             code: Code::Native,
@@ -239,11 +239,11 @@ fn split_and_revert_preserve_concurrent_writes() {
     assert_eq!(run.machine.digest().rows, run.summed());
 
     // Repeat the upgrade, and finalize it.
-    let Body::PlanGuarded(mut planned) = plan_of(&["notes", "colors"], split(), false) else {
+    let Body::PlanWithSafeguards(mut planned) = plan_of(&["notes", "colors"], split(), false) else {
         panic!("no plan");
     };
     planned.plan.manifest.version = Version(3);
-    let Decision::Planned(change) = run.control(Body::PlanGuarded(planned)) else {
+    let Decision::Planned(change) = run.control(Body::PlanWithSafeguards(planned)) else {
         panic!("the plan was rejected");
     };
     run.ready(1, change);
@@ -425,13 +425,13 @@ fn moves_convert_shapes_in_both_directions() {
             one.forward.document = Some(MoveProgram::Pick { fields });
             one.back = one.forward.clone();
         }
-        let Body::PlanGuarded(mut planned) = plan_of(&["pages"], vec![one], false) else {
+        let Body::PlanWithSafeguards(mut planned) = plan_of(&["pages"], vec![one], false) else {
             panic!("no plan");
         };
         planned.plan.manifest.version = Version(version);
         planned.plan.manifest.tables[0].shape = Shape(2);
         planned.plan.manifest.tables[0].converts = converts.to_vec();
-        Body::PlanGuarded(planned)
+        Body::PlanWithSafeguards(planned)
     };
     match run.control(renamed(2, &[], &[])) {
         Decision::Refused { code, reason } => {
@@ -489,21 +489,21 @@ fn move_rejects_occupied_target_and_removed_source() {
             forward: Direction::default(),
             back: Direction::default(),
         };
-        let Body::PlanGuarded(mut planned) = plan_of(&[to], vec![one], true) else {
+        let Body::PlanWithSafeguards(mut planned) = plan_of(&[to], vec![one], true) else {
             panic!("no plan");
         };
         planned.plan.manifest.version = Version(version);
-        Body::PlanGuarded(planned)
+        Body::PlanWithSafeguards(planned)
     };
     let why = |decision: Decision| match decision {
         Decision::Refused { code, reason } => format!("{code}: {reason}"),
         other => panic!("{other:?}"),
     };
-    let Body::PlanGuarded(mut other) = plan_of(&["pages"], vec![], true) else {
+    let Body::PlanWithSafeguards(mut other) = plan_of(&["pages"], vec![], true) else {
         panic!("no plan");
     };
     other.plan.manifest.version = Version(5);
-    let Decision::Planned(change) = run.control(Body::PlanGuarded(other)) else {
+    let Decision::Planned(change) = run.control(Body::PlanWithSafeguards(other)) else {
         panic!("the plan was rejected");
     };
     run.ready(1, change);

@@ -23,14 +23,14 @@ fn switched(level: Level, moves: Vec<TableMove>, safeguards: Safeguards) -> (Run
     let mut run = Run::at(level);
     run.switched(1, 1, &[]);
     run.outcome("put", &format!("a {WHOLE}"));
-    let Body::PlanGuarded(mut planned) = plan_of(&["notes", "colors"], moves, false) else {
+    let Body::PlanWithSafeguards(mut planned) = plan_of(&["notes", "colors"], moves, false) else {
         panic!("no plan");
     };
     planned.safeguards = Safeguards {
         contract: planned.safeguards.contract,
         ..safeguards
     };
-    let Decision::Planned(change) = run.control(Body::PlanGuarded(planned)) else {
+    let Decision::Planned(change) = run.control(Body::PlanWithSafeguards(planned)) else {
         panic!("the plan was rejected");
     };
     run.ready(1, change);
