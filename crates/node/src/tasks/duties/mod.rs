@@ -21,7 +21,7 @@ use crate::background::{Due, Duty, LeaderView, StateWatch};
 use crate::kafka::compaction;
 use crate::maintenance::comparison_duty;
 use crate::members::followers::Followers;
-use crate::members::membership_duty;
+use crate::members::replacement_duty;
 use crate::metrics::debug_log::CHANGE;
 use crate::migration::{deadline_duty, fence_duty};
 use crate::peer::Peers;
@@ -38,7 +38,7 @@ pub fn all(trims: Trims, scrub_interval: Duration, started: Moment) -> Vec<Box<d
         Box::new(verification_duty::Verification),
         Box::new(rehearsal_duty::Rehearsals::default()),
         Box::new(levels::Levels::default()),
-        Box::new(membership_duty::Members::default()),
+        Box::new(replacement_duty::Members::default()),
         Box::new(garbage_collection::GarbageCollection::default()),
         Box::new(compaction::Cleaner::default()),
         Box::new(trims),
