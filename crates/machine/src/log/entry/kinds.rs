@@ -230,8 +230,8 @@ impl Body {
 
     /// Returns whether the entry can change which application versions are active.
     pub(crate) fn changes_applications(&self) -> bool {
-        use Body::{PlanApplication, PlanGuarded, RemoveApplication};
-        matches!(self, PlanApplication(_) | PlanGuarded(_) | RemoveApplication(_))
+        use Body::{PlanApplication, PlanWithSafeguards, RemoveApplication};
+        matches!(self, PlanApplication(_) | PlanWithSafeguards(_) | RemoveApplication(_))
     }
 
     /// Returns whether the entry may use the reserved disk space. A change step may do so if it completes the change.
