@@ -37,7 +37,7 @@ pub(crate) fn begin(
 pub(crate) fn node_ready(catalog: &mut Catalog, index: Index, time: TimeMs, report: NodeReady) -> Decision {
     let node = catalog.named(report.node);
     if let Some(absent) = catalog.absent.get_mut(&report.change) {
-        // The node has returned, so it is required again.
+        // The node is reachable again, so the change must wait for it again.
         absent.remove(&report.node);
         catalog.absent.retain(|_, nodes| !nodes.is_empty());
     }
@@ -139,9 +139,9 @@ fn step_refused(request: &ChangeStep, change: &Change) -> Decision {
             "the voters are already being changed, which cannot be interrupted"
         }
         (Step::Revert, Stage::Finalized) => "it is permanent; deploy the previous code as a new version",
-        (Step::Revert, Stage::Preparing | Stage::Ready) => "it has not switched yet, so abort it instead",
+        (Step::Revert, Stage::Preparing | Stage::Ready) => "it has not taken effect yet, so abort it instead",
         (Step::Abort, Stage::Switched) => "revert it instead",
-        (Step::Finalize | Step::Confirm, Stage::Preparing | Stage::Ready) => "wait until it has switched, or abort it",
+        (Step::Finalize | Step::Confirm, Stage::Preparing | Stage::Ready) => "wait for it to take effect, or abort it",
         (Step::Switch | Step::Approve, Stage::Switched) => "the new version is already active",
         (Step::Switch | Step::Finalize | Step::Revert | Step::Abort | Step::Confirm | Step::Approve, _) => {
             "that step is not available at this stage"
@@ -202,8 +202,8 @@ pub fn report(catalog: &Catalog, id: ChangeId, now: TimeMs) -> Report {
     }
 }
 
-/// Sets a change's stage, and clears its deadline, rehearsal windows and excluded voters. The stage is final, except
-/// when a security change switches.
+/// Sets a change's stage, and clears its deadline, rehearsal windows and excluded voters. `stage` is a final stage,
+/// except that it is `Switched` when a security change takes effect.
 pub(crate) fn end(catalog: &mut Catalog, id: ChangeId, stage: Stage) {
     if let Some(safeguard_state) = catalog.safeguard_states.get_mut(&id) {
         safeguard_state.deadline = None;

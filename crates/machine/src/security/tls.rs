@@ -44,8 +44,8 @@ pub struct PlanSecurity {
 record!(PlanSecurity { security, finalize });
 
 impl PlanSecurity {
-    /// The reason for refusing a plan whose settings are already in effect. The command line recognizes it in responses.
-    /// The CLI matches this text in responses from nodes of any release, so it must not change.
+    /// The reason for refusing a plan whose settings are already in effect. The CLI matches this text in responses from
+    /// nodes of any release, so it must not change.
     pub const UNCHANGED: &str = "connections are secured like that already";
 }
 
@@ -206,7 +206,7 @@ pub(crate) fn perform_step(
     match step {
         Step::Switch => {
             if let Some(blocker) = unready_voters(catalog, id, change).first() {
-                let message = format!("change {id} cannot switch: {}", blocker.kind);
+                let message = format!("change {id} cannot take effect: {}", blocker.kind);
                 return Err(refused("change_blocked", message));
             }
             let what = after.tls_only;
@@ -236,7 +236,7 @@ pub(crate) fn perform_step(
         }
         Step::Confirm | Step::Approve => Err(refused(
             "step_refused",
-            format!("change {id} needs no confirmation or approval: it switches when every voter is ready"),
+            format!("change {id} needs no confirmation or approval: it takes effect when every voter is ready"),
         )),
     }
 }
